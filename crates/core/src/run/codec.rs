@@ -56,10 +56,12 @@ pub fn decode<T: for<'de> Deserialize<'de>>(
     };
     let mut unknown = None;
     let mut deserializer = rmp_serde::Deserializer::from_read_ref(body);
-    let value = serde_ignored::deserialize(&mut deserializer, |path| {
+    // The type of a closure depends on `T`. With it, types within `T` would be compiled again for each `T`.
+    let note: &mut dyn FnMut(serde_ignored::Path<'_>) = &mut |path| {
         unknown.get_or_insert_with(|| path.to_string());
-    })
-    .map_err(|error| CodecError::Decode { what, error })?;
+    };
+    let value = serde_ignored::deserialize(&mut deserializer, note)
+        .map_err(|error| CodecError::Decode { what, error })?;
     match unknown {
         None => Ok(value),
         Some(field) => Err(CodecError::Field { what, field }),

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use meson_consensus::NodeId;
 use meson_protocol::api::ErrorDetail;
 use meson_protocol::wire::{self, WireError};
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 
 use super::peer_table::NodeState;
@@ -34,11 +34,18 @@ pub(crate) enum PeerCall<C> {
     Drain { on: bool },
 }
 
+/// A [`PeerCall::Shard`]. With this type, the other variants are not compiled again for each call.
+#[derive(Serialize)]
+pub(crate) enum LeaderCall<C> {
+    Shard { shard: u16, call: C },
+}
+
 /// The reply to a [`PeerCall`].
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) enum PeerAnswer<R> {
-    /// From the leader of the shard.
-    Shard(R),
+pub(crate) enum PeerAnswer {
+    /// From the leader of the shard. [`LeaderAnswer`] reads and writes its content.
+    #[serde(skip_serializing)]
+    Shard(IgnoredAny),
     State(NodeState),
     Done,
     /// This coordinator does not lead the shard.
@@ -52,7 +59,13 @@ pub(crate) enum PeerAnswer<R> {
     },
 }
 
-impl<R> From<EngineError> for PeerAnswer<R> {
+/// A [`PeerAnswer::Shard`].
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum LeaderAnswer<R> {
+    Shard(R),
+}
+
+impl From<EngineError> for PeerAnswer {
     fn from(error: EngineError) -> Self {
         Self::Failed {
             kind: error.kind(),
@@ -61,7 +74,7 @@ impl<R> From<EngineError> for PeerAnswer<R> {
     }
 }
 
-impl<R> PeerAnswer<R> {
+impl PeerAnswer {
     /// Returns the error of an answer without the expected content.
     pub(crate) fn unexpected(self, action: &'static str, from: NodeId) -> EngineError {
         match self {
@@ -78,22 +91,35 @@ impl<R> PeerAnswer<R> {
     }
 }
 
-/// Sends one request to a coordinator. `action` completes "cannot …" in error messages.
-pub(crate) async fn send<C: Serialize, R: DeserializeOwned>(
+/// Sends one encoded request to a coordinator. `action` completes "cannot …" in error messages.
+pub(crate) async fn send(
     peers: &dyn Coordinators,
     to: NodeId,
-    call: &PeerCall<C>,
+    call: Bytes,
     action: &'static str,
     bulk: bool,
     limit: Duration,
-) -> Result<PeerAnswer<R>, EngineError> {
-    let call = encode("a request to a coordinator", call)?;
+) -> Result<(Bytes, PeerAnswer), EngineError> {
     let answer = peers.call(to, call, bulk, limit).await;
     let answer = answer.map_err(|error| EngineError::Unavailable {
         action,
         reason: error.to_string(),
     })?;
-    decode("a coordinator's reply", &answer)
+    let read = decode("a coordinator's reply", &answer)?;
+    Ok((answer, read))
+}
+
+/// Sends one request that is not for the leader of a shard.
+async fn ask(
+    peers: &dyn Coordinators,
+    to: NodeId,
+    call: &PeerCall<()>,
+    action: &'static str,
+    limit: Duration,
+) -> Result<PeerAnswer, EngineError> {
+    let call = encode("a request to a coordinator", call)?;
+    let (_, answer) = send(peers, to, call, action, false, limit).await?;
+    Ok(answer)
 }
 
 /// Fetches the state of a coordinator.
@@ -103,8 +129,8 @@ pub(super) async fn fetch_state(
     limit: Duration,
 ) -> Result<NodeState, EngineError> {
     let action = "fetch the state of a coordinator";
-    let call = PeerCall::<()>::State;
-    match send::<_, ()>(peers, node, &call, action, false, limit).await? {
+    let call = PeerCall::State;
+    match ask(peers, node, &call, action, limit).await? {
         PeerAnswer::State(state) => Ok(state),
         other => Err(other.unexpected(action, node)),
     }
@@ -118,8 +144,8 @@ pub(crate) async fn drain(
     limit: Duration,
 ) -> Result<(), EngineError> {
     let action = "drain the node";
-    let call = PeerCall::<()>::Drain { on };
-    match send::<_, ()>(peers, node, &call, action, false, limit).await? {
+    let call = PeerCall::Drain { on };
+    match ask(peers, node, &call, action, limit).await? {
         PeerAnswer::Done => Ok(()),
         other => Err(other.unexpected(action, node)),
     }
@@ -137,11 +163,11 @@ pub(super) async fn register_through(
     limit: Duration,
 ) -> Result<(), EngineError> {
     let action = "register the node";
-    let call = PeerCall::<()>::Register {
+    let call = PeerCall::Register {
         node,
         incarnation: incarnation.to_owned(),
     };
-    match send::<_, ()>(peers, via, &call, action, false, limit).await? {
+    match ask(peers, via, &call, action, limit).await? {
         PeerAnswer::Done => Ok(()),
         PeerAnswer::Failed { detail, .. } if detail.code == "node_taken" => {
             Err(EngineError::NodeTaken { node: node.get() })

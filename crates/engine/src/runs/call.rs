@@ -16,7 +16,8 @@ use std::fmt;
 use std::marker::PhantomData;
 use std::time::Duration;
 
-use meson_consensus::{NodeId, Shard, Term};
+use bytes::Bytes;
+use meson_consensus::{Shard, Term};
 use serde::de::value::UnitDeserializer;
 use serde::de::{
     DeserializeOwned, EnumAccess, Error as _, IntoDeserializer, VariantAccess, Visitor,
@@ -25,7 +26,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use tokio::time::Instant;
 
 use super::node::Node;
-use crate::cluster::wire::{self, PeerAnswer, PeerCall};
+use crate::cluster::wire::{self, LeaderAnswer, LeaderCall, PeerAnswer};
 use crate::foundation::error::{EngineError, ErrorKind};
 use crate::foundation::layout::ShardKey;
 use crate::machine::{self, Change, Command, Reader, Response};
@@ -198,28 +199,52 @@ impl Node {
         until: Instant,
         last_error: &mut Option<EngineError>,
     ) -> Result<C::Reply, EngineError> {
-        let own = self.consensus().node_id();
-        let unavailable = |reason: String| EngineError::Unavailable {
-            action: C::ACTION,
-            reason,
+        let shard_id = shard.id().get();
+        let request = || {
+            let call = LeaderCall::Shard {
+                shard: shard_id,
+                call: NamedCall(&call),
+            };
+            wire::encode("a request to a coordinator", &call)
         };
+        loop {
+            let found = self.reach_leader(shard, &request, C::ACTION, C::BULK, until, last_error);
+            match found.await? {
+                Reached::Here(leader) => match call.clone().serve(leader).await {
+                    Err(error) if error.kind() == ErrorKind::Unavailable => {
+                        *last_error = Some(error);
+                        tokio::time::sleep(RETRY_HERE).await;
+                    }
+                    reply => return reply,
+                },
+                Reached::There(answer) => {
+                    let LeaderAnswer::Shard(NamedReply::<C>(reply)) =
+                        wire::decode("a coordinator's reply", &answer)?;
+                    return Ok(reply);
+                }
+            }
+        }
+    }
+
+    /// Waits until this coordinator leads the shard, or another leader has answered the request.
+    ///
+    /// This function does not know the type of the call, so that it is compiled only once.
+    async fn reach_leader(
+        &self,
+        shard: &Shard,
+        request: &(dyn Fn() -> Result<Bytes, EngineError> + Sync),
+        action: &'static str,
+        bulk: bool,
+        until: Instant,
+        last_error: &mut Option<EngineError>,
+    ) -> Result<Reached, EngineError> {
+        let own = self.consensus().node_id();
+        let unavailable = |reason: String| EngineError::Unavailable { action, reason };
         let mut leadership = shard.leadership();
         loop {
             let now = *leadership.borrow_and_update();
-            if now.local {
-                let leader = Leader {
-                    node: self.clone(),
-                    shard: shard.clone(),
-                    term: now.term,
-                };
-                match call.clone().serve(leader).await {
-                    Err(error) if error.kind() == ErrorKind::Unavailable => {
-                        *last_error = Some(error);
-                    }
-                    reply => return reply,
-                }
-                tokio::time::sleep(RETRY_HERE).await;
-                continue;
+            if let Some(leader) = Leader::here(self, shard) {
+                return Ok(Reached::Here(leader));
             }
             let leader = now.leader.or_else(|| self.reported_leader(shard.id()));
             let Some(leader) = leader.filter(|leader| *leader != own) else {
@@ -237,38 +262,31 @@ impl Node {
             // If this request gets no reply, it may have been carried out. So an earlier error, which
             // says that nothing was done, must not be returned.
             *last_error = None;
-            let reply = tokio::select! {
-                reply = self.call_peer(leader, shard, &call, until) => reply,
+            let left = until.saturating_duration_since(Instant::now());
+            let answer = tokio::select! {
+                answer = wire::send(self.peers(), leader, request()?, action, bulk, left) => answer,
                 // There is a new leader. The reply of the old one does not matter any more.
                 _ = leadership.wait_for(|next| next.local || next.leader.is_some_and(|it| it != leader)) => continue,
             };
-            match reply {
-                Err(error) if error.kind() == ErrorKind::Unavailable => *last_error = Some(error),
-                reply => return reply,
+            let error = match answer {
+                Ok((answer, PeerAnswer::Shard(_))) => return Ok(Reached::There(answer)),
+                Ok((_, other)) => other.unexpected(action, leader),
+                Err(error) => error,
+            };
+            if error.kind() != ErrorKind::Unavailable {
+                return Err(error);
             }
+            *last_error = Some(error);
             tokio::time::sleep(RETRY_THERE).await;
         }
     }
+}
 
-    /// Sends the call to another coordinator once.
-    async fn call_peer<C: ShardCall>(
-        &self,
-        leader: NodeId,
-        shard: &Shard,
-        call: &C,
-        until: Instant,
-    ) -> Result<C::Reply, EngineError> {
-        let request = PeerCall::Shard {
-            shard: shard.id().get(),
-            call: NamedCall(call),
-        };
-        let left = until.saturating_duration_since(Instant::now());
-        let reply = wire::send(self.peers(), leader, &request, C::ACTION, C::BULK, left).await?;
-        match reply {
-            PeerAnswer::Shard(NamedReply::<C>(reply)) => Ok(reply),
-            other => Err(other.unexpected(C::ACTION, leader)),
-        }
-    }
+/// Where the leader of a shard is.
+enum Reached {
+    Here(Leader),
+    /// On another coordinator, which has sent this answer.
+    There(Bytes),
 }
 
 /// A call in a message: a map from its name to its arguments, as serde encodes an enum.
@@ -390,17 +408,17 @@ mod tests {
 
     #[test]
     fn replies_have_the_encoding_of_release_0_1() {
-        let old = PeerAnswer::Shard(OldReply::HasBundle(true));
-        let new = PeerAnswer::Shard(NamedReply::<HasBundle>(true));
+        let old = LeaderAnswer::Shard(OldReply::HasBundle(true));
+        let new = LeaderAnswer::Shard(NamedReply::<HasBundle>(true));
         assert_eq!(bytes(&new), bytes(&old));
-        let read: PeerAnswer<NamedReply<HasBundle>> = wire::decode("", &bytes(&old)).unwrap();
-        assert!(matches!(read, PeerAnswer::Shard(NamedReply(true))));
+        let read: LeaderAnswer<NamedReply<HasBundle>> = wire::decode("", &bytes(&old)).unwrap();
+        assert!(matches!(read, LeaderAnswer::Shard(NamedReply(true))));
 
-        let old = PeerAnswer::Shard(OldReply::Done);
-        let new = PeerAnswer::Shard(NamedReply::<Numbers>(()));
+        let old = LeaderAnswer::Shard(OldReply::Done);
+        let new = LeaderAnswer::Shard(NamedReply::<Numbers>(()));
         assert_eq!(bytes(&new), bytes(&old));
-        let read: PeerAnswer<NamedReply<Numbers>> = wire::decode("", &bytes(&old)).unwrap();
-        assert!(matches!(read, PeerAnswer::Shard(NamedReply(()))));
-        assert!(wire::decode::<PeerAnswer<NamedReply<HasBundle>>>("", &bytes(&old)).is_err());
+        let read: LeaderAnswer<NamedReply<Numbers>> = wire::decode("", &bytes(&old)).unwrap();
+        assert!(matches!(read, LeaderAnswer::Shard(NamedReply(()))));
+        assert!(wire::decode::<LeaderAnswer<NamedReply<HasBundle>>>("", &bytes(&old)).is_err());
     }
 }

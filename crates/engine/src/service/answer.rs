@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use meson_consensus::{FrameStream, NodeId, ShardId};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use super::Engine;
 use super::backup::ReadApplied;
@@ -20,7 +20,7 @@ use super::stream::{ReadChanges, ReadLastEvent};
 use super::sweeps::{FindIterations, ReadMatrix, ReadProgress};
 use super::tokens::{FindToken, ListTokens, PutToken, RemoveToken};
 use super::workflows::{ListRecentRuns, ListVersions, ListWorkflows, ShowVersion, ShowWorkflow};
-use crate::cluster::wire::{self, PeerAnswer, PeerCall};
+use crate::cluster::wire::{self, LeaderAnswer, PeerAnswer, PeerCall};
 use crate::foundation::error::EngineError;
 use crate::pools::broker_connection;
 use crate::pools::messages::Opening;
@@ -155,17 +155,17 @@ shard_calls! {
 
 async fn serve<C: ShardCall>(call: C, leader: Leader) -> Bytes {
     match call.serve(leader).await {
-        Ok(reply) => encode(&PeerAnswer::Shard(NamedReply::<C>(reply))),
+        Ok(reply) => encode(&LeaderAnswer::Shard(NamedReply::<C>(reply))),
         Err(error) => failed(error),
     }
 }
 
-fn encode<R: serde::Serialize>(answer: &PeerAnswer<R>) -> Bytes {
+fn encode(answer: &impl Serialize) -> Bytes {
     wire::encode("a reply to a coordinator", answer).unwrap_or_else(failed)
 }
 
 fn failed(error: EngineError) -> Bytes {
-    let answer = PeerAnswer::<()>::from(error);
+    let answer = PeerAnswer::from(error);
     // An error is short and can be encoded. The other coordinator reports an empty reply as broken.
     wire::encode("an error", &answer).unwrap_or_default()
 }
@@ -175,16 +175,16 @@ impl Engine {
     pub async fn answer(&self, from: NodeId, body: Bytes) -> Bytes {
         match wire::decode::<PeerCall<AnyCall>>("a request of a coordinator", &body) {
             Ok(PeerCall::Shard { shard, call }) => self.lead(ShardId::new(shard), call).await,
-            Ok(PeerCall::State) => encode(&PeerAnswer::<()>::State(self.node.own_state())),
+            Ok(PeerCall::State) => encode(&PeerAnswer::State(self.node.own_state())),
             Ok(PeerCall::Register { node, incarnation }) => {
                 match self.register_as(node, incarnation).await {
-                    Ok(()) => encode(&PeerAnswer::<()>::Done),
+                    Ok(()) => encode(&PeerAnswer::Done),
                     Err(error) => failed(error),
                 }
             }
             Ok(PeerCall::Drain { on }) => {
                 self.node.drain(on);
-                encode(&PeerAnswer::<()>::Done)
+                encode(&PeerAnswer::Done)
             }
             Err(error) => {
                 tracing::warn!(%from, %error, "invalid request of another coordinator");
@@ -216,7 +216,7 @@ impl Engine {
         };
         let now = *shard.leadership().borrow();
         if !now.local {
-            return encode(&PeerAnswer::<()>::NotLeader { leader: now.leader });
+            return encode(&PeerAnswer::NotLeader { leader: now.leader });
         }
         let leader = Leader {
             node: self.node.clone(),
