@@ -256,7 +256,7 @@ impl Shard {
             raft::change(raft, raft::Change::Remove(node)).await?;
             return Err(MembershipError::Refused {
                 reason: format!(
-                    "node {node} does not answer at {addr:?}; it must run, and be reachable there from every member"
+                    "node {node} does not answer at {addr:?}; it must run, and be reachable there from every member; see its log"
                 ),
             });
         }

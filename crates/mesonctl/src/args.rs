@@ -594,7 +594,7 @@ pub(crate) enum ClusterCommand {
         #[arg(long, default_value = "")]
         zone: String,
     },
-    /// Remove a coordinator permanently. Its node number cannot be used again.
+    /// Remove a coordinator permanently. No other coordinator can use its node number.
     Remove {
         /// Node number of the coordinator.
         node: u64,

@@ -1,4 +1,4 @@
-//! Adds nodes to the cluster and removes them. Each node number is used only once.
+//! Adds nodes to the cluster and removes them. A node number belongs to one data folder.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -29,23 +29,14 @@ impl Engine {
         if member.region.is_empty() {
             member.region.clone_from(&self.node.options().region);
         }
-        if let Some(known) = self.node.consensus().members().borrow().get(&node) {
-            if known.addr != member.addr {
-                return Err(EngineError::BadInput {
-                    action: AddVoter::ACTION,
-                    reason: format!("node {node} is already a member, at {}", known.addr),
-                    remedy: "give the new node a number that was never used".to_owned(),
-                });
-            }
-        } else {
-            let call = KnowsNode { node };
-            if self.node.call(&ShardKey::cluster(), call).await? {
-                return Err(EngineError::BadInput {
-                    action: AddVoter::ACTION,
-                    reason: format!("node {node} was removed from the cluster"),
-                    remedy: "give the new node a number that was never used".to_owned(),
-                });
-            }
+        if let Some(known) = self.node.consensus().members().borrow().get(&node)
+            && known.addr != member.addr
+        {
+            return Err(EngineError::BadInput {
+                action: AddVoter::ACTION,
+                reason: format!("node {node} is already a member, at {}", known.addr),
+                remedy: "give the new node a number that was never used".to_owned(),
+            });
         }
 
         let layout = self.node.layout();
@@ -70,7 +61,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Removes a node from all shards. Its number cannot be used again.
+    /// Removes a node from all shards. No other data folder can use its number.
     ///
     /// # Errors
     /// The node does not exist or is the last voter of a shard, too few voters would be reachable
@@ -268,7 +259,35 @@ fn blocking_nodes(
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
+    use meson_consensus::{ClusterId, ConsensusNode, Options};
+    use meson_core::units::Timestamp;
+    use meson_protocol::token::ClusterSecret;
+
     use super::*;
+    use crate::{EngineOptions, ShardMachine};
+
+    #[actix::test]
+    async fn join_can_be_repeated_after_the_node_has_registered() {
+        let dir = tempfile::TempDir::new().unwrap();
+        let options = Options::single(ClusterId::new("test"), NodeId::new(1), 1);
+        let consensus = ConsensusNode::open(dir.path(), options, Arc::new(ShardMachine))
+            .await
+            .unwrap();
+        let secret = ClusterSecret::new(*b"a secret of test").unwrap();
+        let options = EngineOptions::new(|| Timestamp(1), 7, secret);
+        let engine = Engine::start(consensus.clone(), options);
+        let node = NodeId::new(4);
+        engine.register_as(node, "data".to_owned()).await.unwrap();
+
+        // The node is asked, but it does not run.
+        let error = engine.join(node, Member::at("nowhere")).await.unwrap_err();
+        let text = error.to_string();
+        assert!(text.contains("does not answer at \"nowhere\""), "{text}");
+        engine.shutdown().await;
+        consensus.shutdown().await;
+    }
 
     #[test]
     fn node_is_not_removed_if_a_majority_needs_it() {
