@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::{Result, ensure};
-use futures::future::FutureExt;
+use futures::future::{FutureExt, try_join_all};
 use meson_broker::{Brokers, Settings};
 use meson_consensus::{ConsensusNode, NodeId, Options, SnapshotPolicy};
 use meson_core::{clock::Clock, definition::Replication, ids::RunId, units::Timestamp};
@@ -18,7 +18,10 @@ use meson_engine::{
     bootstrap::{BootstrapError, Newcomer, check_data, record_first_data},
     clock::{SteadyClock, TokioClock},
 };
-use meson_protocol::{api::SubmitRun, token::ClusterSecret};
+use meson_protocol::{
+    api::{EventView, RunSummary, SubmitRun},
+    token::ClusterSecret,
+};
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use serde_json::Value;
 use tokio::{
@@ -309,42 +312,44 @@ async fn read(engine: Engine) -> Option<End> {
     let mut after: Option<String> = None;
     loop {
         let page = engine
-            .runs(after.as_deref(), 100, None, None, Coverage::Whole)
+            .runs(after.as_deref(), 1_000, None, None, Coverage::Whole)
             .await
             .ok()?;
-        for summary in page.items {
-            if summary.workflow == SCHEDULED {
-                end.scheduled.extend(summary.scheduled_at);
-                continue;
-            }
-            let mut events = Vec::new();
-            loop {
-                let last = events
-                    .last()
-                    .map_or(0, |event: &meson_protocol::api::EventView| event.seq);
-                let more = engine
-                    .events(&summary.id, last, 1_000, Duration::ZERO)
-                    .await
-                    .ok()?;
-                if more.is_empty() {
-                    break;
-                }
-                events.extend(more);
-            }
-            let run = RunAtEnd {
-                workflow: summary.workflow,
-                shard: summary.shard,
-                state: summary.state,
-                error: None,
-                events,
-            };
-            end.runs.insert(summary.id.to_string(), run);
-        }
+        let (scheduled, others): (Vec<_>, Vec<_>) = page
+            .items
+            .into_iter()
+            .partition(|run| run.workflow == SCHEDULED);
+        end.scheduled
+            .extend(scheduled.into_iter().filter_map(|run| run.scheduled_at));
+        // At the same time, because each answer may take a round trip between regions.
+        let runs = others.into_iter().map(|run| read_run(&engine, run));
+        end.runs.extend(try_join_all(runs).await.ok()?);
         after = page.next;
         if after.is_none() {
             return Some(end);
         }
     }
+}
+
+/// Reads the history of a run.
+async fn read_run(engine: &Engine, run: RunSummary) -> Result<(String, RunAtEnd), EngineError> {
+    let mut events = Vec::new();
+    loop {
+        let last = events.last().map_or(0, |event: &EventView| event.seq);
+        let more = engine.events(&run.id, last, 1_000, Duration::ZERO).await?;
+        if more.is_empty() {
+            break;
+        }
+        events.extend(more);
+    }
+    let at_end = RunAtEnd {
+        workflow: run.workflow,
+        shard: run.shard,
+        state: run.state,
+        error: None,
+        events,
+    };
+    Ok((run.id.to_string(), at_end))
 }
 
 /// Runs a simulation.
