@@ -10,6 +10,7 @@ use anyhow::{Context, bail};
 use crate::shell::{cache, has, prints, program, root, run, run_quietly, say, succeeds};
 
 /// A program that the machine must have.
+#[derive(Clone, Copy)]
 pub(crate) struct Need {
     pub(crate) installed: fn() -> bool,
     /// Debian packages that contain it. The first one that this Debian release has is installed.
@@ -22,7 +23,8 @@ pub(crate) const BROWSER: Need = Need {
     packages: &["chromium"],
 };
 
-const NEEDS: [Need; 10] = [
+/// Programs for the steps of the demo.
+const FOR_DEMO: [Need; 6] = [
     // Spark 3.5 is made for Java 17; Debian 13 begins at 21, where it runs as well.
     Need {
         installed: || has("java"),
@@ -46,6 +48,14 @@ const NEEDS: [Need; 10] = [
         installed: || static_busybox().is_some(),
         packages: &["busybox-static"],
     },
+    // Debian's Python package cannot create environments by itself.
+    Need {
+        installed: || succeeds(program("python3").args(["-c", "import venv, ensurepip"])),
+        packages: &["python3-venv"],
+    },
+];
+
+const FOR_TESTS: [Need; 4] = [
     // Tests elect Mesos masters with it. They start the server themselves.
     Need {
         installed: || Path::new("/usr/share/java/zookeeper.jar").is_file(),
@@ -66,18 +76,14 @@ const NEEDS: [Need; 10] = [
         packages: &["slurm-wlm"],
     },
     BROWSER,
-    // Debian's Python package cannot create environments by itself.
-    Need {
-        installed: || succeeds(program("python3").args(["-c", "import venv, ensurepip"])),
-        packages: &["python3-venv"],
-    },
 ];
 
+/// Packages from PyPI for the steps of the demo. `pyspark.ml` needs numpy but does not declare it.
+const PYTHON_FOR_DEMO: [&str; 2] = ["pyspark==3.5.8", "numpy<3"];
+
 /// Packages from PyPI: for Python steps, to install their packages, to verify notifications in tests, to test the HTTP API
-/// and the Python package, and to run flows of Metaflow. `pyspark.ml` needs numpy but does not declare it.
-const PYTHON_PACKAGES: [&str; 9] = [
-    "pyspark==3.5.8",
-    "numpy<3",
+/// and the Python package, and to run flows of Metaflow.
+const PYTHON_FOR_TESTS: [&str; 7] = [
     "pandas==3.1.2",
     "pyarrow==26.0.1",
     "pytest==9.2.0",
@@ -126,19 +132,32 @@ pub(crate) fn setup() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Installs missing programs.
+/// Installs missing programs for the tests and the demo.
 pub(crate) fn tools() -> anyhow::Result<Tools> {
-    debian(&NEEDS)?;
-    let venv = python()?;
+    let metaflow = root().join("sdk/metaflow").display().to_string();
+    let python = [&PYTHON_FOR_TESTS[..], &["--editable", &metaflow]].concat();
+    install(&FOR_TESTS, &python)
+}
+
+/// Installs missing programs for the demo.
+pub(crate) fn demo_tools() -> anyhow::Result<Tools> {
+    install(&[], &[])
+}
+
+/// Installs the programs for the demo and some more.
+fn install(needs: &[Need], python: &[&str]) -> anyhow::Result<Tools> {
+    debian(&[&FOR_DEMO, needs].concat())?;
+    let folder = cache()?.join("venv");
+    venv(&folder, &[&PYTHON_FOR_DEMO, python].concat())?;
     let docker = docker()?;
     publisher_image()?;
-    let spark = std::fs::read_dir(venv.join("lib"))
-        .with_context(|| format!("{} is not a Python environment", venv.display()))?
+    let spark = std::fs::read_dir(folder.join("lib"))
+        .with_context(|| format!("{} is not a Python environment", folder.display()))?
         .filter_map(Result::ok)
         .map(|entry| entry.path().join("site-packages/pyspark"))
         .find(|path| path.is_dir())
         .context("pyspark is installed but cannot be found")?;
-    let mut folders = vec![venv.join("bin")];
+    let mut folders = vec![folder.join("bin")];
     folders.extend(std::env::split_paths(
         &std::env::var_os("PATH").unwrap_or_default(),
     ));
@@ -197,22 +216,13 @@ pub(crate) fn debian(needs: &[Need]) -> anyhow::Result<()> {
 
 const BY_HAND: &str = "cannot install packages; run this command as root, or install them yourself";
 
-fn python() -> anyhow::Result<PathBuf> {
-    let folder = cache()?.join("venv");
-    let metaflow = root().join("sdk/metaflow").display().to_string();
-    venv(
-        &folder,
-        &[&PYTHON_PACKAGES[..], &["--editable", &metaflow]].concat(),
-    )?;
-    Ok(folder)
-}
-
-/// Creates a Python environment, unless it exists with the same packages.
+/// Creates a Python environment, unless it exists with these packages.
 pub(crate) fn venv(folder: &Path, packages: &[&str]) -> anyhow::Result<()> {
-    let wanted = packages.join("\n");
     // Written last, so that an incomplete environment is created again.
     let mark = folder.join("packages");
-    if std::fs::read_to_string(&mark).is_ok_and(|made| made == wanted) {
+    let made = std::fs::read_to_string(&mark).unwrap_or_default();
+    let made: Vec<&str> = made.lines().collect();
+    if packages.iter().all(|it| made.contains(it)) {
         return Ok(());
     }
     say(format!(
@@ -226,7 +236,8 @@ pub(crate) fn venv(folder: &Path, packages: &[&str]) -> anyhow::Result<()> {
             .args(["install", "--quiet", "--disable-pip-version-check"])
             .args(packages),
     )?;
-    std::fs::write(&mark, wanted).with_context(|| format!("cannot write {}", mark.display()))
+    std::fs::write(&mark, packages.join("\n"))
+        .with_context(|| format!("cannot write {}", mark.display()))
 }
 
 /// Installs Kubernetes in a folder that all clones share. It has 650 MB. Returns `None` if it cannot be installed.

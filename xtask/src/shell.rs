@@ -54,15 +54,30 @@ pub(crate) fn has(name: &str) -> bool {
 
 /// Runs a command, with its output shown.
 pub(crate) fn run(command: &mut Command) -> anyhow::Result<()> {
+    run_beside(command, || Ok(()))
+}
+
+/// Runs a command, with its output shown, and `work` at the same time. If `work` fails, the command is killed.
+pub(crate) fn run_beside<T>(
+    command: &mut Command,
+    work: impl FnOnce() -> anyhow::Result<T>,
+) -> anyhow::Result<T> {
     let text = describe(command);
     println!("   $ {text}");
-    let status = command
-        .status()
+    let mut process = command
+        .spawn()
         .with_context(|| format!("cannot start: {text}"))?;
+    let done = work();
+    if done.is_err() {
+        // It may have ended already.
+        let _ = process.kill();
+    }
+    let status = process.wait()?;
+    let done = done?;
     if !status.success() {
         bail!("{text}: {status}");
     }
-    Ok(())
+    Ok(done)
 }
 
 /// Runs a command, with its output shown. Returns the first line.

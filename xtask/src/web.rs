@@ -8,7 +8,7 @@ use anyhow::{Context, ensure};
 use serde_json::Value;
 
 use crate::setup::{self, Need};
-use crate::shell::{has, prints, program, root, run, say};
+use crate::shell::{has, prints, program, root, run_quietly, say};
 
 /// Debian has npm in a package of its own. Other packages of Node.js contain it.
 const NEEDS: [Need; 2] = [
@@ -33,7 +33,7 @@ pub(crate) fn build() -> anyhow::Result<()> {
     }
     install(&folder)?;
     say("building the web interface");
-    run(npm(&folder).args(["run", "--silent", "build"]))?;
+    run_quietly(npm(&folder).args(["run", "--silent", "build"]))?;
     std::fs::write(&mark, sources).with_context(|| format!("cannot write {}", mark.display()))
 }
 
@@ -56,7 +56,7 @@ pub(crate) fn install(folder: &Path) -> anyhow::Result<()> {
         return Ok(());
     }
     say(format!("installing the packages of {}", folder.display()));
-    run(npm(folder).args(["ci", "--no-audit", "--no-fund"]))?;
+    run_quietly(npm(folder).args(["ci", "--no-audit", "--no-fund"]))?;
     std::fs::write(&mark, wanted).with_context(|| format!("cannot write {}", mark.display()))
 }
 

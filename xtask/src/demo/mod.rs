@@ -35,21 +35,15 @@ pub(crate) struct Options {
 }
 
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
-    let tools = setup::tools()?;
     web::build()?;
     say("building mesond, mesonctl and the executor");
-    shell::run(cargo().args([
-        "build",
-        "--quiet",
-        "-p",
-        "mesond",
-        "-p",
-        "mesonctl",
-        "-p",
-        "meson-executor",
-        "-p",
-        "minimesos",
-    ]))?;
+    let mut build = cargo();
+    build.args(["build", "--quiet"]);
+    for package in ["mesond", "mesonctl", "meson-executor", "minimesos"] {
+        build.args(["--package", package]);
+    }
+    // Installing programs mostly waits for downloads.
+    let tools = shell::run_beside(&mut build, setup::demo_tools)?;
     if options.cluster {
         return cluster::run(&options.cohort, &tools);
     }
