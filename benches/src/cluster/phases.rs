@@ -23,7 +23,10 @@ pub(super) struct Idle {
     pub(super) cpu: f64,
 }
 
+/// Measures the cluster without work.
 pub(super) async fn idle(rig: &Rig) -> anyhow::Result<Idle> {
+    // Shards rest some seconds after their last entry.
+    sleep(IDLE).await;
     let (before, cpu, start) = (rig.read().await?, rig.cpu_time(), Instant::now());
     sleep(IDLE).await;
     let since = rig.read().await?.since(&before);
