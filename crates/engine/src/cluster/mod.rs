@@ -31,7 +31,6 @@ use std::time::Duration;
 
 use meson_consensus::{ConsensusNode, NodeId, Shard, ShardId};
 use meson_core::units::Timestamp;
-use meson_core::version::ClusterVersion;
 use tokio::sync::watch;
 
 use self::collector::NodeCollector;
@@ -160,7 +159,7 @@ impl Cluster {
             draining: *self.peer_table().draining().borrow(),
             leads: self.led_shards(),
             version: machine::RELEASE.to_owned(),
-            knows: ClusterVersion::NEWEST,
+            knows: self.options().newest_version,
             clock: self.now(),
         }
     }

@@ -83,11 +83,12 @@ async fn fetch_states(cluster: &Cluster) {
 /// cluster also raises the version, because no other release has to read its commands.
 async fn update_versions(cluster: &Cluster) {
     let is_alone = cluster.consensus().members().borrow().len() == 1;
+    let newest = cluster.options().newest_version;
     let mut lowest: Option<ClusterVersion> = None;
     for shard in cluster.consensus().shards() {
         let leadership = *shard.leadership().borrow();
         let version = if leadership.local {
-            machine::begin(shard, leadership.term, is_alone).await
+            machine::begin(shard, leadership.term, newest, is_alone).await
         } else {
             machine::stored_version(shard).await
         };

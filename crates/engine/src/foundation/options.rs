@@ -10,6 +10,7 @@ use meson_artifacts::BlobStore;
 use meson_broker::BrokerFactory;
 use meson_core::clock::{Clock, SharedClock};
 use meson_core::units;
+use meson_core::version::ClusterVersion;
 use meson_protocol::token::ClusterSecret;
 use opentelemetry_proto::tonic::trace::v1::Span;
 use tokio::sync::{mpsc, watch};
@@ -57,6 +58,8 @@ pub struct EngineOptions {
     /// The release of this program. If one release marks a run as stuck, another release tries it
     /// again.
     pub release: String,
+    /// The newest cluster version that this coordinator supports. Simulations of upgrades lower it.
+    pub newest_version: ClusterVersion,
     /// The pool of steps that name neither a pool nor a region.
     pub default_pool: String,
     /// The region of this coordinator.
@@ -233,6 +236,7 @@ impl EngineOptions {
             traces: None,
             brokers: None,
             release: env!("CARGO_PKG_VERSION").to_owned(),
+            newest_version: ClusterVersion::NEWEST,
             default_pool: "default".to_owned(),
             region: String::new(),
             http_addr: String::new(),

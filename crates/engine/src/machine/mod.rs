@@ -67,7 +67,9 @@ mod tokens;
 mod version;
 
 use meson_consensus::{CannotApply, ShardId, StateMachine, Transaction};
+use meson_core::run::RunEvent;
 use meson_core::run::record::CodecError;
+use meson_core::version::ClusterVersion;
 
 use self::command::encode;
 pub(crate) use self::command::propose;
@@ -84,11 +86,30 @@ pub(crate) use self::runs::codec;
 pub use self::tables::Change;
 pub(crate) use self::tables::{Entry, Stored};
 pub use self::tokens::TokenRecord;
-pub(crate) use self::version::{RELEASE, begin, require, stored_version, version_of};
+pub use self::version::stored_version;
+pub(crate) use self::version::{RELEASE, begin, require, version_of};
 
 /// The state machine of every shard.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct ShardMachine;
+
+impl ShardMachine {
+    /// Returns the cluster version that a replica must support to apply an encoded command.
+    ///
+    /// # Errors
+    /// This release cannot read the command.
+    pub fn needs(command: &[u8]) -> Result<ClusterVersion, CodecError> {
+        match command::read(command)? {
+            Command::RaiseVersion { to } => Ok(to),
+            Command::RunEvents { events, .. } => {
+                events.iter().try_fold(ClusterVersion::V1, |needs, event| {
+                    Ok(needs.max(RunEvent::decode(event)?.needs()))
+                })
+            }
+            other => Ok(other.needs()),
+        }
+    }
+}
 
 /// Why a command cannot be applied.
 #[derive(Debug)]

@@ -299,7 +299,8 @@ async fn unreadable_command_stops_the_replica() {
 async fn state_of_a_later_cluster_version_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let (node, shard, term) = open(dir.path()).await;
-    begin(&shard, term, false).await.unwrap();
+    let newest = ClusterVersion::NEWEST;
+    begin(&shard, term, newest, false).await.unwrap();
     assert_eq!(
         version::version_of(&shard).await.unwrap(),
         ClusterVersion::NEWEST

@@ -69,7 +69,7 @@ fn stored(value: Option<&[u8]>) -> Option<ClusterVersion> {
 
 /// Returns the cluster version in this replica of a shard. `None`: the shard is new, or has no
 /// replica here.
-pub(crate) async fn stored_version(shard: &Shard) -> Result<Option<ClusterVersion>, EngineError> {
+pub async fn stored_version(shard: &Shard) -> Result<Option<ClusterVersion>, EngineError> {
     let failed = |error: meson_consensus::ReadError| EngineError::Unavailable {
         action: "read the cluster version",
         reason: error.to_string(),
@@ -87,13 +87,13 @@ pub(crate) async fn version_of(shard: &Shard) -> Result<ClusterVersion, EngineEr
         .unwrap_or(ClusterVersion::NEWEST))
 }
 
-/// Sets the newest version in a new shard, or with `raise` in any shard. Returns the resulting version.
+/// Sets the version in a new shard, or with `raise` in any shard. Returns the resulting version.
 pub(crate) async fn begin(
     shard: &Shard,
     term: Term,
+    to: ClusterVersion,
     raise: bool,
 ) -> Result<Option<ClusterVersion>, EngineError> {
-    let to = ClusterVersion::NEWEST;
     match stored_version(shard).await? {
         Some(has) if !raise || has >= to => return Ok(Some(has)),
         _ => {}

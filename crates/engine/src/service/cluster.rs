@@ -44,7 +44,7 @@ impl Engine {
 
     /// Returns the cluster version to which an operator can raise the cluster now.
     fn next_version(&self) -> Option<ClusterVersion> {
-        let next = ClusterVersion::NEWEST;
+        let next = self.node.options().newest_version;
         let has = self.node.peer_table().version()?;
         (has < next && upgrade::check(&self.node, next).is_ok()).then_some(next)
     }
@@ -86,7 +86,7 @@ impl Engine {
     /// # Errors
     /// A coordinator is down, or its release does not support the version.
     pub async fn upgrade(&self) -> Result<ClusterVersion, EngineError> {
-        let to = ClusterVersion::NEWEST;
+        let to = self.node.options().newest_version;
         upgrade::check(&self.node, to)?;
         for shard in self.node.consensus().shards() {
             self.node.call_shard(shard, RaiseVersion { to }).await?;
