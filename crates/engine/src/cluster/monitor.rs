@@ -1,7 +1,7 @@
 //! Fetches the state of the other coordinators, and transfers leadership of shards that another
 //! node should lead.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use meson_consensus::{NodeId, Shard};
@@ -10,6 +10,7 @@ use meson_core::version::ClusterVersion;
 use tokio::time::{Instant, MissedTickBehavior};
 
 use super::Cluster;
+use super::peer_table::NodeState;
 use super::placement::{Voter, successor};
 use super::wire::fetch_state;
 use crate::machine;
@@ -49,16 +50,21 @@ pub(crate) async fn run(cluster: Cluster) {
 
 /// Returns this node and all other nodes that reply now.
 pub(crate) async fn reachable_nodes(cluster: &Cluster) -> BTreeSet<NodeId> {
-    let replies = other_nodes(cluster).into_iter().map(|node| async move {
-        let state = fetch_state(cluster.peers(), node, FETCH_INTERVAL).await;
-        state.ok().map(|_| node)
-    });
-    let reachable = futures::future::join_all(replies).await;
-    let own = cluster.consensus().node_id();
-    reachable.into_iter().flatten().chain([own]).collect()
+    let others = current_states(cluster).await.into_keys();
+    others.chain([cluster.consensus().node_id()]).collect()
 }
 
-fn other_nodes(cluster: &Cluster) -> Vec<NodeId> {
+/// Returns the states of all other nodes that reply now.
+pub(super) async fn current_states(cluster: &Cluster) -> BTreeMap<NodeId, NodeState> {
+    let replies = other_nodes(cluster).into_iter().map(|node| async move {
+        let state = fetch_state(cluster.peers(), node, FETCH_INTERVAL).await;
+        state.ok().map(|state| (node, state))
+    });
+    let states = futures::future::join_all(replies).await;
+    states.into_iter().flatten().collect()
+}
+
+pub(super) fn other_nodes(cluster: &Cluster) -> Vec<NodeId> {
     let own = cluster.consensus().node_id();
     let members = cluster.consensus().members();
     let members = members.borrow();

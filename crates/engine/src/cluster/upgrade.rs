@@ -8,19 +8,27 @@
 use meson_core::version::ClusterVersion;
 
 use super::Cluster;
+use super::monitor::{current_states, other_nodes};
 use crate::foundation::error::EngineError;
 
-/// Checks that all coordinators know a cluster version.
-pub(crate) fn check(cluster: &Cluster, to: ClusterVersion) -> Result<(), EngineError> {
-    let own = cluster.consensus().node_id();
-    let members = cluster.consensus().members();
-    let members = members.borrow();
-    for other in members.keys().filter(|id| **id != own) {
-        let reason = match cluster.peer_table().get(*other) {
+/// Returns whether all coordinators knew a cluster version at their last report.
+pub(crate) fn is_possible(cluster: &Cluster, to: ClusterVersion) -> bool {
+    other_nodes(cluster).into_iter().all(|node| {
+        let peer = cluster.peer_table().get(node);
+        peer.is_some_and(|peer| peer.state.knows >= to)
+    })
+}
+
+/// Checks that all coordinators know a cluster version now. Since its last report, a coordinator
+/// may have gone back to the previous release.
+pub(crate) async fn check(cluster: &Cluster, to: ClusterVersion) -> Result<(), EngineError> {
+    let states = current_states(cluster).await;
+    for other in other_nodes(cluster) {
+        let reason = match states.get(&other) {
             None => format!("node {other} is down"),
-            Some(peer) if peer.state.knows < to => format!(
+            Some(state) if state.knows < to => format!(
                 "node {other} runs release {}, which knows version {}",
-                peer.state.version, peer.state.knows
+                state.version, state.knows
             ),
             Some(_) => continue,
         };

@@ -46,7 +46,7 @@ impl Engine {
     fn next_version(&self) -> Option<ClusterVersion> {
         let next = self.node.options().newest_version;
         let has = self.node.peer_table().version()?;
-        (has < next && upgrade::check(&self.node, next).is_ok()).then_some(next)
+        (has < next && upgrade::is_possible(&self.node, next)).then_some(next)
     }
 
     fn node_views(&self) -> Vec<NodeView> {
@@ -87,7 +87,7 @@ impl Engine {
     /// A coordinator is down, or its release does not support the version.
     pub async fn upgrade(&self) -> Result<ClusterVersion, EngineError> {
         let to = self.node.options().newest_version;
-        upgrade::check(&self.node, to)?;
+        upgrade::check(&self.node, to).await?;
         for shard in self.node.consensus().shards() {
             self.node.call_shard(shard, RaiseVersion { to }).await?;
         }
@@ -240,7 +240,7 @@ impl ShardCall for RaiseVersion {
     const NAMES: (&'static str, &'static str) = ("RaiseVersion", DONE);
 
     async fn serve(self, leader: Leader) -> Result<(), EngineError> {
-        upgrade::check(&leader.node, self.to)?;
+        upgrade::check(&leader.node, self.to).await?;
         let command = Command::RaiseVersion { to: self.to };
         leader.commit(&command, Self::ACTION).await
     }
