@@ -75,7 +75,7 @@ impl PeerTable {
 
     /// Stores a state that was just received. `own_clock` is the time of this coordinator's clock
     /// when the other coordinator read its own.
-    pub(super) fn update(&self, node: NodeId, state: NodeState, own_clock: Timestamp) {
+    pub(crate) fn update(&self, node: NodeId, state: NodeState, own_clock: Timestamp) {
         let clock_ahead_ms =
             signed(state.clock.since(own_clock)) - signed(own_clock.since(state.clock));
         let differs = |ahead_ms: i64| ahead_ms.unsigned_abs() > MAX_CLOCK_DIFFERENCE_MS;

@@ -265,8 +265,9 @@ impl Node {
             let left = until.saturating_duration_since(Instant::now());
             let answer = tokio::select! {
                 answer = wire::send(self.peers(), leader, request()?, action, bulk, left) => answer,
-                // There is a new leader. The reply of the old one does not matter any more.
-                _ = leadership.wait_for(|next| next.local || next.leader.is_some_and(|it| it != leader)) => continue,
+                // There is a new leader. The reply of the old one does not matter any more. If this replica
+                // has stopped, the wait fails at once, which must not repeat the request.
+                Ok(_) = leadership.wait_for(|next| next.local || next.leader.is_some_and(|it| it != leader)) => continue,
             };
             let error = match answer {
                 Ok((answer, PeerAnswer::Shard(_))) => return Ok(Reached::There(answer)),
@@ -346,7 +347,45 @@ pub(crate) struct Json<T>(#[serde(with = "meson_core::json")] pub(crate) T);
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
+
+    use futures::FutureExt;
+    use meson_consensus::{ClusterId, ConsensusNode, NodeId, Options};
+    use meson_core::units::Timestamp;
+    use meson_protocol::token::ClusterSecret;
+
     use super::*;
+    use crate::foundation::options::EngineOptions;
+    use crate::machine::ShardMachine;
+
+    #[actix::test]
+    async fn stopped_replica_does_not_repeat_requests_at_once() {
+        let dir = tempfile::TempDir::new().unwrap();
+        let options = Options::single(ClusterId::new("test"), NodeId::new(1), 1);
+        let opened = ConsensusNode::open(dir.path(), options, Arc::new(ShardMachine));
+        let consensus = opened.await.unwrap();
+        let secret = ClusterSecret::new(*b"a secret of test").unwrap();
+        let options = EngineOptions::new(|| Timestamp(1), 7, secret);
+        let node = Node::new(consensus.clone(), options);
+        let shard = consensus.shards()[0].clone();
+        consensus.shutdown().await;
+
+        // `select!` chooses at random between branches that are ready.
+        for _ in 0..32 {
+            let mut leader = node.own_state();
+            leader.leads = vec![0];
+            node.peer_table().update(NodeId::new(2), leader, node.now());
+            let (requests, mut error) = (AtomicU32::new(0), None);
+            let request = || {
+                requests.fetch_add(1, SeqCst);
+                Ok(Bytes::new())
+            };
+            let call = node.reach_leader(&shard, &request, "", false, Instant::now(), &mut error);
+            assert!(call.now_or_never().is_none());
+            assert_eq!(requests.load(SeqCst), 1);
+        }
+    }
 
     /// How release 0.1 defines some calls and replies.
     #[derive(Debug, PartialEq, Serialize, Deserialize)]

@@ -131,7 +131,7 @@ impl Engine {
                     return;
                 }
                 tokio::select! {
-                    _ = leadership.changed() => {}
+                    Ok(()) = leadership.changed() => {}
                     () = self.node.leader_news() => {}
                 }
             }
