@@ -4,7 +4,11 @@
 use std::{future::Future, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures::{Stream, StreamExt, future::BoxFuture, stream::BoxStream};
+use futures::{
+    Stream, StreamExt,
+    future::BoxFuture,
+    stream::{BoxStream, FusedStream},
+};
 use openraft::{
     RaftNetworkFactory, RaftNetworkV2,
     alias::{SnapshotOf, VoteOf},
@@ -16,7 +20,10 @@ use openraft::{
     },
 };
 use serde::de::DeserializeOwned;
-use tokio::task::JoinSet;
+use tokio::{
+    task::JoinSet,
+    time::{Instant, timeout_at},
+};
 
 use super::{
     ReplicaProgress,
@@ -38,6 +45,9 @@ use crate::{
 
 /// How long a replica may take to answer [`Request::Lost`].
 const LOST_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How long the notice of a commit waits for the next entries, which then carry it.
+const NOTICE_DELAY: Duration = Duration::from_millis(2);
 
 /// The size of a part of a snapshot. Each part waits for the answer to the previous one, so with a
 /// round-trip time of 100 ms this allows 40 MB/s. The transport's limit for a frame is 8 MiB.
@@ -175,15 +185,33 @@ fn network_error(error: NetworkError) -> RPCError<Types> {
     }
 }
 
+/// Returns the next append to send.
+///
+/// After each commit, openraft creates an append without entries as a notice. On a busy shard these would be half
+/// of all messages, so the following append replaces the notice. A heartbeat ends its stream, and is not delayed.
+async fn next_append(
+    requests: &mut (impl FusedStream<Item = AppendEntriesRequest<Types>> + Unpin),
+) -> Option<AppendEntriesRequest<Types>> {
+    let mut request = requests.next().await?;
+    let until = Instant::now() + NOTICE_DELAY;
+    while request.entries.is_empty()
+        && let Ok(Some(next)) = timeout_at(until, requests.next()).await
+    {
+        request = next;
+    }
+    Some(request)
+}
+
 /// Sends openraft's appends until openraft ends them or the stream breaks. Heartbeats are appends
 /// without entries. They get a higher priority, so that they do not wait for large appends.
 async fn send_appends(
     shard: ShardId,
-    mut requests: impl Stream<Item = AppendEntriesRequest<Types>> + Unpin,
+    requests: impl Stream<Item = AppendEntriesRequest<Types>> + Unpin,
     mut sink: Box<dyn FrameSink>,
     traffic: Arc<Traffic>,
 ) {
-    while let Some(request) = requests.next().await {
+    let mut requests = requests.fuse();
+    while let Some(request) = next_append(&mut requests).await {
         let last = request.entries.last().map(|entry| entry.log_id.index);
         let request = request.record();
         let kind = append_kind(&request);
@@ -376,5 +404,40 @@ impl RaftNetworkV2<Types> for Peer {
             closed = cancel => Err(StreamingError::Closed(closed)),
             sent = send => sent,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::stream::{iter, pending};
+
+    use super::*;
+    use crate::raft_types::Vote;
+
+    /// Returns an append without entries. The term identifies it.
+    fn notice(term: u64) -> AppendEntriesRequest<Types> {
+        AppendEntriesRequest {
+            vote: Vote::new_committed(term, 1),
+            prev_log_id: None,
+            entries: Vec::new(),
+            leader_commit: None,
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_the_last_notice_is_sent_after_the_delay() {
+        let start = Instant::now();
+        let mut requests = iter([notice(1), notice(2)]).chain(pending()).fuse();
+        let sent = next_append(&mut requests).await.unwrap();
+        assert_eq!((sent.vote, start.elapsed()), (notice(2).vote, NOTICE_DELAY));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn heartbeat_is_sent_at_once() {
+        let start = Instant::now();
+        let mut requests = iter([notice(1)]).fuse();
+        assert!(next_append(&mut requests).await.is_some());
+        assert!(next_append(&mut requests).await.is_none());
+        assert_eq!(start.elapsed(), Duration::ZERO);
     }
 }
