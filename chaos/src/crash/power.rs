@@ -27,8 +27,7 @@ pub(crate) fn tracker(dir: &Path) -> PathBuf {
 }
 
 /// Damages the part behind the last sync and returns the number of lost bytes. Returns `None` if the unsynced
-/// part is unknown: a journal is preallocated while its creator runs, or a newer one was just created, or
-/// nothing was synced yet.
+/// part is unknown: the database has begun another journal, or nothing was synced yet.
 pub(crate) fn strike(dir: &Path, how: PowerLoss, random: &mut StdRng) -> Result<Option<u64>> {
     let Ok(note) = std::fs::read(tracker(dir)) else {
         return Ok(None);

@@ -38,8 +38,8 @@ pub struct Options {
     pub network: Arc<dyn Network>,
     /// For tests of power loss: a file into which the node writes after each fsync how much of the
     /// journal is on disk. It contains the number in the journal's file name and the file's length
-    /// before the fsync, as two big-endian `u64`. (A new journal file is preallocated, so its
-    /// length is useful only after the node was opened again.)
+    /// before the fsync, as two big-endian `u64`. (If the database begins another journal file, this
+    /// file is preallocated. Its length is useful only after the node was opened again.)
     pub track_synced: Option<PathBuf>,
 }
 

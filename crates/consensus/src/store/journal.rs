@@ -146,6 +146,12 @@ pub(super) fn repair(database: &Path) -> Result<(), Error> {
     Ok(())
 }
 
+/// Removes the zeros that fjall reserves at the end of a new journal. All batches must be written completely.
+pub(super) fn remove_reserve(path: &Path) -> io::Result<()> {
+    let end = complete_batches(path)?.end;
+    File::options().write(true).open(path)?.set_len(end)
+}
+
 /// The complete batches at the beginning of a journal file.
 struct CompleteBatches {
     /// The end of the last one.

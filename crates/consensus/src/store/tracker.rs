@@ -23,6 +23,10 @@ impl SyncTracker {
             database: database.to_owned(),
             file: File::create(file)?,
         };
+        // With its reserve, the length of a new journal would not show how much was written.
+        if let Some((newest, _)) = tracker.position() {
+            super::journal::remove_reserve(&database.join(format!("{newest}.jnl")))?;
+        }
         if let Some(position) = tracker.position() {
             tracker.record(position);
         }
