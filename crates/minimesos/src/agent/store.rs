@@ -10,7 +10,8 @@
 //! meta/frameworks/FW/tasks/TASK.json       one task and its unacknowledged updates
 //! ```
 //!
-//! Files are replaced atomically, so a crash leaves either the old or the new version. Only the
+//! Each line of a file is a version of its record, and the last complete one is valid. So a crash
+//! leaves either the old or the new version. Files are created and replaced atomically. Only the
 //! agent's id is synced to disk. The rest is useless after a crash of the machine, because the
 //! executors are gone, too.
 
@@ -20,7 +21,10 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 use serde::Serialize;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
+
+/// A file of this size is replaced instead of extended.
+const MAX_FILE_BYTES: u64 = 64 << 10;
 
 /// Cannot read or write the agent's state.
 #[derive(Debug, thiserror::Error)]
@@ -121,7 +125,9 @@ impl Store {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(io_error("read", path)(error)),
         };
-        serde_json::from_slice(&bytes)
+        let mut lines = bytes.rsplit(|byte| *byte == b'\n');
+        let last = lines.find(|line| serde_json::from_slice::<IgnoredAny>(line).is_ok());
+        serde_json::from_slice(last.unwrap_or(&bytes))
             .map(Some)
             .map_err(|source| StoreError::Corrupt {
                 path: path.to_owned(),
@@ -134,6 +140,14 @@ impl Store {
             path: path.to_owned(),
             source,
         })?;
+        // ext4 starts a write to disk for each replaced file (`auto_da_alloc` in ext4(5)), which delays launches.
+        if !durable
+            && let Ok(mut file) = File::options().append(true).open(path)
+            && file.metadata().is_ok_and(|it| it.len() < MAX_FILE_BYTES)
+        {
+            let line = [b"\n", &bytes[..]].concat();
+            return file.write_all(&line).map_err(io_error("write", path));
+        }
         let partial = path.with_extension("partial");
         let create = || {
             let mut file = File::create(&partial)?;
@@ -353,6 +367,26 @@ mod tests {
         fs::write(partial, "{").unwrap();
         let loaded = store.load::<u32, u32, u32>().unwrap();
         assert_eq!(loaded[0].tasks, vec![1]);
+    }
+
+    #[test]
+    fn last_complete_version_is_loaded() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Store::open(dir.path()).unwrap();
+        let path = store.task_file("fw", "t");
+        for version in ["first", "second", "interrupted"] {
+            store.set_task("fw", "t", &version).unwrap();
+        }
+        let bytes = fs::read(&path).unwrap();
+        fs::write(&path, &bytes[..bytes.len() - 3]).unwrap();
+        assert_eq!(Store::read::<String>(&path).unwrap().unwrap(), "second");
+
+        for version in 0..200 {
+            let record = format!("{version:1000}");
+            store.set_task("fw", "t", &record).unwrap();
+            assert_eq!(Store::read(&path).unwrap(), Some(record));
+        }
+        assert!(fs::metadata(&path).unwrap().len() < 2 * MAX_FILE_BYTES);
     }
 
     #[test]
