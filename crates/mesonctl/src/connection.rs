@@ -59,6 +59,13 @@ pub(crate) fn http(target: &Target, timeout: Duration) -> Result<reqwest::Client
             return Err(invalid_ca("the file contains no certificate"));
         }
         builder = builder.tls_certs_only(certificates);
+    } else if target
+        .urls
+        .iter()
+        .all(|url| url.starts_with("http://127.0.0.1:"))
+    {
+        // Reading the authorities of the operating system takes longer than most requests.
+        builder = builder.tls_certs_only([]);
     }
     if let Some(token) = &target.token {
         let mut value = HeaderValue::from_str(&format!("Bearer {token}"))
