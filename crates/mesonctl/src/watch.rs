@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use indicatif::{MultiProgress, ProgressBar, ProgressStyle};
 use meson_protocol::api::{EventView, RunDetail};
+use tokio::time::Instant;
 
 use crate::client::Client;
 use crate::failure::Failure;
@@ -14,9 +15,8 @@ use crate::{failures, show};
 
 /// Maximum time that a request waits for new events.
 const POLL_SECONDS: u64 = 2;
-/// Minimum time between two updates of the screen, at first and later. The end of a short run is shown at once, and a
-/// large run has new events all the time.
-const FIRST_INTERVAL: Duration = Duration::from_millis(10);
+/// Minimum time between two updates of the screen, because a large run has new events all the time. At first it is a tenth
+/// of the time since the start, so that the end of a short run is shown at once.
 const INTERVAL: Duration = Duration::from_millis(200);
 /// Maximum number of attempts that are shown.
 const MAX_LINES: usize = 20;
@@ -28,7 +28,7 @@ pub(crate) async fn follow(client: &Client, run: &str, json: bool) -> Result<Run
     // The client allows each coordinator at least this part of its time limit.
     let wait = POLL_SECONDS.min(client.timeout().as_secs() / 4);
     let mut after = 0;
-    let mut interval = FIRST_INTERVAL;
+    let start = Instant::now();
     loop {
         let detail: RunDetail = client.get(&path, &[]).await?;
         screen.draw(&detail);
@@ -37,8 +37,7 @@ pub(crate) async fn follow(client: &Client, run: &str, json: bool) -> Result<Run
             failures::print_run(client, &detail, json).await?;
             return Ok(detail);
         }
-        tokio::time::sleep(interval).await;
-        interval = (interval * 2).min(INTERVAL);
+        tokio::time::sleep(INTERVAL.min(start.elapsed() / 10)).await;
         let query = [
             ("after", after.to_string()),
             ("limit", "1000".to_owned()),
