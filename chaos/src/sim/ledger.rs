@@ -17,7 +17,7 @@ use tokio::time::sleep;
 
 use super::{
     Report,
-    node::{Link, Services, options},
+    node::{Link, Release, Services, options},
     wire::{Place, Process, Wire},
     world::{Start, World, simulate},
 };
@@ -135,7 +135,7 @@ pub(super) fn run(seed: u64) -> Report {
     let clients = Clients::default();
     let known = clients.clone();
     let program = Box::new(move |start| serve(start, known.clone()).boxed_local());
-    simulate(seed, NODES, NODES, program, |world| {
+    simulate(seed, NODES, NODES, Release::Present, program, |world| {
         let commands = write_and_check(world, &clients)?;
         Ok(format!("{commands} commands"))
     })

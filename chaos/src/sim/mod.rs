@@ -12,13 +12,16 @@
 //! processes of steps and the moment of a power loss are simulated. `README.md` lists the parts that are left out.
 //!
 //! * `ledger`: consensus alone. `runs`: whole coordinators. `tasks`: attempts, their broker and Mesos, without a runtime.
+//! * `client`: requests to coordinators. `operator`: upgrades and changes of members.
 //! * `wire`: messages between processes, with delays, cuts and broken connections.
 //! * `world`: runs the processes in turn, and injects faults.
 
+mod client;
 mod host;
 mod ledger;
 mod mesos;
 mod node;
+mod operator;
 mod pool;
 mod runs;
 mod tasks;
@@ -70,7 +73,7 @@ impl Subject {
 }
 
 /// The result of a simulation.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Report {
     pub seed: u64,
     /// Simulated milliseconds.

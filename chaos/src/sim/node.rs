@@ -14,6 +14,7 @@ use meson_consensus::{
     ClusterId, ConsensusNode, FrameStream, Member, Network, NetworkError, NodeId, Options,
     PeerRequest, ShardId, Timing,
 };
+use meson_core::version::ClusterVersion;
 use meson_engine::{Coordinators, Engine, PeerLink, PeerTraffic, bootstrap::History};
 use tokio::time::timeout;
 
@@ -56,6 +57,25 @@ pub(super) enum Request {
     LoseData,
     /// It was removed from the cluster, so its process ends forever.
     Remove,
+    /// It restarts with this release.
+    Install(Release),
+}
+
+/// The release that a node runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Release {
+    Previous,
+    Present,
+}
+
+impl Release {
+    /// Returns the newest cluster version that it supports.
+    pub(super) fn version(self) -> ClusterVersion {
+        match self {
+            Self::Previous => ClusterVersion(ClusterVersion::NEWEST.0 - 1),
+            Self::Present => ClusterVersion::NEWEST,
+        }
+    }
 }
 
 impl Nodes {

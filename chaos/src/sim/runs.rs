@@ -8,15 +8,15 @@ use std::{
 };
 
 use anyhow::{Result, ensure};
-use futures::future::{FutureExt, try_join_all};
+use futures::future::{FutureExt, join, try_join_all};
 use meson_broker::{Brokers, Settings};
 use meson_consensus::{ConsensusNode, NodeId, Options, SnapshotPolicy};
 use meson_core::{clock::Clock, definition::Replication, ids::RunId, units::Timestamp};
 use meson_engine::{
-    Coverage, Engine, EngineError, EngineOptions, ErrorKind, Group, Layout, ShardMachine,
-    Submitter,
+    Coverage, Engine, EngineError, EngineOptions, ErrorKind, Group, Layout, Submitter,
     bootstrap::{BootstrapError, Newcomer, check_data, record_first_data},
     clock::{SteadyClock, TokioClock},
+    machine::stored_version,
 };
 use meson_protocol::{
     api::{EventView, RunSummary, SubmitRun},
@@ -24,16 +24,15 @@ use meson_protocol::{
 };
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use serde_json::Value;
-use tokio::{
-    task::spawn_local,
-    time::{sleep, timeout},
-};
+use tokio::{task::spawn_local, time::sleep};
 
 use super::{
     Report,
-    node::{Directory, Link, Request, Services, member, options},
+    client::{Client, FOUNDERS, NODES},
+    node::{Directory, Link, Release, Request, Services, options},
+    operator::Operator,
     pool::{Cluster, SimulatedPool},
-    wire::{Place, Process, Wire},
+    wire::Wire,
     world::{EPOCH, Start, World, simulate},
 };
 use crate::{
@@ -42,10 +41,6 @@ use crate::{
     load::{SCHEDULED, Workload, schedule},
 };
 
-/// The first members of the cluster.
-const FOUNDERS: u64 = 3;
-/// With the node that joins later.
-const NODES: u64 = FOUNDERS + 1;
 const SHARDS: u16 = 2;
 const AGENTS: usize = 2;
 const FAULTS: u32 = 6;
@@ -54,6 +49,8 @@ const WORKFLOWS: [&str; 12] = [
     "chain", "choice", "computed", "diamond", "fan", "flaky", "gang", "nested", "pair", "quick",
     "race", "rounds",
 ];
+/// Time for the schedule to start the runs that it has missed.
+const CATCH_UP: Duration = Duration::from_secs(2);
 /// Milliseconds that the cluster has to end all runs after the last fault.
 const RECOVERY: u64 = 180_000;
 /// Milliseconds that all replicas have to become equal after the last run.
@@ -102,17 +99,23 @@ async fn serve(start: Start, cluster: Cluster) {
         return;
     }
     let (start_mode, incarnation) = started(start.node, decided);
+    // With a short log, other nodes often need a snapshot.
+    let entries = if start.seed.is_multiple_of(2) {
+        50
+    } else {
+        200
+    };
     let options = Options {
         start_mode,
         incarnation,
         snapshots: SnapshotPolicy {
-            every_entries: 200,
+            every_entries: entries,
             every_log_bytes: 1 << 20,
-            keep_entries: 20,
+            keep_entries: entries / 10,
         },
         ..options
     };
-    let opened = ConsensusNode::open(start.shards(), options, Arc::new(ShardMachine)).await;
+    let opened = ConsensusNode::open(start.shards(), options, Arc::new(start.release)).await;
     let consensus = started(start.node, opened);
     started(start.node, check_data(&consensus, &start.data));
     spawn_local(record_first_data(consensus.clone(), start.data.clone()));
@@ -133,6 +136,7 @@ async fn serve(start: Start, cluster: Cluster) {
         };
         options.layout = Layout::new(vec![group("eu"), group("us")]).ok();
     }
+    options.newest_version = start.release.version();
     options.peers = start.link.clone();
     options.brokers = Some(Arc::new(Brokers(vec![Arc::new(SimulatedPool {
         wire,
@@ -163,82 +167,63 @@ fn started<T, E: Display>(node: u64, result: Result<T, E>) -> T {
     }
 }
 
-/// Asks a node.
-async fn ask<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
-    wire: &Wire,
-    own: Process,
-    directory: &Directory,
-    node: u64,
-    question: impl FnOnce(Engine) -> F + Send + 'static,
-) -> Option<T> {
-    let directory = directory.clone();
-    let answer = wire.call(own, Place::Node(node), 1, move |reply| {
-        let engine = directory.get(node).and_then(|services| services.engine);
-        if let Some(engine) = engine {
-            spawn_local(async move { reply.send(1, question(engine).await) });
-        }
-    });
-    timeout(Duration::from_secs(12), answer)
-        .await
-        .ok()
-        .flatten()
-}
-
-/// Asks one node after the other, until one confirms.
-async fn insist<F: Future<Output = bool> + Send + 'static>(
-    wire: &Wire,
-    own: Process,
-    directory: &Directory,
-    request: impl Fn(Engine) -> F + Clone + Send + 'static,
-) {
-    for turn in 0.. {
-        let answer = ask(wire, own, directory, turn % NODES + 1, request.clone());
-        if answer.await == Some(true) {
-            return;
-        }
-        sleep(Duration::from_millis(200)).await;
-    }
-}
-
-/// Adds a node to the cluster, then removes one, perhaps because it has lost its data.
-async fn change_members(wire: Wire, own: Process, directory: Directory, seed: u64) {
-    let mut random = StdRng::seed_from_u64(seed);
-    let new = FOUNDERS + 1;
-    for (node, is_added) in [(new, true), (random.random_range(1..=new), false)] {
-        sleep(Duration::from_millis(random.random_range(0..15_000))).await;
-        if !is_added && random.random_ratio(1, 2) {
-            directory.lock().requests.push((node, Request::LoseData));
-            sleep(Duration::from_millis(random.random_range(0..3_000))).await;
-        }
-        insist(&wire, own, &directory, move |engine| async move {
-            let id = NodeId::new(node);
-            if is_added {
-                return engine.join(id, member(node, "")).await.is_ok();
-            }
-            let removed = engine.remove(id).await;
-            removed.is_ok() || engine.cluster().nodes.iter().all(|it| it.id != node)
-        })
-        .await;
-        if !is_added {
-            directory.lock().requests.push((node, Request::Remove));
-        }
-    }
-}
-
 /// Submits runs, and reads them when the load is over.
-async fn load(wire: Wire, own: Process, directory: Directory, clients: Clients, seed: u64) {
-    let changes = change_members(wire.clone(), own, directory.clone(), seed);
-    let changes = spawn_local(changes);
+async fn load(client: Client, clients: Clients, installed: Release, seed: u64) {
     let mut random = StdRng::seed_from_u64(seed);
     let workload = match Workload::compile() {
         Ok(workload) => workload,
         Err(error) => panic!("{error:#}"),
     };
-    insist(&wire, own, &directory, |engine| async move {
+    // The present code treats a shard without a version as a new one of the present release.
+    while installed == Release::Previous && !has_versions(&client.directory) {
+        sleep(Duration::from_millis(100)).await;
+    }
+    let operator = Operator {
+        client: client.clone(),
+        random: StdRng::seed_from_u64(random.random()),
+    };
+    // The cluster refuses a schedule until its upgrade is finished.
+    let deploy = client.insist(|engine| async move {
         let deployed = engine.deploy(schedule::request(), Submitter::default());
         deployed.await.is_ok()
+    });
+    let users = async {
+        join(deploy, submit(&client, &clients, &workload, random)).await;
+        let over = Timestamp(EPOCH + client.wire.now());
+        sleep(CATCH_UP).await;
+        let pause =
+            |engine: Engine| async move { engine.pause_workflow(SCHEDULED, "", "").await.is_ok() };
+        client.insist(pause).await;
+        over
+    };
+    let (over, ()) = join(Box::pin(users), operator.work(installed)).await;
+    for node in (1..=NODES).cycle() {
+        sleep(Duration::from_millis(500)).await;
+        if let Some(Some(mut end)) = client.ask(node, read).await {
+            // A node that starts with a clock ahead also starts runs for later times. The pause interrupts this.
+            let is_later = |time: &str| time.parse().is_ok_and(|time: Timestamp| time > over);
+            end.scheduled.retain(|time| !is_later(time));
+            clients.lock().end = Some(end);
+            break;
+        }
+    }
+    std::future::pending::<()>().await;
+}
+
+/// Returns whether a node has a cluster version in each shard.
+fn has_versions(directory: &Directory) -> bool {
+    let nodes = directory.lock();
+    nodes.running.values().any(|node| {
+        node.consensus
+            .shards()
+            .iter()
+            .all(|shard| matches!(stored_version(shard).now_or_never(), Some(Ok(Some(_)))))
     })
-    .await;
+}
+
+/// Submits runs until the faults are over.
+async fn submit(client: &Client, clients: &Clients, workload: &Workload, mut random: StdRng) {
+    let wire = &client.wire;
     let mut number = 0;
     while !clients.lock().is_over {
         number += 1;
@@ -257,24 +242,22 @@ async fn load(wire: Wire, own: Process, directory: Directory, clients: Clients, 
             let (run, request) = (run.clone(), request.clone());
             let workflow = workflow.to_owned();
             clients.note(
-                &wire,
+                wire,
                 What::Asked {
                     run: run.clone(),
                     workflow,
                     node,
                 },
             );
-            let answer = ask(&wire, own, &directory, node, |engine| async move {
-                engine.submit(request).await
-            });
+            let answer = client.ask(node, |engine| async move { engine.submit(request).await });
             match answer.await {
                 Some(Ok(_)) => {
-                    clients.note(&wire, What::Acknowledged { run, node });
+                    clients.note(wire, What::Acknowledged { run, node });
                     break;
                 }
                 Some(Err(error)) if error.kind() == ErrorKind::BadInput => {
                     let reason = error.to_string();
-                    clients.note(&wire, What::Refused { run, reason });
+                    clients.note(wire, What::Refused { run, reason });
                     break;
                 }
                 _ => sleep(Duration::from_millis(100)).await,
@@ -282,22 +265,6 @@ async fn load(wire: Wire, own: Process, directory: Directory, clients: Clients, 
         }
         sleep(Duration::from_millis(random.random_range(0..1_500))).await;
     }
-    insist(&wire, own, &directory, |engine| async move {
-        engine.pause_workflow(SCHEDULED, "", "").await.is_ok()
-    })
-    .await;
-    if changes.await.is_err() {
-        panic!("the change of members panicked");
-    }
-    for turn in 0.. {
-        sleep(Duration::from_millis(500)).await;
-        let end = ask(&wire, own, &directory, turn % NODES + 1, read).await;
-        if let Some(Some(end)) = end {
-            clients.lock().end = Some(end);
-            break;
-        }
-    }
-    std::future::pending::<()>().await;
 }
 
 /// Reads all runs. `None`: some have not ended.
@@ -357,9 +324,13 @@ pub(super) fn run(seed: u64) -> Report {
     let cluster = Cluster::new(EPOCH, AGENTS, StdRng::seed_from_u64(seed));
     let pool = cluster.clone();
     let program = Box::new(move |start| serve(start, pool.clone()).boxed_local());
-    simulate(seed, FOUNDERS, NODES, program, |world| {
+    let installed = match seed % 4 {
+        0 => Release::Previous,
+        _ => Release::Present,
+    };
+    simulate(seed, FOUNDERS, NODES, installed, program, |world| {
         world.add_mesos(cluster);
-        let runs = run_and_check(world)?;
+        let runs = run_and_check(world, installed)?;
         Ok(format!("{runs} runs"))
     })
 }
@@ -394,17 +365,24 @@ fn are_equal(replicas: &[Replica]) -> bool {
 }
 
 /// Returns the number of runs.
-fn run_and_check(world: &mut World) -> Result<u64> {
+fn run_and_check(world: &mut World, installed: Release) -> Result<u64> {
     let clients = Clients::default();
     let known = clients.clone();
-    world.add_clients(|wire, own, directory, seed| load(wire, own, directory, known, seed))?;
+    world.add_clients(|wire, own, directory, seed| {
+        let client = Client {
+            wire,
+            own,
+            directory,
+        };
+        load(client, known, installed, seed)
+    })?;
     world.trouble(FAULTS)?;
     clients.lock().is_over = true;
     let limit = world.now + RECOVERY;
     while clients.lock().end.is_none() {
         ensure!(
             world.now < limit,
-            "some runs do not end, or the members do not change"
+            "some runs do not end, or the operator cannot finish an upgrade or a change of members"
         );
         world.pass(500)?;
     }

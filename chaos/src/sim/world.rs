@@ -20,7 +20,7 @@ use super::{
     Report, Timeline,
     host::Host,
     mesos::Mesos,
-    node::{Directory, Link, Request, copy_folder},
+    node::{Directory, Link, Release, Request, copy_folder},
     pool::Cluster,
     wire::{Place, Process, Wire},
 };
@@ -40,6 +40,7 @@ const MEMORY: &str = "/dev/shm";
 /// Everything that the process of a node gets when it starts.
 pub(super) struct Start {
     pub(super) node: u64,
+    pub(super) release: Release,
     pub(super) link: Arc<Link>,
     /// Its data folder.
     pub(super) data: PathBuf,
@@ -77,6 +78,7 @@ fn shards(data: &Path) -> PathBuf {
 pub(super) type Program = Box<dyn Fn(Start) -> LocalBoxFuture<'static, ()>>;
 
 struct Node {
+    release: Release,
     data: PathBuf,
     clock: MachineClock,
     /// `None`: it was killed.
@@ -119,10 +121,10 @@ impl Fault {
             Self::Cut(directions) if directions.iter().any(|(_, to)| *to == Place::Mesos) => {
                 "node cut off from Mesos"
             }
-            Self::Cut(directions) => match directions.len() {
-                1 => "one direction between two nodes cut",
-                2 => "one direction of a node cut",
-                _ => "node isolated",
+            Self::Cut(directions) => match directions[..] {
+                [_] => "one direction between two nodes cut",
+                [(from, to), ..] if directions.contains(&(to, from)) => "node isolated",
+                _ => "one direction of a node cut",
             },
             Self::Master => "Mesos master killed",
             Self::Agent(_, false) => "agent killed",
@@ -135,14 +137,17 @@ impl Fault {
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Kill(victims, _) => write!(f, "{victims:?}"),
+            Self::Kill(victims, _) => {
+                let texts = victims.iter().map(|node| format!("node {node}"));
+                f.write_str(&texts.collect::<Vec<_>>().join(", "))
+            }
             Self::Pause(node) => write!(f, "node {node}"),
             Self::Clock(node, ms) => write!(f, "node {node}, {ms} ms"),
             Self::Cut(directions) => {
                 let texts = directions.iter().map(|(from, to)| format!("{from} → {to}"));
                 f.write_str(&texts.collect::<Vec<_>>().join(", "))
             }
-            Self::Master => Ok(()),
+            Self::Master => f.write_str("master"),
             Self::Agent(agent, _) | Self::Executor(agent) => write!(f, "agent {agent}"),
         }
     }
@@ -173,10 +178,11 @@ pub(super) fn simulate(
     seed: u64,
     founders: u64,
     nodes: u64,
+    release: Release,
     program: Program,
     play: impl FnOnce(&mut World) -> Result<String>,
 ) -> Report {
-    let mut world = match World::new(seed, founders, nodes, program) {
+    let mut world = match World::new(seed, founders, nodes, release, program) {
         Ok(world) => world,
         Err(error) => return Report::new(seed, 0, Timeline::default(), 0, Err(error)),
     };
@@ -186,7 +192,13 @@ pub(super) fn simulate(
 }
 
 impl World {
-    fn new(seed: u64, founders: u64, nodes: u64, program: Program) -> Result<Self> {
+    fn new(
+        seed: u64,
+        founders: u64,
+        nodes: u64,
+        release: Release,
+        program: Program,
+    ) -> Result<Self> {
         let mut random = StdRng::seed_from_u64(seed);
         let slowest = *[2, 4, 12].choose(&mut random).unwrap_or(&2);
         let wire = Wire::new(StdRng::seed_from_u64(random.random()), TICK..=slowest);
@@ -223,6 +235,7 @@ impl World {
         for node in 1..=nodes {
             let data = world.next_folder(node)?;
             let new = Node {
+                release,
                 data,
                 clock: MachineClock::default(),
                 running: None,
@@ -262,6 +275,7 @@ impl World {
             };
             let main = (self.program)(Start {
                 node: number,
+                release: node.release,
                 link: Arc::new(link),
                 data: node.data.clone(),
                 seed: self.random.random(),
@@ -361,6 +375,17 @@ impl World {
                 }
                 self.start(node)?;
             }
+            Request::Install(release) => {
+                let name = match release {
+                    Release::Previous => "node downgraded",
+                    Release::Present => "node upgraded",
+                };
+                self.timeline.fault(self.now, name, format!("node {node}"));
+                if let Some(node) = self.nodes.get_mut(&node) {
+                    node.release = release;
+                }
+                self.start(node)?;
+            }
             Request::Remove => {
                 let name = "member replaced";
                 self.timeline.fault(self.now, name, format!("node {node}"));
@@ -437,8 +462,10 @@ impl World {
                 if how == PowerLoss::Cut {
                     fs::write(tracker(&shards), synced)?;
                 }
-                let lost = strike(&shards, how, &mut self.random)?;
-                self.note(format!("node {number} lost {lost:?} bytes"));
+                if let Some(lost @ 1..) = strike(&shards, how, &mut self.random)? {
+                    let text = format!("node {number}, {lost} bytes");
+                    self.timeline.fault(self.now, "unsynced writes lost", text);
+                }
             }
             host.kill();
         }

@@ -1,0 +1,60 @@
+//! Sends requests to simulated coordinators, as `mesonctl` does.
+
+use std::time::Duration;
+
+use meson_engine::Engine;
+use tokio::{
+    task::spawn_local,
+    time::{sleep, timeout},
+};
+
+use super::{
+    node::Directory,
+    wire::{Place, Process, Wire},
+};
+
+/// The first members of the cluster.
+pub(super) const FOUNDERS: u64 = 3;
+/// With the node that joins later.
+pub(super) const NODES: u64 = FOUNDERS + 1;
+
+/// Longer than a coordinator waits for a leader.
+const TIMEOUT: Duration = Duration::from_secs(12);
+
+#[derive(Clone)]
+pub(super) struct Client {
+    pub(super) wire: Wire,
+    pub(super) own: Process,
+    pub(super) directory: Directory,
+}
+
+impl Client {
+    /// Sends a request to a node. `None`: it does not answer.
+    pub(super) async fn ask<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
+        &self,
+        node: u64,
+        request: impl FnOnce(Engine) -> F + Send + 'static,
+    ) -> Option<T> {
+        let (directory, to) = (self.directory.clone(), Place::Node(node));
+        let answer = self.wire.call(self.own, to, 1, move |reply| {
+            let engine = directory.get(node).and_then(|services| services.engine);
+            if let Some(engine) = engine {
+                spawn_local(async move { reply.send(1, request(engine).await) });
+            }
+        });
+        timeout(TIMEOUT, answer).await.ok().flatten()
+    }
+
+    /// Sends a request to one node after the other, until one returns `true`.
+    pub(super) async fn insist<F: Future<Output = bool> + Send + 'static>(
+        &self,
+        request: impl Fn(Engine) -> F + Clone + Send + 'static,
+    ) {
+        for node in (1..=NODES).cycle() {
+            if self.ask(node, request.clone()).await == Some(true) {
+                return;
+            }
+            sleep(Duration::from_millis(200)).await;
+        }
+    }
+}
