@@ -4,7 +4,7 @@ use std::{
     cell::Cell,
     collections::BTreeMap,
     fmt,
-    io::BufRead,
+    io::{BufRead, IsTerminal},
     process::{Command, ExitCode, Stdio},
     sync::{
         Mutex, PoisonError,
@@ -13,15 +13,18 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use clap::Parser;
 use comfy_table::{Table, presets::UTF8_HORIZONTAL_ONLY};
 use meson_chaos::sim::{Report, Subject, now, prepare, simulate};
+use rustix::process::{Resource, Rlimit, setrlimit};
 use tokio::time::Instant;
 use tracing_subscriber::{EnvFilter, fmt::format::Writer, fmt::time::FormatTime};
 
 /// Simulations of tasks take milliseconds, so a process runs many of them.
 const TASKS_AT_ONCE: u64 = 200;
+/// Limits of a process that simulates, in seconds and bytes. Only an endless loop reaches them.
+const LIMITS: [(Resource, u64); 2] = [(Resource::Cpu, 1_800), (Resource::Data, 4 << 30)];
 /// The stack of the thread that simulates.
 const STACK: usize = 64 << 20;
 
@@ -32,7 +35,7 @@ struct Arguments {
     #[arg(long, conflicts_with = "seeds")]
     seed: Option<u64>,
     /// Simulate this many seeds, several at the same time
-    #[arg(long, default_value_t = 100)]
+    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
     seeds: u64,
     /// The first of these seeds; chosen at random by default
     #[arg(long)]
@@ -41,7 +44,7 @@ struct Arguments {
     #[arg(long, value_parser = subject)]
     subject: Option<Subject>,
     /// Print the log of the coordinators, with the simulated time; MESON_LOG selects its parts
-    #[arg(long)]
+    #[arg(long, requires = "seed", conflicts_with = "seeds")]
     trace: bool,
     /// Stop at the first violation
     #[arg(long)]
@@ -86,6 +89,13 @@ unsafe extern "C" fn getrandom(buffer: *mut u8, bytes: usize, _: u32) -> isize {
 
 fn main() -> Result<ExitCode> {
     let arguments = Arguments::parse();
+    if arguments.seed.is_some() {
+        for (resource, limit) in LIMITS {
+            let (current, maximum) = (Some(limit), Some(limit));
+            // Fails only if a lower limit exists.
+            let _ = setrlimit(resource, Rlimit { current, maximum });
+        }
+    }
     if let Some(count) = arguments.reports {
         let seed = arguments.seed.context("--reports needs --seed")?;
         let subject = arguments.subject.context("--reports needs --subject")?;
@@ -167,6 +177,7 @@ fn one(subjects: &[Subject], seed: u64, trace: bool) -> Result<ExitCode> {
     // A log must not change the simulation, so there always is one.
     tracing_subscriber::fmt()
         .with_env_filter(EnvFilter::new(if trace { &filter } else { "off" }))
+        .with_ansi(std::io::stdout().is_terminal())
         .with_timer(Simulated)
         .init();
     for subject in subjects {
@@ -269,13 +280,17 @@ fn run_process(subject: Subject, seed: u64, count: u64) -> Result<Vec<Report>> {
         .context("cannot start a simulation")?;
     let lines = output.stdout.lines();
     let reports = lines.map(|line| Ok(serde_json::from_str(&line?)?));
-    let reports = reports.collect::<Result<Vec<Report>>>()?;
-    ensure!(
-        reports.len() as u64 == count,
-        "the simulation of {} with seed {} ended with {}",
-        subject.name(),
-        seed + reports.len() as u64,
-        output.status
-    );
+    let mut reports = reports.collect::<Result<Vec<Report>>>()?;
+    if (reports.len() as u64) < count {
+        let problem = format!(
+            "the simulation crashed or ran in an endless loop ({})",
+            output.status
+        );
+        reports.push(Report {
+            seed: seed + reports.len() as u64,
+            problem: Some(problem),
+            ..Report::default()
+        });
+    }
     Ok(reports)
 }
