@@ -205,7 +205,7 @@ async fn wide(table: &mut Table, data: Option<&Path>) -> anyhow::Result<()> {
         let per = took.as_secs_f64() * 1e6 / f64::from(width);
         let figure = format!("{width} iterations in one run");
         let goal = if width == 30_000 {
-            "< 3 s, cost flat"
+            "< 2 s, cost flat"
         } else {
             ""
         };
@@ -216,17 +216,5 @@ async fn wide(table: &mut Table, data: Option<&Path>) -> anyhow::Result<()> {
         );
         bench.close().await;
     }
-    table.add("peak memory of this process", peak_memory()?, "< 100 MB");
     Ok(())
-}
-
-/// Returns the largest resident set until now (VmHWM in proc_pid_status(5)).
-fn peak_memory() -> anyhow::Result<String> {
-    let status = std::fs::read_to_string("/proc/self/status")?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
-    let kib: u64 = line
-        .and_then(|line| line.split_whitespace().next())
-        .context("VmHWM is there")?
-        .parse()?;
-    Ok(format!("{} MB", kib / 1024))
 }

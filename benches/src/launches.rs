@@ -1,16 +1,19 @@
 //! The way of a task from its request to its end, on Mesos and on Kubernetes.
 
 use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use meson_core::units::Timestamp;
 use meson_tests::kubernetes::Kubernetes;
-use meson_tests::{DEADLINE, Dev};
+use meson_tests::{DEADLINE, Dev, text};
 
-use crate::figures::{Table, ms, quantile};
+use crate::figures::{Table, ms, quantile, timed};
 
-const STEPS: usize = 20;
+const STEPS: u32 = 20;
+/// Steps of a run whose whole time is measured.
+const MANY: u32 = 1_000;
 
 /// Events in the history of a run, with the stage that ends there.
 const STAGES: [(&str, &str); 5] = [
@@ -35,7 +38,10 @@ type Times = BTreeMap<String, Timestamp>;
 
 /// Adds the time of a step that does nothing. Kubernetes reports only the end of such a short process.
 pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
-    let on_mesos = whole(&run(&Dev::start(&[]), "true")?);
+    let dev = Dev::start(&[]);
+    let on_mesos = whole(&run(&dev, "true")?);
+    whole_runs(table, &dev)?;
+    drop(dev);
     table.add("a step that does nothing, on Mesos", ms(on_mesos), "");
     let Some(cluster) = Kubernetes::start() else {
         return Ok(());
@@ -44,6 +50,38 @@ pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
     let there = whole(&run(&Dev::with_pools_at(&cluster.host(), &pool), "true")?);
     table.add("the same on Kubernetes", ms(there), "");
     Ok(())
+}
+
+/// Adds the times of whole runs on a warm agent, as a user sees them.
+fn whole_runs(table: &mut Table, dev: &Dev) -> anyhow::Result<()> {
+    let each = run_and_wait(dev, &workflow(dev, "true", MANY, 1))? / MANY;
+    table.add("process steps, one after the other", ms(each), "8 ms");
+
+    let all = run_and_wait(dev, &workflow(dev, "true", MANY, 32))?;
+    let rate = f64::from(MANY) / all.as_secs_f64();
+    table.add("launches per second", format!("{rate:.0}"), "300");
+
+    let short = workflow(dev, "sleep 0.06", 1, 1);
+    let times = (0..STEPS).map(|_| run_and_wait(dev, &short));
+    let took = quantile(&mut times.collect::<anyhow::Result<Vec<_>>>()?, 0.5);
+    table.add("mesonctl run --wait for a step of 60 ms", ms(took), "90 ms");
+    Ok(())
+}
+
+fn run_and_wait(dev: &Dev, file: &Path) -> anyhow::Result<Duration> {
+    let (output, took) = timed(|| dev.mesonctl(&["run", &file.to_string_lossy(), "--wait"]));
+    ensure!(output.status.success(), "{}", text(&output));
+    Ok(took)
+}
+
+/// Writes a workflow that repeats a command.
+fn workflow(dev: &Dev, command: &str, steps: u32, parallel: u32) -> PathBuf {
+    let file = format!(
+        r#"each = command(run = "{command}", resources = {{"cpus": 0.05, "mem": "32m"}})
+workflow(name = "launches", flow = for_each(over = {{"n": range({steps})}}, do = each, max_parallel = {parallel}))
+"#
+    );
+    dev.workflow("launches", &[("launches.star", &file)])
 }
 
 /// Adds the time of each stage on a warm agent.
@@ -74,11 +112,7 @@ fn median(steps: &[Times], from: &str, to: &str) -> Duration {
 
 /// Runs steps one after the other, and reads their times from the history.
 fn run(dev: &Dev, command: &str) -> anyhow::Result<Vec<Times>> {
-    let file = format!(
-        "each = command(run = \"{command}\")\n\
-         workflow(name = \"launches\", flow = for_each(over = {{\"n\": range({STEPS})}}, do = each, max_parallel = 1))\n"
-    );
-    let run = dev.submit(&dev.workflow("launches", &[("launches.star", &file)]), &[]);
+    let run = dev.submit(&workflow(dev, command, STEPS, 1), &[]);
     let ended = dev.ended(&run, DEADLINE);
     ensure!(ended["state"] == "succeeded", "the run failed: {ended:#}");
     let history = dev.try_json(&["history", &run])?;
@@ -92,6 +126,10 @@ fn run(dev: &Dev, command: &str) -> anyhow::Result<Vec<Times>> {
         let times = steps.entry(iteration).or_default();
         times.insert(kind.to_owned(), time.parse()?);
     }
-    ensure!(steps.len() == STEPS, "{} of {STEPS} steps ran", steps.len());
+    ensure!(
+        steps.len() == STEPS as usize,
+        "{} of {STEPS} steps ran",
+        steps.len()
+    );
     Ok(steps.into_values().collect())
 }

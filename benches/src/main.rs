@@ -30,7 +30,7 @@ use clap::Parser;
 #[derive(Parser)]
 struct Options {
     /// Measure only these parts.
-    #[arg(long, value_delimiter = ',', value_parser = ["matching", "offers", "scale", "engine", "launches", "functions", "history", "retention", "cluster", "regions", "interface", "peers"])]
+    #[arg(long, value_delimiter = ',', value_parser = ["matching", "offers", "scale", "engine", "launches", "functions", "history", "retention", "cluster", "memory", "regions", "interface", "peers"])]
     only: Vec<String>,
     /// Show how long each stage of a commit on three coordinators takes, and each stage of a launch. Measures nothing else.
     #[arg(long)]
@@ -50,7 +50,7 @@ struct Options {
     /// Number of short runs in `history` and `retention`. A million takes about ten minutes in each.
     #[arg(long, default_value_t = 100_000)]
     runs: usize,
-    /// How long `interface` keeps a page open to measure its memory.
+    /// How long `memory` keeps up its load, and `interface` keeps a page open.
     #[arg(long, default_value_t = 1)]
     minutes: u32,
     /// Folder with mesond, mesonctl, minimesos and meson-executor [default: the folder of this program].
@@ -104,6 +104,9 @@ fn main() -> anyhow::Result<()> {
     }
     if wanted("cluster") {
         cluster::measure_growth(&mut table, &plan)?;
+    }
+    if wanted("memory") {
+        cluster::measure_memory(&mut table, &plan, options.minutes)?;
     }
     if wanted("regions") {
         cluster::measure_regions(&mut table, &plan)?;

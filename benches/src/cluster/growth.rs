@@ -48,16 +48,20 @@ pub(super) async fn measure(table: &mut Table, plan: &Plan) -> anyhow::Result<()
     Ok(())
 }
 
-async fn one(plan: &Plan, nodes: u64, seed: u64) -> anyhow::Result<Round> {
-    let settings = Settings {
+/// Returns the settings of a cluster in one region.
+pub(super) fn settings(nodes: u64) -> Settings {
+    Settings {
         nodes,
         agents: 0,
         shards: SHARDS,
         direct: true,
         log: "warn".to_owned(),
         ..Settings::default()
-    };
-    let rig = Rig::start(plan, &settings, seed).await?;
+    }
+}
+
+async fn one(plan: &Plan, nodes: u64, seed: u64) -> anyhow::Result<Round> {
+    let rig = Rig::start(plan, &settings(nodes), seed).await?;
     // Warms up the cluster.
     rig.run(&chain(20), 50).await?;
     let idle = idle(&rig).await?;
@@ -118,9 +122,10 @@ fn lines() -> Vec<Line> {
             ["3 ms", "8 ms"],
             line("engine overhead per step, p99", "ms", 2, |it| it.alone.p99),
         ),
-        line("a proposal's commit, p50", "ms", 2, |it| {
-            it.alone.commit_p50
-        }),
+        goals(
+            ["", "1.5 ms"],
+            line("time of a commit, mean", "ms", 2, |it| it.alone.commit),
+        ),
         goals(
             ["20,000", "8,000"],
             line("no-op steps per second, many runs", "", 0, |it| {

@@ -3,6 +3,7 @@
 //! * [`rig`]: a running cluster.
 //! * [`phases`]: the measured loads.
 //! * [`growth`]: one, three and five nodes.
+//! * [`memory`]: three nodes, idle and under load.
 //! * [`regions`]: three distant regions.
 //! * [`mod@trace`]: the way of a log entry through three nodes.
 //! * [`interface`]: the pages that a coordinator serves, in a browser.
@@ -11,6 +12,7 @@
 
 mod growth;
 mod interface;
+mod memory;
 mod phases;
 mod regions;
 mod rig;
@@ -65,6 +67,10 @@ pub(crate) fn measure_growth(table: &mut Table, plan: &Plan) -> anyhow::Result<(
 
 pub(crate) fn measure_regions(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
     block_on(regions::measure(table, plan))
+}
+
+pub(crate) fn measure_memory(table: &mut Table, plan: &Plan, minutes: u32) -> anyhow::Result<()> {
+    block_on(memory::measure(table, plan, minutes))
 }
 
 pub(crate) fn trace(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {

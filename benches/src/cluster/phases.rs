@@ -54,8 +54,8 @@ pub(super) struct Steps {
     pub(super) p50: f64,
     pub(super) p99: f64,
     pub(super) mean: f64,
-    /// Time from a proposal to its commit, in milliseconds.
-    pub(super) commit_p50: f64,
+    /// Mean time from a proposal to its commit, in milliseconds.
+    pub(super) commit: f64,
     /// Encoded bytes of log entries sent to followers, per step.
     pub(super) entries: f64,
     /// Bytes in UDP packets per step, without the idle traffic.
@@ -78,16 +78,14 @@ pub(super) async fn steps(
         let value = since.quantile(name, share).context("it is counted")?;
         anyhow::Ok(value * 1000.0)
     };
+    let mean = |name| since.mean(name).unwrap_or_default() * 1000.0;
     let sent = since.sum("meson_peer_bytes_total", SENT) - idle.bytes * took;
     Ok(Steps {
         per_second: steps / took,
         p50: ms("meson_step_overhead_seconds", 0.5)?,
         p99: ms("meson_step_overhead_seconds", 0.99)?,
-        mean: since
-            .mean("meson_step_overhead_seconds")
-            .unwrap_or_default()
-            * 1000.0,
-        commit_p50: ms("meson_commit_seconds", 0.5)?,
+        mean: mean("meson_step_overhead_seconds"),
+        commit: mean("meson_commit_seconds"),
         entries: raft(&since, "append") / steps,
         bytes: sent.max(0.0) / steps,
     })

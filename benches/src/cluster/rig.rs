@@ -81,6 +81,20 @@ impl Rig {
             .sum()
     }
 
+    /// Returns the largest memory of a coordinator in MB. `field` is a name from proc_pid_status(5).
+    pub(super) fn memory(&self, field: &str) -> anyhow::Result<f64> {
+        let of_node = |node| {
+            let pid = self.cluster.pid(node)?;
+            let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+            let line = status.lines().find(|line| line.starts_with(field))?;
+            let kib: f64 = line.split_whitespace().nth(1)?.parse().ok()?;
+            Some(kib * 1_024.0 / 1e6)
+        };
+        let mut nodes = self.cluster.running().into_iter();
+        let largest = nodes.try_fold(0.0, |largest, node| Some(of_node(node)?.max(largest)));
+        largest.context("cannot read the memory of a coordinator")
+    }
+
     /// Submits runs to all nodes in turn and waits until the last one has ended.
     pub(super) async fn run(
         &self,
@@ -101,7 +115,7 @@ impl Rig {
                 bail!("a run was not accepted: {}", answer.text());
             }
         }
-        let deadline = Instant::now() + DEADLINE;
+        let start = Instant::now();
         loop {
             let since = self.read().await?.since(&before);
             let ended = since.sum("meson_runs_ended_total", "");
@@ -109,10 +123,11 @@ impl Rig {
             if ended >= runs as f64 || self.none_runs().await {
                 return Ok(since);
             }
-            if Instant::now() > deadline {
+            if start.elapsed() > DEADLINE {
                 bail!("{ended} of {runs} runs of {:?} have ended", definition.name);
             }
-            sleep(CHECK_INTERVAL).await;
+            // The checks compete with the load for processors. This pause makes a result late by 5 % at most.
+            sleep(CHECK_INTERVAL.max(start.elapsed() / 20)).await;
         }
     }
 

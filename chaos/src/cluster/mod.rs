@@ -25,7 +25,7 @@ use std::{
 
 use anyhow::{Context, Result, bail};
 use meson_tests::kubernetes::Kubernetes;
-use nix::sys::signal::Signal;
+use nix::{sys::signal::Signal, unistd::Pid};
 use tokio::{
     process::Command,
     time::{Instant, sleep},
@@ -518,6 +518,12 @@ impl Cluster {
     #[must_use]
     pub fn cpu_time(&self, node: u64) -> Option<Duration> {
         self.nodes.get(&node)?.cpu_time()
+    }
+
+    /// Returns the process of a running node.
+    #[must_use]
+    pub fn pid(&self, node: u64) -> Option<Pid> {
+        Some(self.nodes.get(&node)?.pid)
     }
 
     /// Returns the running nodes.

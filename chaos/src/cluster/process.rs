@@ -18,7 +18,7 @@ const TICK_MS: u64 = 10;
 /// A child process. Dropping it kills the process.
 pub(super) struct Process {
     child: Child,
-    pid: Pid,
+    pub(super) pid: Pid,
     pub(super) started: Instant,
 }
 
