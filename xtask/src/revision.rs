@@ -35,6 +35,9 @@ pub(crate) fn build(
     build.arg("--manifest-path").arg(source.join("Cargo.toml"));
     let folder = built.parent().context("the target folder has no parent")?;
     build.arg("--target-dir").arg(folder);
+    // Cargo keeps our packages apart only if the wrapper differs. Otherwise later builds would use the patched ones.
+    // https://doc.rust-lang.org/cargo/reference/config.html#buildrustc-workspace-wrapper
+    build.env("RUSTC_WORKSPACE_WRAPPER", "env");
     if release {
         build.arg("--release");
     }
