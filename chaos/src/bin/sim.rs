@@ -229,8 +229,7 @@ fn many(
             stop.fetch_or(finished.is_err(), SeqCst);
             let mut reports = reports.lock().unwrap_or_else(PoisonError::into_inner);
             for report in finished? {
-                if report.problem.is_some() {
-                    stop.fetch_or(arguments.until_violation, SeqCst);
+                if report.problem.is_some() && !stop.fetch_or(arguments.until_violation, SeqCst) {
                     let (name, seed) = (subject.name(), report.seed);
                     println!(
                         "{name} with seed {seed}:\n{report}\n  repeat: cargo xtask sim --subject {name} --seed {seed} --trace\n"
