@@ -50,6 +50,8 @@ struct Defect {
     text: String,
     /// The simulated part that finds it.
     subject: String,
+    /// The seed that last found it. The search begins there.
+    seed: String,
     /// The defect must be found within this many seeds.
     seeds: String,
 }
@@ -70,6 +72,7 @@ impl Defect {
                 .to_string_lossy()
                 .into_owned(),
             subject: value("subject:")?,
+            seed: value("seed:")?,
             seeds: value("seeds:")?,
             text: text.lines().next().unwrap_or_default().to_owned(),
         })
@@ -90,7 +93,7 @@ fn find_defects(release: bool) -> anyhow::Result<()> {
         let defect = Defect::read(patch)?;
         shell::say(format!("{}: {}", defect.name, defect.text));
         let mut run = program(&simulation);
-        run.args(["--until-violation", "--first", "1"])
+        run.args(["--until-violation", "--first", &defect.seed])
             .args(["--subject", &defect.subject, "--seeds", &defect.seeds])
             .env("MESON_DEFECT", &defect.name);
         if shell::run(&mut run).is_ok() {

@@ -1,4 +1,4 @@
-//! Simulated clusters with fresh seeds.
+//! Simulated clusters with fresh seeds, and with those that have found defects.
 
 use std::process::Command;
 
@@ -16,6 +16,35 @@ fn seed_repeats_a_simulation_exactly() {
     for subject in ["tasks", "consensus", "cluster"] {
         let one = ["--subject", subject, "--seed", "7", "--reports", "1"];
         assert_eq!(simulate(&one), simulate(&one), "{subject}");
+    }
+}
+
+#[test]
+fn seed_repeats_the_trace() {
+    let trace = || {
+        let text = simulate(&["--seed", "8", "--trace"]);
+        // Each simulation has a folder with a random name.
+        let words = text
+            .split_whitespace()
+            .filter(|it| !it.contains("meson-sim-"));
+        words.collect::<Vec<_>>().join(" ")
+    };
+    let first = trace();
+    assert!(first.contains("run ended"), "{first}");
+    assert_eq!(first, trace());
+}
+
+#[test]
+fn seeds_of_known_defects_have_no_violation() {
+    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/defects");
+    for patch in std::fs::read_dir(folder).unwrap() {
+        let text = std::fs::read_to_string(patch.unwrap().path()).unwrap();
+        let value = |key| {
+            text.lines()
+                .find_map(|line| line.strip_prefix(key))
+                .expect(key)
+        };
+        simulate(&["--subject", value("subject: "), "--seed", value("seed: ")]);
     }
 }
 
