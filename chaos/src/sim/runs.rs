@@ -15,7 +15,8 @@ use meson_core::{clock::Clock, definition::Replication, ids::RunId, units::Times
 use meson_engine::{
     Coverage, Engine, EngineError, EngineOptions, ErrorKind, Group, Layout, Submitter,
     bootstrap::{BootstrapError, Newcomer, check_data, record_first_data},
-    clock::{SteadyClock, TokioClock},
+    clock::TokioClock,
+    cluster_clock,
     machine::stored_version,
 };
 use meson_protocol::{
@@ -99,6 +100,11 @@ async fn serve(start: Start, cluster: Cluster) {
         return;
     }
     let (start_mode, incarnation) = started(start.node, decided);
+    let exact = TokioClock::starting_at(Timestamp(EPOCH + wire.now()));
+    let ahead = Arc::clone(&start.clock);
+    let machine = move || Timestamp(exact.now().0.saturating_add_signed(ahead.load(SeqCst)));
+    let node = NodeId::new(start.node);
+    let clock = cluster_clock(machine, node, &options.members, &*start.link).await;
     // With a short log, other nodes often need a snapshot.
     let entries = if start.seed.is_multiple_of(2) {
         50
@@ -120,13 +126,10 @@ async fn serve(start: Start, cluster: Cluster) {
     started(start.node, check_data(&consensus, &start.data));
     spawn_local(record_first_data(consensus.clone(), start.data.clone()));
 
-    let exact = TokioClock::starting_at(Timestamp(EPOCH + wire.now()));
-    let ahead = Arc::clone(&start.clock);
-    let machine = move || Timestamp(exact.now().0.saturating_add_signed(ahead.load(SeqCst)));
     let Some(secret) = ClusterSecret::new(*b"the secret of a simulation") else {
         panic!("the secret is too short");
     };
-    let mut options = EngineOptions::new(SteadyClock::following(machine), start.seed, secret);
+    let mut options = EngineOptions::new(clock, start.seed, secret);
     options.region = start.region(start.node).to_owned();
     if !options.region.is_empty() {
         let group = |home: &str| Group {
@@ -200,7 +203,8 @@ async fn load(client: Client, clients: Clients, installed: Release, seed: u64) {
     for node in (1..=NODES).cycle() {
         sleep(Duration::from_millis(500)).await;
         if let Some(Some(mut end)) = client.ask(node, read).await {
-            // A node that starts with a clock ahead also starts runs for later times. The pause interrupts this.
+            // A node that starts while others are down may keep a clock that is ahead. It also starts runs for later times,
+            // until the pause interrupts it.
             let is_later = |time: &str| time.parse().is_ok_and(|time: Timestamp| time > over);
             end.scheduled.retain(|time| !is_later(time));
             clients.lock().end = Some(end);

@@ -31,9 +31,10 @@ mod service;
 mod workflows;
 
 pub use cluster::bootstrap;
+pub use cluster::time::cluster_clock;
 pub use foundation::coordinators::{Coordinators, PeerLink, PeerTraffic};
 pub use foundation::error::{EngineError, ErrorKind};
-pub use foundation::layout::{Group, Layout};
+pub use foundation::layout::{Group, Layout, ShardKey};
 pub use foundation::notifier::Notifier;
 pub use foundation::options::{EngineLimits, EngineOptions, EngineTiming, Retention, Traces};
 pub use foundation::{clock, error, metrics, options};

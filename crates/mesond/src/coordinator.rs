@@ -11,7 +11,7 @@ use meson_artifacts::{BlobStore, LogStore};
 use meson_consensus::{ClusterId, ConsensusNode, NodeId, Options};
 use meson_engine::machine::ShardMachine;
 use meson_engine::options::EngineOptions;
-use meson_engine::{Engine, bootstrap};
+use meson_engine::{Engine, bootstrap, cluster_clock};
 
 use crate::certificates::Certificates;
 use crate::cluster::{ClusterNode, wait_for_node_id_conflict};
@@ -122,7 +122,11 @@ impl Coordinator {
         let mut raft = match (&member, &config.cluster) {
             (Some(member), Some(cluster)) => {
                 options.peers = member.link();
-                member.prepare(&config, cluster, &layout, &starting).await?
+                let raft = member.prepare(&config, cluster, &layout, &starting).await?;
+                let own = NodeId::new(config.node.id);
+                let clock = cluster_clock(system::now, own, &raft.members, &*options.peers).await;
+                options.clock = Arc::new(clock);
+                raft
             }
             _ => Options::single(
                 ClusterId::new(&config.node.cluster),

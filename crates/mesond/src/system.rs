@@ -68,7 +68,8 @@ pub(crate) fn steady_clock() -> SteadyClock {
     SteadyClock::following(now)
 }
 
-fn now() -> Timestamp {
+/// The time of the machine's clock.
+pub(crate) fn now() -> Timestamp {
     Timestamp(u64::try_from(wall_clock().as_millis()).unwrap_or(u64::MAX))
 }
 

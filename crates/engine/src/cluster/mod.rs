@@ -11,7 +11,7 @@
 //! * [`Cluster`]: gives all layers above access to the replicas, the options and the peers.
 //! * [`wire`]: requests between coordinators and their encoding.
 //! * [`peer_table`]: the last reported state of each coordinator; [`monitor`]: keeps it up to date.
-//! * [`bootstrap`]: decides how a node without data starts.
+//! * [`bootstrap`]: decides how a node without data starts; [`time`]: compares its clock with the others.
 //! * [`placement`]: selects the leader of a shard; [`upgrade`]: checks before the cluster version
 //!   is raised.
 //! * [`collector`]: metrics of the log, the disk and the network.
@@ -23,6 +23,7 @@ mod collector;
 pub(crate) mod monitor;
 mod peer_table;
 mod placement;
+pub(crate) mod time;
 pub(crate) mod upgrade;
 pub(crate) mod wire;
 

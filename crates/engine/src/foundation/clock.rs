@@ -61,7 +61,14 @@ const MAX_DIFFERENCE: std::time::Duration = std::time::Duration::from_secs(1);
 impl SteadyClock {
     /// Returns a clock that shows the current time of `machine` and follows it.
     pub fn following(machine: impl Fn() -> Timestamp + Send + Sync + 'static) -> Self {
-        let now = machine();
+        Self::starting_at(machine(), machine)
+    }
+
+    /// Returns a clock that shows `now`, and follows `machine` from there.
+    pub(crate) fn starting_at(
+        now: Timestamp,
+        machine: impl Fn() -> Timestamp + Send + Sync + 'static,
+    ) -> Self {
         Self {
             machine: Box::new(machine),
             state: Mutex::new(State {
