@@ -197,7 +197,7 @@ impl Simulation {
                 self.react(Scheduler::tick);
             }
             if let Some(problem) = self.problem.take() {
-                bail!("after {} ms: {problem}", self.now - EPOCH);
+                bail!(problem);
             }
         }
         Ok(())
