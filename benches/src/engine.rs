@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use futures::future::join_all;
 use meson_chaos::cluster::Reading;
-use meson_consensus::{ClusterId, ConsensusNode, NodeId, Options};
+use meson_consensus::{ClusterId, ConsensusNode, NodeId, Options, StateMachine};
 use meson_core::clock::Clock;
 use meson_core::definition::Definition;
 use meson_core::ids::RunId;
@@ -20,6 +20,7 @@ use meson_protocol::token::ClusterSecret;
 use tokio::time::Instant;
 
 use crate::figures::Table;
+use crate::usage::{bytes_below, temporary};
 use crate::workflows::{chain, wide as loop_of};
 
 /// Enough shards to spread the runs, and few enough that each commits in large groups.
@@ -49,20 +50,24 @@ pub(crate) struct Bench {
 }
 
 impl Bench {
-    #[expect(
-        clippy::disallowed_methods,
-        reason = "a benchmark is a binary: it starts its arbiters"
-    )]
     pub(crate) async fn open(
         data: Option<&Path>,
         change: impl FnOnce(&mut EngineOptions),
     ) -> anyhow::Result<Self> {
-        let dir = match data {
-            Some(data) => tempfile::tempdir_in(data)?,
-            None => tempfile::tempdir()?,
-        };
+        Self::open_in(temporary(data)?, Arc::new(ShardMachine), change).await
+    }
+
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "a benchmark is a binary: it starts its arbiters"
+    )]
+    pub(crate) async fn open_in(
+        dir: tempfile::TempDir,
+        machine: Arc<dyn StateMachine>,
+        change: impl FnOnce(&mut EngineOptions),
+    ) -> anyhow::Result<Self> {
         let options = Options::single(ClusterId::new("bench"), NodeId::new(1), SHARDS);
-        let node = ConsensusNode::open(dir.path(), options, Arc::new(ShardMachine)).await?;
+        let node = ConsensusNode::open(dir.path(), options, machine).await?;
         let clock = TokioClock::starting_at(Timestamp(1_795_449_600_000));
         let secret =
             ClusterSecret::new(*b"secret of a benchmark").context("the secret is long enough")?;
@@ -82,15 +87,20 @@ impl Bench {
         })
     }
 
-    pub(crate) async fn close(self) {
+    /// Returns the data folder, which is deleted when it is dropped.
+    pub(crate) async fn close(self) -> tempfile::TempDir {
         self.engine.shutdown().await;
         self.node.shutdown().await;
         self.arbiter.stop();
+        self.dir
     }
 
-    /// Returns the folder with the node's data.
-    pub(crate) fn dir(&self) -> &Path {
-        self.dir.path()
+    pub(crate) fn disk_mb(&self) -> anyhow::Result<f64> {
+        Ok(bytes_below(self.dir.path())? as f64 / 1e6)
+    }
+
+    pub(crate) fn node(&self) -> &ConsensusNode {
+        &self.node
     }
 
     pub(crate) fn metrics(&self) -> String {

@@ -5,7 +5,7 @@
 //! * [`engine`]: no-op steps in one process, with a real log.
 //! * [`launches`]: a step that does nothing, on Mesos and on Kubernetes.
 //! * [`functions`]: Python steps as scripts and as functions.
-//! * [`history`]: lists and searches with many workflows and finished runs.
+//! * [`history`]: lists, new runs and a restart with many workflows and finished runs.
 //! * [`retention`]: many short runs that are deleted again. Disk usage and commit times must stay constant.
 //! * [`cluster`]: real coordinators: one, three and five of them, three regions, and the web interface in a browser.
 //! * [`peers`]: the same workloads on other engines.
@@ -20,6 +20,7 @@ mod matching;
 mod offers;
 mod peers;
 mod retention;
+mod usage;
 mod workflows;
 
 use std::path::{Path, PathBuf};
@@ -47,7 +48,7 @@ struct Options {
     /// Amount of work for each cluster. Use less than 1 for a debug build.
     #[arg(long, default_value_t = 1.0)]
     work: f64,
-    /// Number of short runs in `history` and `retention`. A million takes about ten minutes in each.
+    /// Number of short runs in `history` and `retention`.
     #[arg(long, default_value_t = 100_000)]
     runs: usize,
     /// How long `memory` keeps up its load, and `interface` keeps a page open.

@@ -1,7 +1,6 @@
 //! Submits many short runs that are deleted soon after their end. Neither disk usage nor commit times may
 //! grow with the number of runs.
 
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
 
@@ -14,6 +13,7 @@ use tokio::time::Instant;
 
 use crate::engine::Bench;
 use crate::figures::Table;
+use crate::usage::temporary;
 use crate::workflows::chain;
 
 /// Submissions that run at the same time.
@@ -35,10 +35,7 @@ pub(crate) fn measure(table: &mut Table, data: Option<&Path>, runs: usize) -> an
 }
 
 async fn run(table: &mut Table, data: Option<&Path>, runs: usize) -> anyhow::Result<()> {
-    let store = match data {
-        Some(data) => tempfile::tempdir_in(data)?,
-        None => tempfile::tempdir()?,
-    };
+    let store = temporary(data)?;
     let url = format!("file://{}", store.path().display());
     let blobs = BlobStore::open(&StoreConfig::new(url))?;
     let bench = Bench::open(data, |options| {
@@ -61,7 +58,7 @@ async fn run(table: &mut Table, data: Option<&Path>, runs: usize) -> anyhow::Res
         }
         let since = Reading::of(&bench.metrics()).since(&before);
         let look = Look {
-            disk_mb: bytes_below(bench.dir())? as f64 / 1e6,
+            disk_mb: bench.disk_mb()?,
             commit_ms: since
                 .mean("meson_commit_seconds")
                 .context("commits are counted")?
@@ -100,20 +97,4 @@ async fn run(table: &mut Table, data: Option<&Path>, runs: usize) -> anyhow::Res
     );
     bench.close().await;
     Ok(())
-}
-
-/// Returns the disk space that a folder uses.
-fn bytes_below(folder: &Path) -> anyhow::Result<u64> {
-    let mut bytes = 0;
-    for entry in std::fs::read_dir(folder).context("the data folder exists")? {
-        // The database deletes files in the meantime.
-        let Ok(entry) = entry else { continue };
-        let Ok(meta) = entry.metadata() else { continue };
-        bytes += if meta.is_dir() {
-            bytes_below(&entry.path()).unwrap_or_default()
-        } else {
-            meta.blocks() * 512
-        };
-    }
-    Ok(bytes)
 }

@@ -13,6 +13,7 @@ use meson_protocol::api::{ClusterView, Page, RunSummary, SubmitRun};
 use tokio::time::{Instant, sleep};
 
 use super::Plan;
+use crate::usage::{memory_mb, temporary};
 
 /// Submissions that run at the same time.
 const CLIENTS: usize = 64;
@@ -34,10 +35,7 @@ pub(super) struct Rig {
 
 impl Rig {
     pub(super) async fn start(plan: &Plan, settings: &Settings, seed: u64) -> anyhow::Result<Self> {
-        let folder = match &plan.data {
-            Some(data) => tempfile::tempdir_in(data)?,
-            None => tempfile::tempdir()?,
-        };
+        let folder = temporary(plan.data.as_deref())?;
         let recorder = Recorder::create(&folder.path().join("history"), false)?;
         let path = folder.path().join("cluster");
         let cluster = Cluster::start(&plan.bin, &path, settings, seed, None, &recorder).await?;
@@ -83,13 +81,7 @@ impl Rig {
 
     /// Returns the largest memory of a coordinator in MB. `field` is a name from proc_pid_status(5).
     pub(super) fn memory(&self, field: &str) -> anyhow::Result<f64> {
-        let of_node = |node| {
-            let pid = self.cluster.pid(node)?;
-            let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-            let line = status.lines().find(|line| line.starts_with(field))?;
-            let kib: f64 = line.split_whitespace().nth(1)?.parse().ok()?;
-            Some(kib * 1_024.0 / 1e6)
-        };
+        let of_node = |node| memory_mb(self.cluster.pid(node)?, field);
         let mut nodes = self.cluster.running().into_iter();
         let largest = nodes.try_fold(0.0, |largest, node| Some(of_node(node)?.max(largest)));
         largest.context("cannot read the memory of a coordinator")

@@ -1,24 +1,36 @@
-//! Lists and searches in a large history: many registered workflows, and many finished runs.
+//! A coordinator with a large history: many registered workflows, and many finished runs.
+
+mod copies;
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use futures::StreamExt;
+use futures::{StreamExt, TryStreamExt};
 use meson_core::definition::{Definition, Param, ParamType};
+use meson_core::ids::RunId;
 use meson_engine::{Coverage, RunFilter, StreamEvent, Submitter, Watched};
 use meson_protocol::api::{DeployWorkflow, StartRun};
 use serde_json::json;
 use tokio::time::Instant;
 
+use self::copies::Recorder;
 use crate::engine::Bench;
 use crate::figures::{Table, ms, quantile};
+use crate::usage::{memory_mb, temporary};
 use crate::workflows::chain;
 
 const WORKFLOWS: usize = 10_000;
 /// Requests that run at the same time while the history is created.
 const CLIENTS: usize = 64;
+/// Copies of a run that are committed at the same time.
+const COPIES: usize = 512;
+/// Milliseconds between the starts of two copies.
+const INTERVAL_MS: u64 = 100;
+/// The history grows in this number of parts. Real runs follow each part.
+const PARTS: usize = 10;
 /// How often each request is measured.
 const ROUNDS: usize = 50;
 const PAGE: usize = 50;
@@ -28,8 +40,10 @@ pub(crate) fn measure(table: &mut Table, data: Option<&Path>, runs: usize) -> an
 }
 
 async fn run(table: &mut Table, data: Option<&Path>, runs: usize) -> anyhow::Result<()> {
-    let bench = Bench::open(data, |_| {}).await?;
-    create(&bench, runs).await?;
+    let recorder = Arc::new(Recorder::default());
+    let bench = Bench::open_in(temporary(data)?, recorder.clone(), |_| {}).await?;
+    register(&bench).await?;
+    grow(table, &bench, &recorder, runs).await?;
     let engine = bench.engine();
     let about = format!("{WORKFLOWS} workflows, {runs} finished runs");
 
@@ -53,16 +67,22 @@ async fn run(table: &mut Table, data: Option<&Path>, runs: usize) -> anyhow::Res
     }
     let mut delays = Vec::new();
     for round in 0..ROUNDS {
-        delays.push(event_delay(&bench, runs + round).await?);
+        delays.push(event_delay(&bench, round).await?);
     }
     let delay = ms(quantile(&mut delays, 0.5));
     table.add("start of a run until its event arrives", delay, "");
+
+    let folder = bench.close().await;
+    let started = Instant::now();
+    let bench = Bench::open_in(folder, recorder, |_| {}).await?;
+    run_once(&bench, 0).await?;
+    let took = format!("{:.1} s", started.elapsed().as_secs_f64());
+    table.add("restart, until a new run has ended", took, "");
     bench.close().await;
     Ok(())
 }
 
-/// Registers the workflows, and starts their runs.
-async fn create(bench: &Bench, runs: usize) -> anyhow::Result<()> {
+async fn register(bench: &Bench) -> anyhow::Result<()> {
     let mut deployed = futures::stream::iter(0..WORKFLOWS)
         .map(|number| async move {
             let request = DeployWorkflow {
@@ -78,27 +98,63 @@ async fn create(bench: &Bench, runs: usize) -> anyhow::Result<()> {
         result?;
     }
     println!("{WORKFLOWS} workflows are registered");
-    let mut ended = futures::stream::iter(0..runs)
-        .map(|number| async move {
-            let run = start(bench, number).await?;
-            bench.wait(&run).await
-        })
-        .buffer_unordered(CLIENTS);
-    let mut count = 0;
-    while let Some(result) = ended.next().await {
-        result?;
-        count += 1;
-        if count % (runs / 10).max(1) == 0 {
-            println!("{count} runs have ended");
+    Ok(())
+}
+
+/// Adds finished runs, and measures their effect on new runs, the disk and the memory.
+async fn grow(
+    table: &mut Table,
+    bench: &Bench,
+    recorder: &Recorder,
+    runs: usize,
+) -> anyhow::Result<()> {
+    let original = &recorder.record(run_once(bench, 0)).await?;
+    let copy = |number: usize| async move {
+        let workflow = format!("w{}", number % WORKFLOWS);
+        let id = format!("{workflow}-{number:012}").parse()?;
+        let copied = original.copy(bench.node(), |header| {
+            header.id = id;
+            header.workflow = workflow;
+            header.params.insert("n".to_owned(), json!(number));
+            header.created_at.0 -= (runs - number) as u64 * INTERVAL_MS;
+        });
+        copied.await
+    };
+    let mut stored = 0;
+    for part in 0..=PARTS {
+        let numbers = stored..runs * part / PARTS;
+        stored = numbers.end;
+        let numbers = futures::stream::iter(numbers).map(Ok);
+        numbers.try_for_each_concurrent(COPIES, copy).await?;
+        let mut times = Vec::new();
+        for number in (0..WORKFLOWS).step_by(10) {
+            let started = Instant::now();
+            run_once(bench, number).await?;
+            times.push(started.elapsed());
+        }
+        let figure = format!("{stored} finished runs: a new run, disk, memory");
+        let values = format!(
+            "{}, {:.0} MB, {:.0} MB",
+            ms(quantile(&mut times, 0.5)),
+            bench.disk_mb()?,
+            memory_mb("self", "VmRSS").context("cannot read the memory of this process")?
+        );
+        if [0, 1, PARTS].contains(&part) {
+            table.add(figure, values, "same time");
+        } else {
+            println!("{figure}: {values}");
         }
     }
     Ok(())
 }
 
-async fn start(bench: &Bench, number: usize) -> anyhow::Result<meson_core::ids::RunId> {
+async fn run_once(bench: &Bench, number: usize) -> anyhow::Result<()> {
+    bench.wait(&start(bench, number).await?).await
+}
+
+async fn start(bench: &Bench, number: usize) -> anyhow::Result<RunId> {
     let request = StartRun {
         params: BTreeMap::from([("n".to_owned(), json!(number))]),
-        key: Some(number.to_string()),
         ..StartRun::default()
     };
     let workflow = format!("w{}", number % WORKFLOWS);
