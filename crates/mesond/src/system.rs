@@ -11,6 +11,10 @@ use nix::unistd::{Uid, User};
 use rustix::process::{Resource, getrlimit, setrlimit};
 use tokio::signal::unix::{SignalKind, signal};
 
+/// With the allocator of glibc, a busy coordinator spends a sixth of its time on allocations.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Runs the main task in an actix system on a multi-threaded runtime. Consensus and HTTP use the threads of
 /// the runtime, actors those of [`arbiters`].
 pub(crate) fn run(main: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {
