@@ -16,20 +16,19 @@ const STEPS: u32 = 20;
 const MANY: u32 = 1_000;
 
 /// Events in the history of a run, with the stage that ends there.
-const STAGES: [(&str, &str); 5] = [
+const STAGES: [(&str, &str); 4] = [
     ("attempt_started", ""),
-    ("attempt_requested", "the request reaches the broker"),
     (
         "attempt_launching",
-        "the broker finds a place, and it is committed",
+        "the start is committed, and the broker finds a place",
     ),
     (
         "attempt_running",
-        "master, agent and executor start the process",
+        "the place is committed; the executor starts the process, and reports it after 20 ms",
     ),
     (
         "step_ended",
-        "the process runs for 50 ms, and its result arrives",
+        "the process runs for another 30 ms, and its result arrives",
     ),
 ];
 

@@ -302,3 +302,20 @@ async fn history_lists_the_events_in_order() {
     );
     world.close().await;
 }
+
+#[actix::test]
+async fn request_and_placement_share_one_commit() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = Cluster::new(Duration::ZERO, |_, _| Fate::Hang);
+    let world = World::open(dir.path(), &cluster).await;
+    let definition = workflow("one", task("only"));
+    let run = world.submit("one-1", &definition).await;
+    until("the step runs", async || {
+        let explained = world.engine.explain(&run, "only", None).await;
+        explained.is_ok_and(|step| step.state == "running")
+    })
+    .await;
+    // The start of the attempt, its placement, and the start of its process.
+    assert_eq!(world.engine.metrics().proposals.get(), 3);
+    world.close().await;
+}

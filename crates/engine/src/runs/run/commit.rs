@@ -1,5 +1,7 @@
 //! The loop of a run's actor: decides inputs, proposes the events, and continues after the commit.
 
+use std::time::Duration;
+
 use actix::prelude::*;
 use bytes::Bytes;
 use meson_actors::crash;
@@ -16,6 +18,8 @@ use crate::runs::{stuck, traces};
 
 /// Inputs decided at a time. Then other actors on the thread may run.
 const MAX_INPUTS: usize = 512;
+/// How long the report of a request waits for the placement of its attempt.
+const WAIT_FOR_PLACEMENT: Duration = Duration::from_millis(20);
 
 /// The events of one proposal.
 pub(super) struct Batch {
@@ -34,8 +38,24 @@ impl RunActor {
             self.register_first(new, input, ctx);
             return;
         }
+        let is_request = matches!(input.input, Input::Requested { .. });
         self.inbox.push(input);
-        self.process_inbox(ctx);
+        if is_request {
+            self.process_inbox_later(ctx);
+        } else {
+            self.process_inbox(ctx);
+        }
+    }
+
+    /// Lets a request share its commit with the next input. If the pool has room, this is the placement, which would
+    /// otherwise wait for two commits. Nothing depends on the commit of a request.
+    fn process_inbox_later(&mut self, ctx: &mut Context<Self>) {
+        if !std::mem::replace(&mut self.awaits_placement, true) {
+            ctx.run_later(WAIT_FOR_PLACEMENT, |actor, ctx| {
+                actor.awaits_placement = false;
+                actor.process_inbox(ctx);
+            });
+        }
     }
 
     /// Decides the inputs in the inbox and proposes the resulting events. Does nothing while a
@@ -49,7 +69,7 @@ impl RunActor {
             // The inputs change nothing, so there is nothing to commit.
             reply_all(batch.replies, Ok(()));
             if !self.inbox.is_empty() {
-                ctx.run_later(std::time::Duration::ZERO, |actor, ctx| {
+                ctx.run_later(Duration::ZERO, |actor, ctx| {
                     actor.process_inbox(ctx);
                 });
             }

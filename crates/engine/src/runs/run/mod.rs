@@ -183,6 +183,8 @@ pub(super) struct RunActor {
     inbox: Inbox,
     /// A proposal is in progress.
     committing: bool,
+    /// A timer will process the inbox, unless another input does so before.
+    awaits_placement: bool,
     timers: Timers,
     /// Set while the run has ended and the actor waits for its last attempts or for a message.
     ended_since: Option<Instant>,
@@ -240,6 +242,7 @@ async fn build(seed: RunSeed, scope: Scope) -> Result<RunActor, BoxError> {
         seed,
         inbox: Inbox::default(),
         committing: false,
+        awaits_placement: false,
         timers: Timers::default(),
         ended_since: None,
         killing: BTreeSet::new(),
