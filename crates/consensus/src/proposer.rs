@@ -27,7 +27,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(10);
 const FAR: Duration = Duration::from_millis(10);
 
 /// How many entries are on their way at most, if they overlap.
-const ENTRIES: usize = 16;
+const ENTRIES: usize = 32;
 
 /// A command that is committed and applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
