@@ -246,33 +246,40 @@ pub(crate) fn kubernetes() -> anyhow::Result<Option<PathBuf>> {
         installed: || Path::new("/usr/lib/cni/bridge").is_file(),
         packages: &["containernetworking-plugins"],
     }])?;
+    match conda("kubernetes-1.34", &KUBERNETES_PACKAGES, "kubelet") {
+        Ok(programs) => Ok(Some(programs)),
+        // conda-forge can be down, and only some tests need it.
+        Err(error) => {
+            say(format!("tests with Kubernetes are skipped: {error:#}"));
+            Ok(None)
+        }
+    }
+}
+
+/// Installs packages from conda-forge in a folder that all clones share, unless `last_program` of them is there. Returns
+/// the folder with the programs.
+fn conda(name: &str, packages: &[&str], last_program: &str) -> anyhow::Result<PathBuf> {
     let cache = std::env::var_os("XDG_CACHE_HOME").map(PathBuf::from);
     let cache = cache.or_else(|| Some(PathBuf::from(std::env::var_os("HOME")?).join(".cache")));
-    let folder = cache.unwrap_or_default().join("meson/kubernetes-1.34");
+    let folder = cache.unwrap_or_default().join("meson").join(name);
     let programs = folder.join("bin");
-    // The last program of the installation.
-    if programs.join("kubelet").is_file() {
-        return Ok(Some(programs));
+    if programs.join(last_program).is_file() {
+        return Ok(programs);
     }
     if !has("micromamba") {
-        say(
-            "tests with Kubernetes are skipped: install micromamba from https://mamba.readthedocs.io to run them",
+        bail!(
+            "cannot install {name}: micromamba is missing; install it from https://mamba.readthedocs.io"
         );
-        return Ok(None);
     }
-    say(format!("installing Kubernetes in {}", folder.display()));
+    say(format!("installing {name} in {}", folder.display()));
     let mut install = program("micromamba");
     install
         .args(["create", "--yes", "--quiet", "--channel", "conda-forge"])
         .arg("--prefix")
         .arg(&folder)
-        .args(KUBERNETES_PACKAGES);
-    // conda-forge can be down, and only some tests need it.
-    if let Err(error) = run_quietly(&mut install) {
-        say(format!("tests with Kubernetes are skipped: {error:#}"));
-        return Ok(None);
-    }
-    Ok(Some(programs))
+        .args(packages);
+    run_quietly(&mut install)?;
+    Ok(programs)
 }
 
 /// A Docker engine that ends with this program.
@@ -358,14 +365,18 @@ fn publisher_image() -> anyhow::Result<()> {
     run_quietly(&mut build).context("cannot build the publisher's image")
 }
 
-/// Installs a cargo subcommand if it is missing.
-pub(crate) fn cargo_tool(name: &str) -> anyhow::Result<()> {
-    let program_name = format!("cargo-{name}");
-    if has(&program_name) {
-        return Ok(());
+/// Installs cargo-deny if it is missing, and returns the program.
+pub(crate) fn cargo_deny() -> anyhow::Result<PathBuf> {
+    const NAME: &str = "cargo-deny";
+    if !has(NAME) {
+        // A download takes seconds, and a build takes minutes.
+        if let Ok(programs) = conda(NAME, &[NAME], NAME) {
+            return Ok(programs.join(NAME));
+        }
+        say(format!("building {NAME}"));
+        run(crate::shell::cargo().args(["install", "--locked", "--quiet", NAME]))?;
     }
-    say(format!("installing {program_name}"));
-    run(crate::shell::cargo().args(["install", "--locked", "--quiet", &program_name]))
+    Ok(NAME.into())
 }
 
 const LOOKS_A_MINUTE: u32 = 600;

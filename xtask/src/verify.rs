@@ -1,8 +1,8 @@
 //! `cargo xtask verify` checks the source without running it. `cargo xtask fix` repairs what a program can.
 
 use crate::checks;
-use crate::setup::cargo_tool;
-use crate::shell::{cargo, run, say};
+use crate::setup::cargo_deny;
+use crate::shell::{cargo, program, run, say};
 
 /// Checks language, structure, formatting, lints, dependencies and documentation. The quick checks come first.
 pub(crate) fn verify() -> anyhow::Result<()> {
@@ -21,11 +21,9 @@ pub(crate) fn verify() -> anyhow::Result<()> {
         "warnings",
     ]))?;
     say("dependencies");
-    cargo_tool("deny")?;
     // Advisories are left out: they need a git repository that is not always reachable. Run
     // `cargo deny check advisories` where it is.
-    run(cargo().args([
-        "deny",
+    run(program(cargo_deny()?).args([
         "--log-level",
         "error",
         "check",
