@@ -26,8 +26,8 @@
 //!   contains all missing entries. openraft applies them again, beginning at the applied mark,
 //!   which is written in the same batch as the state.
 //! * *The state is newer than the log.* This cannot happen. In the journal, the entry precedes the
-//!   state that results from it. Tables on disk are safe too: before fjall writes one, it starts a
-//!   new journal file and syncs the old one.
+//!   state that results from it. Tables on disk are safe too: before fjall writes one, it syncs
+//!   the journal.
 //! * *Purged entries.* A purge follows the applied state in the journal. So if the purge survives,
 //!   the state survives as well.
 
