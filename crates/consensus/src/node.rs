@@ -174,7 +174,11 @@ impl ConsensusNode {
             empty,
             ..
         } = node;
-        let (all_members, members) = watch::channel(Members::new());
+        // The caller may read the members before their task has run.
+        let known = shards
+            .iter()
+            .flat_map(|shard| raft::members(&shard.inner.raft));
+        let (all_members, members) = watch::channel(known.collect::<Members>());
         let metrics = shards
             .iter()
             .map(|shard| shard.inner.raft.server_metrics())
