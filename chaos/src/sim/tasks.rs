@@ -5,8 +5,8 @@
 //!  commits ◄── StepState ◄── messages ──► Broker ◄──► Translator ◄── calls, events ──► Mesos
 //! ```
 //!
-//! All messages have random delays. Calls to the master get lost, or their answers do. Brokers and step actors are
-//! killed, and continue from the committed state.
+//! All messages have random delays. Calls to the master get lost, or their answers do. Calls and status updates arrive
+//! twice. Brokers and step actors are killed, and continue from the committed state.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -168,6 +168,15 @@ impl Simulation {
         }
     }
 
+    /// Returns whether a fault hits a message, and notes it. Each kind hits one of 200 messages.
+    fn hits(&mut self, name: &str, message: &str) -> bool {
+        let hits = self.now < self.faults_until && self.random.random_ratio(1, 200);
+        if hits {
+            self.timeline.fault(self.now - EPOCH, name, message);
+        }
+        hits
+    }
+
     fn run(&mut self) -> Result<()> {
         let limit = self.faults_until + RECOVERY;
         while !self.is_over() {
@@ -187,6 +196,12 @@ impl Simulation {
                     News::Event(event) => Some(event),
                     News::Closed => None,
                 };
+                if let Some(MesosEvent::Update(update)) = event.as_deref()
+                    && self.hits("update doubled", update.status.task_id.as_str())
+                {
+                    let delay = self.random.random_range(1..2_000);
+                    self.later(delay, Event::News(stream.clone(), event.clone()));
+                }
                 self.later(1, Event::News(stream, event));
             }
             if queued <= self.now {
@@ -579,16 +594,25 @@ impl Simulation {
             };
             leader.called = leader.called.max(self.now + delay);
             let at = leader.called;
-            let is_faulty = self.now < self.faults_until && self.random.random_ratio(1, 100);
-            // Either the call is lost, or its answer.
-            if !is_faulty || self.random.random_ratio(1, 2) {
-                self.at(
-                    at,
-                    Event::Call(stream.clone(), Box::new(call.clone()), !is_faulty),
-                );
-            }
-            if is_faulty {
-                self.uncertain(at, &stream, call);
+            self.send(at, &stream, call);
+        }
+    }
+
+    /// Sends a call that arrives at this time, unless a fault hits it.
+    fn send(&mut self, at: u64, stream: &StreamId, call: Call) {
+        let name = &call.type_name().to_owned();
+        let arrival =
+            |is_answered| Event::Call(stream.clone(), Box::new(call.clone()), is_answered);
+        if self.hits("call lost", name) {
+            self.uncertain(at, stream, call);
+        } else if self.hits("answer lost", name) {
+            self.at(at, arrival(false));
+            self.uncertain(at, stream, call);
+        } else {
+            self.at(at, arrival(true));
+            // A session never repeats a call that launches tasks.
+            if !matches!(call, Call::Accept(_)) && self.hits("call doubled", name) {
+                self.at(at, arrival(true));
             }
         }
     }
@@ -666,7 +690,7 @@ impl Simulation {
         }
         let lasts = self.random.random_range(0..15_000);
         let agent = self.random.random_range(0..AGENTS);
-        let name = match self.random.random_range(0..8) {
+        let (name, text) = match self.random.random_range(0..8) {
             0 | 1 => {
                 if let Some(stream) = self.leader.take().and_then(|leader| leader.stream) {
                     self.later(lasts / 4, Event::Broken(stream));
@@ -676,7 +700,7 @@ impl Simulation {
                     self.step(&task, StepEvent::BrokerLost);
                 }
                 self.later(lasts / 8, Event::StartBroker);
-                "broker killed"
+                ("broker killed", format!("for {} ms", lasts / 8))
             }
             2 => {
                 let stream = self
@@ -686,26 +710,29 @@ impl Simulation {
                 if let Some(stream) = stream {
                     self.later(0, Event::Broken(stream));
                 }
-                "session broken"
+                ("session broken", "between broker and master".to_owned())
             }
             3 => {
                 self.mesos.kill_master();
                 self.later(lasts, Event::Heal(Heal::Master));
-                "Mesos master killed"
+                ("Mesos master killed", format!("for {lasts} ms"))
             }
             4 => {
                 self.mesos.kill_agent(agent, false);
                 self.later(lasts, Event::Heal(Heal::Agent(agent)));
-                "agent killed"
+                ("agent killed", format!("agent {agent}, for {lasts} ms"))
             }
             5 => {
                 self.mesos.kill_agent(agent, true);
                 self.later(lasts, Event::Heal(Heal::Agent(agent)));
-                "machine of an agent lost"
+                (
+                    "machine of an agent lost",
+                    format!("agent {agent}, for {lasts} ms"),
+                )
             }
             6 => {
                 self.mesos.kill_executor(agent);
-                "executor killed"
+                ("executor killed", format!("agent {agent}"))
             }
             // The coordinator of the runs is replaced. Before that, reports on their way are committed or lost.
             _ => {
@@ -721,10 +748,9 @@ impl Simulation {
                 for task in live {
                     self.start_actor(&task);
                 }
-                "step actors killed"
+                ("step actors killed", "all of them".to_owned())
             }
         };
-        let text = format!("agent {agent}, {lasts} ms");
         self.timeline.fault(self.now - EPOCH, name, text);
         let pause = self.random.random_range(0..10_000);
         let next = (self.now + pause).min(self.faults_until);
