@@ -15,6 +15,13 @@ use tokio::signal::unix::{SignalKind, signal};
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
+/// A thread for blocking work ends after this time without work.
+///
+/// A burst, such as the deletion of old runs, starts hundreds of these threads. They then take turns with the writes of the
+/// log, so none would reach tokio's default of 10 seconds. Each keeps about 1 MB. A limit on their number is no remedy: the
+/// log would wait for uploads.
+const IDLE_THREAD: Duration = Duration::from_millis(50);
+
 /// Runs the main task in an actix system on a multi-threaded runtime. Consensus and HTTP use the threads of
 /// the runtime, actors those of [`arbiters`].
 pub(crate) fn run(main: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {
@@ -26,6 +33,7 @@ pub(crate) fn run(main: impl Future<Output = anyhow::Result<()>>) -> anyhow::Res
         tokio::runtime::Builder::new_multi_thread()
             .enable_all()
             .thread_name("mesond")
+            .thread_keep_alive(IDLE_THREAD)
             .build()
             .expect("cannot create threads")
     });
