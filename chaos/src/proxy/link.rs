@@ -9,13 +9,12 @@ use std::{
 
 use bytes::Bytes;
 use rand::{SeedableRng, rngs::StdRng};
-use tokio::{
-    net::UdpSocket,
-    task::JoinSet,
-    time::{Instant, sleep_until},
-};
+use tokio::{net::UdpSocket, task::JoinSet, time::Instant};
 
-use super::lane::{Lane, Rules};
+use super::{
+    lane::{Lane, Rules},
+    timer::Timer,
+};
 
 /// Largest datagram.
 const PACKET_BYTES: usize = 65_536;
@@ -45,6 +44,7 @@ impl Link {
         let mut clients: HashMap<SocketAddr, Arc<UdpSocket>> = HashMap::new();
         // The way back has a task for each client. All of them end with this one.
         let mut returns = JoinSet::new();
+        let mut timer = Timer::new()?;
         let mut buffer = vec![0; PACKET_BYTES];
         loop {
             let due = lane.next_due();
@@ -64,14 +64,15 @@ impl Link {
                                 self.seed ^ (0xb4c4 + clients.len() as u64) << 40,
                             );
                             let back = Lane::new(self.back.clone(), random);
-                            returns.spawn(give_back(upstream.clone(), front.clone(), client, back));
+                            let (front, timer) = (front.clone(), Timer::new()?);
+                            returns.spawn(give_back(upstream.clone(), front, client, back, timer));
                             upstream
                         }
                     };
                     let packet = Bytes::copy_from_slice(buffer.get(..length).unwrap_or_default());
                     lane.offer(Instant::now(), upstream, packet);
                 }
-                () = arrive(due) => {}
+                waited = timer.wait_until(due) => waited?,
             }
             while let Some((upstream, packet)) = lane.arrived(Instant::now()) {
                 // A refused packet is a lost packet.
@@ -86,7 +87,8 @@ async fn give_back(
     front: Arc<UdpSocket>,
     client: SocketAddr,
     mut lane: Lane<()>,
-) {
+    mut timer: Timer,
+) -> io::Result<()> {
     let mut buffer = vec![0; PACKET_BYTES];
     loop {
         let due = lane.next_due();
@@ -96,18 +98,10 @@ async fn give_back(
                 let packet = Bytes::copy_from_slice(buffer.get(..length).unwrap_or_default());
                 lane.offer(Instant::now(), (), packet);
             }
-            () = arrive(due) => {}
+            waited = timer.wait_until(due) => waited?,
         }
         while let Some(((), packet)) = lane.arrived(Instant::now()) {
             let _ = front.send_to(&packet, client).await;
         }
-    }
-}
-
-/// Sleeps until this time. `None`: never returns.
-async fn arrive(due: Option<Instant>) {
-    match due {
-        Some(due) => sleep_until(due).await,
-        None => std::future::pending().await,
     }
 }

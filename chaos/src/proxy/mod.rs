@@ -12,10 +12,12 @@
 //! * `shape`: the faults of a direction.
 //! * `lane`: packets on their way in one direction.
 //! * `link`: moves packets between sockets.
+//! * `timer`: waits for the arrival of a packet.
 
 mod lane;
 mod link;
 mod shape;
+mod timer;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
