@@ -27,6 +27,10 @@ use std::path::{Path, PathBuf};
 
 use clap::Parser;
 
+/// The allocator of `mesond`, because some parts run a coordinator in this process.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Measures Meson.
 #[derive(Parser)]
 struct Options {
