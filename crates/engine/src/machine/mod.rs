@@ -81,7 +81,7 @@ pub(crate) use self::keys::Announced;
 pub(crate) use self::news::{News, NewsEvent};
 #[cfg(test)]
 pub(crate) use self::read::LOADED;
-pub(crate) use self::read::{HistoryEntry, Reader};
+pub(crate) use self::read::{EndedRun, HistoryEntry, Reader};
 pub(crate) use self::runs::codec;
 pub use self::tables::Change;
 pub(crate) use self::tables::{Entry, Stored};

@@ -3,6 +3,7 @@
 //! ```text
 //!   every few minutes, for each shard led here:
 //!     [`runs`]    index of ended runs ──► Delete command ──► logs in the store ──► mark of the deletion
+//!     [`sweep`]   skips the parts of this index without expired runs
 //!   once a day, on the leader of the first shard:
 //!     [`search`]  digests in all shards ──► unused definitions, bundles, blobs and artifacts
 //!   after the end of an attempt:
@@ -19,6 +20,7 @@
 mod logs;
 mod runs;
 mod search;
+mod sweep;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,6 +32,7 @@ use meson_core::version::ClusterVersion;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
+use self::runs::LastSweep;
 pub(crate) use self::runs::{Delete, DeleteRun, ReadParent, active_parent};
 pub(crate) use self::search::{MarkIdle, ReadDigests};
 use crate::cluster::Cluster;
@@ -58,6 +61,8 @@ async fn run(node: Node) {
     let mut interval = tokio::time::interval(retention.every);
     interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut search_at = None;
+    let shards = node.consensus().shards().to_vec();
+    let mut sweeps = vec![LastSweep::default(); shards.len()];
     loop {
         let is_interval = tokio::select! {
             () = node.closed() => return,
@@ -67,9 +72,11 @@ async fn run(node: Node) {
         if let Some(problem) = is_interval.then(|| node.disk().problem()).flatten() {
             tracing::warn!("{problem}");
         }
-        let shards = node.consensus().shards().to_vec();
-        let delete = |shard| delete(node.clone(), shard, is_interval);
-        join_all(shards.into_iter().map(delete)).await;
+        let mut deletions = Vec::new();
+        for (shard, last) in shards.iter().zip(&mut sweeps) {
+            deletions.push(delete(node.clone(), shard.clone(), is_interval, last));
+        }
+        join_all(deletions).await;
         let searches = match node.shard_at(&ShardKey::cluster()) {
             Some(shard) if shard.leadership().borrow().local => {
                 require(&shard, ClusterVersion::V2).await.is_ok()
@@ -93,12 +100,12 @@ async fn run(node: Node) {
 }
 
 /// Deletes old runs, and with `is_interval` old signals and unused results, if this node leads the shard.
-async fn delete(node: Node, shard: Shard, is_interval: bool) {
+async fn delete(node: Node, shard: Shard, is_interval: bool, last: &mut LastSweep) {
     // Release 0.1 has no deletions, so during an upgrade nothing is deleted.
     if !shard.leadership().borrow().local || require(&shard, ClusterVersion::V2).await.is_err() {
         return;
     }
-    if let Err(error) = runs::delete(&node, &shard, is_interval).await {
+    if let Err(error) = runs::delete(&node, &shard, is_interval, last).await {
         tracing::warn!(shard = %shard.id(), %error, "cannot delete old runs, trying again later");
     }
     if is_interval && let Err(error) = signals::delete_expired(&node, &shard).await {

@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use futures::future::try_join_all;
 use futures::{StreamExt, TryStreamExt, stream};
 use meson_artifacts::LogStore;
-use meson_consensus::Shard;
+use meson_consensus::{Shard, Term};
 use meson_core::ids::{RunId, TaskId};
 use meson_core::run::RunState;
 use meson_core::units::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::earliest_now;
+use super::sweep::Sweep;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::{Command, Deleted, Deletion, Reader, Response};
@@ -108,36 +109,49 @@ impl ShardCall for ReadParent {
     }
 }
 
+/// The result of the last [`Sweep`] of a shard. It is valid for one term, because other leaders have other clocks.
+#[derive(Clone, Copy, Default)]
+pub(super) struct LastSweep(Option<(Term, Timestamp)>);
+
 /// Completes interrupted deletions. With `expired`, also deletes expired runs.
-pub(super) async fn delete(node: &Node, shard: &Shard, expired: bool) -> Result<(), EngineError> {
+pub(super) async fn delete(
+    node: &Node,
+    shard: &Shard,
+    expired: bool,
+    last: &mut LastSweep,
+) -> Result<(), EngineError> {
     finish_deleted(node, shard).await?;
     if expired {
-        delete_expired(node, shard).await?;
+        let term = shard.leadership().borrow().term;
+        let read_to = last.0.filter(|(of, _)| *of == term);
+        let read_to = read_to.map(|(_, time)| time).unwrap_or_default();
+        let mut sweep = Sweep::new(earliest_now(node), node.options().retention.runs, read_to);
+        delete_expired(node, shard, &mut sweep).await?;
+        last.0 = Some((term, sweep.finish()));
     }
     Ok(())
 }
 
-async fn delete_expired(node: &Node, shard: &Shard) -> Result<(), EngineError> {
-    let default = node.options().retention.runs;
-    let now = earliest_now(node);
+async fn delete_expired(node: &Node, shard: &Shard, sweep: &mut Sweep) -> Result<(), EngineError> {
     let mut after: Option<(Timestamp, RunId)> = None;
     let mut parents = BTreeMap::new();
     let mut deleted = 0;
     loop {
         // An outdated replica is harmless: the Delete command checks the state again.
         let page = Reader::local(shard).await?.ended(after.as_ref(), PAGE)?;
-        after = page.last().map(|last| (last.ended_at, last.run.clone()));
-        let whole = page.len() == PAGE;
+        let last = page.get(PAGE - 1);
+        after = last.and_then(|last| Some((sweep.continue_at(last.ended_at)?, last.run.clone())));
         let mut expired = Vec::new();
         for run in page {
-            let retention = run.retention.or(default);
-            let over = retention.is_some_and(|retention| now.since(run.ended_at) >= retention);
+            let over = sweep.is_expired(&run);
             if over && !has_active_parent(node, shard, &run.run, &mut parents).await? {
                 expired.push((run.run, run.ended_at));
+            } else {
+                sweep.keep(&run);
             }
         }
         deleted += delete_runs(node, shard, &expired).await?;
-        if !whole {
+        if after.is_none() {
             break;
         }
         tokio::task::yield_now().await;
