@@ -49,8 +49,9 @@ pub(crate) struct EndedRun {
 }
 
 /// Reads one snapshot of a shard's state.
+#[derive(Clone)]
 pub(crate) struct Reader {
-    view: View,
+    view: Arc<View>,
 }
 
 impl Reader {
@@ -66,7 +67,7 @@ impl Reader {
 
     async fn open(shard: &Shard, consistency: Consistency) -> Result<Self, EngineError> {
         let view = shard.read(consistency).await.map_err(read_error)?;
-        Ok(Self { view })
+        Ok(Self { view: view.into() })
     }
 
     /// Returns the header of a run, or an error if the run does not exist.
@@ -257,10 +258,19 @@ impl Reader {
 
     /// Returns all runs that have not ended, in no particular order. `None`: there are more than
     /// `limit`, or one of them cannot be read.
-    pub(crate) fn active_runs(
+    ///
+    /// Reads on a blocking thread: each ended run leaves a mark in this index until the database merges its tables. With
+    /// millions of runs, passing over these marks takes longer than an election timeout.
+    pub(crate) async fn active_runs(
         &self,
         limit: usize,
     ) -> Result<Option<Vec<(Timestamp, RunId)>>, EngineError> {
+        let reader = self.clone();
+        let runs = meson_consensus::blocking(move || reader.scan_active(limit));
+        runs.await.map_err(codec)?
+    }
+
+    fn scan_active(&self, limit: usize) -> Result<Option<Vec<(Timestamp, RunId)>>, EngineError> {
         let page = self.view.scan(keys::ACTIVE, None, limit + 1);
         let page = page.map_err(read_error)?;
         if page.len() > limit {

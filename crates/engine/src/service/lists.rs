@@ -246,7 +246,7 @@ impl ShardCall for ListRuns {
             searched_to: self.after,
         };
         let filter = self.filter.parse(Self::ACTION)?;
-        let index = Index::choose(&reader, &filter)?;
+        let index = Index::choose(&reader, &filter).await?;
         let now = leader.node.now();
         let (mut read, mut spent) = (0, 0);
         loop {
@@ -296,9 +296,9 @@ enum Index {
 
 impl Index {
     /// Chooses the smallest index that contains all matching runs.
-    fn choose(reader: &Reader, filter: &ParsedFilter) -> Result<Self, EngineError> {
+    async fn choose(reader: &Reader, filter: &ParsedFilter) -> Result<Self, EngineError> {
         if filter.wants_active()
-            && let Some(mut runs) = reader.active_runs(MAX_ACTIVE)?
+            && let Some(mut runs) = reader.active_runs(MAX_ACTIVE).await?
         {
             runs.sort_by(order);
             return Ok(Self::Active(runs));
