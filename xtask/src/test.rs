@@ -45,6 +45,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     }
     shell::run(test.env("MESON_TEST_REQUIRE", required))?;
     if options.filter.is_none() {
+        web::test()?;
         say("tests of Python code");
         for folder in ["sdk/python", "examples/sweep", "examples/recommendations"] {
             let mut pytest = program("python3");

@@ -8,7 +8,7 @@ use anyhow::{Context, ensure};
 use serde_json::Value;
 
 use crate::setup::{self, Need};
-use crate::shell::{has, prints, program, root, run_quietly, say};
+use crate::shell::{has, prints, program, root, run, run_quietly, say};
 
 /// Debian has npm in a package of its own. Other packages of Node.js contain it.
 const NEEDS: [Need; 2] = [
@@ -35,6 +35,12 @@ pub(crate) fn build() -> anyhow::Result<()> {
     say("building the web interface");
     run_quietly(npm(&folder).args(["run", "--silent", "build"]))?;
     std::fs::write(&mark, sources).with_context(|| format!("cannot write {}", mark.display()))
+}
+
+/// Runs the unit tests of the web interface, which must be built.
+pub(crate) fn test() -> anyhow::Result<()> {
+    say("tests of the web interface");
+    run(npm(&root().join("web")).args(["run", "--silent", "test"]))
 }
 
 /// Installs Node.js if it is missing, and the packages of a folder if their list has changed.
