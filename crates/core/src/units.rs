@@ -20,6 +20,11 @@ impl Timestamp {
         Self(self.0.saturating_add(duration.0))
     }
 
+    /// Returns the time `duration` earlier, but at least the epoch.
+    pub fn before(self, duration: Duration) -> Self {
+        Self(self.0.saturating_sub(duration.0))
+    }
+
     /// Formats the time as RFC 3339 in UTC with milliseconds: `2026-11-23T19:56:59.123Z`.
     pub fn to_rfc3339(self) -> String {
         self.to_utc().to_rfc3339_opts(SecondsFormat::Millis, true)

@@ -42,7 +42,7 @@ impl MaintenanceSchedule {
     /// Returns when the next agent has to be vacated.
     pub(super) fn next(&self, before: Duration, now: Timestamp) -> Option<Timestamp> {
         let outages = self.0.values();
-        let starts = outages.map(|outage| Timestamp(outage.from.0.saturating_sub(before.0)));
+        let starts = outages.map(|outage| outage.from.before(before));
         starts.filter(|at| *at > now).min()
     }
 }

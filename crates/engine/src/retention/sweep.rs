@@ -31,7 +31,7 @@ impl Sweep {
             now,
             default,
             read_to,
-            next_read_to: Timestamp(now.0.saturating_sub(COMMIT_DELAY.0)),
+            next_read_to: now.before(COMMIT_DELAY),
         }
     }
 

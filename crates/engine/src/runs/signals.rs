@@ -179,7 +179,7 @@ pub(crate) async fn delete_expired(node: &Node, shard: &Shard) -> Result<(), Eng
     let Some(leader) = Leader::here(node, shard) else {
         return Ok(());
     };
-    let limit = Timestamp(node.now().0.saturating_sub(KEPT.0));
+    let limit = node.now().before(KEPT);
     let mut after: Option<String> = None;
     loop {
         let reader = Reader::local(shard).await?;

@@ -115,7 +115,7 @@ impl Follower<'_> {
     }
 
     fn since(&self) -> Timestamp {
-        Timestamp(self.leader.node.now().0.saturating_sub(REPEATED.0))
+        self.leader.node.now().before(REPEATED)
     }
 
     /// Returns the runs with spans that the previous leader may not have reported.
