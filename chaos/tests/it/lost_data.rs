@@ -2,10 +2,12 @@
 
 use std::path::Path;
 
+use meson_chaos::cluster::{Http, Reading};
+
 use crate::{
     cluster::alone,
     regions::until,
-    upkeep::{DEADLINE, Three, mesonctl, text},
+    upkeep::{DEADLINE, Three, json, mesonctl, text},
 };
 
 fn copy(from: &Path, to: &Path) {
@@ -21,6 +23,28 @@ async fn works(three: &Three) {
     let run = three.submit(&file).await;
     let status = three.ended(&run).await;
     assert_eq!(status["state"], "succeeded", "{status:#}");
+}
+
+/// Waits until each shard has its preferred leader, which then stays.
+async fn leaders_are_balanced(three: &Three) {
+    until("the leaders are balanced", async || {
+        let status = json(&three.urls, &["cluster", "status"]).await;
+        let shards = status["shards"].as_array().expect("shards");
+        let leaders = shards.iter().map(|shard| shard["leader"].as_u64());
+        leaders.eq([1, 2, 3, 1].map(Some))
+    })
+    .await;
+}
+
+/// Waits until node 3 has acknowledged all entries. Runs end without it, because the others are a majority.
+async fn third_node_is_up_to_date(three: &Three) {
+    let http = Http::new().expect("a client");
+    let nodes = three.cluster.directory().nodes;
+    until("node 3 has acknowledged all entries", async || {
+        let metrics = Reading::take(&http, nodes.values()).await.expect("metrics");
+        metrics.sum("meson_replication_lag_entries", "peer=\"3\"") == 0.0
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -57,9 +81,12 @@ async fn node_with_lost_or_old_data_stops_and_others_continue() {
     three.cluster.start_node(3).expect("it starts");
     let healthy = three.cluster.wait_healthy(3, DEADLINE).await;
     healthy.expect("it is healthy");
+    // Only the leader that received an acknowledgement notices its loss.
+    leaders_are_balanced(&three).await;
     for _ in 0..8 {
         works(&three).await;
     }
+    third_node_is_up_to_date(&three).await;
 
     // With less than it has acknowledged, the node is refused.
     assert!(three.cluster.stop_node(3).await.unwrap(), "it was killed");
