@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, bail};
@@ -170,10 +171,13 @@ fn install(needs: &[Need], python: &[&str]) -> anyhow::Result<Tools> {
 
 /// Installs missing programs from Debian packages.
 pub(crate) fn debian(needs: &[Need]) -> anyhow::Result<()> {
+    static APT: Mutex<()> = Mutex::new(());
     let missing: Vec<&Need> = needs.iter().filter(|need| !(need.installed)()).collect();
     if missing.is_empty() {
         return Ok(());
     }
+    // `apt-get` fails if another one runs.
+    let _turn = APT.lock().unwrap_or_else(PoisonError::into_inner);
     if !has("apt-get") {
         let names: Vec<&str> = missing.iter().map(|need| need.packages[0]).collect();
         bail!(

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail};
 use serde_json::Value;
 
+use super::PROFILE;
 use crate::setup::Tools;
 use crate::shell::{self, cache, prints, program, root, say, target};
 
@@ -161,7 +162,7 @@ impl Cluster {
             .replace("/usr/local/bin/meson-executor", &binary("meson-executor")?);
         std::fs::write(self.folder.join("cluster.toml"), text)?;
         shell::run_quietly(
-            program(target("debug").join("mesonctl"))
+            program(target(PROFILE).join("mesonctl"))
                 .current_dir(&self.folder)
                 .args(["certs", "init", "certs", "--cluster", "example"]),
         )?;
@@ -229,7 +230,7 @@ impl Cluster {
     }
 
     fn command(&self, arguments: &[&str]) -> Command {
-        let mut command = program(target("debug").join("mesonctl"));
+        let mut command = program(target(PROFILE).join("mesonctl"));
         let urls = "http://127.0.0.1:7071,http://127.0.0.1:7072,http://127.0.0.1:7073";
         command.args(arguments).env("MESON_URL", urls);
         command
@@ -283,7 +284,7 @@ impl Drop for Cluster {
 }
 
 fn binary(name: &str) -> anyhow::Result<String> {
-    let path: PathBuf = target("debug").join(name);
+    let path: PathBuf = target(PROFILE).join(name);
     let path = Path::new(&path)
         .canonicalize()
         .with_context(|| format!("{} is not built", path.display()))?;

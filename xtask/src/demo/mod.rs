@@ -4,6 +4,7 @@
 mod cluster;
 
 use std::io::{BufRead, BufReader, IsTerminal};
+use std::panic::resume_unwind;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc;
@@ -16,6 +17,9 @@ use nix::sys::signal::{SigSet, Signal};
 use crate::setup::{self, Tools};
 use crate::shell::{self, cache, cargo, program, root, say, target};
 use crate::web;
+
+/// The profile in `Cargo.toml` with the shortest first build.
+const PROFILE: &str = "demo";
 
 #[derive(Args)]
 pub(crate) struct Options {
@@ -35,15 +39,7 @@ pub(crate) struct Options {
 }
 
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
-    web::build()?;
-    say("building mesond, mesonctl and the executor");
-    let mut build = cargo();
-    build.args(["build", "--quiet"]);
-    for package in ["mesond", "mesonctl", "meson-executor", "minimesos"] {
-        build.args(["--package", package]);
-    }
-    // Installing programs mostly waits for downloads.
-    let tools = shell::run_beside(&mut build, setup::demo_tools)?;
+    let tools = build_and_install()?;
     if options.cluster {
         return cluster::run(&options.cohort, &tools);
     }
@@ -89,6 +85,23 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     serve(&coordinator.url, &run)
 }
 
+/// Builds Meson, and installs the programs for the steps at the same time.
+fn build_and_install() -> anyhow::Result<Tools> {
+    std::thread::scope(|scope| {
+        let installing = scope.spawn(setup::demo_tools);
+        web::build()?;
+        say("building mesond, mesonctl and the executor");
+        let mut build = cargo();
+        build.args(["build", "--quiet", "--profile", PROFILE]);
+        for package in ["mesond", "mesonctl", "meson-executor", "minimesos"] {
+            build.args(["--package", package]);
+        }
+        shell::run_beside(&mut build, || {
+            (installing.join()).unwrap_or_else(|panic| resume_unwind(panic))
+        })
+    })
+}
+
 /// Prints the address of the run's page. If a person is at the terminal, serves it until Ctrl-C.
 fn serve(url: &str, run: &str) -> anyhow::Result<()> {
     say(format!("the page of this run: {url}/runs/{run}"));
@@ -106,7 +119,7 @@ fn ctrl_c() -> SigSet {
 }
 
 fn mesonctl(url: &str) -> Command {
-    let mut command = program(target("debug").join("mesonctl"));
+    let mut command = program(target(PROFILE).join("mesonctl"));
     command.env("MESON_URL", url);
     command
 }
@@ -119,7 +132,7 @@ struct Coordinator {
 
 impl Coordinator {
     fn start(data: &Path, http: &str, tools: &Tools) -> anyhow::Result<Self> {
-        let mut process = program(target("debug").join("mesond"))
+        let mut process = program(target(PROFILE).join("mesond"))
             .arg("dev")
             .arg("--data")
             .arg(data)
