@@ -37,7 +37,7 @@ pub(crate) fn build() -> anyhow::Result<()> {
     std::fs::write(&mark, sources).with_context(|| format!("cannot write {}", mark.display()))
 }
 
-/// Runs the unit tests of the web interface, which must be built.
+/// Checks the types of the web interface, which must be built, and runs its unit tests.
 pub(crate) fn test() -> anyhow::Result<()> {
     say("tests of the web interface");
     run(npm(&root().join("web")).args(["run", "--silent", "test"]))
