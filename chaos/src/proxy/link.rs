@@ -73,6 +73,7 @@ impl Link {
                     lane.offer(Instant::now(), upstream, packet);
                 }
                 waited = timer.wait_until(due) => waited?,
+                Some(ended) = returns.join_next() => ended??,
             }
             while let Some((upstream, packet)) = lane.arrived(Instant::now()) {
                 // A refused packet is a lost packet.
