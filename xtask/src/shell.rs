@@ -42,8 +42,18 @@ pub(crate) fn program(name: impl AsRef<OsStr>) -> Command {
 }
 
 /// Returns a command for the cargo that runs this program.
+///
+/// It does not inherit the variables that describe this package. `ring` watches them, so cargo would build it again, and
+/// everything that uses it, after each change between `cargo build` and `cargo xtask`.
 pub(crate) fn cargo() -> Command {
-    program(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
+    let mut cargo = program(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    for (name, _) in std::env::vars_os() {
+        let text = name.to_string_lossy();
+        if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {
+            cargo.env_remove(&name);
+        }
+    }
+    cargo
 }
 
 /// Returns whether a program is on the path.
