@@ -64,8 +64,7 @@ impl Link {
                                 self.seed ^ (0xb4c4 + clients.len() as u64) << 40,
                             );
                             let back = Lane::new(self.back.clone(), random);
-                            let (front, timer) = (front.clone(), Timer::new()?);
-                            returns.spawn(give_back(upstream.clone(), front, client, back, timer));
+                            returns.spawn(give_back(upstream.clone(), front.clone(), client, back));
                             upstream
                         }
                     };
@@ -88,8 +87,8 @@ async fn give_back(
     front: Arc<UdpSocket>,
     client: SocketAddr,
     mut lane: Lane<()>,
-    mut timer: Timer,
 ) -> io::Result<()> {
+    let mut timer = Timer::new()?;
     let mut buffer = vec![0; PACKET_BYTES];
     loop {
         let due = lane.next_due();
