@@ -1,150 +1,29 @@
-//! Tests that this release can read the data of earlier releases, and derives the same state from it.
-//!
-//! `tests/recorded` has a folder for each release:
-//!
-//! * `commands`: committed commands, one per line, in hexadecimal digits.
-//! * `state`: the keys and values after these commands, as escaped text.
-//! * `node.tar.gz`: the data directory of a coordinator that has committed them.
-//!
-//! If a test fails, coordinators of two releases would have different states, or an upgraded
-//! coordinator could not open its data. Change the code, not the recorded files.
-//! `tests/recorded/README.md` explains how to record a release.
+//! The commands that a release records.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use bytes::Bytes;
-use meson_consensus::{
-    ClusterId, ConsensusNode, Consistency, NodeId, Options, Shard, SnapshotPolicy,
-};
+use meson_consensus::NodeId;
 use meson_core::expression::ArtifactRef;
 use meson_core::ids::{self, Attempt, Instance, IterPath};
 use meson_core::resources::MilliCpus;
-use meson_core::run::record::{GroupProgress, ItemsList, KillReason, LoopProgress, Todo, Work};
+use meson_core::run::record::{
+    GroupProgress, ItemsList, KillReason, LoopProgress, PartialRetry, Todo, Work,
+};
 use meson_core::run::{
-    Failure, FailureClass, LateReport, Pause, Reuse, RunEvent, RunHeader, RunState, StepState,
-    TaskPlacement,
+    Failure, FailureClass, LateReport, Pause, Reuse, RunEvent, RunHeader, RunState, Selection,
+    StepState, TaskPlacement,
 };
 use meson_core::sizing::{MeasuredEnd, SizedRequest, SizingReason, Usage, UsageSummary};
 use meson_core::units::{self, Timestamp};
 use meson_core::version::ClusterVersion;
+use meson_protocol::api::Role;
 use serde_json::json;
 
-use super::{ArtifactEntry, Command, ShardMachine, command, digest_of, version::RELEASE};
-
-fn folder() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/recorded")
-}
-
-fn releases() -> Vec<PathBuf> {
-    let entries = std::fs::read_dir(folder()).unwrap();
-    let mut releases: Vec<PathBuf> = entries
-        .map(|entry| entry.unwrap().path())
-        .filter(|path| path.is_dir())
-        .collect();
-    releases.sort();
-    assert!(!releases.is_empty());
-    releases
-}
-
-async fn open(dir: &Path) -> ConsensusNode {
-    let options = Options {
-        // So the directory contains a snapshot, a truncated log, and entries after the snapshot.
-        snapshots: SnapshotPolicy {
-            every_entries: 5,
-            keep_entries: 0,
-            ..SnapshotPolicy::default()
-        },
-        ..Options::single(ClusterId::new("recorded"), NodeId::new(1), 1)
-    };
-    ConsensusNode::open(dir, options, Arc::new(ShardMachine))
-        .await
-        .unwrap()
-}
-
-/// Commits commands and returns the resulting state.
-async fn replay(dir: &Path, commands: &[Vec<u8>]) -> String {
-    let node = open(dir).await;
-    let shard = &node.shards()[0];
-    let term = shard.wait_until_leader().await.unwrap();
-    for command in commands {
-        let committed = shard.propose(term, command.clone().into()).await.unwrap();
-        let response: super::Response = command::decode(&committed.response).unwrap();
-        assert!(
-            !matches!(response, super::Response::Refused { .. }),
-            "{response:?}"
-        );
-    }
-    let state = dump(shard).await;
-    node.shutdown().await;
-    state
-}
-
-async fn dump(shard: &Shard) -> String {
-    let view = shard.read(Consistency::Linearizable).await.unwrap();
-    let mut text = String::new();
-    for (key, value) in view.scan(b"", None, usize::MAX).unwrap() {
-        writeln!(text, "{} = {}", key.escape_ascii(), value.escape_ascii()).unwrap();
-    }
-    text
-}
-
-#[tokio::test]
-async fn commands_of_each_release_have_the_same_effect() {
-    for release in releases() {
-        let commands = std::fs::read_to_string(release.join("commands")).unwrap();
-        let commands: Vec<Vec<u8>> = commands
-            .lines()
-            .map(|line| hex::decode(line).unwrap())
-            .collect();
-        let expected = std::fs::read_to_string(release.join("state")).unwrap();
-        let dir = tempfile::tempdir().unwrap();
-        let state = replay(dir.path(), &commands).await;
-        for (found, expected) in state.lines().zip(expected.lines()) {
-            assert_eq!(found, expected, "{}", release.display());
-        }
-        assert_eq!(state.lines().count(), expected.lines().count());
-    }
-}
-
-#[tokio::test]
-async fn data_directory_of_each_release_opens() {
-    for release in releases() {
-        let archive = std::fs::File::open(release.join("node.tar.gz")).unwrap();
-        let dir = tempfile::tempdir().unwrap();
-        tar::Archive::new(flate2::read::GzDecoder::new(archive))
-            .unpack(dir.path())
-            .unwrap();
-        let expected = std::fs::read_to_string(release.join("state")).unwrap();
-        assert_eq!(replay(dir.path(), &[]).await, expected);
-    }
-}
-
-#[tokio::test]
-#[ignore = "writes the files of a new release; see tests/recorded/README.md"]
-async fn record_this_release() {
-    let release = folder().join(RELEASE);
-    std::fs::create_dir_all(&release).unwrap();
-    let commands: Vec<Vec<u8>> = samples()
-        .iter()
-        .map(|command| command::written(command).unwrap())
-        .collect();
-    let dir = tempfile::tempdir().unwrap();
-    let state = replay(dir.path(), &commands).await;
-    let lines: Vec<String> = commands.iter().map(hex::encode).collect();
-    std::fs::write(release.join("commands"), lines.join("\n") + "\n").unwrap();
-    std::fs::write(release.join("state"), state).unwrap();
-    let archive = std::fs::File::create(release.join("node.tar.gz")).unwrap();
-    let archive = flate2::write::GzEncoder::new(archive, flate2::Compression::best());
-    let mut archive = tar::Builder::new(archive);
-    archive.append_dir_all("", dir.path()).unwrap();
-    archive.into_inner().unwrap().finish().unwrap();
-}
+use crate::machine::{ArtifactEntry, Change, Command, Deletion, Stuck, TokenRecord, digest_of};
 
 /// Returns at least one command of each type, and one event of each type, with all fields.
-fn samples() -> Vec<Command> {
+pub(super) fn samples() -> Vec<Command> {
     let header = |id: &str| {
         Box::new(RunHeader {
             id: id.parse().unwrap(),
@@ -199,7 +78,45 @@ fn samples() -> Vec<Command> {
     };
     let (began, ended) = (beginning(), end());
     let first_end = 1 + u64::try_from(began.len()).unwrap();
-    vec![
+    let artifact = |id: &str, announced: bool| {
+        Command::PutArtifact(Box::new(ArtifactEntry {
+            name: "model".to_owned(),
+            id: id.to_owned(),
+            blob: ArtifactRef {
+                name: "model".to_owned(),
+                digest: digest_of(b"model"),
+                bytes: units::Bytes(5),
+                directory: true,
+            },
+            run: "recommend-1".parse().unwrap(),
+            step: "train".to_owned(),
+            task: "recommend-1.train.2-17.3".parse().unwrap(),
+            outputs: BTreeMap::from([("rmse".to_owned(), json!(0.25))]),
+            created_at: Timestamp(4_000),
+            announced,
+        }))
+    };
+    let registered = |id: &str| Command::CreateRun {
+        header: Box::new(RunHeader {
+            retention: Some(units::Duration::from_secs(3_600)),
+            version: Some(2),
+            tags: BTreeMap::from([("team".to_owned(), "ads".to_owned())]),
+            scheduled_at: Some(Timestamp(900)),
+            due_at: Some(Timestamp(9_000)),
+            started_by: Some("schedule".to_owned()),
+            max_runs: Some(1),
+            breakpoints: vec![ids::NodeId(3)],
+            ..*header(id)
+        }),
+        definition: Bytes::from_static(b"{}"),
+        indexed: true,
+    };
+    let run_ended = [RunEvent::RunEnded {
+        state: RunState::Succeeded,
+        error: None,
+        at: Timestamp(3_000),
+    }];
+    let mut commands = vec![
         Command::RaiseVersion {
             to: ClusterVersion::NEWEST,
         },
@@ -220,22 +137,98 @@ fn samples() -> Vec<Command> {
         create("recommend-2"),
         // This run stays active.
         append("recommend-2", 1, &began),
-        Command::PutArtifact(Box::new(ArtifactEntry {
-            name: "model".to_owned(),
-            id: "global/2026".to_owned(),
-            blob: ArtifactRef {
-                name: "model".to_owned(),
-                digest: digest_of(b"model"),
-                bytes: units::Bytes(5),
-                directory: true,
-            },
-            run: "recommend-1".parse().unwrap(),
-            step: "train".to_owned(),
-            task: "recommend-1.train.2-17.3".parse().unwrap(),
-            outputs: BTreeMap::from([("rmse".to_owned(), json!(0.25))]),
-            created_at: Timestamp(4_000),
-            announced: false,
-        })),
+        artifact("global/2026", false),
+        artifact("announced", true),
+        artifact("expired", true),
+        registered("recommend-3"),
+        append("recommend-3", 1, &run_ended),
+        registered("recommend-4"),
+        append("recommend-4", 1, &run_ended),
+        registered("recommend-5"),
+        append("recommend-5", 1, &run_ended),
+    ];
+    commands.extend(upkeep());
+    commands
+}
+
+/// Commands for tokens, entries, stuck runs and retention.
+fn upkeep() -> Vec<Command> {
+    let token = |name: &str| {
+        Command::PutToken(Box::new(TokenRecord {
+            name: name.to_owned(),
+            role: Role::Author,
+            owners: vec!["ranking".to_owned()],
+            digest: Some(digest_of(name.as_bytes())),
+            created_at: Timestamp(5_000),
+            expires_at: Some(Timestamp(9_000)),
+        }))
+    };
+    let change = |key: &str, revision: u64, value: Option<&'static [u8]>| Change {
+        key: key.to_owned(),
+        revision,
+        value: value.map(Bytes::from_static),
+    };
+    let ended = |run: &str| Deletion::Run {
+        run: run.parse().unwrap(),
+        ended_at: Timestamp(3_000),
+    };
+    let idle = ["used", "idle", "deleted"].map(|it| digest_of(it.as_bytes()));
+    vec![
+        token("kept"),
+        token("revoked"),
+        Command::RemoveToken {
+            name: "revoked".to_owned(),
+        },
+        Command::MarkStuck {
+            run: "recommend-2".parse().unwrap(),
+            stuck: Some(Stuck {
+                reason: "the actor has crashed".to_owned(),
+                at: Timestamp(5_000),
+                release: "0.2.0".to_owned(),
+            }),
+        },
+        Command::Write {
+            changes: vec![
+                change("limit/kept", 0, Some(b"one")),
+                change("limit/deleted", 0, Some(b"two")),
+                change("news", 0, Some(b"three")),
+            ],
+        },
+        Command::Write {
+            changes: vec![change("limit/deleted", 1, None)],
+        },
+        // A conflict.
+        Command::Write {
+            changes: vec![change("limit/kept", 0, None)],
+        },
+        Command::MarkIdle {
+            at: Timestamp(6_000),
+            idle: idle.to_vec(),
+            used: Vec::new(),
+        },
+        Command::MarkIdle {
+            at: Timestamp(7_000),
+            idle: vec![idle[1].clone()],
+            used: vec![idle[0].clone()],
+        },
+        Command::Delete {
+            items: vec![
+                ended("recommend-4"),
+                ended("recommend-5"),
+                Deletion::RunMark {
+                    run: "recommend-5".parse().unwrap(),
+                },
+                Deletion::Artifact {
+                    name: "model".to_owned(),
+                    id: "expired".to_owned(),
+                    created_at: Timestamp(4_000),
+                },
+                Deletion::Idle {
+                    digest: idle[2].clone(),
+                },
+            ],
+            keys: 1_000,
+        },
     ]
 }
 
@@ -420,6 +413,12 @@ fn beginning() -> Vec<RunEvent> {
 fn end() -> Vec<RunEvent> {
     let now = Timestamp(3_000);
     let (root, second) = (at(0, &[]), at(3, &[1]));
+    let mut selection = Selection {
+        of: at(1, &[]),
+        iterations: Default::default(),
+        continues: true,
+    };
+    selection.iterations.insert(1);
     vec![
         RunEvent::TodoDone { instance: root },
         RunEvent::AttemptStarted {
@@ -479,6 +478,24 @@ fn end() -> Vec<RunEvent> {
             fresh: vec![ids::NodeId(3)],
             reopened: vec![ids::NodeId(0), ids::NodeId(1)],
             only: None,
+            at: now,
+        },
+        RunEvent::Retried {
+            from: None,
+            fresh: Vec::new(),
+            reopened: vec![ids::NodeId(0), ids::NodeId(1)],
+            only: Some(Box::new(PartialRetry {
+                generation: 2,
+                selection,
+                fresh: vec![ids::NodeId(3)],
+                reopened: vec![ids::NodeId(2)],
+            })),
+            at: now,
+        },
+        RunEvent::KillRequested {
+            instance: at(3, &[0]),
+            attempt: Attempt(1),
+            reason: KillReason::Withdrawn,
             at: now,
         },
         RunEvent::ReportWritten {

@@ -1,0 +1,3 @@
+word = param(default = "inner")
+say = command(run = "echo ${{ params.word }}", name = "say")
+workflow(name = "child", params = [word], flow = say)

@@ -1,0 +1,1 @@
+echo rows=17 >> "$MESON_OUTPUT"

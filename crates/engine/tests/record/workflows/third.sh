@@ -1,0 +1,2 @@
+echo "attempt $MESON_ATTEMPT"
+test "$MESON_ATTEMPT" = 3
