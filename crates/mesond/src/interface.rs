@@ -1,4 +1,4 @@
-//! The files of the web interface. The build script `build.rs` lists them.
+//! The files of the web interface. The build script `build/main.rs` lists them.
 
 use meson_api::WebFile;
 

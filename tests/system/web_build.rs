@@ -1,0 +1,83 @@
+//! Runs the build script of `mesond` as cargo does in a fresh clone, which has no `web/dist`.
+
+#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
+
+use std::path::PathBuf;
+use std::process::Command;
+
+use meson_tests::{root, text};
+
+/// The compiled script, and the files of the project that it reads.
+struct Checkout(tempfile::TempDir);
+
+impl Checkout {
+    fn new() -> Self {
+        // A home folder can have a space in its name.
+        let folder = tempfile::Builder::new().prefix("a b").tempdir().unwrap();
+        let script = r#"
+            mkdir "$1/clone" "$1/out"
+            git ls-files -z web crates/mesond/no-interface | xargs -0 cp --parents -t "$1/clone"
+            rustc --edition 2024 crates/mesond/build/main.rs -o "$1/script"
+        "#;
+        let mut prepare = Command::new("sh");
+        prepare.args(["-ec", script, "sh"]).arg(folder.path());
+        let output = prepare.current_dir(root()).output().unwrap();
+        assert!(output.status.success(), "{}", text(&output));
+        Self(folder)
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
+    }
+
+    /// Returns the code that the script writes, or its error.
+    fn build(&self, profile: &str, variables: &[(&str, &str)]) -> Result<String, String> {
+        let output = Command::new(self.path("script"))
+            .env("CARGO_MANIFEST_DIR", self.path("clone/crates/mesond"))
+            .env("OUT_DIR", self.path("out"))
+            .env("PROFILE", profile)
+            .env_remove("MESON_WEB_INTERFACE")
+            .envs(variables.iter().copied())
+            .output()
+            .unwrap();
+        match output.status.success() {
+            true => Ok(std::fs::read_to_string(self.path("out/interface.rs")).unwrap()),
+            false => Err(text(&output)),
+        }
+    }
+
+    fn files(&self) -> String {
+        let mut find = Command::new("find");
+        text(&find.arg(self.path("clone")).output().unwrap())
+    }
+}
+
+#[test]
+fn release_build_makes_the_interface_outside_the_clone() {
+    let checkout = Checkout::new();
+    let before = checkout.files();
+    let code = checkout.build("release", &[("NODE_ENV", "production")]);
+    let code = code.unwrap();
+    for part in ["out/web/dist/index.html", "path: \"/assets/", ".js.br"] {
+        assert!(code.contains(part), "{part} in {code}");
+    }
+    assert_eq!(checkout.files(), before);
+}
+
+#[test]
+fn release_build_without_npm_fails_unless_the_user_opts_out() {
+    let checkout = Checkout::new();
+    let no_npm = ("PATH", "/nonexistent");
+    let error = checkout.build("release", &[no_npm]).unwrap_err();
+    for part in ["npm is not installed", "MESON_WEB_INTERFACE=none"] {
+        assert!(error.contains(part), "{part} in {error}");
+    }
+    let error = checkout.build("release", &[("MESON_WEB_INTERFACE", "no")]);
+    assert!(error.unwrap_err().contains("invalid value \"no\""));
+    for code in [
+        checkout.build("release", &[no_npm, ("MESON_WEB_INTERFACE", "none")]),
+        checkout.build("debug", &[no_npm]),
+    ] {
+        assert!(code.unwrap().contains("no-interface/index.html"));
+    }
+}
