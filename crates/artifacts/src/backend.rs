@@ -1,4 +1,4 @@
-//! The connection to an object store. Only this file, `upload.rs` and `signing.rs` use the `object_store` crate.
+//! The connection to an object store. Only this file, `proxy.rs`, `upload.rs` and `signing.rs` use the `object_store` crate.
 
 use std::fs::DirBuilder;
 use std::ops::Range;
@@ -18,10 +18,9 @@ use object_store::{
     BackoffConfig, ObjectStore, ObjectStoreExt, PutMode, PutOptions, PutPayload, RetryConfig,
 };
 
-use reqwest as _; // see Cargo.toml
-
 use crate::config::StoreConfig;
 use crate::error::Error;
+use crate::proxy::Connector;
 
 /// Failed requests are repeated for this time before an error is returned.
 const RETRY_FOR: Duration = Duration::from_secs(30);
@@ -257,6 +256,7 @@ fn s3(
     }
     builder
         .with_bucket_name(bucket)
+        .with_http_connector(Connector)
         .build()
         .map_err(|error| problem(error.to_string()))
 }

@@ -16,7 +16,7 @@
 //! No type of the `object_store` crate is public.
 //!
 //! Imports point down this list: `reports`; `logs`, `signing`, `cache`, `folders`; `store`; `upload`, `download`, `bundle`; `backend`,
-//! `archive`; `blob`, `temporary`, `hashing`, `locks`; `error`, `config`; `digest`.
+//! `archive`; `blob`, `temporary`, `hashing`, `locks`, `proxy`; `error`, `config`; `digest`.
 
 mod archive;
 mod backend;
@@ -31,6 +31,7 @@ mod folders;
 mod hashing;
 mod locks;
 mod logs;
+mod proxy;
 mod reports;
 mod signing;
 mod store;

@@ -74,7 +74,7 @@ impl Clients {
 }
 
 fn builder() -> ClientBuilder {
-    Client::builder()
+    meson_http::client_builder()
         .connect_timeout(Duration::from_secs(2))
         .pool_idle_timeout(Duration::from_secs(30))
 }

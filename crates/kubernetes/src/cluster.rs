@@ -73,7 +73,7 @@ pub(crate) async fn connect(pool: &KubernetesPool) -> Result<Cluster, SessionErr
         context: pool.context.clone(),
         ..KubeConfigOptions::default()
     };
-    let config = match &pool.kubeconfig {
+    let mut config = match &pool.kubeconfig {
         Some(path) => {
             let file = Kubeconfig::read_from(path).map_err(|error| {
                 refused(format!("cannot read the kubeconfig {}: {error}", path.display()))
@@ -93,6 +93,10 @@ pub(crate) async fn connect(pool: &KubernetesPool) -> Result<Cluster, SessionErr
             )
         })?,
     };
+    // kube takes `HTTPS_PROXY` for every address.
+    if meson_http::Proxies::from_env().is_exception(&config.cluster_url) {
+        config.proxy_url = None;
+    }
     let client = Client::try_from(config).map_err(|error| refused(error.to_string()))?;
     Ok(Cluster::new(&client, &pool.namespace))
 }

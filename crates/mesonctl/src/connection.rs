@@ -44,7 +44,7 @@ const CONNECT: Duration = Duration::from_secs(5);
 
 /// Creates an HTTP client that trusts the cluster's CA and sends the token.
 pub(crate) fn http(target: &Target, timeout: Duration) -> Result<reqwest::Client, Failure> {
-    let mut builder = reqwest::Client::builder()
+    let mut builder = meson_http::client_builder()
         .connect_timeout(CONNECT.min(timeout / 4))
         .read_timeout(timeout);
     let invalid_ca = |reason: &str| {

@@ -45,7 +45,7 @@ pub(crate) fn exporter(config: &Config) -> anyhow::Result<Option<(Traces, Export
     let Some(Collector { url, headers }) = collector else {
         return Ok(None);
     };
-    let client = Client::builder()
+    let client = meson_http::client_builder()
         .default_headers(headers)
         .redirect(Policy::none())
         .timeout(TIME_LIMIT)

@@ -39,7 +39,8 @@ def test_old_python_reads_the_same_contexts(tmp_path: Path) -> None:
     assert client._toml_subset(text) == {"current": "a", "context": {"a": expected}}
 
 
-def test_error_names_the_remedy_if_no_coordinator_answers(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_error_names_the_remedy_if_no_coordinator_answers(mesonctl: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("PATH", str(Path(mesonctl).parent))
     monkeypatch.setenv("MESON_URL", "http://127.0.0.1:1")
     with pytest.raises(
         MesonError, match=r"cannot reach a coordinator \(http://127.0.0.1:1: .*refused\); start one with"

@@ -17,6 +17,7 @@ from urllib.parse import quote, urlencode
 from urllib.request import HTTPSHandler, Request, build_opener
 
 from . import MesonError
+from .proxy import RemoteProxyHandler
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -51,16 +52,13 @@ class Client:
         urls, ca, token = _target()
         self._urls = [url.strip().rstrip("/") for url in urls]
         self._headers = {"Authorization": f"Bearer {token.strip()}"} if token else {}
-        self._opener = build_opener(HTTPSHandler(context=_trust(ca)))
+        self._opener = build_opener(RemoteProxyHandler(), HTTPSHandler(context=_trust(ca)))
 
     def start_if_needed(self) -> None:
         """Starts a coordinator on this machine if no cluster is configured, like `mesonctl run`."""
-        import shutil
         import subprocess
-        import sysconfig
 
-        folders = [sysconfig.get_path("scripts"), os.environ.get("PATH", os.defpath)]
-        mesonctl = shutil.which("mesonctl", path=os.pathsep.join(folders))
+        mesonctl = _mesonctl()
         if mesonctl and self._urls == [_LOCAL] and not self._headers:
             # It prints its own errors. The next request fails then.
             subprocess.run([mesonctl, "local", "start"], stdout=subprocess.DEVNULL, check=False)
@@ -128,9 +126,25 @@ class Client:
             if isinstance(failure, ApiError):
                 raise failure
         reasons = "; ".join(f"{url}: {getattr(failure, 'reason', failure)}" for url, failure in failures.items())
-        raise MesonError(
-            f"cannot reach a coordinator ({reasons}); start one with `mesonctl local start`, or set MESON_URL to the address of your cluster"
-        )
+        if _mesonctl():
+            remedy = "start one with `mesonctl local start`, or set MESON_URL to the address of your cluster"
+        elif self._urls == [_LOCAL]:
+            remedy = (
+                "no other cluster is configured, and this installation has no programs to start one; "
+                "set MESON_URL and MESON_TOKEN for your cluster, or run the workflow here with local()"
+            )
+        else:
+            remedy = "check your network, and the address in MESON_URL or in the saved context"
+        raise MesonError(f"cannot reach a coordinator ({reasons}); {remedy}")
+
+
+def _mesonctl() -> str | None:
+    """Returns the path of `mesonctl`. The wheel for macOS and Windows does not contain it."""
+    import shutil
+    import sysconfig
+
+    folders = [sysconfig.get_path("scripts"), os.environ.get("PATH", os.defpath)]
+    return shutil.which("mesonctl", path=os.pathsep.join(folders))
 
 
 def _api_error(error: HTTPError) -> ApiError:
@@ -161,7 +175,9 @@ def _target() -> tuple[list[str], str | None, str | None]:
         if name:
             context = contexts.get("context", {}).get(name)
             if context is None:
-                raise MesonError(f"unknown context {name!r}; add it with `mesonctl context add {name} --url URL`")
+                raise MesonError(
+                    f"unknown context {name!r}; add it with `mesonctl context add {name} --url URL`, or set MESON_URL"
+                )
             return context["urls"], context.get("ca"), context.get("token")
     ca = os.environ.get("MESON_CA")
     try:

@@ -12,6 +12,8 @@ import uuid
 
 from metaflow.exception import MetaflowException
 
+from .proxy import RemoteProxyHandler
+
 LOCAL = "http://127.0.0.1:7070"
 TIMEOUT = 60
 # Pauses before a request is repeated, in seconds. An election of a leader takes about as long.
@@ -31,7 +33,8 @@ class MesonClient:
         cluster = find_cluster(os.environ)
         self.urls = [url.rstrip("/") for url in cluster["urls"]]
         self.headers = {"Authorization": "Bearer " + cluster["token"].strip()} if cluster.get("token") else {}
-        self.tls = ssl.create_default_context(cadata=cluster.get("ca"))
+        tls = ssl.create_default_context(cadata=cluster.get("ca"))
+        self.opener = urllib.request.build_opener(RemoteProxyHandler(), urllib.request.HTTPSHandler(context=tls))
 
     def get(self, path, **query):
         return self._json("GET", path, query=query)
@@ -89,7 +92,7 @@ class MesonClient:
             for url in list(self.urls):
                 request = urllib.request.Request(url + path, data, headers, method=method)
                 try:
-                    with urllib.request.urlopen(request, timeout=TIMEOUT, context=self.tls) as answer:
+                    with self.opener.open(request, timeout=TIMEOUT) as answer:
                         self.urls.sort(key=lambda known: known != url)
                         return answer.read()
                 except urllib.error.HTTPError as error:
