@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import ast
+import codecs
 import gzip
 import hashlib
 import io
@@ -61,7 +62,9 @@ class Bundle:
 
     def read(self, path: str) -> str:
         """Returns the text of a file in the bundle."""
-        return self._files[path][1].decode()
+        content = self._files[path][1]
+        # `pip freeze > requirements.txt` writes UTF-16 in Windows PowerShell.
+        return content.decode("utf-16" if content.startswith(codecs.BOM_UTF16_LE) else "utf-8")
 
     def pack(self) -> tuple[str, bytes]:
         """Returns the digest and the content of the bundle. Equal files give equal bundles."""
@@ -84,7 +87,11 @@ class Bundle:
     def add(self, file: str, what: str) -> str:
         """Adds a file or folder with everything that it imports. Returns its path in the bundle."""
         file = os.path.join(self._root, file)
-        path = os.path.relpath(os.path.realpath(file), os.path.realpath(self._root)).replace(os.sep, "/")
+        try:
+            path = os.path.relpath(os.path.realpath(file), os.path.realpath(self._root)).replace(os.sep, "/")
+        except ValueError:
+            # On Windows, the file is on another drive.
+            path = ".."
         if path.startswith(".."):
             raise MesonError(
                 f"cannot use {what}: {file} is not in {self._root}; move it there, or start Python in its folder"
@@ -99,7 +106,7 @@ class Bundle:
         try:
             with open(file, "rb") as opened:
                 content = opened.read()
-                self._files[path] = (os.fstat(opened.fileno()).st_mode & 0o777, content)
+                self._files[path] = (_permissions(opened.fileno(), content), content)
         except OSError as error:
             raise MesonError(f"cannot use {what}: {error.strerror}; paths are relative to {self._root}") from None
         if path.endswith(".py"):
@@ -137,6 +144,13 @@ class Bundle:
                         if os.path.isfile(file):
                             found.append(self.add(file, f"the module {'.'.join(names)}"))
         return found
+
+
+def _permissions(descriptor: int, content: bytes) -> int:
+    """Returns the permissions of a file on the agent. Windows has no such bits, so scripts with `#!` are executable."""
+    if sys.platform == "win32":
+        return 0o755 if content.startswith(b"#!") else 0o644
+    return os.fstat(descriptor).st_mode & 0o777
 
 
 def _import_folder(function: Callable[..., object]) -> str:

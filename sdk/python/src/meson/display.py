@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import sys
 from html import escape
 
@@ -24,7 +25,8 @@ class Lines:
     def __init__(self, url: str) -> None:
         self._url = url
         self._printed: set[str] = set()
-        self._is_terminal = sys.stderr.isatty()
+        # The classic console of Windows prints escape sequences as text. Windows Terminal sets WT_SESSION.
+        self._is_terminal = sys.stderr.isatty() and (sys.platform != "win32" or "WT_SESSION" in os.environ)
 
     def update(self, view: dict[str, Any]) -> None:
         if not self._printed:

@@ -97,4 +97,4 @@ def _included(file: str, text: str) -> list[str]:
 
 
 def _beside(file: str, other: str) -> str:
-    return os.path.normpath(os.path.join(os.path.dirname(file), other))
+    return os.path.normpath(os.path.join(os.path.dirname(file), other)).replace(os.sep, "/")
