@@ -1,28 +1,24 @@
-//! `cargo xtask wheel`: builds a Python wheel with the package `meson` and all programs, for machines without Rust.
+//! `cargo xtask wheel`: builds two Python wheels, one with all programs for Linux and one without them for all systems.
+//!
+//! `sdk/python/hatch_build.py` compiles the programs, as it does for `pip install`.
 
-use anyhow::Context;
-
-use crate::shell::{self, cache, cargo, program, root, say, target};
+use crate::shell::{self, cache, program, root, say, target};
 use crate::{setup, web};
-
-/// Programs beside `mesonctl`, which maturin builds itself.
-const PROGRAMS: [&str; 2] = ["mesond", "meson-executor"];
 
 pub(crate) fn build() -> anyhow::Result<()> {
     web::build()?;
-    let venv = cache()?.join("maturin");
-    setup::venv(&venv, &["maturin==1.16.0"])?;
-    say("building the programs");
-    shell::run(cargo().args(["build", "--release"]))?;
-    let package = root().join("sdk/python");
-    let scripts = package.join("programs/scripts");
-    std::fs::create_dir_all(&scripts)
-        .with_context(|| format!("cannot create {}", scripts.display()))?;
-    for name in PROGRAMS {
-        std::fs::copy(target("release").join(name), scripts.join(name))
-            .with_context(|| format!("cannot copy {name}"))?;
+    let venv = cache()?.join("wheel");
+    setup::venv(&venv, &["build==1.6.1"])?;
+    // An empty value makes the hook compile the programs.
+    for (wheel, programs) in [("without programs", "none"), ("with all programs", "")] {
+        say(format!("building the wheel {wheel}"));
+        let mut build = program(venv.join("bin/python"));
+        build
+            .args(["-m", "build", "--wheel", "--outdir"])
+            .arg(target("wheels"))
+            .arg(root().join("sdk/python"))
+            .env("MESON_PROGRAMS", programs);
+        shell::run(&mut build)?;
     }
-    say("building the wheel");
-    let mut wheel = program(venv.join("bin/maturin"));
-    shell::run(wheel.args(["build", "--release"]).current_dir(package))
+    Ok(())
 }
