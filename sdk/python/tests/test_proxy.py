@@ -85,7 +85,7 @@ def test_notifications_and_traces_follow_the_same_rule(tmp_path, proxy, target, 
     (tmp_path / "chat").write_text(f"{url}/chat")
     (tmp_path / "chat").chmod(0o600)
     (tmp_path / "w.star").write_text(
-        'check = noop()\n'
+        "check = noop()\n"
         'workflow(name = "w", flow = repeat(do = check, until = "false", max_rounds = 1), notify = ["a"])'
     )
     more = f'[traces]\nendpoint = "{url}"\n[notify.a]\nchat_file = "{tmp_path}/chat"'
