@@ -64,8 +64,7 @@ async fn main() -> ExitCode {
         () = terminated() => Err(anyhow::anyhow!("terminated")),
     };
     match outcome {
-        Ok(true) => ExitCode::SUCCESS,
-        Ok(false) => ExitCode::from(1),
+        Ok(code) => code,
         Err(error) => {
             eprintln!("chaos: {error:#}");
             ExitCode::from(2)
@@ -81,14 +80,15 @@ async fn terminated() {
     }
 }
 
-/// Returns whether all promises were kept.
-async fn run_all(args: &Args) -> Result<bool> {
-    let scenarios = scenarios(&args.scenario)?;
+/// Returns success only if all scenarios ran and kept all promises.
+async fn run_all(args: &Args) -> Result<ExitCode> {
     let mut settings = match &args.config {
         Some(path) => Settings::read(path)?,
         None => Settings::default(),
     };
     settings.previous.clone_from(&args.previous);
+    let Selection { scenarios, skipped } =
+        select(&args.scenario, |scenario| scenario.impossible(&settings))?;
     let bin = match &args.bin {
         Some(bin) => bin.clone(),
         None => std::env::current_exe()?
@@ -103,10 +103,6 @@ async fn run_all(args: &Args) -> Result<bool> {
     let mut outcomes = Vec::new();
     let mut failure = None;
     for scenario in scenarios {
-        if let Some(reason) = scenario.impossible(&settings) {
-            println!("SKIPPED {}: {reason}", scenario.name());
-            continue;
-        }
         println!(
             "{} (seed {}): {}",
             scenario.name(),
@@ -130,10 +126,12 @@ async fn run_all(args: &Args) -> Result<bool> {
             }
         }
     }
-    let text = table(&outcomes);
+    let mut text = String::new();
     if !outcomes.is_empty() {
-        println!("\n{text}");
+        text = table(&outcomes);
     }
+    text.extend(skipped.iter().map(|line| format!("SKIPPED {line}\n")));
+    println!("\n{text}");
     let kept = outcomes.iter().all(|outcome| outcome.violations.is_empty());
     if let Some(folder) = &args.report {
         write_report(folder, &text, &outcomes)?;
@@ -143,20 +141,40 @@ async fn run_all(args: &Args) -> Result<bool> {
     }
     match failure {
         Some(error) => Err(error),
-        None => Ok(kept),
+        None if !kept => Ok(ExitCode::from(1)),
+        None if !skipped.is_empty() => Ok(ExitCode::from(3)),
+        None => Ok(ExitCode::SUCCESS),
     }
 }
 
-fn scenarios(names: &[String]) -> Result<Vec<Scenario>> {
-    let mut scenarios = Vec::new();
+#[derive(Debug, Default)]
+struct Selection {
+    scenarios: Vec<Scenario>,
+    /// Name and reason for each scenario of `all` that cannot run.
+    skipped: Vec<String>,
+}
+
+/// Returns the scenarios to run. Fails if a scenario that is named cannot run.
+fn select(names: &[String], impossible: impl Fn(Scenario) -> Option<String>) -> Result<Selection> {
+    let mut selection = Selection::default();
     for name in names {
-        match Scenario::named(name) {
-            Some(scenario) => scenarios.push(scenario),
-            None if name == "all" => scenarios.extend(Scenario::ALL),
+        let scenarios = match Scenario::named(name) {
+            Some(scenario) => vec![scenario],
+            None if name == "all" => Scenario::ALL.to_vec(),
             None => bail!("unknown scenario {name:?}; --list shows all"),
+        };
+        for scenario in scenarios {
+            match impossible(scenario) {
+                None => selection.scenarios.push(scenario),
+                Some(reason) if name == "all" => {
+                    let line = format!("{}: {reason}", scenario.name());
+                    selection.skipped.push(line);
+                }
+                Some(reason) => bail!("cannot run the scenario {name}: {reason}"),
+            }
         }
     }
-    Ok(scenarios)
+    Ok(selection)
 }
 
 fn write_report(folder: &Path, text: &str, outcomes: &[Outcome]) -> Result<()> {
@@ -173,4 +191,27 @@ fn write_report(folder: &Path, text: &str, outcomes: &[Outcome]) -> Result<()> {
         write(name, &timeline(outcome))?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn without_root(scenario: Scenario) -> Option<String> {
+        (scenario == Scenario::DiskFull).then(|| "it needs root".to_owned())
+    }
+
+    #[test]
+    fn named_scenario_that_cannot_run_is_an_error() {
+        let names = ["leader-kill".to_owned(), "disk-full".to_owned()];
+        let error = select(&names, without_root).unwrap_err().to_string();
+        assert_eq!(error, "cannot run the scenario disk-full: it needs root");
+    }
+
+    #[test]
+    fn all_lists_the_scenarios_that_cannot_run() {
+        let selection = select(&["all".to_owned()], without_root).unwrap();
+        assert_eq!(selection.skipped, ["disk-full: it needs root"]);
+        assert_eq!(selection.scenarios.len(), Scenario::ALL.len() - 1);
+    }
 }
