@@ -4,18 +4,14 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use meson_core::definition::Items;
-use meson_core::ids::{Attempt, Instance, IterPath};
 use meson_core::run::view::{
     self, FindError, IterationPage, Matrix, MatrixError, MatrixQuery, NOT_STARTED, Search,
 };
-use meson_core::run::{
-    Failure, FailureClass, Input, Outcome, Record, RecordKey, Records, Scan, StepState, apply,
-    decide, select,
-};
+use meson_core::run::{Record, RecordKey, Records, Scan, StepState, select};
 use serde_json::{Value, json};
 
 use crate::flow::{Flow, computed, each, numbers, repeat, seq, step};
-use crate::world::{World, outputs};
+use crate::world::World;
 
 #[test]
 fn states_have_one_byte_for_each_iteration() {
@@ -417,138 +413,36 @@ impl Records for Encoded {
     }
 }
 
-/// A benchmark: `cargo test -p meson-core --release -- --ignored --nocapture`.
+/// Returns the views of the sweep that read all iterations, as JSON.
+fn views(world: &World, records: &impl Records) -> Value {
+    let (plan, node) = (&world.plan, world.node("a"));
+    let search = Search {
+        condition: Some("state == 'failed' && x > 1".to_owned()),
+        limit: 50,
+        count: true,
+        ..Search::default()
+    };
+    let query = MatrixQuery {
+        x: "x".to_owned(),
+        y: Some("y".to_owned()),
+        value: Some("out".to_owned()),
+        ..MatrixQuery::default()
+    };
+    json!({
+        "found": view::find_iterations(plan, records, node, &search).unwrap(),
+        "progress": view::progress(plan, records, node, None, world.now),
+        "failures": view::failures(plan, records, node, None),
+        "matrix": view::matrix(plan, records, node, &query).unwrap(),
+        "states": view::states(plan, records, node, None).unwrap(),
+    })
+}
+
 #[test]
-#[ignore = "prints figures; only those of a release build mean something"]
-#[expect(clippy::disallowed_methods, reason = "a measurement reads the clock")]
-fn figures() {
-    let list = |count: u32, unit: f64| {
-        Items::Literal((1..=count).map(|n| json!(f64::from(n) * unit)).collect())
-    };
-    let over = [
-        ("depth", list(100, 1.0)),
-        ("rate", list(10, 0.03)),
-        ("fold", list(30, 1.0)),
-    ];
-    let flow = Flow::ForEach {
-        over: over.map(|(name, items)| (name.to_owned(), items)).into(),
-        max_parallel: None,
-        max_failures: 1.0,
-        body: Box::new(step("fit")),
-    };
-    let mut world = World::new(flow.define());
-    let mut feed = |input: Input| {
-        for event in decide(&world.plan, &world.records, &input, world.now).unwrap() {
-            apply(&mut world.records, &event);
-        }
-        meson_core::run::status(&world.records).unwrap().todo
-    };
-    let mut todo = feed(Input::Start);
-    while todo > 0 {
-        todo = feed(Input::Continue);
-    }
-    let node = world.plan.step_named("fit").unwrap();
-    for index in 0..30_000 {
-        let instance = Instance {
-            node,
-            path: IterPath([index].into()),
-        };
-        let attempt = Attempt(1);
-        for event in decide(
-            &world.plan,
-            &world.records,
-            &Input::Running {
-                instance: instance.clone(),
-                attempt,
-                url: None,
-            },
-            world.now,
-        )
-        .unwrap()
-        {
-            apply(&mut world.records, &event);
-        }
-        world.now.0 += 25;
-        let outcome = if index / 30 % 10 == 9 {
-            Outcome::Failed(Failure {
-                class: FailureClass::Step,
-                message: format!("Traceback\nFloatingPointError: loss is nan at epoch {index}"),
-                retryable: true,
-            })
-        } else {
-            Outcome::Succeeded {
-                outputs: outputs(json!(f64::from(index) / 7.0)),
-            }
-        };
-        let ended = Input::Ended {
-            instance,
-            attempt,
-            outcome,
-            usage: None,
-        };
-        for event in decide(&world.plan, &world.records, &ended, world.now).unwrap() {
-            apply(&mut world.records, &event);
-        }
-    }
+fn views_are_the_same_on_encoded_records() {
+    let world = sweep();
     let encoded = world.records.iter();
     let encoded = encoded.map(|(key, record)| (key.encode(), record.encode().unwrap()));
-    let records = Encoded(encoded.collect());
-    let measure = |what: &str, run: &dyn Fn() -> usize| {
-        let times = (0..5).map(|_| {
-            let begin = std::time::Instant::now();
-            let bytes = run();
-            (begin.elapsed(), bytes)
-        });
-        let (time, bytes) = times.min().unwrap();
-        println!(
-            "{what:<60} {:>7.1} ms {bytes:>8} bytes",
-            time.as_secs_f64() * 1e3
-        );
-    };
-    let plan = &world.plan;
-    let size = |json: Result<Vec<u8>, serde_json::Error>| json.unwrap().len();
-    for (condition, count) in [
-        ("state == 'failed' && rate > 0.1", true),
-        ("state == 'failed' && depth == 90", false),
-        ("rate < 0.05 && seconds > 1", true),
-        ("fit.out > 4000", true),
-    ] {
-        let search = Search {
-            condition: Some(condition.to_owned()),
-            limit: 50,
-            count,
-            ..Search::default()
-        };
-        measure(condition, &|| {
-            size(serde_json::to_vec(
-                &view::find_iterations(plan, &records, node, &search).unwrap(),
-            ))
-        });
-    }
-    measure("progress", &|| {
-        size(serde_json::to_vec(&view::progress(
-            plan, &records, node, None, world.now,
-        )))
-    });
-    measure("failures", &|| {
-        size(serde_json::to_vec(&view::failures(
-            plan, &records, node, None,
-        )))
-    });
-    for value in [None, Some("out")] {
-        let query = MatrixQuery {
-            x: "depth".to_owned(),
-            y: Some("rate".to_owned()),
-            value: value.map(str::to_owned),
-            ..MatrixQuery::default()
-        };
-        measure(&format!("matrix of {value:?}"), &|| {
-            size(serde_json::to_vec(
-                &view::matrix(plan, &records, node, &query).unwrap(),
-            ))
-        });
-    }
-    measure("states", &|| {
-        view::states(plan, &records, node, None).unwrap().len()
-    });
+    let shown = views(&world, &Encoded(encoded.collect()));
+    assert_eq!(shown["found"]["items"].as_array().unwrap().len(), 3);
+    assert_eq!(shown, views(&world, &world.records));
 }
