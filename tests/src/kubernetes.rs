@@ -5,11 +5,16 @@ use std::process::{Child, Command, Output, Stdio};
 
 use nix::sys::signal::{Signal, kill};
 
+use crate::needs::{as_root, from_conda};
 use crate::slurm::ports;
 use crate::{DEADLINE, available, binaries, processes, text, wait_for};
 
 /// The image for Pods. It contains busybox and the executor.
 pub const IMAGE: &str = "localhost/steps:1";
+
+/// `cargo xtask` sets this variable to the folder with the programs of Kubernetes.
+const VARIABLE: &str = "MESON_KUBERNETES";
+const PROGRAM: &str = "kubelet";
 
 /// Files of this machine with which Pods run Python, R and Spark.
 pub struct Spark {
@@ -68,19 +73,23 @@ pub struct Kubernetes {
 impl Kubernetes {
     /// Returns the folder with the programs of Kubernetes. `None`: it is not installed.
     pub fn programs() -> Option<PathBuf> {
-        // `cargo xtask` sets the variable.
-        let programs = PathBuf::from(std::env::var_os("MESON_KUBERNETES")?);
-        programs.join("kubelet").is_file().then_some(programs)
+        let programs = PathBuf::from(std::env::var_os(VARIABLE)?);
+        programs.join(PROGRAM).is_file().then_some(programs)
+    }
+
+    /// Returns whether a test may start a cluster. If not, the test fails or is reported as skipped.
+    pub fn available() -> bool {
+        from_conda(VARIABLE, PROGRAM).is_some() && as_root()
     }
 
     /// Starts a cluster. Returns `None` if Kubernetes is not installed.
     pub fn start() -> Option<Self> {
-        available("kubernetes", Self::programs().is_some()).then(|| Self::start_with(&[]))?
+        Self::start_with(&[])
     }
 
     /// Starts a cluster whose containers also see these files and folders of this machine, each `PATH` or `PATH:rw`.
     pub fn start_with(mounts: &[String]) -> Option<Self> {
-        let programs = Self::programs()?;
+        let programs = Self::available().then(Self::programs)??;
         let folder = tempfile::Builder::new()
             .prefix("kubernetes")
             .tempdir()

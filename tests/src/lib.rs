@@ -2,7 +2,9 @@
 //! restarts them. Every wait is for a state, with a deadline.
 
 pub mod kubernetes;
+pub mod needs;
 pub mod pool;
+pub mod s3;
 pub mod slurm;
 pub mod zookeeper;
 
@@ -15,6 +17,8 @@ use anyhow::{Context, bail};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
+
+pub use crate::needs::available;
 
 /// How long a test waits for a state. Tests that pass need far less, even on a slow machine.
 pub const DEADLINE: Duration = Duration::from_secs(600);
@@ -43,20 +47,6 @@ pub fn path() -> OsString {
 pub fn root() -> PathBuf {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
     here.parent().unwrap_or(here).to_owned()
-}
-
-/// Returns whether a test may use a tool. Panics if the tool is missing and the test must not be skipped.
-pub fn available(tool: &str, installed: bool) -> bool {
-    if installed {
-        return true;
-    }
-    let required = std::env::var("MESON_TEST_REQUIRE").unwrap_or_default();
-    assert!(
-        !required.split(',').any(|name| name == tool),
-        "{tool} is required but not installed"
-    );
-    eprintln!("SKIPPED: {tool} is not installed; cargo xtask test installs it");
-    false
 }
 
 /// Calls `look` until it returns a value.

@@ -42,9 +42,14 @@ pub struct Pool {
     running: BTreeMap<String, Child>,
 }
 
-fn free_port() -> u16 {
+/// Returns a TCP port that is not in use.
+pub fn free_port() -> u16 {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     listener.local_addr().expect("an address").port()
+}
+
+fn executor() -> PathBuf {
+    binaries().join("meson-executor")
 }
 
 impl Pool {
@@ -56,16 +61,27 @@ impl Pool {
 
     /// Does the same with this kind of masters.
     pub fn start_with(masters: Masters, agents: usize, settings: &str) -> Self {
-        Self::start_as(masters, agents, settings, false)
+        Self::start_as(masters, agents, settings, false, &executor())
     }
 
     /// Starts one master and a coordinator that requires tokens and uses HTTPS with a certificate of its own
     /// authority.
     pub fn start_secure(agents: usize) -> Self {
-        Self::start_as(Masters::One, agents, "", true)
+        Self::start_as(Masters::One, agents, "", true, &executor())
     }
 
-    fn start_as(masters: Masters, agents: usize, settings: &str, secure: bool) -> Self {
+    /// Does the same as [`Self::start`] with this copy of the executor.
+    pub fn start_with_executor(executor: &Path, agents: usize, settings: &str) -> Self {
+        Self::start_as(Masters::One, agents, settings, false, executor)
+    }
+
+    fn start_as(
+        masters: Masters,
+        agents: usize,
+        settings: &str,
+        secure: bool,
+        executor: &Path,
+    ) -> Self {
         let folder = tempfile::tempdir().expect("a folder");
         let elected = masters == Masters::Elected;
         let mut pool = Self {
@@ -91,7 +107,7 @@ impl Pool {
             [[pool]]
             user = {:?}
             masters = {:?}
-            executor = {{ command = {:?}, memory = "measure" }}
+            executor = {{ command = {executor:?}, memory = "measure" }}
             {SETTINGS}
             {settings}
             "#,
@@ -99,7 +115,6 @@ impl Pool {
             pool.path().display(),
             crate::slurm::user(),
             pool.leading_master(),
-            binaries().join("meson-executor"),
         );
         std::fs::create_dir_all(pool.path().join("store")).expect("a folder");
         std::fs::write(pool.path().join("node.toml"), config).expect("a file");

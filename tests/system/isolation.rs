@@ -1,36 +1,32 @@
 //! Steps of different owners on one agent.
 
 use std::os::unix::fs::PermissionsExt;
-use std::os::unix::process::CommandExt;
-use std::process::Command;
 use std::time::Duration;
 
+use meson_tests::needs::as_root;
 use meson_tests::pool::Pool;
-use meson_tests::{available, binaries, find_step, wait_for};
+use meson_tests::{binaries, find_step, wait_for};
 
 const SOON: Duration = Duration::from_secs(60);
-/// Users that exist on every Debian system, with their numbers.
-const USERS: [(&str, u32); 2] = [("nobody", 65_534), ("games", 5)];
-
-/// Returns whether agents can run steps as these users on this machine.
-fn can_switch() -> bool {
-    let executor = binaries().join("meson-executor");
-    nix::unistd::geteuid().is_root()
-        && USERS.iter().all(|(_, uid)| {
-            let mut test = Command::new("test");
-            let test = test.arg("-x").arg(&executor).uid(*uid);
-            test.status().is_ok_and(|status| status.success())
-        })
-}
+/// Users that exist on every Debian system.
+const USERS: [&str; 2] = ["nobody", "games"];
 
 #[test]
 fn steps_cannot_touch_steps_of_other_owners() {
-    if !available("an agent that can run steps as other users", can_switch()) {
+    if !as_root() {
         return;
     }
-    let [(ada, _), (bob, _)] = USERS;
+    // Other users may have no access to the build folder.
+    let programs = tempfile::tempdir().expect("a folder");
+    let executor = programs.path().join("meson-executor");
+    std::fs::copy(binaries().join("meson-executor"), &executor).expect("a copy");
+    for path in [programs.path(), &executor] {
+        let mode = std::fs::Permissions::from_mode(0o755);
+        std::fs::set_permissions(path, mode).expect("our own file");
+    }
+    let [ada, bob] = USERS;
     let users = format!("users = {{ ada = {ada:?}, bob = {bob:?} }}");
-    let pool = Pool::start(1, &users);
+    let pool = Pool::start_with_executor(&executor, 1, &users);
     let shared = pool.path().join("shared");
     std::fs::create_dir(&shared).expect("a folder");
     for (folder, mode) in [(pool.path(), 0o711), (&shared, 0o1777)] {

@@ -422,8 +422,7 @@ fn missing_partition_is_named_by_explain() {
 
 #[test]
 fn jobs_run_as_configured_users_and_clean_scratch() {
-    if !nix::unistd::geteuid().is_root() {
-        eprintln!("SKIPPED: only root can run jobs as another user");
+    if !meson_tests::needs::as_root() {
         return;
     }
     let Some(slurm) = Slurm::start(&ONE) else {

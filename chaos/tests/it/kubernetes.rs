@@ -4,7 +4,7 @@ use std::path::Path;
 
 use meson_chaos::settings::Settings;
 use meson_tests::kubernetes::{Kubernetes, Spark};
-use meson_tests::{available, find_step, root};
+use meson_tests::{find_step, root};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 use tokio::task::block_in_place;
@@ -45,7 +45,7 @@ fn state<'a>(run: &'a Value, step: &str) -> &'a str {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn recommendation_pipeline_survives_failures() {
     let Some(spark) = Spark::find() else { return };
-    if !available("kubernetes", Kubernetes::programs().is_some()) {
+    if !Kubernetes::available() {
         return;
     }
     let _alone = alone();

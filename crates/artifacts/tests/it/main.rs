@@ -1,4 +1,4 @@
-//! Tests of the public API with a store in a folder, and also on S3 if `MESON_TEST_S3` is set.
+//! Tests of the public API with a store in a folder, and with one on an S3 server.
 
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 

@@ -1,32 +1,28 @@
-//! Tests with a real S3 server.
-//!
-//! `MESON_TEST_S3` contains the configuration of a store as JSON, for example
-//! `{"url": "s3://meson-test/ci", "options": {"endpoint": "http://127.0.0.1:5000",
-//! "region": "us-east-1", "access_key_id": "x", "secret_access_key": "y", "allow_http": "true"}}`.
-//! The bucket must exist.
+//! Tests with a real S3 server. Each test starts its own.
 
 use std::fs;
 use std::time::Duration;
 
 use futures::TryStreamExt;
 use meson_artifacts::{BlobInfo, BlobStore, Digest, Error, StoreConfig, fetch};
+use meson_tests::s3::S3;
 use tempfile::TempDir;
 
 use crate::common::{model_folder, noise, read, tree, upload};
 use crate::logs;
 
-fn store() -> Option<BlobStore> {
-    let Ok(json) = std::env::var("MESON_TEST_S3") else {
-        eprintln!("SKIPPED: S3 is not tested; set MESON_TEST_S3 (see tests/it/s3.rs)");
-        return None;
-    };
-    let config: StoreConfig = serde_json::from_str(&json).expect("MESON_TEST_S3 is JSON");
-    Some(BlobStore::open(&config).unwrap())
+fn store(server: &S3) -> BlobStore {
+    let mut config = StoreConfig::new("s3://meson/test");
+    for (name, value) in server.options() {
+        config = config.option(name, &value);
+    }
+    BlobStore::open(&config).unwrap()
 }
 
 #[tokio::test]
 async fn blobs_in_s3_are_restored() {
-    let Some(store) = store() else { return };
+    let Some(server) = S3::start() else { return };
+    let store = store(&server);
     store.check().await.unwrap();
     let folder = TempDir::new().unwrap();
     let part = 5 << 20;
@@ -75,7 +71,7 @@ async fn blobs_in_s3_are_restored() {
 async fn signed_requests_need_no_credentials(store: &BlobStore) {
     let content = noise(300_000, 77);
     let digest = Digest::of(&content);
-    let http = reqwest::Client::new();
+    let http = reqwest::Client::builder().no_proxy().build().unwrap();
     let put = store.signed_put(&digest, 300_000).await.unwrap().unwrap();
     let request = put
         .headers
@@ -94,31 +90,30 @@ async fn signed_requests_need_no_credentials(store: &BlobStore) {
 
 #[tokio::test]
 async fn a_log_in_s3_reads_as_written() {
-    let Some(store) = store() else { return };
-    logs::suite(&store).await;
+    let Some(server) = S3::start() else { return };
+    logs::suite(&store(&server)).await;
 }
 
-/// Includes TLS, because a client without a TLS provider would panic.
-#[tokio::test]
+/// Includes TLS, because a client without a TLS provider would panic. Paused time shortens the waits between retries.
+#[tokio::test(start_paused = true)]
 async fn an_unreachable_server_is_named_in_the_error() {
-    for endpoint in ["http://127.0.0.1:9", "https://127.0.0.1:9"] {
+    // It does not listen, so it refuses connections.
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    for scheme in ["http", "https"] {
+        let endpoint = format!("{scheme}://{}", socket.local_addr().unwrap());
         let config = StoreConfig::new("s3://bucket/x")
-            .option("endpoint", endpoint)
+            .option("endpoint", &endpoint)
             .option("region", "us-east-1")
             .option("access_key_id", "x")
             .option("secret_access_key", "y")
             .option("allow_http", "true");
         let store = BlobStore::open(&config).unwrap();
-        let digest = Digest::of(b"");
-        let looking = store.size(&digest);
-        // The client repeats the request for 30 seconds, and the test does not wait for that.
-        if let Ok(answer) = tokio::time::timeout(Duration::from_millis(300), looking).await {
-            let error = answer.unwrap_err();
-            let text = error.to_string();
-            assert!(
-                error.is_retryable() && text.contains("s3://bucket/x"),
-                "{text}"
-            );
-        }
+        let error = store.size(&Digest::of(b"")).await.unwrap_err();
+        let text = error.to_string();
+        assert!(
+            error.is_retryable() && text.contains("s3://bucket/x"),
+            "{text}"
+        );
     }
 }

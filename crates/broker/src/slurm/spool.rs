@@ -308,8 +308,7 @@ mod tests {
 
     #[test]
     fn job_runs_as_the_owner_of_its_folder() {
-        if !Uid::effective().is_root() {
-            eprintln!("SKIPPED: only root can change the owner of a folder");
+        if !meson_tests::needs::as_root() {
             return;
         }
         let owner = |name: &str, uid| Owner {

@@ -17,7 +17,7 @@ use nix::unistd::Pid;
 use serde_json::json;
 
 use crate::agent::Agent;
-use crate::support::{Coordinator, alive, eventually, pid_in, produces, shell, skip, text};
+use crate::support::{Coordinator, alive, eventually, pid_in, produces, shell, text};
 
 const IMAGE: &str = "meson-executor-test:1";
 
@@ -84,7 +84,7 @@ fn image() -> Result<(), String> {
 macro_rules! needs_docker {
     () => {
         if let Err(reason) = image() {
-            return skip("docker", &reason);
+            return meson_tests::needs::skip(&reason);
         }
     };
 }

@@ -10,9 +10,10 @@ use meson_core::run::LaunchKind;
 use meson_core::units::Bytes;
 use meson_mesos::types::TaskState;
 use meson_protocol::task::{ExecutorMessage, Started, TaskPayload};
+use meson_tests::needs::skip;
 
 use crate::agent::Agent;
-use crate::support::{Coordinator, alive, shell, skip, text};
+use crate::support::{Coordinator, alive, shell, text};
 
 fn has_pyspark(python: &str) -> bool {
     Command::new(python)
@@ -82,7 +83,7 @@ with open(os.environ["MESON_OUTPUT"], "a") as f:
 async fn an_application_runs_and_reports_its_progress() {
     let home = match home() {
         Ok(home) => home,
-        Err(reason) => return skip("spark", &reason),
+        Err(reason) => return skip(&reason),
     };
     let folder = tempfile::tempdir().unwrap();
     let file: PathBuf = folder.path().join("app.py");
@@ -155,7 +156,7 @@ async fn an_application_runs_and_reports_its_progress() {
 async fn killing_an_application_kills_its_driver() {
     let home = match home() {
         Ok(home) => home,
-        Err(reason) => return skip("spark", &reason),
+        Err(reason) => return skip(&reason),
     };
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("app.py");

@@ -184,13 +184,3 @@ pub(crate) async fn pid_in(file: &Path) -> i32 {
     })
     .await
 }
-
-/// Reports a skipped test. Fails if `MESON_TEST_REQUIRE` contains `what`, which the test needs.
-pub(crate) fn skip(what: &str, reason: &str) {
-    let required = std::env::var("MESON_TEST_REQUIRE").unwrap_or_default();
-    assert!(
-        !required.split(',').any(|name| name == what),
-        "{what} is required, but {reason}"
-    );
-    eprintln!("\n*** SKIPPED: this test needs {what}, but {reason} ***\n");
-}

@@ -448,7 +448,7 @@ async fn local_files_are_copied_before_the_executor_starts() {
 
 #[actix_rt::test]
 async fn unknown_users_lose_the_task() {
-    if !nix::unistd::geteuid().is_root() {
+    if !meson_tests::needs::as_root() {
         return;
     }
     let cluster = TestCluster::new().await;

@@ -1,0 +1,109 @@
+//! A real S3 server, SeaweedFS, on free ports of the loopback address and with a folder of its own.
+
+use std::io::Write;
+use std::net::TcpStream;
+use std::process::{Child, Command, Stdio};
+
+use serde_json::json;
+
+use crate::needs::from_conda;
+use crate::slurm::ports;
+use crate::{DEADLINE, text, wait_for};
+
+const ACCESS_KEY: &str = "testkey";
+const SECRET_KEY: &str = "testsecret123";
+
+/// The parts of the server. Each has a port for HTTP and one for gRPC.
+const PARTS: [&str; 4] = ["s3", "master", "volume", "filer"];
+
+/// A server that is killed when this value is dropped. It has the empty bucket `meson`.
+pub struct S3 {
+    process: Child,
+    ports: Vec<u16>,
+    folder: tempfile::TempDir,
+}
+
+impl S3 {
+    /// Starts a server and waits until it accepts requests. Returns `None` if SeaweedFS is not installed.
+    pub fn start() -> Option<Self> {
+        let programs = from_conda("MESON_SEAWEEDFS", "weed")?;
+        let folder = tempfile::tempdir().expect("a folder");
+        let users = json!({"identities": [{
+            "name": "test",
+            "credentials": [{"accessKey": ACCESS_KEY, "secretKey": SECRET_KEY}],
+            "actions": ["Admin", "Read", "Write", "List"],
+        }]});
+        std::fs::write(folder.path().join("s3.json"), users.to_string()).expect("a file");
+        let log = std::fs::File::create(folder.path().join("log")).expect("a file");
+        let ports = ports(2 * PARTS.len());
+        let mut weed = Command::new(programs.join("weed"));
+        weed.args(["server", "-dir=.", "-filer", "-s3", "-s3.config=s3.json"])
+            .args(["-ip=127.0.0.1", "-ip.bind=127.0.0.1"])
+            .args(["-master.telemetry=false", "-s3.port.iceberg=0"])
+            .args(["-master.volumeSizeLimitMB=256", "-volume.max=100"])
+            .args(["-filer.localSocket=filer.sock", "-s3.localSocket=s3.sock"]);
+        for (part, pair) in PARTS.iter().zip(ports.chunks(2)) {
+            weed.arg(format!("-{part}.port={}", pair[0]));
+            weed.arg(format!("-{part}.port.grpc={}", pair[1]));
+        }
+        let process = weed
+            .current_dir(&folder)
+            .stdin(Stdio::null())
+            .stdout(log.try_clone().expect("it is open"))
+            .stderr(log)
+            .spawn()
+            .expect("weed is a program");
+        let mut server = Self {
+            process,
+            ports,
+            folder,
+        };
+        wait_for("SeaweedFS accepts requests", DEADLINE, || {
+            let ended = server.process.try_wait().expect("it is our own process");
+            assert!(ended.is_none(), "SeaweedFS ended: {ended:?}");
+            TcpStream::connect(("127.0.0.1", server.ports[0])).ok()
+        });
+        let mut shell = Command::new(programs.join("weed"))
+            .arg("shell")
+            .arg(format!(
+                "-master=127.0.0.1:{}.{}",
+                server.ports[2], server.ports[3]
+            ))
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .expect("weed is a program");
+        let input = shell.stdin.as_mut().expect("it is a pipe");
+        writeln!(input, "s3.bucket.create -name meson").expect("the shell reads it");
+        let printed = text(&shell.wait_with_output().expect("it is our own process"));
+        assert!(printed.contains("created bucket meson"), "{printed}");
+        Some(server)
+    }
+
+    /// Returns the options of a store on this server.
+    pub fn options(&self) -> [(&'static str, String); 5] {
+        [
+            ("endpoint", format!("http://127.0.0.1:{}", self.ports[0])),
+            ("region", "us-east-1".to_owned()),
+            ("access_key_id", ACCESS_KEY.to_owned()),
+            ("secret_access_key", SECRET_KEY.to_owned()),
+            ("allow_http", "true".to_owned()),
+        ]
+    }
+}
+
+impl Drop for S3 {
+    fn drop(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+        // The server has no option for the place of these sockets.
+        for (part, pair) in PARTS.iter().zip(self.ports.chunks(2)) {
+            let _ = std::fs::remove_file(format!("/tmp/seaweedfs-{part}-grpc-{}.sock", pair[1]));
+        }
+        if std::thread::panicking() {
+            let log = std::fs::read_to_string(self.folder.path().join("log"));
+            eprintln!("log of SeaweedFS:\n{}", log.unwrap_or_default());
+        }
+    }
+}
