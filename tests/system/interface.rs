@@ -8,6 +8,8 @@ use meson_tests::pool::Pool;
 use meson_tests::{Dev, available, path, root, text};
 
 const PLAYWRIGHT: &str = "node_modules/.bin/playwright";
+/// The only file with stories that need a cluster with tokens.
+const SIGN_IN: &str = "sign-in.story.ts";
 
 /// Returns whether this machine has a browser and the built interface.
 fn has_browser() -> bool {
@@ -21,7 +23,7 @@ fn has_browser() -> bool {
 }
 
 /// Runs the stories in these files.
-fn run_stories(names: &[&str], variables: &[(&str, &str)]) {
+fn run_stories(names: impl IntoIterator<Item = String>, variables: &[(&str, &str)]) {
     let web = root().join("web");
     let tested = Command::new(web.join(PLAYWRIGHT))
         .current_dir(web)
@@ -41,10 +43,10 @@ fn people_can_use_the_web_interface() {
         return;
     }
     let dev = Dev::start(&["--resources", "cpus:8;mem:4096;disk:20000"]);
-    run_stories(
-        &["accessibility", "runs", "text"],
-        &[("MESON_URL", dev.url())],
-    );
+    let files = std::fs::read_dir(root().join("web/stories")).unwrap();
+    let names = files.map(|file| file.unwrap().file_name().into_string().unwrap());
+    let names = names.filter(|name| name.ends_with(".story.ts") && name != SIGN_IN);
+    run_stories(names, &[("MESON_URL", dev.url())]);
 }
 
 #[test]
@@ -55,7 +57,7 @@ fn people_sign_in_to_the_web_interface_with_a_token() {
     let pool = Pool::start_secure(0);
     let (url, token) = (pool.url(), pool.admin_token());
     run_stories(
-        &["sign-in"],
+        [SIGN_IN.to_owned()],
         &[("MESON_URL", &url), ("MESON_TOKEN", &token)],
     );
 }

@@ -28,7 +28,8 @@ export default defineConfig({
   workers: 1,
   timeout: DEADLINE_MS,
   expect: { timeout: DEADLINE_MS / 2 },
-  reporter: "list",
+  reporter: [["list"], ["./noSkip.ts"]],
+  forbidOnly: Boolean(process.env.MESON_TEST_NO_SKIP),
   use: {
     baseURL: process.env.MESON_WEB ?? process.env.MESON_URL ?? "http://127.0.0.1:7070",
     viewport: { width: 1440, height: 900 },
