@@ -2,8 +2,9 @@
 //!
 //! * [`setup`]: installs Debian packages, the Python environment and a Docker engine.
 //! * [`demo`], [`mod@test`], [`verify`], [`mod@bench`], [`chaos`], [`sim`]: one module per command.
-//! * [`web`]: builds the web interface. [`wheel`]: builds the Python wheel. [`image`]: builds the container image.
-//! * [`checks`]: checks of language and structure, for `verify`.
+//! * [`web`]: builds the web interface. [`wheel`]: builds the Python wheels. [`image`]: builds the container image.
+//! * [`checks`]: checks of language and structure, for `verify`. [`linters`]: checks of Python and TypeScript.
+//! * [`phases`]: measures the time of each phase of a command.
 //! * [`shell`]: prints a command and runs it.
 
 mod bench;
@@ -11,6 +12,8 @@ mod chaos;
 mod checks;
 mod demo;
 mod image;
+mod linters;
+mod phases;
 mod revision;
 mod setup;
 mod shell;
@@ -19,6 +22,8 @@ mod test;
 mod verify;
 mod web;
 mod wheel;
+
+use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
@@ -32,7 +37,7 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Install missing packages, Spark and an image. `demo` and `test` do this too.
+    /// Install the programs that the tests need. `test` does this too.
     Setup,
     /// Install missing packages, then run the recommendation pipeline on this machine.
     Demo(demo::Options),
@@ -40,13 +45,13 @@ enum Command {
     Test(test::Options),
     /// Build the web interface, if it has changed. `demo` and `test` do this too.
     Web,
-    /// Build a Python wheel with all programs, in `target/wheels`.
+    /// Build the Python wheels, with and without the programs, in `target/wheels`.
     Wheel,
     /// Build a container image with all programs, for Kubernetes.
     Image(image::Options),
     /// Check language, structure, formatting, lints, dependencies and documentation. Changes nothing.
     Verify,
-    /// Format the code and apply the fixes that clippy suggests.
+    /// Format the code and apply the fixes that the linters suggest.
     Fix,
     /// Measure speed, and print a table.
     Bench(bench::Options),
@@ -56,8 +61,19 @@ enum Command {
     Sim(sim::Options),
 }
 
-fn main() -> anyhow::Result<()> {
-    match Arguments::parse().command {
+fn main() -> ExitCode {
+    match run(Arguments::parse().command) {
+        Ok(()) => ExitCode::SUCCESS,
+        // Without a backtrace, which would push the last lines of a command out of sight.
+        Err(error) => {
+            eprintln!("xtask: {error:#}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn run(command: Command) -> anyhow::Result<()> {
+    match command {
         Command::Setup => setup::setup(),
         Command::Demo(options) => demo::run(&options),
         Command::Test(options) => test::run(&options),

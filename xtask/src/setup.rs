@@ -6,7 +6,7 @@ use std::process::{Child, Stdio};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 
 use crate::shell::{cache, has, prints, program, root, run, run_quietly, say, succeeds};
 
@@ -83,8 +83,8 @@ const FOR_TESTS: [Need; 4] = [
 const PYTHON_FOR_DEMO: [&str; 2] = ["pyspark==3.5.8", "numpy<3"];
 
 /// Packages from PyPI: for Python steps, to install their packages, to verify notifications in tests, to test the HTTP API
-/// and the Python package, and to run flows of Metaflow.
-const PYTHON_FOR_TESTS: [&str; 7] = [
+/// and the Python package with its wheels, and to run notebooks and flows of Metaflow.
+const PYTHON_FOR_TESTS: [&str; 12] = [
     "pandas==3.1.2",
     "pyarrow==26.0.1",
     "pytest==9.2.0",
@@ -92,7 +92,15 @@ const PYTHON_FOR_TESTS: [&str; 7] = [
     "schemathesis==4.32.5",
     "metaflow==2.19.41",
     "uv>=0.9",
+    "hatchling==1.33.0",
+    "pyelftools==0.33",
+    "ipython==9.19.1",
+    "ipykernel==7.4.0",
+    "nbclient==0.11.0",
 ];
+
+/// Module in the folder `xtask` that makes skipped tests of pytest fail.
+pub(crate) const PYTEST_PLUGIN: &str = "meson_no_skip";
 
 /// Kubernetes itself, from conda-forge. Debian has only a client.
 const KUBERNETES_PACKAGES: [&str; 4] = [
@@ -113,17 +121,38 @@ pub(crate) struct Tools {
     pub(crate) ratings: PathBuf,
     /// The Docker engine, if this program started it. It ends with this value.
     docker: Option<Engine>,
+    /// The folder with the Python packages.
+    packages: PathBuf,
+    /// The folders with programs from conda-forge, by the variables that name them for tests. `None`: micromamba is missing.
+    conda: Vec<(&'static str, Option<PathBuf>)>,
+}
+
+impl Tools {
+    /// Returns the variables with which tests find programs and data.
+    pub(crate) fn variables(&self) -> impl Iterator<Item = (&str, &Path)> {
+        let conda = self.conda.iter();
+        let conda = conda.filter_map(|(name, folder)| Some((*name, folder.as_deref()?)));
+        conda.chain([("MESON_TEST_RATINGS", self.ratings.as_path())])
+    }
+
+    /// Returns whether a program is not installed because micromamba is missing.
+    pub(crate) fn lacks_micromamba(&self) -> bool {
+        self.conda.iter().any(|(_, folder)| folder.is_none())
+    }
 }
 
 /// Installs missing programs and prints how to use them.
 pub(crate) fn setup() -> anyhow::Result<()> {
     let tools = tools()?;
-    say("everything is installed; set these variables in your shell");
+    say("set these variables in your shell");
     println!(
         "export PATH={}",
         cache()?.join("venv/bin").display().to_string() + ":$PATH"
     );
     println!("export RATINGS={}", tools.ratings.display());
+    for (name, path) in tools.variables() {
+        println!("export {name}={}", path.display());
+    }
     if tools.docker.is_some() {
         println!(
             "dockerd --data-root {} &   # start Docker again: it ends with this command",
@@ -137,7 +166,20 @@ pub(crate) fn setup() -> anyhow::Result<()> {
 pub(crate) fn tools() -> anyhow::Result<Tools> {
     let metaflow = root().join("sdk/metaflow").display().to_string();
     let python = [&PYTHON_FOR_TESTS[..], &["--editable", &metaflow]].concat();
-    install(&FOR_TESTS, &python)
+    let mut tools = install(&FOR_TESTS, &python)?;
+    let plugin = format!("{PYTEST_PLUGIN}.py");
+    std::fs::copy(
+        root().join("xtask").join(&plugin),
+        tools.packages.join(&plugin),
+    )
+    .with_context(|| format!("cannot copy {plugin}"))?;
+    // The S3 server.
+    let seaweedfs = conda("seaweedfs-4.18", &["seaweedfs=4.18"], "weed")?;
+    tools.conda = vec![
+        ("MESON_KUBERNETES", kubernetes()?),
+        ("MESON_SEAWEEDFS", seaweedfs),
+    ];
+    Ok(tools)
 }
 
 /// Installs missing programs for the demo.
@@ -152,11 +194,11 @@ fn install(needs: &[Need], python: &[&str]) -> anyhow::Result<Tools> {
     venv(&folder, &[&PYTHON_FOR_DEMO, python].concat())?;
     let docker = docker()?;
     publisher_image()?;
-    let spark = std::fs::read_dir(folder.join("lib"))
+    let packages = std::fs::read_dir(folder.join("lib"))
         .with_context(|| format!("{} is not a Python environment", folder.display()))?
         .filter_map(Result::ok)
-        .map(|entry| entry.path().join("site-packages/pyspark"))
-        .find(|path| path.is_dir())
+        .map(|entry| entry.path().join("site-packages"))
+        .find(|path| path.join("pyspark").is_dir())
         .context("pyspark is installed but cannot be found")?;
     let mut folders = vec![folder.join("bin")];
     folders.extend(std::env::split_paths(
@@ -164,8 +206,10 @@ fn install(needs: &[Need], python: &[&str]) -> anyhow::Result<Tools> {
     ));
     Ok(Tools {
         path: std::env::join_paths(folders)?,
-        ratings: spark.join("data/mllib/als/sample_movielens_ratings.txt"),
+        ratings: packages.join("pyspark/data/mllib/als/sample_movielens_ratings.txt"),
         docker,
+        packages,
+        conda: Vec::new(),
     })
 }
 
@@ -244,36 +288,32 @@ pub(crate) fn venv(folder: &Path, packages: &[&str]) -> anyhow::Result<()> {
         .with_context(|| format!("cannot write {}", mark.display()))
 }
 
-/// Installs Kubernetes in a folder that all clones share. It has 650 MB. Returns `None` if it cannot be installed.
+/// Installs Kubernetes in a folder that all clones share. It has 650 MB. Returns `None` if micromamba is missing.
 pub(crate) fn kubernetes() -> anyhow::Result<Option<PathBuf>> {
     debian(&[Need {
         installed: || Path::new("/usr/lib/cni/bridge").is_file(),
         packages: &["containernetworking-plugins"],
     }])?;
-    match conda("kubernetes-1.34", &KUBERNETES_PACKAGES, "kubelet") {
-        Ok(programs) => Ok(Some(programs)),
-        // conda-forge can be down, and only some tests need it.
-        Err(error) => {
-            say(format!("tests with Kubernetes are skipped: {error:#}"));
-            Ok(None)
-        }
-    }
+    conda("kubernetes-1.34", &KUBERNETES_PACKAGES, "kubelet")
 }
 
 /// Installs packages from conda-forge in a folder that all clones share, unless `last_program` of them is there. Returns
-/// the folder with the programs.
-fn conda(name: &str, packages: &[&str], last_program: &str) -> anyhow::Result<PathBuf> {
+/// the folder with the programs, or `None` if micromamba is missing. With `CI=true`, that is an error.
+fn conda(name: &str, packages: &[&str], last_program: &str) -> anyhow::Result<Option<PathBuf>> {
     let cache = std::env::var_os("XDG_CACHE_HOME").map(PathBuf::from);
     let cache = cache.or_else(|| Some(PathBuf::from(std::env::var_os("HOME")?).join(".cache")));
     let folder = cache.unwrap_or_default().join("meson").join(name);
     let programs = folder.join("bin");
     if programs.join(last_program).is_file() {
-        return Ok(programs);
+        return Ok(Some(programs));
     }
     if !has("micromamba") {
-        bail!(
+        let problem = format!(
             "cannot install {name}: micromamba is missing; install it from https://mamba.readthedocs.io"
         );
+        ensure!(!std::env::var("CI").is_ok_and(|it| it == "true"), problem);
+        say(problem);
+        return Ok(None);
     }
     say(format!("installing {name} in {}", folder.display()));
     let mut install = program("micromamba");
@@ -282,8 +322,8 @@ fn conda(name: &str, packages: &[&str], last_program: &str) -> anyhow::Result<Pa
         .arg("--prefix")
         .arg(&folder)
         .args(packages);
-    run_quietly(&mut install)?;
-    Ok(programs)
+    run_quietly(&mut install).with_context(|| format!("cannot install {name}"))?;
+    Ok(Some(programs))
 }
 
 /// A Docker engine that ends with this program.
@@ -374,7 +414,7 @@ pub(crate) fn cargo_deny() -> anyhow::Result<PathBuf> {
     const NAME: &str = "cargo-deny";
     if !has(NAME) {
         // A download takes seconds, and a build takes minutes.
-        if let Ok(programs) = conda(NAME, &[NAME], NAME) {
+        if let Ok(Some(programs)) = conda(NAME, &[NAME], NAME) {
             return Ok(programs.join(NAME));
         }
         say(format!("building {NAME}"));

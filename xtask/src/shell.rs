@@ -5,7 +5,7 @@ use std::io::{BufRead, BufReader};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 
 /// Returns the project's folder. It is read when the program runs, because clones may share a target folder.
 pub(crate) fn root() -> PathBuf {
@@ -27,6 +27,26 @@ pub(crate) fn target(profile: &str) -> PathBuf {
     std::env::var_os("CARGO_TARGET_DIR")
         .map_or_else(|| root().join("target"), PathBuf::from)
         .join(profile)
+}
+
+/// Returns all files that git tracks or would track, as paths from the project's folder.
+pub(crate) fn files() -> anyhow::Result<Vec<String>> {
+    let mut list = program("git");
+    list.args([
+        "ls-files",
+        "-z",
+        "--cached",
+        "--others",
+        "--exclude-standard",
+    ]);
+    let names = prints(&mut list);
+    ensure!(
+        !names.is_empty(),
+        "cannot list the files of the project: `git ls-files` lists none; clone the repository again"
+    );
+    // A deleted file is listed until the deletion is committed.
+    let names = names.split('\0').filter(|name| root().join(name).is_file());
+    Ok(names.map(str::to_owned).collect())
 }
 
 /// Prints a headline.
@@ -54,6 +74,21 @@ pub(crate) fn cargo() -> Command {
         }
     }
     cargo
+}
+
+/// Returns the same command for the project's folder, but it leaves the processors to other programs that need them.
+pub(crate) fn at_low_priority(command: &Command) -> Command {
+    let mut nice = program("nice");
+    nice.args(["-n", "19"])
+        .arg(command.get_program())
+        .args(command.get_args());
+    for (name, value) in command.get_envs() {
+        match value {
+            Some(value) => nice.env(name, value),
+            None => nice.env_remove(name),
+        };
+    }
+    nice
 }
 
 /// Returns whether a program is on the path.

@@ -1,9 +1,25 @@
-//! `cargo xtask test`: every check and every test, with the real Spark, R and Docker.
+//! `cargo xtask test`: every check and every test, with the real Spark, R, Docker, Kubernetes and S3.
+//!
+//! ```text
+//! web interface ─ build ────────┬─ tests of Rust ─ of Python ─ of TypeScript ─────────┬─ times
+//!               └ quick checks ─┤                                                     │
+//! installation ─────────────────┴─ at low priority: clippy, documentation, examples ──┘
+//! ```
+//!
+//! A test that cannot run fails. `tests/src/needs.rs` describes the variables that make it so.
 
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::panic::resume_unwind;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, ensure};
 use clap::Args;
 
-use crate::setup;
-use crate::shell::{self, cargo, has, program, root, say};
+use crate::phases::Phases;
+use crate::setup::{self, Tools};
+use crate::shell::{self, cache, cargo, has, program, root, say, target};
 use crate::{verify, web};
 
 #[derive(Args)]
@@ -16,50 +32,133 @@ pub(crate) struct Options {
 }
 
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
-    let tools = setup::tools()?;
-    let kubernetes = setup::kubernetes()?;
-    if !options.no_verify {
-        verify::verify()?;
+    let phases = Phases::new();
+    let left_out = cache()?.join("left-out-tests");
+    create(&left_out)?;
+    let result = prepare(options, &phases);
+    let result = result.and_then(|tools| test(options, &phases, &tools, &left_out));
+    phases.print();
+    let left_out = std::fs::read_to_string(&left_out)
+        .with_context(|| format!("cannot read {}", left_out.display()))?;
+    if !left_out.is_empty() {
+        say("these tests did NOT run; they need micromamba from https://mamba.readthedocs.io");
+        print!("{left_out}");
     }
-    web::build()?;
-    say("building");
-    // The system tests start the binaries of other packages, which cargo does not build for them.
-    shell::run(cargo().args(["build", "--workspace", "--bins"]))?;
-    say("tests");
+    result
+}
+
+/// Builds all programs and tests. Installs programs and runs the quick checks at the same time.
+fn prepare(options: &Options, phases: &Phases) -> anyhow::Result<Tools> {
+    std::thread::scope(|scope| {
+        let installing = scope.spawn(|| phases.run("installation", setup::tools));
+        phases.run("build of the web interface", web::build)?;
+        // The system tests start the programs of other packages, which cargo does not build for them.
+        let mut build = cargo();
+        build.args(["build", "--workspace", "--bins", "--tests"]);
+        let tools = phases.run("build of programs and tests", || {
+            shell::run_beside(&mut build, || {
+                if !options.no_verify {
+                    verify::quick_checks(phases)?;
+                }
+                (installing.join()).unwrap_or_else(|panic| resume_unwind(panic))
+            })
+        })?;
+        Ok(tools)
+    })
+}
+
+/// Runs all tests, also after a failure.
+///
+/// Tests with real processes wait most of the time, so the checks that compile use the idle processors.
+fn test(options: &Options, phases: &Phases, tools: &Tools, left_out: &Path) -> anyhow::Result<()> {
+    let mut suites = vec![("tests of Rust".to_owned(), rust(options)?)];
+    let mut checks = Vec::new();
+    if !options.no_verify {
+        checks.extend(verify::compiler_checks());
+    }
+    if options.filter.is_none() {
+        for folder in python_folders(&shell::files()?) {
+            suites.push((format!("tests of {folder}"), pytest(folder)));
+        }
+        let mut examples = cargo();
+        examples.args(["test", "--workspace", "--doc", "--quiet"]);
+        checks.push(("examples in the documentation", examples));
+    }
+    let mut errors = Vec::new();
+    std::thread::scope(|scope| {
+        let checking = scope.spawn(|| {
+            let errors = checks.iter().filter_map(|(name, check)| {
+                let run = || shell::run_quietly(&mut shell::at_low_priority(check));
+                phases.run(name, run).err()
+            });
+            errors.collect::<Vec<_>>()
+        });
+        for (name, mut suite) in suites {
+            suite
+                .envs(tools.variables())
+                .env("PATH", &tools.path)
+                .env("PYTHONDONTWRITEBYTECODE", "1")
+                .env("PYTEST_PLUGINS", setup::PYTEST_PLUGIN)
+                .env("MESON_TEST_NO_SKIP", "1");
+            if tools.lacks_micromamba() {
+                suite.env("MESON_TEST_LEFT_OUT", left_out);
+            }
+            errors.extend(phases.run(&name, || shell::run(&mut suite)).err());
+        }
+        if options.filter.is_none() {
+            errors.extend(phases.run("tests of TypeScript", web::test).err());
+        }
+        errors.extend(checking.join().unwrap_or_else(|panic| resume_unwind(panic)));
+    });
+    for error in &errors {
+        eprintln!("{error:#}");
+    }
+    ensure!(errors.is_empty(), "{} of the phases failed", errors.len());
+    Ok(())
+}
+
+/// Returns the command that runs the tests of Rust, which must be built.
+fn rust(options: &Options) -> anyhow::Result<Command> {
     let mut test = cargo();
     if has("cargo-nextest") {
-        test.args(["nextest", "run", "--workspace", "--no-fail-fast"]);
+        test.args(["nextest", "run", "--binaries-metadata"]);
+        test.arg(test_programs()?);
     } else {
-        test.args(["test", "--workspace", "--no-fail-fast"]);
+        test.args(["test", "--workspace", "--tests"]);
     }
-    test.args(&options.filter)
-        .env("PATH", &tools.path)
-        .env("MESON_TEST_RATINGS", &tools.ratings);
-    // Tests may skip if a program is missing. Here these are installed, so skipping is a failure.
-    let mut required =
-        "chromium,docker,metaflow,spark,r,schemathesis,slurm,standardwebhooks,unshare,uv,zookeeper"
-            .to_owned();
-    if let Some(programs) = &kubernetes {
-        test.env("MESON_KUBERNETES", programs);
-        required.push_str(",kubernetes");
-    }
-    shell::run(test.env("MESON_TEST_REQUIRE", required))?;
-    if options.filter.is_none() {
-        web::test()?;
-        say("tests of Python code");
-        for folder in ["sdk/python", "examples/sweep", "examples/recommendations"] {
-            let mut pytest = program("python3");
-            pytest
-                .args(["-m", "pytest", "-q", "-p", "no:cacheprovider"])
-                .current_dir(root().join(folder))
-                .env("PATH", &tools.path)
-                .env("PYTHONDONTWRITEBYTECODE", "1");
-            shell::run(&mut pytest)?;
-        }
-    }
-    if has("cargo-nextest") && options.filter.is_none() {
-        say("examples in the documentation");
-        shell::run(cargo().args(["test", "--workspace", "--doc", "--quiet"]))?;
-    }
-    Ok(())
+    test.arg("--no-fail-fast").args(&options.filter);
+    Ok(test)
+}
+
+/// Writes the list of test programs to a file. With it, nextest does not wait for clippy's lock on the build folder.
+fn test_programs() -> anyhow::Result<PathBuf> {
+    let path = cache()?.join("test-programs.json");
+    let mut list = cargo();
+    list.args(["nextest", "list", "--workspace", "--tests"])
+        .args(["--list-type", "binaries-only", "--message-format", "json"]);
+    shell::run(list.stdout(create(&path)?))?;
+    Ok(path)
+}
+
+fn pytest(folder: &str) -> Command {
+    let mut pytest = program("python3");
+    pytest
+        .args(["-m", "pytest", "-q", "-p", "no:cacheprovider"])
+        .current_dir(root().join(folder))
+        .env("MESON_BIN", target("debug"));
+    pytest
+}
+
+/// Returns the Python package and the examples that have tests. A system test runs those of the Metaflow extension.
+fn python_folders(files: &[String]) -> BTreeSet<&str> {
+    let examples = files.iter().filter_map(|file| {
+        let (folder, name) = file.rsplit_once('/')?;
+        let is_test = name.starts_with("test_") && name.ends_with(".py");
+        (is_test && folder.starts_with("examples/")).then_some(folder)
+    });
+    examples.chain(["sdk/python"]).collect()
+}
+
+fn create(path: &Path) -> anyhow::Result<File> {
+    File::create(path).with_context(|| format!("cannot write {}", path.display()))
 }

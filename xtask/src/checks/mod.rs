@@ -3,9 +3,11 @@
 //! * [`prose`]: plain language, measured as rates of mannered words.
 //! * [`imports`]: no circles between the top-level modules of a crate.
 //! * [`names`]: names of tests are short enough to read.
+//! * [`ignored`]: no test is ignored.
 //!
 //! Each check is a function from text to findings, so it is tested without files.
 
+mod ignored;
 mod imports;
 mod names;
 mod prose;
@@ -14,7 +16,7 @@ use std::path::Path;
 
 use anyhow::{Context, bail};
 
-use crate::shell::{prints, program, root};
+use crate::shell::{files, root};
 
 /// A text file of the repository.
 struct Source {
@@ -28,6 +30,7 @@ pub(crate) fn run() -> anyhow::Result<()> {
     let sources = sources()?;
     let mut findings = imports::check(&sources);
     findings.extend(names::check(&sources));
+    findings.extend(ignored::check(&sources));
     findings.extend(prose::check(&sources));
     if findings.is_empty() {
         return Ok(());
@@ -43,27 +46,17 @@ pub(crate) fn run() -> anyhow::Result<()> {
 
 /// Reads all text files that git tracks or would track.
 fn sources() -> anyhow::Result<Vec<Source>> {
-    let mut list = program("git");
-    list.args(["ls-files", "--cached", "--others", "--exclude-standard"]);
-    let names = prints(&mut list);
     let endings = ["rs", "md", "star", "toml", "py"];
-    let is_text = |name: &&str| {
+    let is_text = |name: &String| {
         let ending = Path::new(name).extension().unwrap_or_default();
         endings.iter().any(|it| ending == *it)
     };
     let mut sources = Vec::new();
-    for name in names.lines().filter(is_text) {
-        let path = root().join(name);
-        // A deleted file is listed until the deletion is committed.
-        if !path.is_file() {
-            continue;
-        }
+    for name in files()?.into_iter().filter(is_text) {
+        let path = root().join(&name);
         let text = std::fs::read_to_string(&path)
             .with_context(|| format!("cannot read {}", path.display()))?;
-        sources.push(Source {
-            path: name.to_owned(),
-            text,
-        });
+        sources.push(Source { path: name, text });
     }
     Ok(sources)
 }
