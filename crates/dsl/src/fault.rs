@@ -5,7 +5,6 @@
 use starlark::codemap::FileSpan;
 
 use crate::diagnostic::Diagnostic;
-use crate::signatures::new_name;
 use crate::suggest;
 
 #[derive(Debug, Clone, thiserror::Error)]
@@ -94,21 +93,12 @@ pub(crate) fn out_of_memory(limit: usize) -> Fault {
 }
 
 pub(crate) fn unknown_keyword(function: &str, name: &str, known: &[&str]) -> Fault {
-    let focus = Focus::Keyword(name.to_owned());
-    if let Some(new) = new_name(name).filter(|new| known.contains(new)) {
-        return Fault::new(
-            "renamed-argument",
-            format!("the argument `{name}` of {function}() is now called `{new}`"),
-        )
-        .help(format!("write {new} = …"))
-        .on(focus);
-    }
     Fault::new(
         "unknown-argument",
         format!("{function}() has no argument `{name}`"),
     )
     .maybe_help(suggest::remedy(name, "its arguments are", known))
-    .on(focus)
+    .on(Focus::Keyword(name.to_owned()))
 }
 
 /// `step.output` where the step does not declare that output.

@@ -87,8 +87,8 @@ const SIGNATURES: [(&str, &[&str]); 30] = [
     ("fail_at", &["argument", "message", "help"]),
 ];
 
-/// Arguments that had another name in release 0.1: the old name and the new one.
-const RENAMED: [(&str, &str); 5] = [
+/// Arguments that had another name in an earlier release: the old name and the new one. Both work.
+pub(crate) const RENAMED: [(&str, &str); 5] = [
     ("sla", "deadline"),
     ("tolerate", "max_failures"),
     ("flavour", "kind"),

@@ -11,6 +11,7 @@ mod gates;
 mod limits;
 mod notifications;
 mod operators;
+mod renamed;
 mod resources;
 mod schedules;
 mod secrets;

@@ -13,6 +13,7 @@ use starlark::values::tuple::UnpackTuple;
 use starlark::values::{Value, ValueLike as _};
 
 use super::common::{bundle_file, step};
+use super::renamed::with_new_names;
 use crate::arguments::Arguments;
 use crate::evaluate;
 use crate::fault::{Fault, Focus};
@@ -41,6 +42,7 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
         #[starlark(kwargs)] named: SmallMap<String, Value<'v>>,
         eval: &mut Evaluator<'v, '_, '_>,
     ) -> starlark::Result<StepValue> {
+        let named = with_new_names(named, COMMAND, eval)?;
         let args = Arguments::new("command", COMMAND, &positional.items, named, 1)?;
         let run = args.template("run")?;
         let argv = args.templates("argv")?;
@@ -92,6 +94,7 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
         #[starlark(kwargs)] named: SmallMap<String, Value<'v>>,
         eval: &mut Evaluator<'v, '_, '_>,
     ) -> starlark::Result<StepValue> {
+        let named = with_new_names(named, NOOP, eval)?;
         let args = Arguments::new("noop", NOOP, &positional.items, named, 0)?;
         Ok(step(args, StepKind::Noop, eval)?)
     }
@@ -102,6 +105,7 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
         #[starlark(kwargs)] named: SmallMap<String, Value<'v>>,
         eval: &mut Evaluator<'v, '_, '_>,
     ) -> starlark::Result<StepValue> {
+        let named = with_new_names(named, DOCKER, eval)?;
         let args = Arguments::new("docker", DOCKER, &positional.items, named, 2)?;
         let kind = StepKind::Docker {
             image: required_template(&args, "image")?,
@@ -118,6 +122,7 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
         #[starlark(kwargs)] named: SmallMap<String, Value<'v>>,
         eval: &mut Evaluator<'v, '_, '_>,
     ) -> starlark::Result<StepValue> {
+        let named = with_new_names(named, SPARK, eval)?;
         let args = Arguments::new("spark", SPARK, &positional.items, named, 2)?;
         let mut app = required_template(&args, "app")?;
         if !is_remote(&app.0) {
@@ -150,6 +155,7 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
         #[starlark(kwargs)] named: SmallMap<String, Value<'v>>,
         eval: &mut Evaluator<'v, '_, '_>,
     ) -> starlark::Result<StepValue> {
+        let named = with_new_names(named, RUN_WORKFLOW, eval)?;
         let args = Arguments::new("run_workflow", RUN_WORKFLOW, &positional.items, named, 1)?;
         let workflow = args.required("workflow")?;
         let definition = if let Some(workflow) = workflow.downcast_ref::<WorkflowValue>() {

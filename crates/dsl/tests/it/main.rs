@@ -12,6 +12,7 @@ mod limits;
 mod loops;
 mod order;
 mod reference;
+mod renamed;
 mod secrets;
 mod support;
 mod warnings;

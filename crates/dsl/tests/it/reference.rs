@@ -143,6 +143,7 @@ fn reference_describes_all_functions_and_warnings() {
         );
     }
     for code in [
+        "renamed-argument",
         "unused-step",
         "unused-param",
         "resources-unstated",
