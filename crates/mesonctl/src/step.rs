@@ -30,6 +30,7 @@ pub(crate) async fn run(client: &Client, args: StepArgs, json: bool) -> Result<(
     } = args;
     let params = workflow::values(&params.params);
     let mut compiled = workflow::compile(client, &file, Some(params.clone())).await?;
+    workflow::warn(&compiled.warnings);
     let mut values: BTreeMap<String, Value> = set
         .iter()
         .map(|(name, text)| (name.clone(), value(text)))

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use meson_artifacts::bundle::{self, Packing};
 use meson_core::definition::{Replication, Step};
-use meson_dsl::{Compiled, DrawOptions, History, Options, Warning, compile_path};
+use meson_dsl::{Compiled, DrawOptions, History, Options, RENAMED_ARGUMENT, Warning, compile_path};
 use meson_protocol::api::{ClusterView, RunAccepted, StartRun, SubmitRun};
 use serde_json::{Value, json};
 
@@ -91,7 +91,12 @@ pub(crate) async fn check(
     let given = (!params.is_empty()).then(|| values(params));
     let compiled = compile(client, file, given).await?;
     if json {
-        let warnings: Vec<String> = compiled.warnings.iter().map(ToString::to_string).collect();
+        // A file that an earlier release has accepted without warnings keeps its empty list.
+        let is_renamed = |warning: &Warning| warning.code == RENAMED_ARGUMENT;
+        let (renamed, others): (Vec<_>, Vec<_>) =
+            compiled.warnings.into_iter().partition(is_renamed);
+        warn(&renamed);
+        let warnings: Vec<String> = others.iter().map(ToString::to_string).collect();
         let files: Vec<String> = compiled
             .files
             .iter()
