@@ -18,6 +18,7 @@ mod owners;
 mod pools;
 #[cfg(test)]
 mod reference;
+mod renamed;
 mod retention;
 mod runs;
 mod slurm;
@@ -44,6 +45,7 @@ pub(crate) use self::mesos::{CircuitBreaker, Executor, MemoryMode, Pacing, Packi
 pub(crate) use self::notify::{Address, NotifyTarget};
 pub(crate) use self::owners::terms;
 pub(crate) use self::pools::AnyPool;
+use self::renamed::OldKey;
 pub(crate) use self::retention::Retention;
 pub(crate) use self::runs::Runs;
 pub(crate) use self::slurm::SlurmPool;
@@ -53,14 +55,6 @@ pub(crate) use self::users::mounts_variable;
 
 /// Number of shards of a cluster without groups.
 const SHARDS: u16 = 8;
-
-/// Keys that had another name in earlier releases: old and new name.
-const RENAMED: [(&str, &str); 4] = [
-    ("spill", "failover"),
-    ("brake", "circuit_breaker"),
-    ("least_agents", "min_agents"),
-    ("calm_s", "cooldown_s"),
-];
 
 /// Errors that need a change of the configuration, or of the files that it names.
 #[derive(Debug, thiserror::Error)]
@@ -111,7 +105,7 @@ pub(crate) struct Config {
     pub(crate) pools: Vec<AnyPool>,
     #[serde(default)]
     pub(crate) runs: Runs,
-    #[serde(default)]
+    #[serde(default, alias = "spill")]
     pub(crate) failover: Failover,
     // `None`: `mesond dev` accepts all targets, and writes their notifications to its log.
     #[serde(default = "no_targets")]
@@ -156,15 +150,9 @@ fn local() -> String {
     "local".to_owned()
 }
 
-/// Replaces names of Rust types in a parser error by descriptions, and names the new spelling of a renamed key.
+/// Replaces names of Rust types in a parser error by descriptions.
 fn explain(reason: &str) -> String {
     let mut text = reason.to_owned();
-    for (old, new) in RENAMED {
-        if let Some(start) = text.find(&format!("unknown field `{old}`")) {
-            let end = text[start..].find('\n').map_or(text.len(), |it| start + it);
-            text.replace_range(start..end, &format!("`{old}` is now called `{new}`"));
-        }
-    }
     for (name, words) in [
         ("u64", "an integer from 0 on"),
         ("u32", "an integer from 0 to 4294967295"),
@@ -192,10 +180,14 @@ impl Config {
             path: path.to_owned(),
             reason,
         })?;
-        let mut config: Self = toml::from_str(&text).map_err(|reason| ConfigError::Parse {
+        let invalid = |reason: String| ConfigError::Parse {
             path: path.to_owned(),
-            reason: explain(&reason.to_string()),
-        })?;
+            reason: explain(&reason),
+        };
+        for OldKey { line, old, new } in renamed::find(&text).map_err(invalid)? {
+            tracing::warn!(file = %path.display(), line, old, new, "configuration key has a new name");
+        }
+        let mut config: Self = toml::from_str(&text).map_err(|error| invalid(error.to_string()))?;
         let folder = path.parent().unwrap_or(Path::new("."));
         if let Some(node) = node {
             config.node.id = node;

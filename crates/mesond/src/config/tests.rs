@@ -132,32 +132,45 @@ fn user_is_required_if_the_coordinator_runs_as_root() {
 }
 
 #[test]
-fn old_spelling_of_a_key_names_the_new_one_and_its_place() {
-    for (to, expected, place) in [
-        ("[spill]\nafter_ms = 5\n[http]", "`failover`", "line 6"),
-        (
-            "[[pool]]\nbrake = { percent = 101 }\n",
-            "`circuit_breaker`",
-            "pool \"default\"",
-        ),
-        (
-            "[[pool]]\ncircuit_breaker = { calm_s = 9 }\n",
-            "`cooldown_s`",
-            "line 10",
-        ),
+fn old_keys_give_the_same_configuration_and_their_lines() {
+    let new = "circuit_breaker = { min_agents = 7, cooldown_s = 9 }\n[failover]\nafter_ms = 5000";
+    let old = "brake = { least_agents = 7, calm_s = 9 }\n[spill]\nafter_ms = 5000";
+    let [new, old] = [new, old].map(|keys| format!("{GOOD}{keys}"));
+    let values = |text: &str| {
+        let config = read(text).unwrap();
+        format!("{:?}", (config.failover, config.pools))
+    };
+    assert_eq!(values(&old), values(&new));
+    assert_eq!(renamed::find(&new).unwrap(), []);
+    let found = renamed::find(&old).unwrap();
+    let mut found: Vec<_> = found.iter().map(|key| (key.line, key.new)).collect();
+    found.sort_unstable();
+    let expected = [
+        (14, "circuit_breaker"),
+        (14, "cooldown_s"),
+        (14, "min_agents"),
+        (15, "failover"),
+    ];
+    assert_eq!(found, expected);
+}
+
+#[test]
+fn old_and_new_name_of_a_key_together_are_refused() {
+    for (keys, old) in [
+        ("[spill]\n[failover]", "spill"),
+        ("brake = {}\ncircuit_breaker = {}", "brake"),
+        ("brake = { calm_s = 1, cooldown_s = 1 }", "calm_s"),
     ] {
-        let from = if to.contains("[http]") {
-            "[http]"
-        } else {
-            "[[pool]]"
-        };
-        let error = read(&GOOD.replace(from, to)).unwrap_err();
-        assert!(
-            error.contains(&format!("is now called {expected}")),
-            "{error}"
-        );
-        assert!(error.contains(place), "{error}");
+        let error = read(&format!("{GOOD}{keys}")).unwrap_err();
+        let expected = format!("line 14: cannot use both `{old}` and");
+        assert!(error.contains(&expected), "{error}");
     }
+}
+
+#[test]
+fn own_names_are_not_taken_for_old_keys() {
+    let text = format!("{GOOD}users = {{ brake = \"a\", spill = \"b\" }}");
+    assert_eq!(renamed::find(&text).unwrap(), []);
 }
 
 #[test]
@@ -173,6 +186,8 @@ fn shipped_configurations_are_valid() {
     ] {
         // The Slurm example leaves out `user`, which root must set.
         if file == "slurm" && crate::system::is_root() {
+            let text = std::fs::read_to_string(folder.join("slurm.toml")).unwrap();
+            read(&text.replace("# user = \"alice\"", "user = \"nobody\"")).unwrap();
             continue;
         }
         let read = Config::read(&folder.join(format!("{file}.toml")), Some(1));
