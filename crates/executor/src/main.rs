@@ -26,6 +26,9 @@ use tracing_subscriber::EnvFilter;
 #[derive(Debug, Parser)]
 #[command(version)]
 struct Arguments {
+    /// Exit after this number of seconds without a task. Default: `MESON_EXECUTOR_IDLE_SECS`.
+    #[arg(long, value_name = "SECONDS")]
+    idle_secs: Option<u64>,
     /// Run the attempt in this folder, and exit. No Mesos agent is needed.
     #[arg(long, value_name = "DIR")]
     task_folder: Option<PathBuf>,
@@ -82,7 +85,7 @@ fn main() -> anyhow::Result<ExitCode> {
         }
         None => match arguments.task_folder {
             Some(folder) => TaskFolder::new(folder),
-            None => return run_for_agent(instance),
+            None => return run_for_agent(instance, arguments.idle_secs),
         },
     };
     let job = Job {
@@ -104,8 +107,9 @@ fn install(folder: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn run_for_agent(instance: String) -> anyhow::Result<ExitCode> {
-    let settings = Settings::read(|name| std::env::var(name).ok(), instance.clone())?;
+fn run_for_agent(instance: String, idle_secs: Option<u64>) -> anyhow::Result<ExitCode> {
+    let mut settings = Settings::read(|name| std::env::var(name).ok(), instance.clone())?;
+    settings.idle = idle_secs.map_or(settings.idle, Duration::from_secs);
     fork_guard(&instance)?;
     let runtime = runtime()?;
     let reason = runtime.block_on(serve(settings));
