@@ -6,7 +6,7 @@ use anyhow::Context;
 use clap::Args;
 
 use crate::shell::{self, cargo, program, target};
-use crate::{revision, setup};
+use crate::{releases, setup};
 
 #[derive(Args)]
 #[command(disable_help_flag = true)]
@@ -66,14 +66,5 @@ fn previous(release: bool) -> anyhow::Result<PathBuf> {
         .trim()
         .split_once(' ')
         .context("chaos/previous-release must have a version and a revision")?;
-    let profile = if release { "release" } else { "debug" };
-    let folder = shell::cache()?.join(format!("releases/{version}-{revision}-{profile}"));
-    if folder.join("mesond").is_file() {
-        return Ok(folder);
-    }
-    shell::say(format!("building release {version}, once"));
-    std::fs::create_dir_all(&folder)
-        .with_context(|| format!("cannot make {}", folder.display()))?;
-    revision::build(revision, &[], "mesond", release, &folder.join("mesond"))?;
-    Ok(folder)
+    releases::with_program(version, revision, "mesond", release)
 }

@@ -5,6 +5,7 @@
 //! * [`web`]: builds the web interface. [`wheel`]: builds the Python wheels. [`image`]: builds the container image.
 //! * [`checks`]: checks of language and structure, for `verify`. [`linters`]: checks of Python and TypeScript.
 //! * [`phases`]: measures the time of each phase of a command.
+//! * [`releases`], [`revision`]: build programs of earlier releases and of other revisions.
 //! * [`shell`]: prints a command and runs it.
 
 mod bench;
@@ -14,6 +15,7 @@ mod demo;
 mod image;
 mod linters;
 mod phases;
+mod releases;
 mod revision;
 mod setup;
 mod shell;

@@ -1,4 +1,4 @@
-//! Builds programs of other revisions. They share this workspace's target folder, so dependencies are not built twice.
+//! Builds programs of other revisions. They share this workspace's build folder, so dependencies are not built twice.
 
 use std::path::{Path, PathBuf};
 
@@ -29,12 +29,16 @@ pub(crate) fn build(
             )
         })?;
     }
-    let built = target(if release { "release" } else { "debug" });
+    let profile = if release { "release" } else { "debug" };
     let mut build = cargo();
     build.args(["build", "--quiet", "--workspace", "--bin", name]);
     build.arg("--manifest-path").arg(source.join("Cargo.toml"));
-    let folder = built.parent().context("the target folder has no parent")?;
-    build.arg("--target-dir").arg(folder);
+    // Only the finished program goes to another folder, so that it does not replace the one of this revision.
+    // https://doc.rust-lang.org/cargo/reference/config.html#buildbuild-dir
+    let (ours, programs) = (target(profile), source.join("target"));
+    let shared = ours.parent().context("the target folder has no parent")?;
+    build.env("CARGO_BUILD_BUILD_DIR", shared);
+    build.arg("--target-dir").arg(&programs);
     // Cargo keeps our packages apart only if the wrapper differs. Otherwise later builds would use the patched ones.
     // https://doc.rust-lang.org/cargo/reference/config.html#buildrustc-workspace-wrapper
     build.env("RUSTC_WORKSPACE_WRAPPER", "env");
@@ -44,7 +48,7 @@ pub(crate) fn build(
     shell::run(&mut build)?;
     // Copied under another name first, so that an interrupted copy is not taken for a program.
     let copy = to.with_extension("copying");
-    std::fs::copy(built.join(name), &copy)
+    std::fs::copy(programs.join(profile).join(name), &copy)
         .and_then(|_| std::fs::rename(&copy, to))
         .with_context(|| format!("cannot write {}", to.display()))?;
     shell::run_quietly(git("remove").arg(&source))

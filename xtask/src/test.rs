@@ -20,7 +20,7 @@ use clap::Args;
 use crate::phases::Phases;
 use crate::setup::{self, Tools};
 use crate::shell::{self, cache, cargo, has, program, root, say, target};
-use crate::{verify, web};
+use crate::{releases, verify, web};
 
 #[derive(Args)]
 pub(crate) struct Options {
@@ -63,6 +63,7 @@ fn prepare(options: &Options, phases: &Phases) -> anyhow::Result<Tools> {
                 (installing.join()).unwrap_or_else(|panic| resume_unwind(panic))
             })
         })?;
+        phases.run("build of released clients", releases::clients)?;
         Ok(tools)
     })
 }
