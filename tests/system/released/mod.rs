@@ -1,0 +1,16 @@
+//! The present code accepts everything that a release has offered. `tests/released/README.md` describes the records.
+//!
+//! * [`files`]: workflow files, definitions and configurations.
+//! * [`flags`]: commands and flags.
+//! * [`clients`]: JSON fields, variables of a step and Python programs, with the present and with released clients.
+//! * [`openapi`]: routes of the HTTP API, with their parameters and fields.
+//!
+//! These modules import only [`records`].
+
+#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
+
+mod clients;
+mod files;
+mod flags;
+mod openapi;
+mod records;
