@@ -17,9 +17,10 @@ pub struct ClusterVersion(pub u32);
 impl ClusterVersion {
     pub const V1: Self = Self(1);
     pub const V2: Self = Self(2);
+    pub const V3: Self = Self(3);
 
     /// The newest version that this release knows. New clusters start with it.
-    pub const NEWEST: Self = Self::V2;
+    pub const NEWEST: Self = Self::V3;
 
     /// Returns the first release that knows this version. `None`: it is newer than this release.
     #[must_use]
@@ -27,6 +28,7 @@ impl ClusterVersion {
         match self.0 {
             1 => Some("0.1.0"),
             2 => Some("0.2.0"),
+            3 => Some("0.3.0"),
             _ => None,
         }
     }
