@@ -313,9 +313,13 @@ impl ShardCall for CreateRun {
     const ACTION: &'static str = "create the run";
     const NAMES: (&'static str, &'static str) = ("CreateRun", DONE);
 
-    async fn serve(self, leader: Leader) -> Result<(), EngineError> {
+    async fn serve(mut self, leader: Leader) -> Result<(), EngineError> {
         let run = self.header.id.clone();
         let version = version_of(&leader.shard).await?;
+        // The user has not asked for this field, so it must not prevent the run.
+        if version < ClusterVersion::V2 {
+            self.header.started_by = None;
+        }
         let command = Command::CreateRun {
             header: self.header,
             definition: self.definition,
