@@ -28,5 +28,6 @@ mod sizing;
 mod slurm;
 mod step;
 mod store;
+mod stored;
 mod traces;
 mod web_build;

@@ -57,6 +57,14 @@ pub enum OpenError {
         /// The newest format that this release reads.
         supported: u32,
     },
+    /// An earlier release has used the original after its conversion.
+    #[error(
+        "cannot use {converted}: an earlier release has changed {original} after its conversion; move the folder that you do not want to keep out of the data directory"
+    )]
+    Diverged {
+        original: PathBuf,
+        converted: PathBuf,
+    },
     /// The node has lost log entries that it had acknowledged. The shard's leader has detected
     /// this.
     #[error("data directory {dir} is not fit for use: {reason}; {}", REPLACE)]

@@ -108,7 +108,8 @@ pub use proposer::Committed;
 pub use shard::{Consistency, Shard};
 pub use status::{Durations, IoStats, NodeStatus, ShardStatus};
 pub use store::{
-    CannotApply, ChangedKeys, MAX_KEY_BYTES, RecentChanges, StateMachine, Transaction,
+    CannotApply, ChangedKeys, Conversion, Converted, MAX_KEY_BYTES, RecentChanges, StateMachine,
+    Transaction,
 };
 pub use traffic::{Amount, MessageKind, TrafficStats};
 pub use view::View;

@@ -28,6 +28,8 @@ mod pools;
 mod retention;
 mod runs;
 mod service;
+#[cfg(test)]
+mod stored_tests;
 mod workflows;
 
 pub use cluster::bootstrap;

@@ -16,6 +16,7 @@ use meson_engine::{Engine, bootstrap, cluster_clock};
 use crate::certificates::Certificates;
 use crate::cluster::{ClusterNode, wait_for_node_id_conflict};
 use crate::config::{Config, ConfigError};
+use crate::convert;
 use crate::interface;
 use crate::notifier::Targets;
 use crate::pools;
@@ -112,6 +113,9 @@ impl Coordinator {
 
         let layout = config.layout().map_err(anyhow::Error::msg)?;
         options.layout = Some(layout.clone());
+        let cluster_id = ClusterId::new(&config.node.cluster);
+        let single = Options::single(cluster_id, NodeId::new(config.node.id), layout.shards());
+        convert::if_needed(&config, single.clone()).await?;
         let member = match (&config.cluster, certificates.identity()) {
             (Some(cluster), Some(identity)) => {
                 Some(ClusterNode::join_mesh(&config, cluster, identity)?)
@@ -128,11 +132,7 @@ impl Coordinator {
                 options.clock = Arc::new(clock);
                 raft
             }
-            _ => Options::single(
-                ClusterId::new(&config.node.cluster),
-                NodeId::new(config.node.id),
-                layout.shards(),
-            ),
+            _ => single,
         };
         raft.snapshots = config.snapshots.policy();
         let consensus = ConsensusNode::open(data.join("shards"), raft, machine)

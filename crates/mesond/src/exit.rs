@@ -7,6 +7,7 @@ use meson_consensus::OpenError;
 use meson_protocol::secret::SecretError;
 
 use crate::config::ConfigError;
+use crate::convert::NeedsRestore;
 
 /// A restart may help.
 pub(crate) const FAILED: u8 = 1;
@@ -26,6 +27,7 @@ pub(crate) fn code(error: &anyhow::Error) -> u8 {
 fn is_misconfigured(error: &anyhow::Error) -> bool {
     error.is::<ConfigError>()
         || error.is::<SecretError>()
+        || error.is::<NeedsRestore>()
         // After a boot, the clock may be wrong for a moment.
         || matches!(error.downcast_ref(), Some(cert) if !matches!(cert, CertError::NotValidYet { .. }))
         || matches!(
@@ -40,6 +42,7 @@ fn is_misconfigured(error: &anyhow::Error) -> bool {
                     | OpenError::OtherNode { .. }
                     | OpenError::OtherShards { .. }
                     | OpenError::NewerFormat { .. }
+                    | OpenError::Diverged { .. }
             )
         )
         || error.chain().any(is_file_permission)

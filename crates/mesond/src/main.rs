@@ -7,6 +7,7 @@
 //!   processes of the same program.
 //! * [`coordinator`]: creates, runs and stops a node. [`restore`]: creates the data of a new node from a
 //!   backup.
+//! * [`convert`]: converts the data from before release 0.1.
 //! * [`cluster`]: connections to other coordinators. [`certificates`]: certificates of this node, and their
 //!   renewal. [`pools`]: creates the brokers. [`notifier`]: sends notifications. [`traces`]: sends traces.
 //!   [`store`]: checks the object store. [`interface`]: files of the web interface.
@@ -21,6 +22,7 @@ mod cluster;
 #[path = "../../../docs/reference/commands.rs"]
 mod commands;
 mod config;
+mod convert;
 mod coordinator;
 mod dev;
 mod exit;
@@ -73,8 +75,8 @@ enum Command {
 
 /// Log filter if `MESON_LOG` is not set. openraft warns about each heartbeat that a failed node does not
 /// answer, which is several hundred lines per second; the transport logs the lost connection once.
-const LOG: &str =
-    "warn,openraft=error,mesond=info,meson_broker=info,meson_engine=info,meson_transport=info";
+const LOG: &str = "warn,openraft=error,mesond=info,meson_broker=info,meson_engine=info,meson_transport=info,\
+                   meson_consensus::store::convert=info";
 
 fn main() -> ExitCode {
     let command = Cli::parse().command;

@@ -6,6 +6,8 @@
 //! node/db/          the database
 //! node/snapshots/   one snapshot for each shard
 //! node/unfit        exists if the directory must not be used any more; contains the reason
+//! node/readable     exists if the database is known to need no conversion
+//! converted/        replaces `node/` after a conversion, and has the same files
 //! ```
 //!
 //! `node/` is created under another name and then renamed. So a crash during the first start leaves
@@ -30,6 +32,10 @@ use crate::{
 /// The newest format version that this release can read. It writes the same version.
 const FORMAT: u32 = 1;
 
+pub(super) const NODE: &str = "node";
+pub(super) const CONVERTED: &str = "converted";
+pub(super) const DATABASE: &str = "db";
+pub(super) const READABLE: &str = "readable";
 const UNFIT: &str = "unfit";
 
 pub(super) struct DataDir {
@@ -40,7 +46,7 @@ pub(super) struct DataDir {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Identity {
+pub(super) struct Identity {
     format: u32,
     cluster: ClusterId,
     node: NodeId,
@@ -58,10 +64,20 @@ struct Format {
 
 /// Returns whether the directory contains no node yet.
 pub(super) fn is_new(dir: &Path) -> bool {
-    !dir.join("node").exists()
+    !node_folder(dir).exists()
 }
 
-pub(super) fn open(dir: &Path, options: &Options) -> Result<DataDir, OpenError> {
+fn node_folder(dir: &Path) -> PathBuf {
+    let converted = dir.join(CONVERTED);
+    if converted.exists() {
+        converted
+    } else {
+        dir.join(NODE)
+    }
+}
+
+/// Creates the directory if it is missing, and locks it until the file is dropped.
+pub(super) fn lock(dir: &Path) -> Result<File, OpenError> {
     let io = |action: &'static str| move |source| OpenError::io(dir, action, source);
     fs::create_dir_all(dir).map_err(io("create the directory"))?;
     let lock = File::options()
@@ -76,7 +92,13 @@ pub(super) fn open(dir: &Path, options: &Options) -> Result<DataDir, OpenError> 
         },
         TryLockError::Error(source) => io("take the lock")(source),
     })?;
-    let node = dir.join("node");
+    Ok(lock)
+}
+
+pub(super) fn open(dir: &Path, options: &Options) -> Result<DataDir, OpenError> {
+    let io = |action: &'static str| move |source| OpenError::io(dir, action, source);
+    let lock = lock(dir)?;
+    let node = node_folder(dir);
     if !node.try_exists().map_err(io("look for the node's files"))? {
         create(dir, &node, options)?;
     }
@@ -94,7 +116,7 @@ pub(super) fn open(dir: &Path, options: &Options) -> Result<DataDir, OpenError> 
     let opened = DataDir {
         lock,
         incarnation: identity.incarnation,
-        database: node.join("db"),
+        database: node.join(DATABASE),
         snapshots: node.join("snapshots"),
     };
     for part in [&opened.database, &opened.snapshots] {
@@ -110,9 +132,18 @@ pub(super) fn open(dir: &Path, options: &Options) -> Result<DataDir, OpenError> 
 
 /// Marks the node's folder, which contains `snapshots`, as unusable.
 pub(super) fn mark_unfit(snapshots: &Path, reason: &str) -> io::Result<()> {
-    let node = snapshots.parent().unwrap_or(snapshots);
-    let mut file = File::create(node.join(UNFIT))?;
-    file.write_all(reason.as_bytes())?;
+    write_file(snapshots.parent().unwrap_or(snapshots), UNFIT, reason)
+}
+
+/// Records in a node's folder that its database needs no conversion.
+pub(super) fn mark_readable(node: &Path) -> io::Result<()> {
+    write_file(node, READABLE, "")
+}
+
+/// Writes a durable file into a node's folder.
+pub(super) fn write_file(node: &Path, name: &str, text: &str) -> io::Result<()> {
+    let mut file = File::create(node.join(name))?;
+    file.write_all(text.as_bytes())?;
     file.sync_all()?;
     sync_dir(node)
 }
@@ -130,7 +161,7 @@ fn create(dir: &Path, node: &Path, options: &Options) -> Result<(), OpenError> {
     }
     fs::create_dir_all(building.join("snapshots")).map_err(io("create the snapshot directory"))?;
     {
-        let database = open_database(&building.join("db"), options).map_err(database_io)?;
+        let database = open_database(&building.join(DATABASE), options).map_err(database_io)?;
         for name in ["log", "meta", "state"] {
             open_keyspace(&database, name, options).map_err(database_io)?;
         }
@@ -151,6 +182,7 @@ fn create(dir: &Path, node: &Path, options: &Options) -> Result<(), OpenError> {
     file.write_all(&text)
         .and_then(|()| file.sync_all())
         .map_err(io("write the identity"))?;
+    File::create(building.join(READABLE)).map_err(io("mark the database as readable"))?;
     for directory in [building.join("snapshots"), building.clone()] {
         sync_dir(&directory).map_err(io("sync the new directory"))?;
     }
@@ -159,7 +191,7 @@ fn create(dir: &Path, node: &Path, options: &Options) -> Result<(), OpenError> {
 }
 
 /// Checks that the directory belongs to this node, and reads its identity.
-fn check(dir: &Path, node: &Path, options: &Options) -> Result<Identity, OpenError> {
+pub(super) fn check(dir: &Path, node: &Path, options: &Options) -> Result<Identity, OpenError> {
     let damaged = |reason: String| OpenError::Damaged {
         dir: dir.to_owned(),
         reason,

@@ -93,8 +93,8 @@ pub(super) enum Error {
     },
 }
 
-/// Checks the journal, and cuts off the remains of an interrupted write.
-pub(super) fn repair(database: &Path) -> Result<(), Error> {
+/// Returns the journal files with their numbers, the oldest first.
+fn files(database: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
     let mut journals = Vec::new();
     for entry in fs::read_dir(database)? {
         let path = entry?.path();
@@ -110,6 +110,21 @@ pub(super) fn repair(database: &Path) -> Result<(), Error> {
         }
     }
     journals.sort();
+    Ok(journals)
+}
+
+/// Returns a text that changes with each write to a database.
+pub(super) fn fingerprint(database: &Path) -> io::Result<String> {
+    let Some((number, newest)) = files(database)?.pop() else {
+        return Ok(String::new());
+    };
+    let bytes = complete_batches(&newest)?.end;
+    Ok(format!("journal {number} has {bytes} bytes\n"))
+}
+
+/// Checks the journal, and cuts off the remains of an interrupted write.
+pub(super) fn repair(database: &Path) -> Result<(), Error> {
+    let journals = files(database)?;
     let mut last_complete = 0;
     let active = journals.len().saturating_sub(1);
     for (place, (_, path)) in journals.iter().enumerate() {

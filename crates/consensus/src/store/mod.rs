@@ -13,6 +13,7 @@
 //!
 //! `changes` has the last changes of a shard. `install` replaces a state by a received snapshot, and `backup` creates new data directories. `dir`
 //! locks and checks the data directory. `journal` repairs the journal after a crash. `garbage` removes the marks of deleted keys.
+//! `convert` translates a directory of an earlier format.
 //!
 //! # Crash safety
 //!
@@ -33,6 +34,7 @@
 
 mod backup;
 mod changes;
+mod convert;
 mod dir;
 mod garbage;
 mod install;
@@ -64,6 +66,7 @@ use fjall::{Database, Keyspace, KeyspaceCreateOptions, OwnedWriteBatch, PersistM
 use tokio::{sync::watch, time::Instant};
 
 pub use self::changes::{ChangedKeys, RecentChanges};
+pub use self::convert::{Conversion, Converted};
 use self::garbage::Garbage;
 pub use self::machine::{CannotApply, MAX_KEY_BYTES, StateMachine, Transaction};
 use self::tracker::SyncTracker;

@@ -13,7 +13,7 @@
 //! * [`tables`]: entries, small values with a revision. Most new data needs no other command.
 //! * [`delete`]: deletes objects. [`digests`]: finds references to stored data.
 //! * [`read`]: reads the state. [`definitions`]: a cache of definitions.
-//! * [`version`]: the cluster version.
+//! * [`version`]: the cluster version. [`positional`]: translates the data from before release 0.1.
 //!
 //! Applying a command is deterministic. An invalid command changes nothing and gets the response
 //! [`Response::Refused`]. If a replica cannot read a command, or a record that the command changes,
@@ -54,10 +54,11 @@ mod delete_tests;
 mod digests;
 pub(crate) mod keys;
 mod news;
+mod positional;
 mod profiles;
 mod read;
 #[cfg(test)]
-mod recorded;
+pub(crate) mod recorded;
 mod runs;
 mod stores;
 mod tables;
@@ -79,6 +80,7 @@ pub use self::definitions::{Definitions, digest_of};
 pub(crate) use self::digests::{DigestPage, RESULTS};
 pub(crate) use self::keys::Announced;
 pub(crate) use self::news::{News, NewsEvent};
+pub use self::positional::Positional;
 #[cfg(test)]
 pub(crate) use self::read::LOADED;
 pub(crate) use self::read::{EndedRun, HistoryEntry, Reader};

@@ -29,8 +29,7 @@ pub(super) fn check(state: &Transaction<'_>) -> Result<(), CannotApply> {
     match stored(state.get(keys::VERSION).as_deref()) {
         Some(version) if version > ClusterVersion::NEWEST => Err(CannotApply {
             cause: unknown(version),
-            remedy: "install the release that the other nodes run, and start this one again"
-                .to_owned(),
+            remedy: "install the release that wrote the data, or a newer one".to_owned(),
         }),
         _ => Ok(()),
     }

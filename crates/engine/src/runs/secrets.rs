@@ -39,7 +39,7 @@ impl Entry for SecretEntry {
 /// The encrypted value of a secret, under the same name. Lists of secrets do not read it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
-struct SealedEntry(Bytes);
+pub(crate) struct SealedEntry(Bytes);
 
 impl Entry for SealedEntry {
     const TABLE: &'static str = "sealed/";

@@ -28,7 +28,7 @@ const LISTS: usize = 256;
 /// The signals with one name. Each new signal changes this entry, so they are stored in the order of
 /// their numbers.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct SignalList {
+pub(crate) struct SignalList {
     newest: u64,
     count: u32,
 }
@@ -39,7 +39,7 @@ impl Entry for SignalList {
 
 /// A signal. Its name is that of its list and its number ([`entry_name`]).
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-struct SignalEntry {
+pub(crate) struct SignalEntry {
     /// Chosen by the sender.
     id: String,
     by: String,
@@ -53,7 +53,7 @@ impl Entry for SignalEntry {
 
 /// The number of the signal with an id. The name of the entry is that of the list and the id.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct SignalId(u64);
+pub(crate) struct SignalId(u64);
 
 impl Entry for SignalId {
     const TABLE: &'static str = "signal-id/";

@@ -24,7 +24,7 @@ pub(crate) mod entries;
 pub(crate) mod notifier;
 mod scheduler;
 mod starts;
-mod triggers;
+pub(crate) mod triggers;
 
 use meson_consensus::Shard;
 

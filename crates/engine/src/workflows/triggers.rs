@@ -35,7 +35,7 @@ const SAVE_EVERY: u64 = 1_000;
 
 /// A trigger of a registered workflow. The name is its topic and the workflow ([`entry_name`]).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct TriggerEntry {
+pub(crate) struct TriggerEntry {
     trigger: Trigger,
     /// Earlier events start no runs.
     since: Timestamp,
@@ -51,7 +51,7 @@ fn entry_name(trigger: &Trigger, workflow: &str) -> String {
 
 /// The number of the last news of a shard that the triggers have seen. The name is that of the shard.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Position(u64);
+pub(crate) struct Position(u64);
 
 impl Entry for Position {
     const TABLE: &'static str = "trigger-position/";

@@ -17,17 +17,21 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use meson_consensus::{
-    ClusterId, ConsensusNode, Consistency, NodeId, Options, Shard, SnapshotPolicy,
+    ClusterId, ConsensusNode, Consistency, Conversion, Converted, NodeId, Options, Shard,
+    SnapshotPolicy,
 };
 
 use self::samples::samples;
-use super::{ShardMachine, command, version::RELEASE};
+use super::{Positional, ShardMachine, command, positional, version::RELEASE};
 
-fn folder() -> PathBuf {
+/// The release whose records have no field names.
+const POSITIONAL: &str = "0.0.0";
+
+pub(crate) fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/recorded")
 }
 
-fn releases() -> Vec<PathBuf> {
+pub(crate) fn releases() -> Vec<PathBuf> {
     let entries = std::fs::read_dir(folder()).unwrap();
     let mut releases: Vec<PathBuf> = entries
         .map(|entry| entry.unwrap().path())
@@ -38,8 +42,16 @@ fn releases() -> Vec<PathBuf> {
     releases
 }
 
-async fn open(dir: &Path) -> ConsensusNode {
-    let options = Options {
+/// Unpacks an archive into a temporary folder.
+pub(crate) fn unpack(archive: &Path) -> tempfile::TempDir {
+    let archive = flate2::read::GzDecoder::new(std::fs::File::open(archive).unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    tar::Archive::new(archive).unpack(dir.path()).unwrap();
+    dir
+}
+
+fn options() -> Options {
+    Options {
         // So the directory contains a snapshot, a truncated log, and entries after the snapshot.
         snapshots: SnapshotPolicy {
             every_entries: 5,
@@ -47,15 +59,13 @@ async fn open(dir: &Path) -> ConsensusNode {
             ..SnapshotPolicy::default()
         },
         ..Options::single(ClusterId::new("recorded"), NodeId::new(1), 1)
-    };
-    ConsensusNode::open(dir, options, Arc::new(ShardMachine))
-        .await
-        .unwrap()
+    }
 }
 
 /// Commits commands and returns the resulting state.
 async fn replay(dir: &Path, commands: &[Vec<u8>]) -> String {
-    let node = open(dir).await;
+    let node = ConsensusNode::open(dir, options(), Arc::new(ShardMachine));
+    let node = node.await.unwrap();
     let shard = &node.shards()[0];
     let term = shard.wait_until_leader().await.unwrap();
     for command in commands {
@@ -80,34 +90,81 @@ async fn dump(shard: &Shard) -> String {
     text
 }
 
+/// Returns the state that the data of a release must have in this one.
+fn expected_state(release: &Path) -> String {
+    // Both releases have recorded the same samples.
+    let release = if release.ends_with(POSITIONAL) {
+        &release.with_file_name("0.1.0")
+    } else {
+        release
+    };
+    std::fs::read_to_string(release.join("state")).unwrap()
+}
+
+fn assert_state(found: &str, release: &Path) {
+    let expected = expected_state(release);
+    for (found, expected) in found.lines().zip(expected.lines()) {
+        assert_eq!(found, expected, "{}", release.display());
+    }
+    assert_eq!(found.lines().count(), expected.lines().count());
+}
+
 #[tokio::test]
 async fn commands_of_each_release_have_the_same_effect() {
     for release in releases() {
         let commands = std::fs::read_to_string(release.join("commands")).unwrap();
-        let commands: Vec<Vec<u8>> = commands
+        let mut commands: Vec<Vec<u8>> = commands
             .lines()
             .map(|line| hex::decode(line).unwrap())
             .collect();
-        let expected = std::fs::read_to_string(release.join("state")).unwrap();
-        let dir = tempfile::tempdir().unwrap();
-        let state = replay(dir.path(), &commands).await;
-        for (found, expected) in state.lines().zip(expected.lines()) {
-            assert_eq!(found, expected, "{}", release.display());
+        if release.ends_with(POSITIONAL) {
+            for command in &mut commands {
+                *command = positional::command(command).unwrap();
+            }
+            commands.push(Positional.last_command().unwrap());
         }
-        assert_eq!(state.lines().count(), expected.lines().count());
+        let dir = tempfile::tempdir().unwrap();
+        assert_state(&replay(dir.path(), &commands).await, &release);
     }
 }
 
 #[tokio::test]
 async fn data_directory_of_each_release_opens() {
     for release in releases() {
-        let archive = std::fs::File::open(release.join("node.tar.gz")).unwrap();
-        let dir = tempfile::tempdir().unwrap();
-        tar::Archive::new(flate2::read::GzDecoder::new(archive))
-            .unpack(dir.path())
-            .unwrap();
-        let expected = std::fs::read_to_string(release.join("state")).unwrap();
-        assert_eq!(replay(dir.path(), &[]).await, expected);
+        let dir = unpack(&release.join("node.tar.gz"));
+        let converted = Converted::of(dir.path(), &options(), &Positional, &ShardMachine).unwrap();
+        assert_eq!(converted.is_some(), release.ends_with(POSITIONAL));
+        if let Some(converted) = converted {
+            converted.install(&options()).unwrap();
+        }
+        assert_state(&replay(dir.path(), &[]).await, &release);
+    }
+}
+
+#[test]
+fn shortened_positional_command_is_refused() {
+    let commands = std::fs::read_to_string(folder().join(POSITIONAL).join("commands")).unwrap();
+    for line in commands.lines() {
+        let command = hex::decode(line).unwrap();
+        for length in 0..command.len() {
+            assert!(positional::command(&command[..length]).is_err());
+        }
+    }
+}
+
+#[test]
+fn positional_record_with_other_fields_is_refused() {
+    let key = b"run/w-1\0r\x03";
+    let summary = |fields: &[u8]| Positional.value(key, &[b"\x01\x81\xa7Summary", fields].concat());
+    assert!(summary(b"\x93\x90\x01\x02").unwrap().is_some());
+    for (fields, cause) in [
+        (&b"\x92\x90\x01"[..], "2 values"),
+        (b"\x94\x90\x01\x02\x03", "4 values"),
+        (b"\x93\x90\x01\x02\x03", "follow its end"),
+        (b"\x07", "another type"),
+    ] {
+        let error = summary(fields).unwrap_err();
+        assert!(error.contains(cause), "{error}");
     }
 }
 

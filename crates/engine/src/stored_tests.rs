@@ -1,0 +1,152 @@
+//! Tests that this release reads each value that a real coordinator of an earlier release has
+//! stored, and writes it again with the same bytes. `tests/recorded/README.md` describes the data.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use fjall::{Database, KeyspaceCreateOptions, PersistMode};
+use meson_consensus::{ClusterId, ConsensusNode, Consistency, Converted, NodeId, Options};
+use meson_core::definition::Definition;
+use meson_core::run::{Record, RunEvent, codec};
+use meson_core::sizing::Profile;
+use meson_core::slots::Limit;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::machine::recorded::{folder, releases, unpack};
+use crate::machine::{
+    ArtifactEntry, BundleMeta, Entry, News, Positional, ShardMachine, TokenRecord, keys, to_bytes,
+};
+use crate::runs::notifications::{Delivery, WatchedRun};
+use crate::runs::results::StepResult;
+use crate::runs::secrets::{SealedEntry, SecretEntry};
+use crate::runs::signals::{SignalEntry, SignalId, SignalList};
+use crate::workflows::entries::{DefinitionEntry, VersionEntry, WorkflowEntry};
+use crate::workflows::triggers::{Position, TriggerEntry};
+
+/// The values of all shards, by shard and key.
+type State = BTreeMap<(u16, Bytes), Bytes>;
+
+/// Decodes a value, and encodes it again.
+type Rewrite = fn(&[u8]) -> Vec<u8>;
+
+fn rewrite<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Vec<u8> {
+    let value: T = codec::decode("a value", bytes).unwrap();
+    codec::encode("a value", &value).unwrap()
+}
+
+/// For a value that follows its time or revision.
+fn after_number<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Vec<u8> {
+    [&bytes[..8], &rewrite::<T>(&bytes[8..])].concat()
+}
+
+fn table<E: Entry>() -> (&'static str, Rewrite) {
+    (E::TABLE, after_number::<E>)
+}
+
+fn tables() -> [(&'static str, Rewrite); 14] {
+    [
+        table::<WorkflowEntry>(),
+        table::<VersionEntry>(),
+        table::<DefinitionEntry>(),
+        table::<TriggerEntry>(),
+        table::<Position>(),
+        table::<SignalList>(),
+        table::<SignalEntry>(),
+        table::<SignalId>(),
+        table::<Limit>(),
+        table::<WatchedRun>(),
+        table::<Delivery>(),
+        table::<SecretEntry>(),
+        table::<SealedEntry>(),
+        table::<StepResult>(),
+    ]
+}
+
+/// Returns the type of a key's value.
+fn type_of(key: &[u8]) -> (&'static str, Rewrite) {
+    if let Some(name) = key.strip_prefix(keys::ENTRIES) {
+        let found = tables()
+            .into_iter()
+            .find(|it| name.starts_with(it.0.as_bytes()));
+        return found.unwrap_or_else(|| panic!("unknown table of {}", key.escape_ascii()));
+    }
+    let prefix = key.split_inclusive(|byte| *byte == b'/').next().unwrap();
+    match (prefix, key.iter().skip_while(|byte| **byte != 0).nth(1)) {
+        (b"run/", Some(b'r')) => ("record", rewrite::<Record>),
+        (b"run/", Some(b'e')) => ("event", after_number::<RunEvent>),
+        (b"bun/", Some(b'm')) => ("bundle", rewrite::<BundleMeta>),
+        (b"art/", _) => ("artifact", rewrite::<ArtifactEntry>),
+        (b"prof/", _) => ("profile", rewrite::<Profile>),
+        (b"token/", _) => ("token", rewrite::<TokenRecord>),
+        (b"news/", _) => ("news", rewrite::<News>),
+        (b"def/", _) => ("definition", |bytes| {
+            to_bytes(&serde_json::from_slice::<Definition>(bytes).unwrap()).unwrap()
+        }),
+        _ => ("bytes", <[u8]>::to_vec),
+    }
+}
+
+/// Opens an unpacked coordinator as `mesond` does.
+async fn read_state(unpacked: &Path) -> State {
+    let dir = unpacked.join("coordinator/shards");
+    let options = Options::single(ClusterId::new("pool"), NodeId::new(1), 8);
+    if let Some(converted) = Converted::of(&dir, &options, &Positional, &ShardMachine).unwrap() {
+        converted.install(&options).unwrap();
+    }
+    let node = ConsensusNode::open(dir, options, Arc::new(ShardMachine));
+    let node = node.await.unwrap();
+    let mut state = State::new();
+    for shard in node.shards() {
+        shard.wait_until_leader().await.unwrap();
+        let view = shard.read(Consistency::Linearizable).await.unwrap();
+        let pairs = view.scan(b"", None, usize::MAX).unwrap().into_iter();
+        state.extend(pairs.map(|(key, value)| ((shard.id().get(), key), value)));
+    }
+    node.shutdown().await;
+    state
+}
+
+#[tokio::test]
+async fn each_stored_value_is_written_again_unchanged() {
+    let mut seen = BTreeSet::new();
+    for release in releases() {
+        let unpacked = unpack(&release.join("coordinator.tar.gz"));
+        for ((_, key), value) in read_state(unpacked.path()).await {
+            let (name, rewrite) = type_of(&key);
+            let place = format!("{} in {}", key.escape_ascii(), release.display());
+            assert_eq!(Bytes::from(rewrite(&value)), value, "{place}");
+            seen.insert(name);
+        }
+    }
+    let others = "record event bundle artifact profile token news definition".split(' ');
+    for name in tables().map(|it| it.0).into_iter().chain(others) {
+        assert!(seen.contains(name), "no release has recorded {name}");
+    }
+}
+
+/// After a power loss, a node may have acknowledged entries that it has not applied.
+#[tokio::test]
+async fn conversion_applies_entries_that_the_state_lacks() {
+    let archive = folder().join("0.0.0/coordinator.tar.gz");
+    let (applied, behind) = (unpack(&archive), unpack(&archive));
+    {
+        let path = behind.path().join("coordinator/shards/node/db");
+        let database = Database::builder(path).open().unwrap();
+        let open = |name| database.keyspace(name, KeyspaceCreateOptions::default);
+        let (state, meta) = (open("state").unwrap(), open("meta").unwrap());
+        for record in state.iter() {
+            state.remove(record.key().unwrap()).unwrap();
+        }
+        for shard in 0..8 {
+            // The mark of the last applied entry.
+            meta.remove([0, shard, 3]).unwrap();
+        }
+        database.persist(PersistMode::SyncAll).unwrap();
+    }
+    let expected = read_state(applied.path()).await;
+    assert!(expected.len() > 100, "{}", expected.len());
+    assert_eq!(read_state(behind.path()).await, expected);
+}

@@ -1,0 +1,131 @@
+//! Checks that recorded data is complete and can be used. `crates/engine/tests/record` has its workflows.
+
+use meson_tests::{DEADLINE, find_step, root, wait_for};
+use serde_json::Value;
+
+use super::site::Site;
+
+/// Fields whose values are not stored: sentences for people, and the node that answers.
+const NOT_STORED: [&str; 3] = ["text", "why", "coordinator"];
+
+pub(super) fn everything_is_there(site: &mut Site) {
+    site.wait_until_ready();
+    answers_are_the_same(site);
+    runs_continue(site);
+    if site.recorded["runs"]["registered"].is_string() {
+        automation_continues(site);
+    }
+}
+
+pub(super) fn answers_are_the_same(site: &Site) {
+    for answer in site.recorded["answers"].as_array().unwrap() {
+        let command = answer["command"].as_array().unwrap().iter();
+        let command: Vec<&str> = command.map(|word| word.as_str().unwrap()).collect();
+        if let Some(text) = answer["text"].as_str() {
+            assert_eq!(site.mesonctl(&command), text, "{command:?}");
+            continue;
+        }
+        let mut found = site.json(&command);
+        // Before release 0.2, lists had the time of the submission in `started_at`.
+        if command[0] == "runs" && answer["json"]["items"][0]["created_at"].is_null() {
+            for run in found["items"].as_array_mut().unwrap() {
+                run["started_at"] = run["created_at"].clone();
+            }
+        }
+        assert_contains(&found, &answer["json"], &command.join(" "));
+    }
+}
+
+/// Fails unless `found` has every value of `recorded`. It may have more fields.
+fn assert_contains(found: &Value, recorded: &Value, place: &str) {
+    match (found, recorded) {
+        (Value::Object(found), Value::Object(recorded)) => {
+            for (name, value) in recorded {
+                let place = format!("{place} .{name}");
+                let found = found.get(name).unwrap_or_else(|| panic!("no {place}"));
+                if !NOT_STORED.contains(&name.as_str()) {
+                    assert_contains(found, value, &place);
+                }
+            }
+        }
+        (Value::Array(found), Value::Array(recorded)) => {
+            assert_eq!(found.len(), recorded.len(), "{place}: {found:#?}");
+            for (index, (found, value)) in found.iter().zip(recorded).enumerate() {
+                assert_contains(found, value, &format!("{place} [{index}]"));
+            }
+        }
+        _ => assert_eq!(found, recorded, "{place}"),
+    }
+}
+
+fn runs_continue(site: &Site) {
+    site.succeeds(site.run("waiting"));
+    let active = site.succeeds(site.run("active"));
+    // Only the iteration that was running has started again.
+    let attempts = |step| &find_step(&active, step).unwrap()["attempts"];
+    assert_eq!([attempts("first"), attempts("hold")], [1, 4]);
+    let log = site.mesonctl(&["logs", site.run("active"), "last"]);
+    assert_eq!(log, "kept\n[1,2,3]\n");
+
+    // The retry needs the stored bundle.
+    site.mesonctl(&["retry", site.run("failed")]);
+    site.succeeds(site.run("failed"));
+
+    let file = root().join("crates/engine/tests/record/workflows/everything.star");
+    let run = site.mesonctl(&["run", file.to_str().unwrap()]);
+    let run = run.split_whitespace().next().unwrap();
+    let again = site.succeeds(run);
+    assert_eq!(find_step(&again, "split").unwrap()["state"], "memoized");
+    assert_eq!(site.mesonctl(&["logs", run, "read"]), "weights\n1,2\n");
+}
+
+fn automation_continues(site: &Site) {
+    let token = |name: &str| site.recorded["tokens"][name].as_str().unwrap();
+    let status = |token, run| site.mesonctl_as(token, &["status", site.run(run)]).status;
+    assert!(status(token("author"), "registered").success());
+    assert!(!status(token("revoked"), "registered").success());
+    assert!(!status(token("author"), "deleted").success());
+
+    let newest = |workflow| site.json(&["runs", "--workflow", workflow])["items"][0]["id"].clone();
+    let before = newest("tick");
+    wait_for("a scheduled run", DEADLINE, || {
+        (newest("tick") != before).then_some(())
+    });
+
+    assert_eq!(
+        site.json(&["run", "report", "--key", "once", "--tag", "team=ads"])["id"],
+        site.run("registered")
+    );
+    let shown = site.json(&["workflow", "show", "report"]).to_string();
+    assert!(shown.contains("the database moves"), "{shown}");
+    let run = site.json(&["run", "report@1"]);
+    let run = run["id"].as_str().unwrap();
+    let report = site.succeeds(run);
+    assert_eq!(find_step(&report, "prepare").unwrap()["state"], "memoized");
+    assert_eq!(site.mesonctl(&["logs", run, "write"]), "16 characters\n");
+    site.mesonctl(&["signal", "go"]);
+    // Five are recorded. The new run, its artifact and the signal start one each.
+    let triggered = wait_for("three more triggered runs", DEADLINE, || {
+        let runs = site.json(&["runs", "--workflow", "summary"]);
+        Some(runs["items"].as_array().unwrap().len()).filter(|count| *count >= 8)
+    });
+    assert_eq!(triggered, 8);
+
+    site.mesonctl(&["resume", site.run("paused")]);
+    site.succeeds(site.run("paused"));
+    site.mesonctl(&["limit", "set", "warehouse", "1"]);
+    site.succeeds(site.run("limited"));
+    assert_eq!(
+        site.json(&["status", site.run("queued")])["state"],
+        "queued"
+    );
+    for run in ["gated", "queued"].map(|label| site.run(label)) {
+        wait_for(&format!("{run} waits for an approval"), DEADLINE, || {
+            site.mesonctl(&["approvals"]).contains(run).then_some(())
+        });
+        site.mesonctl(&["signal", "ready", "rows=17"]);
+        site.mesonctl(&["approve", run, "review"]);
+        let ended = site.succeeds(run);
+        assert_eq!(find_step(&ended, "data").unwrap()["outputs"]["rows"], 17);
+    }
+}

@@ -1,0 +1,156 @@
+//! The present release continues with the data of each earlier one. `crates/engine/tests/recorded/README.md` describes
+//! the data.
+
+mod checks;
+mod site;
+
+use std::fs;
+
+use meson_tests::{DEADLINE, text, wait_for};
+
+use self::checks::{answers_are_the_same, everything_is_there};
+use self::site::{Site, files, releases};
+
+/// The release whose data needs a conversion.
+const POSITIONAL: &str = "0.0.0";
+const ORIGINAL: &str = "coordinator/shards/node";
+const JOURNAL: &str = "coordinator/shards/node/db/0.jnl";
+
+/// Starts node 1, which must end by itself and leave its data as it is. Returns the exit code and the message.
+fn refused(site: &Site) -> (Option<i32>, String) {
+    let before = files(&site.path(ORIGINAL));
+    let output = site.mesond("start", 1).output().unwrap();
+    assert!(
+        files(&site.path(ORIGINAL)) == before,
+        "the data has changed"
+    );
+    assert!(!site.path("coordinator/shards/converting").exists());
+    (output.status.code(), text(&output))
+}
+
+#[test]
+fn data_folder_of_each_release_continues() {
+    for release in releases() {
+        let mut site = Site::unpack(&release);
+        let original = files(&site.path(ORIGINAL));
+        site.start(1);
+        everything_is_there(&mut site);
+        site.kill();
+        site.start(1);
+        site.wait_until_ready();
+        site.succeeds(site.run("active"));
+        let conversions = site.log().matches("data converted").count();
+        assert_eq!(conversions, usize::from(release == POSITIONAL));
+        assert!(conversions == 0 || files(&site.path(ORIGINAL)) == original);
+    }
+}
+
+#[test]
+fn backup_of_each_release_continues() {
+    // Earlier releases had no backups.
+    let is_later = |release: &String| ![POSITIONAL, "0.1.0"].contains(&release.as_str());
+    for release in releases().into_iter().filter(is_later) {
+        let mut site = Site::unpack(&release);
+        site.configure("restored", &[]);
+        site.restore(2, "backup");
+        site.start(2);
+        everything_is_there(&mut site);
+    }
+}
+
+#[test]
+fn cluster_continues_from_one_converted_node() {
+    let mut site = Site::unpack(POSITIONAL);
+    let secret = ["--secret", "coordinator/secret"];
+    site.mesonctl(
+        &[
+            &["certs", "init", "certs", "--cluster", "pool"][..],
+            &secret,
+        ]
+        .concat(),
+    );
+    site.configure("coordinator", &[1, 2, 3]);
+    let (code, message) = refused(&site);
+    assert_eq!(code, Some(2), "{message}");
+    assert!(message.contains("mesond restore"), "{message}");
+
+    site.configure("data-{node}", &[4, 5, 6]);
+    for node in 4..=6 {
+        site.restore(node, "coordinator/converted-backup");
+        site.start(node);
+    }
+    everything_is_there(&mut site);
+    site.mesonctl(&["cluster", "upgrade"]);
+    site.mesonctl(&["limit", "set", "warehouse", "1"]);
+}
+
+#[test]
+fn killed_conversion_starts_again() {
+    let mut site = Site::unpack(POSITIONAL);
+    let original = files(&site.path(ORIGINAL));
+    let (work, done) = (
+        "coordinator/shards/converting",
+        "coordinator/shards/converted",
+    );
+    site.start(1);
+    wait_for("the conversion starts", DEADLINE, || {
+        (site.path(work).exists() || site.path(done).exists()).then_some(())
+    });
+    site.kill();
+    assert!(files(&site.path(ORIGINAL)) == original);
+    // On a fast machine, the conversion has ended before the signal.
+    fs::create_dir_all(site.path(work).join("node/db")).unwrap();
+
+    site.start(1);
+    site.wait_until_ready();
+    answers_are_the_same(&site);
+    assert!(site.log().contains("interrupted conversion"));
+    assert!(!site.path(work).exists());
+}
+
+#[test]
+fn damaged_old_data_is_not_converted() {
+    let site = Site::unpack(POSITIONAL);
+    let mut journal = fs::read(site.path(JOURNAL)).unwrap();
+    journal[20_000..20_100].fill(0x55);
+    fs::write(site.path(JOURNAL), journal).unwrap();
+    let (_, message) = refused(&site);
+    for part in [JOURNAL, "is damaged at byte", "from a backup"] {
+        assert!(message.contains(part), "{message}");
+    }
+    assert!(!site.path("coordinator/shards/converted").exists());
+}
+
+#[test]
+fn original_that_changes_after_its_conversion_is_reported() {
+    let mut site = Site::unpack(POSITIONAL);
+    // The first start finds the data as it was a little earlier.
+    let journal = fs::read(site.path(JOURNAL)).unwrap();
+    let end = journal.iter().rposition(|byte| *byte != 0).unwrap();
+    fs::write(site.path(JOURNAL), &journal[..end]).unwrap();
+    site.start(1);
+    site.wait_until_ready();
+    site.kill();
+    fs::write(site.path(JOURNAL), journal).unwrap();
+    let (code, message) = refused(&site);
+    assert_eq!(code, Some(2), "{message}");
+    assert!(message.contains("after its conversion"), "{message}");
+
+    fs::remove_dir_all(site.path(ORIGINAL)).unwrap();
+    site.start(1);
+    site.wait_until_ready();
+    answers_are_the_same(&site);
+}
+
+#[test]
+fn data_folder_of_a_newer_release_is_refused() {
+    let site = Site::unpack("0.2.0");
+    let path = site.path(ORIGINAL).join("identity");
+    let identity = fs::read_to_string(&path).unwrap();
+    fs::write(path, identity.replace("\"format\": 1", "\"format\": 99")).unwrap();
+    let (code, message) = refused(&site);
+    assert_eq!(code, Some(2), "{message}");
+    for part in ["has format 99", "install the release that wrote it"] {
+        assert!(message.contains(part), "{message}");
+    }
+}

@@ -1,0 +1,229 @@
+//! The recorded data of a release in a folder, with the present coordinators and a new pool.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Output, Stdio};
+
+use meson_tests::pool::{Pool, free_port};
+use meson_tests::{DEADLINE, binaries, root, text, wait_for};
+use serde_json::Value;
+
+fn recorded() -> PathBuf {
+    root().join("crates/engine/tests/recorded")
+}
+
+/// Returns the versions of all recorded releases.
+pub(super) fn releases() -> Vec<String> {
+    let entries = fs::read_dir(recorded()).unwrap().map(Result::unwrap);
+    let folders = entries.filter(|entry| entry.path().is_dir());
+    let releases: Vec<_> = folders
+        .map(|it| it.file_name().into_string().unwrap())
+        .collect();
+    assert!(releases.len() >= 3, "{releases:?}");
+    releases
+}
+
+pub(super) struct Site {
+    pub(super) release: String,
+    /// The content of `answers.json`.
+    pub(super) recorded: Value,
+    running: Vec<Child>,
+    urls: Vec<String>,
+    /// Only its master and its agent run.
+    pool: Pool,
+    folder: tempfile::TempDir,
+}
+
+impl Site {
+    pub(super) fn unpack(release: &str) -> Self {
+        let (source, folder) = (recorded().join(release), tempfile::tempdir().unwrap());
+        let mut tar = Command::new("tar");
+        tar.arg("-xzf").arg(source.join("coordinator.tar.gz"));
+        assert!(tar.current_dir(&folder).status().unwrap().success());
+        let mut pool = Pool::start(1, "");
+        pool.kill("coordinator");
+        let answers = fs::read(source.join("answers.json")).unwrap();
+        let mut site = Self {
+            release: release.to_owned(),
+            recorded: serde_json::from_slice(&answers).unwrap(),
+            running: Vec::new(),
+            urls: Vec::new(),
+            pool,
+            folder,
+        };
+        site.configure("coordinator", &[]);
+        site
+    }
+
+    pub(super) fn path(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
+    }
+
+    /// Writes the configuration. Without `members`, the coordinator has no cluster.
+    pub(super) fn configure(&mut self, data: &str, members: &[u64]) {
+        let mut config = format!(
+            r#"
+            [node]
+            cluster = "pool"
+            data = "{data}"
+            secret = "coordinator/secret"
+            [retention]
+            runs = "forever"
+            artifacts = "forever"
+            [notify.team]
+            command = ["true"]
+            [store]
+            url = "file://{}"
+            [[pool]]
+            user = {:?}
+            masters = [{:?}]
+            executor = {{ command = {:?}, memory = "measure" }}
+            [http]
+            tokens = true
+            "#,
+            self.path("store").display(),
+            meson_tests::slurm::user(),
+            self.pool.master_url(),
+            binaries().join("meson-executor"),
+        );
+        let address = || format!("127.0.0.1:{}", free_port());
+        self.urls.clear();
+        if members.is_empty() {
+            let http = address();
+            writeln!(config, "listen = {http:?}").unwrap();
+            self.urls.push(format!("http://{http}"));
+        } else {
+            config.push_str("[cluster]\ncertificates = \"certs/coordinators\"\n");
+        }
+        for id in members {
+            let (mesh, url) = (address(), format!("http://{}", address()));
+            writeln!(
+                config,
+                "[[cluster.member]]\nid = {id}\naddr = {mesh:?}\nhttp = {url:?}"
+            )
+            .unwrap();
+            self.urls.push(url);
+        }
+        fs::write(self.path("node.toml"), config).unwrap();
+    }
+
+    /// Returns `mesond start` or `mesond restore` for a node.
+    pub(super) fn mesond(&self, action: &str, node: u64) -> Command {
+        let mut command = Command::new(binaries().join("mesond"));
+        command.args([action, "--config", "node.toml", "--node", &node.to_string()]);
+        command.current_dir(&self.folder).stdin(Stdio::null());
+        command
+    }
+
+    pub(super) fn restore(&self, node: u64, backup: &str) {
+        let output = self.mesond("restore", node).arg(backup).output().unwrap();
+        assert!(output.status.success(), "{}", text(&output));
+    }
+
+    pub(super) fn start(&mut self, node: u64) {
+        let mut log = File::options();
+        let log = log
+            .create(true)
+            .append(true)
+            .open(self.path("log"))
+            .unwrap();
+        let mut start = self.mesond("start", node);
+        let start = start.stdout(Stdio::null()).stderr(log);
+        self.running.push(start.spawn().unwrap());
+    }
+
+    /// Waits until the coordinators answer.
+    pub(super) fn wait_until_ready(&mut self) {
+        wait_for("the coordinators answer", DEADLINE, || {
+            let mut running = self.running.iter_mut();
+            let has_ended = running.any(|process| process.try_wait().unwrap().is_some());
+            assert!(!has_ended, "a coordinator has ended");
+            let runs = self.mesonctl_as(&self.admin(), &["runs", "--timeout", "1"]);
+            runs.status.success().then_some(())
+        });
+    }
+
+    /// Sends SIGKILL to all coordinators.
+    pub(super) fn kill(&mut self) {
+        for mut process in self.running.drain(..) {
+            // It may have ended already.
+            let _ = process.kill();
+            process.wait().unwrap();
+        }
+    }
+
+    pub(super) fn log(&self) -> String {
+        fs::read_to_string(self.path("log")).unwrap_or_default()
+    }
+
+    fn admin(&self) -> String {
+        let create = [
+            "token",
+            "create",
+            "--role",
+            "admin",
+            "--secret",
+            "coordinator/secret",
+        ];
+        let token = self.mesonctl_as("none", &create).stdout;
+        String::from_utf8(token).unwrap().trim().to_owned()
+    }
+
+    pub(super) fn mesonctl_as(&self, token: &str, arguments: &[&str]) -> Output {
+        let mut command = Command::new(binaries().join("mesonctl"));
+        command.args(arguments).current_dir(&self.folder);
+        command.env("MESON_URL", self.urls.join(","));
+        command.env("MESON_TOKEN", token).stdin(Stdio::null());
+        command.output().unwrap()
+    }
+
+    /// Runs a command that must succeed, and returns its standard output.
+    pub(super) fn mesonctl(&self, arguments: &[&str]) -> String {
+        let output = self.mesonctl_as(&self.admin(), arguments);
+        assert!(output.status.success(), "{arguments:?}: {}", text(&output));
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    pub(super) fn json(&self, arguments: &[&str]) -> Value {
+        serde_json::from_str(&self.mesonctl(&[arguments, &["--json"]].concat())).unwrap()
+    }
+
+    /// Returns the id of a recorded run.
+    pub(super) fn run(&self, label: &str) -> &str {
+        self.recorded["runs"][label].as_str().unwrap()
+    }
+
+    /// Waits for the end of a run, which must succeed.
+    pub(super) fn succeeds(&self, run: &str) -> Value {
+        let ended = wait_for(&format!("{run} ends"), DEADLINE, || {
+            Some(self.json(&["status", run])).filter(|it| !it["finished_at"].is_null())
+        });
+        assert_eq!(ended["state"], "succeeded", "{ended:#}");
+        ended
+    }
+}
+
+impl Drop for Site {
+    fn drop(&mut self) {
+        self.kill();
+        if std::thread::panicking() {
+            eprintln!("--- data of release {}\n{}", self.release, self.log());
+        }
+    }
+}
+
+/// Returns the content of all files in a folder and below it.
+pub(super) fn files(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let mut all = BTreeMap::new();
+    for entry in fs::read_dir(folder).unwrap() {
+        let path = entry.unwrap().path();
+        if path.is_dir() {
+            all.extend(files(&path));
+        } else {
+            all.insert(path.clone(), fs::read(path).unwrap());
+        }
+    }
+    all
+}
