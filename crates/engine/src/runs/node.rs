@@ -18,7 +18,7 @@ use tokio::sync::{broadcast, watch};
 use super::cleanup::CleanupQueue;
 use super::guardian::Guardian;
 use super::progress::ProgressTable;
-use super::slots::Gates;
+use super::slots::{Gates, Lines};
 use super::updates::{RunUpdates, Updates};
 use crate::cluster::Cluster;
 use crate::foundation::layout::ID_ALPHABET;
@@ -52,6 +52,7 @@ struct Inner {
     cleanup: CleanupQueue,
     untraced: DashMap<ShardId, BTreeSet<RunId>>,
     gates: Gates,
+    lines: Lines,
     guardians: DashMap<ShardId, ChildRef<Guardian>>,
     random: Mutex<StdRng>,
     failed: watch::Sender<Option<Arc<str>>>,
@@ -78,6 +79,7 @@ impl Node {
             cleanup: CleanupQueue::new(),
             untraced: DashMap::new(),
             gates: Gates::default(),
+            lines: Lines::default(),
             guardians: DashMap::new(),
             random: Mutex::new(StdRng::seed_from_u64(options.seed)),
             failed: watch::Sender::new(None),
@@ -152,6 +154,10 @@ impl Node {
 
     pub(super) fn gates(&self) -> &Gates {
         &self.inner.gates
+    }
+
+    pub(super) fn lines(&self) -> &Lines {
+        &self.inner.lines
     }
 
     /// Returns the guardian of a shard. `None`: it has not started, or the engine is shutting down.

@@ -58,7 +58,7 @@ impl ShardCall for ChangeLimit {
     async fn serve(self, leader: Leader) -> Result<bool, EngineError> {
         // Two changes at the same time would cost one of them another commit.
         let gates = leader.node.gates();
-        let _alone = gates.enter(format!("change {}", self.limit), 1).await;
+        let _alone = gates.enter(self.limit.clone()).await;
         loop {
             let stored = leader.read().await?.entry::<Limit>(&self.limit)?;
             let Stored {

@@ -1,4 +1,4 @@
-//! Semaphores with names.
+//! Locks with names.
 
 use std::sync::Arc;
 
@@ -17,10 +17,10 @@ pub(super) struct Place<'g> {
 }
 
 impl Gates {
-    /// Waits for one of `places` behind a gate. Places are given in the order of the calls.
-    pub(super) async fn enter(&self, name: String, places: usize) -> Place<'_> {
+    /// Waits for the only place behind a gate. It is given in the order of the calls.
+    pub(super) async fn enter(&self, name: String) -> Place<'_> {
         let gate = self.0.entry(name.clone());
-        let gate = Arc::clone(&gate.or_insert_with(|| Arc::new(Semaphore::new(places))));
+        let gate = Arc::clone(&gate.or_insert_with(|| Arc::new(Semaphore::new(1))));
         Place {
             // Gates are never closed.
             permit: gate.acquire_owned().await.ok(),
@@ -45,9 +45,9 @@ mod tests {
     #[tokio::test]
     async fn gate_admits_in_order_and_leaves_nothing_behind() {
         let gates = Gates::default();
-        let first = gates.enter("a".to_owned(), 1).await;
-        let other = gates.enter("b".to_owned(), 1).await;
-        let mut second = Box::pin(gates.enter("a".to_owned(), 1));
+        let first = gates.enter("a".to_owned()).await;
+        let other = gates.enter("b".to_owned()).await;
+        let mut second = Box::pin(gates.enter("a".to_owned()));
         assert!(futures::poll!(&mut second).is_pending());
         drop((first, other));
         drop(second.await);

@@ -7,12 +7,10 @@ use tracing::warn;
 
 use super::calls::{ChangeLimit, LimitChange, ReadLimit};
 use super::claim::Claim;
+use super::lines::Place;
 use crate::foundation::layout::ShardKey;
 use crate::runs::Node;
 
-/// Requests of this coordinator in the queue of one limit. Further ones wait here, in order. So the
-/// stored queue stays short, even if a loop has 10,000 iterations.
-const QUEUED: usize = 64;
 /// Calls of this process that wait for slots. Coordinators can exchange about 1,000 calls at a time.
 static WAITING_CALLS: Semaphore = Semaphore::const_new(256);
 /// How often further requests check whether they have their slots.
@@ -78,15 +76,14 @@ async fn hold(
     mut released: Released,
 ) {
     for (taken, claim) in claims.iter().enumerate() {
-        let gates = node.gates();
-        let _place = tokio::select! {
-            place = gates.enter(claim.limit.clone(), QUEUED) => place,
+        let place = tokio::select! {
+            place = node.lines().enter(claim) => place,
             released = &mut released => return leave(node, &claims[..taken], released.is_ok()).await,
         };
         // Must not be interrupted: a release could overtake the request.
         while !join(node, claim).await {
             tokio::select! {
-                () = wait(node, claim) => {}
+                () = wait(node, claim, &place) => {}
                 released = &mut released => {
                     return leave(node, &claims[..=taken], released.is_ok()).await;
                 }
@@ -118,20 +115,27 @@ async fn join(node: &Node, claim: &Claim) -> bool {
     }
 }
 
-/// Waits until a request may have its slots.
-async fn wait(node: &Node, claim: &Claim) {
-    let permit = WAITING_CALLS.try_acquire();
-    if permit.is_err() {
-        return tokio::time::sleep(CHECK).await;
-    }
-    let call = ReadLimit {
-        limit: claim.limit.clone(),
-        holder: claim.request.holder.clone(),
-        wait: node.timing().long_poll,
-    };
-    if let Err(error) = node.call(&ShardKey::limit(&claim.limit), call).await {
-        warn!(limit = claim.limit, %error, "cannot wait for slots, trying again");
-        tokio::time::sleep(RETRY).await;
+/// Waits until a request has left the stored queue.
+async fn wait(node: &Node, claim: &Claim, place: &Place<'_>) {
+    loop {
+        let mut call = ReadLimit::now(&claim.limit);
+        let permit = WAITING_CALLS.try_acquire();
+        // After a restart, a request in the line may have slots already. So the first read does not wait.
+        if place.knows_limit() {
+            call.holder.clone_from(&claim.request.holder);
+            match permit {
+                Ok(_) => call.wait = node.timing().long_poll,
+                Err(_) => tokio::time::sleep(CHECK).await,
+            }
+        }
+        match node.call(&ShardKey::limit(&claim.limit), call).await {
+            Ok(limit) if limit.position(&claim.request.holder).is_none() => return,
+            Ok(limit) => place.learn(&limit),
+            Err(error) => {
+                warn!(limit = claim.limit, %error, "cannot wait for slots, trying again");
+                return tokio::time::sleep(RETRY).await;
+            }
+        }
     }
 }
 

@@ -10,7 +10,8 @@
 //! `report` has the limit `workflow/report`, which exists while runs hold it or wait for it.
 //!
 //! * [`claim`]: what an attempt or a run takes. [`hold`]: takes it, and releases it at the end.
-//! * [`calls`]: calls to the leader of a limit. [`gates`]: semaphores with names.
+//! * [`calls`]: calls to the leader of a limit. [`gates`]: locks with names.
+//! * [`lines`]: requests that wait on this coordinator before they enter the stored queue.
 //! * [`check`]: the leader of a limit removes holders that are gone.
 //!
 //! # Never more holders than slots
@@ -33,6 +34,7 @@ pub(crate) mod check;
 mod claim;
 mod gates;
 mod hold;
+mod lines;
 #[cfg(test)]
 mod tests;
 
@@ -40,3 +42,4 @@ pub(crate) use self::calls::{ChangeLimit, LimitChange, ReadLimit};
 pub(crate) use self::claim::{Claim, Holder};
 pub(crate) use self::gates::Gates;
 pub(in crate::runs) use self::hold::Hold;
+pub(crate) use self::lines::Lines;

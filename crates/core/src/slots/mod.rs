@@ -6,10 +6,13 @@
 //!
 //! Requests get their slots in the order in which they began to wait. So small requests do not
 //! overtake a large one. A request that needs more slots than the limit has gets them when no
-//! other request has any.
+//! other request has any. A [`Line`] keeps the queue short.
+
+mod line;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::line::{Line, Ticket};
 use crate::units::Timestamp;
 
 /// Maximum number of slots of a limit. One stored value contains all holders.
