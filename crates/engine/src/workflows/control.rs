@@ -6,6 +6,7 @@ use meson_core::units::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::entries::{Backfill, WorkflowEntry};
+use super::triggers;
 use crate::foundation::error::EngineError;
 use crate::machine::{Change, Stored};
 use crate::runs::{DONE, Leader, ShardCall};
@@ -26,7 +27,7 @@ pub(crate) struct ChangeWorkflow {
 pub(crate) enum WorkflowChange {
     /// Start no more runs by itself.
     Pause { note: String },
-    /// Continue. Nominal times during the pause get no runs.
+    /// Continue. Nominal times and events during the pause get no runs.
     Resume,
     /// Start runs for the nominal times from `from` to `to`, both included.
     Backfill {
@@ -45,10 +46,8 @@ impl ShardCall for ChangeWorkflow {
 
     async fn serve(self, leader: Leader) -> Result<(), EngineError> {
         loop {
-            let stored = leader
-                .read()
-                .await?
-                .entry::<WorkflowEntry>(&self.workflow)?;
+            let reader = leader.read().await?;
+            let stored = reader.entry::<WorkflowEntry>(&self.workflow)?;
             let Some(Stored {
                 revision,
                 mut value,
@@ -60,12 +59,19 @@ impl ShardCall for ChangeWorkflow {
                 });
             };
             let before = value.clone();
-            self.apply(&mut value, leader.node.now())?;
+            let now = leader.node.now();
+            self.apply(&mut value, now)?;
             if value == before {
                 return Ok(());
             }
-            let change = Change::put(&self.workflow, revision, &value)?;
-            if leader.write(vec![change]).await? {
+            let mut changes = vec![Change::put(&self.workflow, revision, &value)?];
+            if self.change == WorkflowChange::Resume {
+                // The triggers begin again, so that no leader starts runs for events of the pause.
+                let (node, name, all) = (&leader.node, &self.workflow, &value.automation.triggers);
+                changes.extend(triggers::replace(node, &reader, name, &[], all, now)?);
+            }
+            drop(reader);
+            if leader.write(changes).await? {
                 return Ok(());
             }
         }
