@@ -8,6 +8,9 @@ use utoipa::ToSchema;
 /// Maximum number of triggers of a workflow.
 pub const MAX_TRIGGERS: usize = 32;
 
+/// Maximum number of triggered runs in a row. A longer chain is taken for a circle.
+pub const MAX_DEPTH: u32 = 32;
+
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Trigger {
@@ -56,7 +59,43 @@ impl EndState {
     }
 }
 
+/// The run that has caused an event.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Source {
+    pub owner: String,
+    /// False for runs of files, and for runs that are steps of other runs.
+    pub is_registered: bool,
+    /// The number of triggered runs in a row, up to this one. 0: no trigger has started it.
+    pub depth: u32,
+}
+
+/// What a trigger does with an event.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Verdict {
+    /// Start a run with this [`Source::depth`].
+    Start(u32),
+    /// The event is not meant for the workflow.
+    Ignore,
+    /// The chain of runs is longer than [`MAX_DEPTH`].
+    Circle,
+}
+
 impl Trigger {
+    /// Decides about an event for a workflow of `owner`. `source` is `None` for a signal, and if the
+    /// run was deleted.
+    ///
+    /// A step reads an artifact with the secrets of its workflow, and may unpickle it. So an artifact
+    /// counts only if a registered workflow of the same owner has stored it.
+    #[must_use]
+    pub fn decide(&self, owner: &str, source: Option<&Source>) -> Verdict {
+        let is_trusted = source.is_some_and(|it| it.is_registered && it.owner == owner);
+        match source.map_or(0, |it| it.depth) {
+            _ if matches!(self, Self::Artifact(_)) && !is_trusted => Verdict::Ignore,
+            MAX_DEPTH.. => Verdict::Circle,
+            depth => Verdict::Start(depth + 1),
+        }
+    }
+
     /// Returns a text that is equal for triggers with the same kind of event.
     #[must_use]
     pub fn topic(&self) -> String {

@@ -43,6 +43,9 @@ pub struct ArtifactEntry {
     /// Whether it is in the [news](super::news). Release 0.1 has none.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub announced: bool,
+    /// The owner of the run. `None`: it was stored before cluster version 3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub owner: Option<String>,
 }
 
 /// Why and since when a run is stuck.
@@ -183,6 +186,7 @@ impl Command {
     /// a command.
     pub(crate) fn needs(&self) -> ClusterVersion {
         match self {
+            Self::PutArtifact(entry) if entry.owner.is_some() => ClusterVersion::V3,
             Self::CreateRun {
                 header, indexed, ..
             } if *indexed || header.needs_version_2() => ClusterVersion::V2,

@@ -36,6 +36,9 @@ pub(crate) enum NewsEvent {
     ArtifactStored {
         name: String,
         id: String,
+        /// The run that has stored it. `None`: before cluster version 3.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        run: Option<RunId>,
     },
     SignalSent {
         name: String,
@@ -59,6 +62,7 @@ pub(super) fn artifact_stored(tx: &mut Transaction<'_>, entry: &ArtifactEntry) {
     let event = NewsEvent::ArtifactStored {
         name: entry.name.clone(),
         id: entry.id.clone(),
+        run: entry.owner.is_some().then(|| entry.run.clone()),
     };
     let at = entry.created_at;
     add(tx, &News { at, event });

@@ -211,6 +211,7 @@ async fn newest_artifact_is_kept_in_any_order() {
             outputs: BTreeMap::new(),
             created_at: Timestamp(at),
             announced: true,
+            owner: None,
         }))
     };
     for command in [entry(2, "new"), entry(1, "old")] {

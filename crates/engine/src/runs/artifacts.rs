@@ -18,7 +18,9 @@ impl ShardCall for PutArtifact {
 
     async fn serve(self, leader: Leader) -> Result<(), EngineError> {
         let mut entry = self.0;
-        entry.announced = version_of(&leader.shard).await? >= ClusterVersion::V2;
+        let version = version_of(&leader.shard).await?;
+        entry.announced = version >= ClusterVersion::V2;
+        entry.owner.take_if(|_| version < ClusterVersion::V3);
         leader
             .commit(&Command::PutArtifact(entry), Self::ACTION)
             .await

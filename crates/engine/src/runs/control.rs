@@ -17,7 +17,7 @@ use super::node::Node;
 use super::run::{Report, ReportError, RunActor};
 use super::stuck;
 use super::updates::Subscription;
-use crate::foundation::error::EngineError;
+use crate::foundation::error::{EngineError, ErrorKind};
 use crate::foundation::layout::ShardKey;
 use crate::machine::{self, Reader, Stuck};
 
@@ -158,6 +158,16 @@ impl ShardCall for ReadSummary {
 
 pub(crate) fn summary(reader: &Reader, run: &RunId) -> Result<RunSummary, EngineError> {
     Ok(RunInfo::read(reader, run)?.summary())
+}
+
+/// Returns the summary of a run in any shard. `None`: the run does not exist.
+pub(crate) async fn find(node: &Node, run: &RunId) -> Result<Option<RunSummary>, EngineError> {
+    let call = ReadSummary { run: run.clone() };
+    match node.call(&ShardKey::run(run), call).await {
+        Ok(summary) => Ok(Some(summary)),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error),
+    }
 }
 
 /// The data about a run that lists and their filters need.

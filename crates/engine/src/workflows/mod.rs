@@ -10,7 +10,7 @@
 //! * [`entries`]: the stored data. [`deploy`]: registers versions. [`control`]: pauses workflows, and
 //!   starts backfills.
 //! * [`scheduler`]: waits for due times. [`starts`]: starts the runs of one workflow.
-//! * [`triggers`]: starts runs for events.
+//! * [`triggers`]: finds events. [`causes`]: starts their runs.
 //! * [`notifier`]: finds events of runs, and sends notifications about them.
 //!
 //! If a leader fails between the start of a run and the commit of the progress, the next leader
@@ -18,6 +18,7 @@
 //!
 //! May import [`runs`](crate::runs) and the layers below it.
 
+mod causes;
 pub(crate) mod control;
 pub(crate) mod deploy;
 pub(crate) mod entries;
@@ -28,9 +29,10 @@ pub(crate) mod triggers;
 
 use meson_consensus::Shard;
 
+use self::causes::Cause;
 use self::entries::WorkflowEntry;
 use self::scheduler::Planned;
-use self::triggers::{Cause, Position};
+use self::triggers::Position;
 use crate::runs::Node;
 use crate::runs::notifications::{Delivery, WatchedRun};
 

@@ -7,25 +7,17 @@
 //! One command stores a cause and the position after it. So each cause is stored once, whatever fails.
 //! The id of its run is derived from it.
 
-use std::collections::BTreeMap;
-
 use meson_consensus::ShardId;
-use meson_core::definition::{Definition, Param, ParamType};
 use meson_core::trigger::Trigger;
 use meson_core::units::Timestamp;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 
-use super::entries::{Version, WorkflowEntry, read_version};
+use super::causes::Cause;
+use super::entries::WorkflowEntry;
 use super::scheduler::Planned;
-use super::starts::start_run;
 use crate::foundation::error::EngineError;
-use crate::foundation::layout::ShardKey;
 use crate::machine::{Change, Entry, News, NewsEvent, Reader};
-use crate::runs::artifacts::FindArtifact;
 use crate::runs::news::ReadNews;
-use crate::runs::signals::ReadSignals;
-use crate::runs::submit::{MAX_TAG_BYTES, Submission, keyed_run_id};
 use crate::runs::{Leader, Node};
 
 /// Maximum number of workflows with the same trigger in one shard.
@@ -55,17 +47,6 @@ pub(crate) struct Position(u64);
 
 impl Entry for Position {
     const TABLE: &'static str = "trigger-position/";
-}
-
-/// An event that must start a run. The name is the workflow, and the shard and number of the news.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Cause {
-    trigger: Trigger,
-    news: News,
-}
-
-impl Entry for Cause {
-    const TABLE: &'static str = "cause/";
 }
 
 /// Returns the changes that replace the triggers of a workflow. New triggers begin now.
@@ -211,138 +192,4 @@ async fn save(
         action: "store the causes of runs",
         reason: "the triggers have changed at the same time".to_owned(),
     })
-}
-
-impl Planned for Cause {
-    const ACTION: &'static str = "start triggered runs";
-
-    fn due(&self, _: &str, now: Timestamp) -> Option<Timestamp> {
-        Some(now)
-    }
-
-    /// Starts the run. A paused or deleted workflow gets none.
-    async fn advance(leader: &Leader, name: &str) -> Result<Option<Timestamp>, EngineError> {
-        let reader = Reader::local(&leader.shard).await?;
-        let Some(cause) = reader.entry::<Self>(name)? else {
-            return Ok(None);
-        };
-        let workflow = name.split('/').next().unwrap_or_default();
-        let known = reader.entry::<WorkflowEntry>(workflow)?;
-        let known = known.filter(|known| known.value.paused.is_none());
-        let version = known.as_ref().map(|known| {
-            let definitions = leader.node.definitions();
-            read_version(&reader, definitions, workflow, known.value.version)
-        });
-        drop(reader);
-        if let (Some(known), Some(version)) = (known, version.transpose()?.flatten()) {
-            let submission = cause.value.submission(leader, name, &known.value, version);
-            let problem = start_run(&leader.node, workflow, submission.await?).await?;
-            set_problem(leader, workflow, problem).await?;
-        }
-        let done = Change::delete::<Self>(name, cause.revision);
-        leader.write(vec![done]).await?;
-        Ok(None)
-    }
-}
-
-/// Stores why the last run could not be started. `None`: it was started.
-async fn set_problem(
-    leader: &Leader,
-    workflow: &str,
-    problem: Option<String>,
-) -> Result<(), EngineError> {
-    loop {
-        let reader = Reader::local(&leader.shard).await?;
-        let stored = reader.entry::<WorkflowEntry>(workflow)?;
-        drop(reader);
-        let Some(mut stored) = stored.filter(|it| it.value.problem != problem) else {
-            return Ok(());
-        };
-        stored.value.problem.clone_from(&problem);
-        let change = Change::put(workflow, stored.revision, &stored.value)?;
-        if leader.write(vec![change]).await? {
-            return Ok(());
-        }
-    }
-}
-
-impl Cause {
-    /// Returns the run to start. Its id is derived from the name of the cause.
-    async fn submission(
-        &self,
-        leader: &Leader,
-        name: &str,
-        workflow: &WorkflowEntry,
-        version: Version,
-    ) -> Result<Submission, EngineError> {
-        let definition = (*version.definition).clone();
-        let mut object = self.object();
-        object.truncate(object.floor_char_boundary(MAX_TAG_BYTES));
-        Ok(Submission {
-            id: Some(keyed_run_id(&leader.node, &definition, name)?),
-            params: self.params(&leader.node, &definition).await?,
-            bundle: version.entry.bundle,
-            owner: Some(workflow.owner.clone()),
-            version: Some(version.entry.number),
-            tags: BTreeMap::from([("cause".to_owned(), object)]),
-            started_by: Some(self.trigger.to_string()),
-            ..Submission::new(definition)
-        })
-    }
-
-    /// Returns the id of the run, the artifact or the signal.
-    fn object(&self) -> String {
-        match &self.news.event {
-            NewsEvent::RunEnded { run, .. } => run.to_string(),
-            NewsEvent::ArtifactStored { name, id } => format!("{name}/{id}"),
-            NewsEvent::SignalSent { name, number } => format!("{name}/{number}"),
-        }
-    }
-
-    /// Returns the values for the parameters of the new run.
-    async fn params(
-        &self,
-        node: &Node,
-        definition: &Definition,
-    ) -> Result<BTreeMap<String, Value>, EngineError> {
-        let values = match &self.news.event {
-            NewsEvent::RunEnded { run, .. } => BTreeMap::from([("run_id".to_owned(), json!(run))]),
-            NewsEvent::ArtifactStored { name, id } => {
-                let (key, call) = (
-                    ShardKey::artifact(name, id),
-                    FindArtifact {
-                        name: name.clone(),
-                        id: id.clone(),
-                    },
-                );
-                let mut values = BTreeMap::from([("artifact_id".to_owned(), json!(id))]);
-                let found = node.call(&key, call).await?;
-                values.extend(found.map(|found| (found.name, found.blob.to_value())));
-                values
-            }
-            NewsEvent::SignalSent { name, number } => {
-                let call = ReadSignals {
-                    name: name.clone(),
-                    after: number.saturating_sub(1),
-                };
-                let found = node.call(&ShardKey::signal(name), call).await?;
-                let sent = found.into_iter().find(|it| it.number == *number);
-                sent.map(|it| it.values).unwrap_or_default()
-            }
-        };
-        let params = definition.params.iter().filter_map(|param| {
-            let value = values.get(&param.name)?.clone();
-            Some((param.name.clone(), fit(param, value)))
-        });
-        Ok(params.collect())
-    }
-}
-
-/// Converts a number to text if the parameter is a text. `mesonctl signal x date=20261101` sends a
-/// number.
-fn fit(param: &Param, value: Value) -> Value {
-    match value {
-        Value::Number(number) if param.kind == ParamType::String => json!(number.to_string()),
-        value => value,
-    }
 }

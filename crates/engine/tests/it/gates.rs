@@ -443,7 +443,8 @@ async fn signals_and_artifacts_set_parameters() {
             .params
     };
     let train = workflow("train", producer("train", "model", "m-1"));
-    world.submit("train-1", &train).await;
+    world.deploy_triggered(train, Vec::new()).await.unwrap();
+    world.start("train", "1").await;
     assert_eq!(params("artifact model").await["model"], model);
     let values = json!({ "date": 20_261_101, "other": 1 });
     let request = SendSignal {

@@ -94,6 +94,7 @@ pub(super) fn samples() -> Vec<Command> {
             outputs: BTreeMap::from([("rmse".to_owned(), json!(0.25))]),
             created_at: Timestamp(4_000),
             announced,
+            owner: announced.then(|| "ranking".to_owned()),
         }))
     };
     let registered = |id: &str| Command::CreateRun {

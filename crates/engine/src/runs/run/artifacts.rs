@@ -68,6 +68,7 @@ impl RunActor {
                     created_at: now,
                     // The leader of the registry decides.
                     announced: false,
+                    owner: Some(self.run.header().owner.clone()),
                 })
             })
             .collect();

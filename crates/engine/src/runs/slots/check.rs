@@ -7,12 +7,11 @@ use tracing::{info, warn};
 
 use super::calls::{ChangeLimit, LimitChange};
 use super::claim::Holder;
-use crate::foundation::error::{EngineError, ErrorKind};
+use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::{Reader, Stored};
-use crate::runs::Node;
 use crate::runs::attempts::HasEnded;
-use crate::runs::control::ReadSummary;
+use crate::runs::{Node, control};
 
 /// Limits read at a time.
 const PAGE: usize = 256;
@@ -84,12 +83,8 @@ async fn is_gone(node: &Node, holder: &str) -> Result<bool, EngineError> {
             node.call(&key, HasEnded { task }).await
         }
         Some(Holder::Run(run, retries)) => {
-            let summary = node.call(&ShardKey::run(&run), ReadSummary { run }).await;
-            match summary {
-                Ok(run) => Ok(run.finished_at.is_some() || run.retries != retries),
-                Err(error) if error.kind() == ErrorKind::NotFound => Ok(true),
-                Err(error) => Err(error),
-            }
+            let run = control::find(node, &run).await?;
+            Ok(run.is_none_or(|run| run.finished_at.is_some() || run.retries != retries))
         }
         None => Ok(true),
     }
