@@ -89,6 +89,10 @@ pub struct RunHeader {
     /// Steps before which the run pauses.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub breakpoints: Vec<NodeId>,
+    /// Whether the ids of child runs depend on `created_at`. Then a run does not find the children of
+    /// a deleted run with the same id. Needs cluster version 3.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub dates_children: bool,
 }
 
 impl RunHeader {
@@ -119,7 +123,13 @@ impl RunHeader {
             started_by: None,
             max_runs: None,
             breakpoints: Vec::new(),
+            dates_children: false,
         }
+    }
+
+    /// Returns the time that is a part of the ids of child runs.
+    pub fn date_of_children(&self) -> Option<Timestamp> {
+        self.dates_children.then_some(self.created_at)
     }
 
     /// Returns the name of the run's state for users and API clients.

@@ -186,6 +186,7 @@ impl Command {
     /// a command.
     pub(crate) fn needs(&self) -> ClusterVersion {
         match self {
+            Self::CreateRun { header, .. } if header.dates_children => ClusterVersion::V3,
             Self::PutArtifact(entry) if entry.owner.is_some() => ClusterVersion::V3,
             Self::CreateRun {
                 header, indexed, ..

@@ -104,6 +104,7 @@ fn same_request(stored: &RunHeader, again: &RunHeader) -> bool {
         due_at: _,
         started_by: _,
         max_runs: _,
+        dates_children: _,
     } = stored;
     *id == again.id
         && *workflow == again.workflow

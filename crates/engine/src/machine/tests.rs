@@ -49,6 +49,7 @@ fn header(id: &str, at: u64) -> Box<RunHeader> {
         started_by: None,
         max_runs: None,
         breakpoints: Vec::new(),
+        dates_children: false,
     })
 }
 

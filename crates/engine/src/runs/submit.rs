@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use meson_core::definition::{Automation, Definition, Replication};
+use meson_core::definition::{Automation, Definition, Replication, StepKind};
 use meson_core::ids::{IdError, NodeId, RunId, TaskId};
 use meson_core::params::{ParamError, bind};
 use meson_core::run::{Plan, RunHeader};
@@ -138,6 +138,8 @@ pub(crate) async fn submit(node: &Node, submission: Submission) -> Result<RunId,
         header.max_runs = version.and(definition.automation.max_runs);
         header.due_at = version.and_then(|_| deadline(&header, &definition.automation));
         header.breakpoints.clone_from(&breakpoints);
+        let mut steps = definition.steps();
+        header.dates_children = steps.any(|(_, it)| matches!(it.kind, StepKind::Workflow { .. }));
         if let Some(owner) = &owner {
             header.owner.clone_from(owner);
         }
@@ -269,11 +271,16 @@ pub(crate) fn keyed_run_id(
     })
 }
 
-/// Returns the id of the run that an attempt starts: 125 bits of the hash of its task id. The last
-/// character is that of the parent's id, so both runs are in the same group of shards (see
-/// [`layout`](crate::foundation::layout)).
-pub(super) fn child_run_id(workflow: &str, task: &TaskId) -> Result<RunId, IdError> {
-    let mut suffix = id_characters(&Sha256::digest(task.to_string()));
+/// Returns the id of the run that an attempt starts: 125 bits of the hash of its task id and
+/// [`RunHeader::date_of_children`]. The last character is that of the parent's id, so both runs are
+/// in the same group of shards (see [`layout`](crate::foundation::layout)).
+pub(super) fn child_run_id(
+    workflow: &str,
+    task: &TaskId,
+    date: Option<Timestamp>,
+) -> Result<RunId, IdError> {
+    let text = date.map_or_else(|| task.to_string(), |date| format!("{task}@{}", date.0));
+    let mut suffix = id_characters(&Sha256::digest(text));
     suffix.extend(task.run.as_str().chars().last());
     RunId::new(workflow, &suffix)
 }
@@ -316,7 +323,8 @@ impl ShardCall for CreateRun {
     async fn serve(mut self, leader: Leader) -> Result<(), EngineError> {
         let run = self.header.id.clone();
         let version = version_of(&leader.shard).await?;
-        // The user has not asked for this field, so it must not prevent the run.
+        // The user has not asked for these fields, so they must not prevent the run.
+        self.header.dates_children &= version >= ClusterVersion::V3;
         if version < ClusterVersion::V2 {
             self.header.started_by = None;
         }
@@ -353,13 +361,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn child_run_id_depends_on_the_attempt_only() {
+    fn child_run_id_depends_on_the_attempt_and_the_date() {
         let task: TaskId = "parent-1.sub.3.1".parse().unwrap();
-        let run = child_run_id("child", &task).unwrap();
-        assert_eq!(run, child_run_id("child", &task).unwrap());
+        let run = child_run_id("child", &task, None).unwrap();
+        assert_eq!(run, child_run_id("child", &task, None).unwrap());
         let next: TaskId = "parent-1.sub.3.2".parse().unwrap();
-        assert_ne!(run, child_run_id("child", &next).unwrap());
+        assert_ne!(run, child_run_id("child", &next, None).unwrap());
+        let dated = |ms| child_run_id("child", &task, Some(Timestamp(ms))).unwrap();
+        assert!(dated(1) != run && dated(1) != dated(2));
         let longest = "w".repeat(meson_core::ids::MAX_NAME_BYTES);
-        assert!(child_run_id(&longest, &task).is_ok());
+        assert!(child_run_id(&longest, &task, None).is_ok());
     }
 }

@@ -53,6 +53,7 @@ pub(super) fn samples() -> Vec<Command> {
             started_by: None,
             max_runs: None,
             breakpoints: Vec::new(),
+            dates_children: false,
         })
     };
     let create = |id: &str| Command::CreateRun {
@@ -107,6 +108,7 @@ pub(super) fn samples() -> Vec<Command> {
             started_by: Some("schedule".to_owned()),
             max_runs: Some(1),
             breakpoints: vec![ids::NodeId(3)],
+            dates_children: true,
             ..*header(id)
         }),
         definition: Bytes::from_static(b"{}"),

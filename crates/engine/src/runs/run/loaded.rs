@@ -277,6 +277,7 @@ impl LoadedRun {
             }),
             bundle: self.header.bundle.clone(),
             force: self.header.force,
+            date_of_children: self.header.date_of_children(),
             kill: step.kill.is_some(),
         })
     }

@@ -51,6 +51,8 @@ pub(in crate::runs) struct AttemptDetails {
     pub(in crate::runs) bundle: Option<String>,
     /// Whether steps run even if their artifacts exist.
     pub(in crate::runs) force: bool,
+    /// A part of the id of the child run, if the step runs a workflow.
+    pub(in crate::runs) date_of_children: Option<meson_core::units::Timestamp>,
     /// Whether the attempt has to stop.
     pub(in crate::runs) kill: bool,
 }

@@ -135,7 +135,7 @@ async fn submission(seed: &StepSeed) -> Option<(RunId, Submission)> {
         report_end(seed, Outcome::Failed(failure)).await;
         return None;
     };
-    match child_run_id(&definition.name, &seed.task) {
+    match child_run_id(&definition.name, &seed.task, details.date_of_children) {
         Ok(run) => {
             let submission = Submission {
                 id: Some(run.clone()),

@@ -286,7 +286,9 @@ impl<'c> RunTrace<'c> {
             span_id: ids.attempt(&task),
             parent_span_id: ids.step(&self.run.id, self.retry, instance),
             events: attempt.changes,
-            links: child_link(ids, step, &task).into_iter().collect(),
+            links: child_link(ids, &self.run, step, &task)
+                .into_iter()
+                .collect(),
             ..own
         };
         waited.into_iter().chain([own]).collect()
@@ -404,11 +406,11 @@ fn exit_code(message: &str) -> Option<KeyValue> {
 }
 
 /// Returns a link to the trace of a child run. `None`: the step runs no other workflow.
-fn child_link(ids: Ids<'_>, step: &Step, task: &TaskId) -> Option<Link> {
+fn child_link(ids: Ids<'_>, run: &RunHeader, step: &Step, task: &TaskId) -> Option<Link> {
     let StepKind::Workflow { definition, .. } = &step.kind else {
         return None;
     };
-    let child = child_run_id(&definition.name, task).ok()?;
+    let child = child_run_id(&definition.name, task, run.date_of_children()).ok()?;
     Some(link(ids.trace(&child), ids.run(&child, 0)))
 }
 
