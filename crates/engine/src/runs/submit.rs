@@ -17,7 +17,7 @@ use sha2::{Digest, Sha256};
 use super::call::{DONE, Leader, ShardCall};
 use super::guardian::ActorMissing;
 use super::node::Node;
-use super::{bundles, profiles, secrets};
+use super::{bundles, control, profiles, secrets};
 use crate::foundation::error::{EngineError, similar};
 use crate::foundation::layout::{ID_ALPHABET, ShardKey};
 use crate::machine::{Command, Response, digest_of, require, to_bytes, version_of};
@@ -259,7 +259,7 @@ fn id_characters(hash: &[u8]) -> String {
         .collect()
 }
 
-/// Returns the id of the run with an idempotency key: 125 bits of the hash of the key.
+/// Returns an id that is derived from a text: 125 bits of its hash.
 pub(crate) fn keyed_run_id(
     node: &Node,
     definition: &Definition,
@@ -269,6 +269,45 @@ pub(crate) fn keyed_run_id(
     derived_id(node, definition, &id_characters(&hash), |last| {
         last[usize::from(hash[25]) % last.len()]
     })
+}
+
+/// Returns the id of the run that an owner starts with a key. Each owner has its own keys.
+///
+/// Before cluster version 3, the id did not depend on the owner. Such a run keeps its key.
+pub(crate) async fn run_id_for_key(
+    node: &Node,
+    definition: &Definition,
+    owner: &str,
+    key: &str,
+) -> Result<RunId, EngineError> {
+    let shared = keyed_run_id(node, definition, key)?;
+    if owner.is_empty() {
+        return Ok(shared);
+    }
+    let found = control::find(node, &shared).await?;
+    if found.is_some_and(|run| run.owner == owner) {
+        return Ok(shared);
+    }
+    let own = keyed_run_id(node, definition, &format!("{owner}\0{key}"))?;
+    let version = match node.shard_at(&ShardKey::cluster()) {
+        Some(shard) => version_of(&shard).await?,
+        None => ClusterVersion::NEWEST,
+    };
+    // Another coordinator may have seen version 3 earlier than this one.
+    let is_own = version >= ClusterVersion::V3 || control::find(node, &own).await?.is_some();
+    Ok(if is_own { own } else { shared })
+}
+
+/// Returns the workflow whose schedule can derive this id.
+pub(crate) fn scheduled_workflow(run: &RunId) -> Option<&str> {
+    let (workflow, suffix) = run.as_str().rsplit_once('-')?;
+    let (day, time) = suffix.get(..15)?.split_once('t')?;
+    let is_time = day.len() == 8
+        && day
+            .bytes()
+            .chain(time.bytes())
+            .all(|it| it.is_ascii_digit());
+    (is_time && suffix.len() == 16).then_some(workflow)
 }
 
 /// Returns the id of the run that an attempt starts: 125 bits of the hash of its task id and

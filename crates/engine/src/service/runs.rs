@@ -82,6 +82,7 @@ impl Engine {
             pause_before,
         } = request;
         check_tags(&tags)?;
+        let owner = submitter.owner.as_deref().unwrap_or(&definition.owner);
         let id = match (id, key) {
             (Some(_), Some(_)) => {
                 return Err(EngineError::BadInput {
@@ -90,8 +91,11 @@ impl Engine {
                     remedy: "remove one of them".to_owned(),
                 });
             }
-            (None, Some(key)) => Some(submit::keyed_run_id(&self.node, &definition, &key)?),
-            (id, None) => id,
+            (None, Some(key)) => {
+                Some(submit::run_id_for_key(&self.node, &definition, owner, &key).await?)
+            }
+            (Some(id), None) => Some(self.check_chosen_id(id, owner).await?),
+            (None, None) => None,
         };
         let submission = Submission {
             id,
@@ -106,6 +110,23 @@ impl Engine {
         };
         let id = submit::submit(&self.node, submission).await?;
         Ok(RunAccepted { id })
+    }
+
+    /// Refuses an id that the schedule of another owner needs.
+    async fn check_chosen_id(&self, id: RunId, owner: &str) -> Result<RunId, EngineError> {
+        let Some(workflow) = submit::scheduled_workflow(&id) else {
+            return Ok(id);
+        };
+        match self.owner_if_registered(workflow).await? {
+            Some(other) if other != owner => Err(EngineError::BadInput {
+                action: CreateRun::ACTION,
+                reason: format!(
+                    "the id {id} is reserved for the schedule of workflow {workflow}, which has another owner"
+                ),
+                remedy: "choose another id, or use a key".to_owned(),
+            }),
+            _ => Ok(id),
+        }
     }
 
     /// Generates the id of a new run, for a client that wants to repeat its submission safely.

@@ -272,9 +272,12 @@ impl Engine {
             version,
             definition,
         } = detail;
-        let id = key.map(|key| submit::keyed_run_id(&self.node, &definition, &key));
+        let id = match key {
+            Some(key) => Some(submit::run_id_for_key(&self.node, &definition, &owner, &key).await?),
+            None => None,
+        };
         let submission = Submission {
-            id: id.transpose()?,
+            id,
             params,
             bundle: version.bundle,
             force,
@@ -295,6 +298,17 @@ impl Engine {
     /// The workflow is not registered, or the shard is unavailable.
     pub async fn workflow_owner(&self, workflow: &str) -> Result<String, EngineError> {
         Ok(self.registered(workflow).await?.owner)
+    }
+
+    /// Returns the owner of a workflow. `None`: it is not registered.
+    pub(super) async fn owner_if_registered(
+        &self,
+        workflow: &str,
+    ) -> Result<Option<String>, EngineError> {
+        match self.workflow_owner(workflow).await {
+            Err(error) if error.code() == "workflow_not_found" => Ok(None),
+            found => found.map(Some),
+        }
     }
 
     /// Deletes a workflow with its versions and its schedule. Its runs are kept.

@@ -4,16 +4,15 @@ use futures::future::try_join_all;
 use meson_core::ids::RunId;
 use meson_core::schedule::{Overlap, Timetable};
 use meson_core::units::{Duration, Timestamp};
+use meson_protocol::api::RunSummary;
 use tracing::warn;
 
 use super::entries::{Backfill, Version, WorkflowEntry, read_version};
 use super::scheduler::Planned;
 use crate::foundation::error::{EngineError, ErrorKind};
-use crate::foundation::layout::ShardKey;
 use crate::machine::{Change, Reader, Stored};
-use crate::runs::control::{self, ReadSummary};
 use crate::runs::submit::{BY_SCHEDULE, Submission, scheduled_run_id, submit};
-use crate::runs::{Leader, Node};
+use crate::runs::{Leader, Node, control};
 
 /// How often a workflow checks whether the runs that it waits for have ended.
 const CHECK_RUNS: Duration = Duration::from_secs(1);
@@ -171,13 +170,8 @@ impl Starts<'_> {
     }
 
     async fn is_running(&self, time: Timestamp) -> Result<bool, EngineError> {
-        let run = self.run_id(time)?;
-        let key = ShardKey::run(&run);
-        match self.leader.node.call(&key, ReadSummary { run }).await {
-            Ok(summary) => Ok(summary.finished_at.is_none()),
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
-            Err(error) => Err(error),
-        }
+        let run = control::find(&self.leader.node, &self.run_id(time)?).await?;
+        Ok(run.is_some_and(|run| is_run_of(&run, self.name) && run.finished_at.is_none()))
     }
 
     /// Starts a run for each of these times. An invalid request is recorded, and the schedule goes on.
@@ -205,16 +199,30 @@ impl Starts<'_> {
     }
 }
 
+/// Returns false for a run of a file, whose author may have chosen the id.
+fn is_run_of(run: &RunSummary, workflow: &str) -> bool {
+    run.version.is_some() && run.workflow == workflow
+}
+
 /// Returns why a run cannot be started, if trying again would not help.
 pub(super) async fn start_run(
     node: &Node,
     workflow: &str,
     submission: Submission,
 ) -> Result<Option<String>, EngineError> {
-    match submit(node, submission).await {
-        Ok(_) => Ok(None),
+    let id = submission.id.clone();
+    let started = submit(node, submission).await;
+    if let (Err(error), Some(id)) = (&started, &id)
+        && error.code() == "run_exists"
+        && control::find(node, id)
+            .await?
+            .is_none_or(|run| is_run_of(&run, workflow))
+    {
         // Another version has started it.
-        Err(error) if error.code() == "run_exists" => Ok(None),
+        return Ok(None);
+    }
+    match started {
+        Ok(_) => Ok(None),
         Err(error) if error.is_transient() => Err(error),
         Err(error) => {
             warn!(workflow, %error, "cannot start a run");
