@@ -203,6 +203,22 @@ pub struct Progress {
     pub omitted: Option<(Timestamp, Omission)>,
 }
 
+impl Progress {
+    /// Continues after a deployment at `now`. Other times begin now. Times that wait keep their place if the
+    /// new schedule has a queue, and are omitted otherwise.
+    pub fn deploy(&mut self, before: Option<&Schedule>, after: Option<&Schedule>, now: Timestamp) {
+        if before.map(|it| &it.times) != after.map(|it| &it.times) {
+            self.until = now;
+            self.omitted = None;
+        }
+        if after.is_none_or(|it| it.overlap != Overlap::Queue)
+            && let Some(last) = std::mem::take(&mut self.queue).pop()
+        {
+            self.omitted = Some((last, Omission::Overlap));
+        }
+    }
+}
+
 /// Why no run was started for a nominal time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

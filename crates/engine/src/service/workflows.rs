@@ -55,15 +55,22 @@ impl Engine {
         let workflow = definition.name.clone();
         let (bytes, _, plan) = submit::validate(&self.node, definition)?;
         let definition = plan.definition();
-        let owner = submitter.owner.as_deref().unwrap_or(&definition.owner);
-        secrets::check(&self.node, definition, owner).await?;
+        // Only the file can give a registered workflow another owner.
+        let owner = match definition.owner.as_str() {
+            "" => self
+                .owner_if_registered(&workflow)
+                .await?
+                .or(submitter.owner),
+            named => Some(named.to_owned()),
+        };
+        secrets::check(&self.node, definition, owner.as_deref().unwrap_or_default()).await?;
         submit::check_bundle(&self.node, bundle.as_deref()).await?;
         let triggers = &definition.automation.triggers;
         let warnings = self.check_triggers(&workflow, triggers).await?;
         let call = Deploy {
             definition: String::from_utf8(bytes.into()).map_err(crate::machine::codec)?,
             bundle,
-            owner: submitter.owner,
+            owner,
             author: submitter.token.unwrap_or_default(),
             note,
         };

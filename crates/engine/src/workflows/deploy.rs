@@ -1,7 +1,6 @@
 //! Registers versions of workflows, and deletes workflows.
 
 use meson_core::definition::Definition;
-use meson_core::schedule::Progress;
 use serde::{Deserialize, Serialize};
 
 use super::entries::{DefinitionEntry, VersionEntry, WorkflowEntry, version_name};
@@ -102,7 +101,7 @@ impl ShardCall for Deploy {
 }
 
 impl Deploy {
-    /// Returns the workflow with its new version. A changed schedule begins now.
+    /// Returns the workflow with its new version.
     fn update(
         &self,
         leader: &Leader,
@@ -111,15 +110,9 @@ impl Deploy {
         number: u32,
     ) -> WorkflowEntry {
         let now = leader.node.now();
-        let progress = if before.automation.schedule == definition.automation.schedule {
-            before.progress
-        } else {
-            Progress {
-                until: now,
-                last: before.progress.last,
-                ..Progress::default()
-            }
-        };
+        let mut progress = before.progress;
+        let schedule = definition.automation.schedule.as_ref();
+        progress.deploy(before.automation.schedule.as_ref(), schedule, now);
         let owner = match (&self.owner, definition.owner.as_str()) {
             (Some(owner), "") => owner.clone(),
             (_, owner) => owner.to_owned(),
