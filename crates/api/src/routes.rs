@@ -81,7 +81,7 @@ pub(crate) fn table() -> Vec<Endpoint> {
         post("/v1/workflows/{workflow}/pause", AUTHOR, "Stop a workflow from starting runs by itself", to(workflows::pause)).takes::<PauseWorkflow>().returns::<Empty>(),
         post("/v1/workflows/{workflow}/resume", AUTHOR, "End the pause of a workflow", to(workflows::resume)).returns::<Empty>(),
         get("/v1/workflows/{workflow}/schedule", VIEWER, "List the next times of the schedule", to(workflows::schedule)).query::<workflows::TimesQuery>().returns::<ScheduleTimes>(),
-        post("/v1/workflows/{workflow}/backfills", AUTHOR, "Start runs for times of the schedule in the past", to(workflows::start_backfill)).takes::<StartBackfill>().returns::<Empty>(),
+        post("/v1/workflows/{workflow}/backfills", AUTHOR, "Start runs for times of the schedule in the past", to(workflows::start_backfill)).takes::<StartBackfill>().returns::<BackfillStarted>(),
         delete("/v1/workflows/{workflow}/backfills", AUTHOR, "Stop all backfills of a workflow", to(workflows::stop_backfills)).returns::<Empty>(),
         get("/v1/workflows/{workflow}/profile", VIEWER, "Show requested and used resources of a workflow's steps", to(runs::profile)).returns::<WorkflowProfile>(),
         post("/v1/signals/{name}", AUTHOR, "Send a signal to waiting steps and triggers", to(gates::signal)).takes::<SendSignal>().returns::<SignalSent>(),

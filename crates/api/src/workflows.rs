@@ -143,8 +143,7 @@ pub(crate) async fn start_backfill(
 ) -> Response {
     check_owner(&state, &caller, &workflow).await?;
     let by = caller.token_name().unwrap_or("backfill");
-    state.engine.start_backfill(&workflow, by, &body).await?;
-    empty()
+    Ok(HttpResponse::Ok().json(state.engine.start_backfill(&workflow, by, &body).await?))
 }
 
 pub(crate) async fn stop_backfills(

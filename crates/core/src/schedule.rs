@@ -17,17 +17,17 @@
 //! | without `*` and `/` in minute and hour, like `30 2 * * *` | starts once, at the end of the gap | starts once, at the first one |
 //! | with `*` or `/`, like `*/30 * * * *` | does not start | starts twice |
 
-use std::str::FromStr;
-
-use chrono::{DateTime, TimeZone as _, Utc};
-use chrono_tz::{TZ_VARIANTS, Tz};
 use croner::Cron;
 use croner::parser::{CronParser, FixedTimeRule, Year};
+use jiff::ZonedDateTime;
+use jiff::civil::Date;
+use jiff::tz::{TimeZone, TimeZoneDatabase};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::suggest::hint;
-use crate::units::{Duration, Timestamp};
+use crate::units::{Duration, TimeError, Timestamp};
+use crate::version::ClusterVersion;
 
 /// The time zone of a cron line without one.
 pub const UTC: &str = "UTC";
@@ -115,7 +115,7 @@ pub enum ScheduleError {
 /// A parsed schedule.
 #[derive(Debug, Clone)]
 pub enum Timetable {
-    Cron(Box<Cron>, Tz),
+    Cron(Box<Cron>, TimeZone),
     /// Milliseconds.
     Every(u64),
 }
@@ -129,15 +129,8 @@ impl Timetable {
             }
             Times::Every(period) => return Err(ScheduleError::Period(*period)),
         };
-        let zone = Tz::from_str(timezone).map_err(|_| ScheduleError::Timezone {
-            name: timezone.clone(),
-            hint: hint(timezone, TZ_VARIANTS.iter().map(|zone| zone.name())),
-        })?;
-        let parser = CronParser::builder()
-            .year(Year::Disallowed)
-            .fixed_time_rule(FixedTimeRule::NoWildcard)
-            .build();
-        let cron = parser.parse(line).map_err(|error| ScheduleError::Line {
+        let zone = find_zone(timezone)?;
+        let cron = parse(line, true).map_err(|error| ScheduleError::Line {
             line: line.clone(),
             reason: error.to_string(),
         })?;
@@ -153,8 +146,7 @@ impl Timetable {
         match self {
             Self::Every(period) => (after.0 / period + 1).checked_mul(*period).map(Timestamp),
             Self::Cron(cron, zone) => {
-                let next = cron.find_next_occurrence(&at(after, *zone)?, false).ok()?;
-                u64::try_from(next.timestamp_millis()).ok().map(Timestamp)
+                moment(&cron.find_next_occurrence(&at(after, zone)?, false).ok()?)
             }
         }
     }
@@ -169,22 +161,85 @@ impl Timetable {
             Self::Cron(cron, zone) => {
                 // The search ignores milliseconds.
                 let before = Timestamp(before.0.next_multiple_of(1_000));
-                let previous = cron
-                    .find_previous_occurrence(&at(before, *zone)?, false)
-                    .ok()?;
-                u64::try_from(previous.timestamp_millis())
-                    .ok()
-                    .map(Timestamp)
+                moment(
+                    &cron
+                        .find_previous_occurrence(&at(before, zone)?, false)
+                        .ok()?,
+                )
             }
+        }
+    }
+
+    /// Returns the nominal times from `from` to `to`, both included.
+    pub fn between(&self, from: Timestamp, to: Timestamp) -> impl Iterator<Item = Timestamp> {
+        let first = self.next(Timestamp(from.0.saturating_sub(1)));
+        std::iter::successors(first, |last| self.next(*last)).take_while(move |time| *time <= to)
+    }
+
+    /// Returns the first and the last moment of a time in RFC 3339, or of a date. A date is a day in the zone of
+    /// the schedule. [`Times::Every`] counts in UTC.
+    pub fn span(&self, text: &str) -> Result<(Timestamp, Timestamp), TimeError> {
+        let time: Timestamp = text.parse()?;
+        if text.contains(':') {
+            return Ok((time, time));
+        }
+        let zone = match self {
+            Self::Cron(_, zone) => zone,
+            Self::Every(_) => &TimeZone::UTC,
+        };
+        let start = |day: Date| moment(&day.to_zoned_datetime(zone.clone()).ok()?);
+        let day = at(time, &TimeZone::UTC).map(|it| it.date());
+        let next = day.and_then(|day| start(day.tomorrow().ok()?));
+        let last = next.map_or(time, |next| next.before(Duration(1)));
+        Ok((day.and_then(start).unwrap_or(time), last))
+    }
+}
+
+impl Times {
+    /// Returns the cluster version that can follow these times. Release 0.2 does not know steps like `0/15`.
+    #[must_use]
+    pub fn needs(&self) -> ClusterVersion {
+        match self {
+            Self::Cron { line, .. } if parse(line, false).is_err() => ClusterVersion::V3,
+            _ => ClusterVersion::V2,
         }
     }
 }
 
-fn at(time: Timestamp, zone: Tz) -> Option<DateTime<Tz>> {
-    let time = Utc
-        .timestamp_millis_opt(i64::try_from(time.0).ok()?)
-        .single()?;
-    Some(time.with_timezone(&zone))
+/// Parses a cron line. With `open_steps`, `5/15` means every 15th value from 5 on.
+fn parse(line: &str, open_steps: bool) -> Result<Cron, croner::errors::CronError> {
+    let parser = CronParser::builder()
+        .year(Year::Disallowed)
+        .fixed_time_rule(FixedTimeRule::NoWildcard)
+        .sloppy_ranges(open_steps);
+    parser.build().parse(line)
+}
+
+/// Finds a zone in the data of this release. The files of the machine may differ between coordinators.
+fn find_zone(name: &str) -> Result<TimeZone, ScheduleError> {
+    let zones = TimeZoneDatabase::bundled();
+    // The search ignores upper and lower case, but earlier releases do not.
+    let found = zones
+        .get(name)
+        .ok()
+        .filter(|it| it.iana_name() == Some(name));
+    found.ok_or_else(|| {
+        let names: Vec<String> = zones.available().map(|it| it.to_string()).collect();
+        ScheduleError::Timezone {
+            name: name.to_owned(),
+            hint: hint(name, names.iter().map(String::as_str)),
+        }
+    })
+}
+
+fn at(time: Timestamp, zone: &TimeZone) -> Option<ZonedDateTime> {
+    let time = jiff::Timestamp::from_millisecond(i64::try_from(time.0).ok()?).ok()?;
+    Some(time.to_zoned_datetime(zone.clone()))
+}
+
+fn moment(time: &ZonedDateTime) -> Option<Timestamp> {
+    let ms = u64::try_from(time.timestamp().as_millisecond());
+    ms.ok().map(Timestamp)
 }
 
 /// How far a schedule has come. Stored with its workflow.

@@ -465,7 +465,7 @@ pub(crate) enum ScheduleCommand {
 pub(crate) struct BackfillArgs {
     /// Workflow name.
     pub(crate) name: String,
-    /// First time, like `2026-12-01` or `2026-12-01T06:00:00Z`.
+    /// First time, like `2026-12-01` or `2026-12-01T06:00:00Z`. A date is a day in the time zone of the schedule.
     #[arg(
         long,
         value_name = "TIME",
@@ -473,7 +473,7 @@ pub(crate) struct BackfillArgs {
         requires = "to"
     )]
     pub(crate) from: Option<String>,
-    /// Last time. A date includes the whole day, in UTC.
+    /// Last time. A date includes the whole day.
     #[arg(
         long,
         value_name = "TIME",

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use comfy_table::Cell;
 use meson_artifacts::bundle;
 use meson_protocol::api::{
-    DeployWorkflow, PauseWorkflow, ScheduleTimes, StartBackfill, VersionDetail, VersionView,
-    WorkflowDeployed, WorkflowView,
+    BackfillStarted, DeployWorkflow, PauseWorkflow, ScheduleTimes, StartBackfill, VersionDetail,
+    VersionView, WorkflowDeployed, WorkflowView,
 };
 use serde_json::{Value, json};
 use similar::TextDiff;
@@ -20,6 +20,8 @@ use crate::{show, workflow};
 
 /// Workflows per request.
 const PAGE: usize = 200;
+/// The number of first and last times that `backfill` prints.
+const SHOWN_TIMES: usize = 10;
 
 /// Prints one line, or with `json` the response of the server.
 fn confirm(json: bool, response: &Value, line: String) -> Result<(), Failure> {
@@ -400,7 +402,16 @@ pub(crate) async fn backfill(
         to,
         max_parallel,
     };
-    let response = client.post(&path, &request).await?;
-    let line = format!("the backfill has started; see `mesonctl workflow show {name}`");
-    confirm(json, &response, line)
+    let started: BackfillStarted = client.post(&path, &request).await?;
+    show::print(json, &started, |started| {
+        let mut lines = started.times.clone();
+        if lines.len() > SHOWN_TIMES + 1 {
+            let (first, more) = (SHOWN_TIMES / 2, lines.len() - SHOWN_TIMES);
+            lines.splice(first..first + more, [format!("… {more} more times")]);
+        }
+        lines.push(format!(
+            "the backfill has started; see `mesonctl workflow show {name}`"
+        ));
+        lines.join("\n")
+    })
 }

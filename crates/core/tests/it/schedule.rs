@@ -6,6 +6,7 @@ use jiff::civil::{DateTime, date};
 use jiff::tz::{AmbiguousOffset, TimeZone};
 use meson_core::schedule::{Decision, Omission, Overlap, Progress, Schedule, Times, Timetable};
 use meson_core::units::{Duration, Timestamp};
+use meson_core::version::ClusterVersion;
 use proptest::prelude::*;
 
 const MINUTE: u64 = 60_000;
@@ -21,7 +22,7 @@ fn cron(line: &str, timezone: &str) -> Times {
 }
 
 /// Returns the times of a line with single numbers for some fields and `*` for the others, from 2026 to 2035.
-/// It follows the rules in the documentation of `schedule`, with the time zones of another library.
+/// It follows the rules in the documentation of `schedule`.
 fn expected(line: [Option<i8>; 4], step: usize, timezone: &str) -> Vec<u64> {
     let [minute, hour, day, month] = line;
     let zone = TimeZone::get(timezone).unwrap();
@@ -67,7 +68,7 @@ fn instants(zone: &TimeZone, time: DateTime, is_fixed: bool) -> Vec<u64> {
 }
 
 #[test]
-fn times_equal_those_of_another_library_for_ten_years() {
+fn times_follow_the_documented_rules_for_ten_years() {
     // Clocks change by an hour at 1, 2 or 3 o'clock or at midnight, or by half an hour, or never.
     let zones = [
         "Europe/Berlin",
@@ -103,6 +104,62 @@ fn times_equal_those_of_another_library_for_ten_years() {
                 last = next;
             }
         }
+    }
+}
+
+fn first_times(times: &Times, after: &str, count: usize) -> Vec<String> {
+    let (timetable, after) = (Timetable::new(times).unwrap(), after.parse().unwrap());
+    let times = timetable.between(after, Timestamp(u64::MAX));
+    times.take(count).map(Timestamp::to_rfc3339).collect()
+}
+
+#[test]
+fn zones_have_the_rules_of_2026() {
+    for (zone, expected) in [
+        ("America/Vancouver", "2026-12-28T13:00:00.000Z"),
+        ("America/Edmonton", "2026-12-28T12:00:00.000Z"),
+        ("Africa/Casablanca", "2026-12-28T06:00:00.000Z"),
+    ] {
+        assert_eq!(
+            first_times(&cron("0 6 * * *", zone), "2026-12-28", 1),
+            [expected]
+        );
+    }
+}
+
+#[test]
+fn every_zone_of_release_0_2_is_known() {
+    for zone in chrono_tz::TZ_VARIANTS {
+        Timetable::new(&cron("0 6 * * *", zone.name())).unwrap();
+    }
+    assert!(Timetable::new(&cron("0 6 * * *", "europe/berlin")).is_err());
+}
+
+#[test]
+fn step_from_a_number_continues_to_the_end_of_the_field() {
+    // The clock shows the hour from 2 o'clock twice.
+    let day = |line| first_times(&cron(line, "Europe/Berlin"), "2026-10-24T22:00:00Z", 30);
+    assert_eq!(day("0/15 * * * *"), day("*/15 * * * *"));
+    assert_eq!(day("5/20 1/1 * * *"), day("5-59/20 1-23/1 * * *"));
+    assert_eq!(cron("0/15 * * * *", "UTC").needs(), ClusterVersion::V3);
+    assert_eq!(cron("*/15 * * * *", "UTC").needs(), ClusterVersion::V2);
+}
+
+#[test]
+fn date_is_a_day_in_the_zone_of_the_schedule() {
+    for (zone, text, first, hours) in [
+        ("Europe/Berlin", "2025-12-01", "2025-11-30T23:00:00Z", 24),
+        ("Europe/Berlin", "2026-03-29", "2026-03-28T23:00:00Z", 23),
+        ("Europe/Berlin", "2026-10-25", "2026-10-24T22:00:00Z", 25),
+        // The clock skips midnight.
+        ("America/Santiago", "2025-09-07", "2025-09-07T04:00:00Z", 23),
+    ] {
+        let timetable = Timetable::new(&cron("0 0 * * *", zone)).unwrap();
+        let first: Timestamp = first.parse().unwrap();
+        let last = Timestamp(first.0 + hours * HOUR - 1);
+        assert_eq!(timetable.span(text).unwrap(), (first, last), "{text}");
+        assert_eq!(timetable.between(first, last).count(), 1, "{text}");
+        assert_eq!(timetable.span(&first.to_rfc3339()).unwrap(), (first, first));
     }
 }
 

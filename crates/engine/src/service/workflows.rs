@@ -6,10 +6,10 @@ use meson_core::definition::Definition;
 use meson_core::ids::RunId;
 use meson_core::schedule::{Omission, Overlap, Schedule, Times, Timetable};
 use meson_core::trigger::Trigger;
-use meson_core::units::{Duration, Timestamp};
+use meson_core::units::Timestamp;
 use meson_protocol::api::{
-    BackfillView, DeployWorkflow, OmittedRun, Page, PauseView, RecentRun, RunAccepted,
-    ScheduleTimes, ScheduleView, StartBackfill, StartRun, VersionDetail, VersionView,
+    BackfillStarted, BackfillView, DeployWorkflow, OmittedRun, Page, PauseView, RecentRun,
+    RunAccepted, ScheduleTimes, ScheduleView, StartBackfill, StartRun, VersionDetail, VersionView,
     WorkflowDeployed, WorkflowView,
 };
 use serde::{Deserialize, Serialize};
@@ -19,11 +19,11 @@ use super::lists::Coverage;
 use super::runs::{Submitter, check_tags};
 use crate::foundation::error::{EngineError, similar};
 use crate::foundation::layout::ShardKey;
-use crate::machine::{Reader, Stored};
+use crate::machine::{Reader, Stored, require};
 use crate::runs::control::summary;
 use crate::runs::submit::{self, Submission};
 use crate::runs::{Json, Leader, ShardCall, secrets};
-use crate::workflows::control::{ChangeWorkflow, WorkflowChange};
+use crate::workflows::control::{ChangeWorkflow, MAX_BACKFILL, WorkflowChange, timetable_of};
 use crate::workflows::deploy::{Deploy, RemoveWorkflow};
 use crate::workflows::entries::{VersionEntry, WorkflowEntry, read_version};
 
@@ -55,6 +55,11 @@ impl Engine {
         let workflow = definition.name.clone();
         let (bytes, _, plan) = submit::validate(&self.node, definition)?;
         let definition = plan.definition();
+        let schedule = definition.automation.schedule.as_ref();
+        if let (Some(schedule), Some(shard)) = (schedule, self.node.shard_at(&ShardKey::cluster()))
+        {
+            require(&shard, schedule.times.needs()).await?;
+        }
         // Only the file can give a registered workflow another owner.
         let owner = match definition.owner.as_str() {
             "" => self
@@ -75,7 +80,6 @@ impl Engine {
             note,
         };
         let deployed = self.node.call(&ShardKey::workflow(&workflow), call).await?;
-        let schedule = definition.automation.schedule.as_ref();
         Ok(WorkflowDeployed {
             workflow,
             version: deployed.number,
@@ -355,7 +359,7 @@ impl Engine {
             .await
     }
 
-    /// Starts runs for times of the schedule in the past.
+    /// Starts runs for times of the schedule in the past, and returns these times.
     ///
     /// # Errors
     /// The period is invalid or too long, the workflow has no schedule, or the shard is unavailable.
@@ -364,27 +368,33 @@ impl Engine {
         workflow: &str,
         by: &str,
         request: &StartBackfill,
-    ) -> Result<(), EngineError> {
-        let parse = |text: &str| {
-            text.parse::<Timestamp>()
-                .map_err(|error| EngineError::BadInput {
-                    action: "start the backfill",
-                    reason: error.to_string(),
-                    remedy: String::new(),
-                })
+    ) -> Result<BackfillStarted, EngineError> {
+        let definition = self.version(workflow, None).await?.definition;
+        let timetable = timetable_of(workflow, &definition.automation)?;
+        let span = |text: &str| {
+            timetable.span(text).map_err(|error| EngineError::BadInput {
+                action: "start the backfill",
+                reason: error.to_string(),
+                remedy: String::new(),
+            })
         };
-        let mut to = parse(&request.to)?;
-        if !request.to.contains('T') {
-            // A date includes its last moment.
-            to = to.after(Duration::from_secs(86_400));
-            to = Timestamp(to.0 - 1).min(self.node.now());
-        }
+        let ((from, _), (day_starts, day_ends)) = (span(&request.from)?, span(&request.to)?);
+        // A day that has not ended counts until now.
+        let to = if day_starts < day_ends {
+            day_ends.min(self.node.now())
+        } else {
+            day_ends
+        };
         let change = WorkflowChange::Backfill {
-            from: parse(&request.from)?,
+            from,
             to,
             max_parallel: request.max_parallel,
         };
-        self.change_workflow(workflow, by, change).await
+        self.change_workflow(workflow, by, change).await?;
+        let times = timetable.between(from, to).take(MAX_BACKFILL);
+        Ok(BackfillStarted {
+            times: times.map(Timestamp::to_rfc3339).collect(),
+        })
     }
 
     /// Stops all backfills of a workflow. Runs that were started continue.

@@ -1,5 +1,6 @@
 //! Pauses workflows, and starts and stops backfills.
 
+use meson_core::definition::Automation;
 use meson_core::run::Pause;
 use meson_core::schedule::Timetable;
 use meson_core::units::Timestamp;
@@ -12,7 +13,7 @@ use crate::machine::{Change, Stored};
 use crate::runs::{DONE, Leader, ShardCall};
 
 /// Maximum number of runs of one backfill.
-const MAX_BACKFILL: u32 = 10_000;
+pub(crate) const MAX_BACKFILL: usize = 10_000;
 
 /// Changes a registered workflow.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -118,17 +119,7 @@ impl ChangeWorkflow {
         max_parallel: u32,
         now: Timestamp,
     ) -> Result<Backfill, EngineError> {
-        let refused = |reason: String, remedy: &str| EngineError::BadInput {
-            action: "start the backfill",
-            reason,
-            remedy: remedy.to_owned(),
-        };
-        let schedule = workflow.automation.schedule.as_ref().ok_or_else(|| {
-            refused(
-                format!("workflow {} has no schedule", self.workflow),
-                "start single runs with `mesonctl run`",
-            )
-        })?;
+        let timetable = timetable_of(&self.workflow, &workflow.automation)?;
         if to < from || to > now {
             return Err(refused(
                 format!(
@@ -139,20 +130,12 @@ impl ChangeWorkflow {
                 "correct --from and --to",
             ));
         }
-        let timetable = Timetable::new(&schedule.times)
-            .map_err(|error| refused(error.to_string(), "deploy a corrected schedule"))?;
-        let before = Timestamp(from.0.saturating_sub(1));
-        let mut last = before;
-        let mut total = 0;
-        while let Some(next) = timetable.next(last).filter(|next| *next <= to) {
-            total += 1;
-            last = next;
-            if total > MAX_BACKFILL {
-                return Err(refused(
-                    format!("the period has more than {MAX_BACKFILL} times of the schedule"),
-                    "choose a shorter period",
-                ));
-            }
+        let total = timetable.between(from, to).take(MAX_BACKFILL + 1).count();
+        if total > MAX_BACKFILL {
+            return Err(refused(
+                format!("the period has more than {MAX_BACKFILL} times of the schedule"),
+                "choose a shorter period",
+            ));
         }
         if total == 0 {
             return Err(refused(
@@ -164,11 +147,34 @@ impl ChangeWorkflow {
             by: self.by.clone(),
             from,
             to,
-            until: before,
+            until: Timestamp(from.0.saturating_sub(1)),
             max_parallel: max_parallel.max(1),
-            total,
+            total: u32::try_from(total).unwrap_or(u32::MAX),
             started: 0,
             running: Vec::new(),
         })
+    }
+}
+
+/// Returns the timetable for a backfill of a workflow.
+pub(crate) fn timetable_of(
+    workflow: &str,
+    automation: &Automation,
+) -> Result<Timetable, EngineError> {
+    let schedule = automation.schedule.as_ref().ok_or_else(|| {
+        refused(
+            format!("workflow {workflow} has no schedule"),
+            "start single runs with `mesonctl run`",
+        )
+    })?;
+    Timetable::new(&schedule.times)
+        .map_err(|error| refused(error.to_string(), "deploy a corrected schedule"))
+}
+
+fn refused(reason: String, remedy: &str) -> EngineError {
+    EngineError::BadInput {
+        action: "start the backfill",
+        reason,
+        remedy: remedy.to_owned(),
     }
 }

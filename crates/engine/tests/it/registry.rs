@@ -214,7 +214,7 @@ async fn backfill_starts_missing_runs_of_a_period() {
     };
     let start = async |request: StartBackfill| {
         let started = world.engine.start_backfill("daily", "ci", &request).await;
-        started.map_err(|error| error.to_string())
+        started.map(drop).map_err(|error| error.to_string())
     };
     start(backfill("2026-01-01", "2026-01-05")).await.unwrap();
     until("five runs", async || {

@@ -48,9 +48,9 @@ pub use self::runs::{
 pub use self::secrets::{SecretView, SetSecret};
 pub use self::stream::StepEvent;
 pub use self::workflows::{
-    BackfillView, DeployWorkflow, OmittedRun, PauseWorkflow, RecentRun, ScheduleTimes,
-    ScheduleView, StartBackfill, StartRun, VersionDetail, VersionView, WorkflowDeployed,
-    WorkflowView,
+    BackfillStarted, BackfillView, DeployWorkflow, OmittedRun, PauseWorkflow, RecentRun,
+    ScheduleTimes, ScheduleView, StartBackfill, StartRun, VersionDetail, VersionView,
+    WorkflowDeployed, WorkflowView,
 };
 
 /// The response to a request that has nothing to return: `{}`.

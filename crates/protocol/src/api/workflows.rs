@@ -188,13 +188,21 @@ pub struct PauseWorkflow {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct StartBackfill {
-    /// RFC 3339, or a date in UTC like `2026-12-01`.
+    /// RFC 3339, or a date like `2026-12-01`, which is a day in the time zone of the schedule.
     pub from: String,
-    /// RFC 3339, or a date in UTC, which includes the whole day.
+    /// RFC 3339, or a date, which includes the whole day.
     pub to: String,
     /// Maximum number of runs at the same time.
     #[serde(default = "one")]
     pub max_parallel: u32,
+}
+
+/// The response to [`StartBackfill`].
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct BackfillStarted {
+    /// RFC 3339, in UTC. The times of the schedule in the period.
+    #[serde(default)]
+    pub times: Vec<String>,
 }
 
 fn one() -> u32 {

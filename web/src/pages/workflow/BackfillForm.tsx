@@ -33,8 +33,8 @@ export function BackfillForm({ workflow, onClose }: { workflow: string; onClose:
     >
       <div className="form">
         <p>
-          Starts a run for each time of the schedule between two days, in UTC. Times that have a run already get no
-          second one.
+          Starts a run for each time of the schedule between two days, in the time zone of the schedule. Times that have
+          a run already get no second one.
         </p>
         <label>
           First day
