@@ -40,7 +40,7 @@ struct Arguments {
     /// The first of these seeds; chosen at random by default
     #[arg(long)]
     first: Option<u64>,
-    /// The simulated part: tasks, consensus or cluster; all of them by default
+    /// The simulated part: tasks, consensus, cluster or automation; all of them by default
     #[arg(long, value_parser = subject)]
     subject: Option<Subject>,
     /// Print the log of the coordinators, with the simulated time; MESON_LOG selects its parts

@@ -23,25 +23,31 @@ const TRIES: u32 = 240;
 
 /// Returns the request that registers the workflow, and starts its schedule.
 pub(crate) fn request() -> DeployWorkflow {
+    let automation = Automation {
+        schedule: Some(Schedule {
+            times: Times::Every(units::Duration::from_secs(1)),
+            overlap: Overlap::Allow,
+            // Longer than any outage.
+            catchup: Some(units::Duration::from_secs(86_400)),
+            jitter: None,
+        }),
+        ..Automation::default()
+    };
+    idle_workflow(SCHEDULED, automation)
+}
+
+/// Returns the request that registers a workflow with one step, `nothing`, which needs no resources.
+pub(crate) fn idle_workflow(name: &str, automation: Automation) -> DeployWorkflow {
     let definition = Definition {
         format: FORMAT,
-        name: SCHEDULED.to_owned(),
+        name: name.to_owned(),
         doc: String::new(),
         params: Vec::new(),
         owner: String::new(),
         region: String::new(),
         replication: meson_core::definition::Replication::Global,
         retention: None,
-        automation: Automation {
-            schedule: Some(Schedule {
-                times: Times::Every(units::Duration::from_secs(1)),
-                overlap: Overlap::Allow,
-                // Longer than any outage.
-                catchup: Some(units::Duration::from_secs(86_400)),
-                jitter: None,
-            }),
-            ..Automation::default()
-        },
+        automation,
         nodes: vec![Node {
             parent: None,
             kind: NodeKind::Step(Box::new(Step::new("nothing", StepKind::Noop))),

@@ -12,10 +12,12 @@
 //! processes of steps and the moment of a power loss are simulated. `README.md` lists the parts that are left out.
 //!
 //! * `ledger`: consensus alone. `runs`: whole coordinators. `tasks`: attempts, their broker and Mesos, without a runtime.
+//! * `automation`: whole coordinators with limits and triggers.
 //! * `client`: requests to coordinators. `operator`: upgrades and changes of members.
 //! * `wire`: messages between processes, with delays, cuts and broken connections.
 //! * `world`: runs the processes in turn, and injects faults.
 
+mod automation;
 mod client;
 mod host;
 mod ledger;
@@ -56,10 +58,17 @@ pub enum Subject {
     Consensus,
     /// Three coordinators that run workflows on Mesos.
     Cluster,
+    /// Three coordinators with limits, triggers and deployments of two owners.
+    Automation,
 }
 
 impl Subject {
-    pub const ALL: [Self; 3] = [Self::Tasks, Self::Consensus, Self::Cluster];
+    pub const ALL: [Self; 4] = [
+        Self::Tasks,
+        Self::Consensus,
+        Self::Cluster,
+        Self::Automation,
+    ];
 
     /// Returns the name on the command line.
     #[must_use]
@@ -68,6 +77,7 @@ impl Subject {
             Self::Tasks => "tasks",
             Self::Consensus => "consensus",
             Self::Cluster => "cluster",
+            Self::Automation => "automation",
         }
     }
 }
@@ -160,6 +170,7 @@ pub fn simulate(subject: Subject, seed: u64) -> Report {
         Subject::Tasks => tasks::run(seed),
         Subject::Consensus => ledger::run(seed),
         Subject::Cluster => runs::run(seed),
+        Subject::Automation => automation::run(seed),
     }
 }
 

@@ -44,7 +44,7 @@ use crate::{
 
 const SHARDS: u16 = 2;
 const AGENTS: usize = 2;
-const FAULTS: u32 = 6;
+pub(super) const FAULTS: u32 = 6;
 /// Workflows of the load whose steps need no object store.
 const WORKFLOWS: [&str; 12] = [
     "chain", "choice", "computed", "diamond", "fan", "flaky", "gang", "nested", "pair", "quick",
@@ -53,7 +53,7 @@ const WORKFLOWS: [&str; 12] = [
 /// Time for the schedule to start the runs that it has missed.
 const CATCH_UP: Duration = Duration::from_secs(2);
 /// Milliseconds that the cluster has to end all runs after the last fault.
-const RECOVERY: u64 = 180_000;
+pub(super) const RECOVERY: u64 = 180_000;
 /// Milliseconds that all replicas have to become equal after the last run.
 const SETTLING: u64 = 30_000;
 
@@ -177,15 +177,11 @@ async fn load(client: Client, clients: Clients, installed: Release, seed: u64) {
         Ok(workload) => workload,
         Err(error) => panic!("{error:#}"),
     };
-    // The present code treats a shard without a version as a new one of the present release.
-    while installed == Release::Previous && !has_versions(&client.directory) {
-        sleep(Duration::from_millis(100)).await;
-    }
+    wait_for_versions(&client, installed).await;
     let operator = Operator {
         client: client.clone(),
         random: StdRng::seed_from_u64(random.random()),
     };
-    // The cluster refuses a schedule until its upgrade is finished.
     let deploy = client.insist(|engine| async move {
         let deployed = engine.deploy(schedule::request(), Submitter::default());
         deployed.await.is_ok()
@@ -212,6 +208,14 @@ async fn load(client: Client, clients: Clients, installed: Release, seed: u64) {
         }
     }
     std::future::pending::<()>().await;
+}
+
+/// Waits until the previous release has set its version. The present code treats a shard without a version as a new one of
+/// the present release.
+pub(super) async fn wait_for_versions(client: &Client, installed: Release) {
+    while installed == Release::Previous && !has_versions(&client.directory) {
+        sleep(Duration::from_millis(100)).await;
+    }
 }
 
 /// Returns whether a node has a cluster version in each shard.
@@ -325,6 +329,16 @@ async fn read_run(engine: &Engine, run: RunSummary) -> Result<(String, RunAtEnd)
 
 /// Runs a simulation.
 pub(super) fn run(seed: u64) -> Report {
+    simulate_coordinators(seed, |world, installed| {
+        Ok(format!("{} runs", run_and_check(world, installed)?))
+    })
+}
+
+/// Starts coordinators and Mesos. `work` adds clients and faults, and returns a description of what was done.
+pub(super) fn simulate_coordinators(
+    seed: u64,
+    work: fn(&mut World, Release) -> Result<String>,
+) -> Report {
     let cluster = Cluster::new(EPOCH, AGENTS, StdRng::seed_from_u64(seed));
     let pool = cluster.clone();
     let program = Box::new(move |start| serve(start, pool.clone()).boxed_local());
@@ -334,8 +348,7 @@ pub(super) fn run(seed: u64) -> Report {
     };
     simulate(seed, FOUNDERS, NODES, installed, program, |world| {
         world.add_mesos(cluster);
-        let runs = run_and_check(world, installed)?;
-        Ok(format!("{runs} runs"))
+        work(world, installed)
     })
 }
 
