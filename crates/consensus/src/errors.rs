@@ -71,7 +71,7 @@ pub enum OpenError {
     Unfit { dir: PathBuf, reason: String },
     /// Files are missing or unreadable.
     #[error(
-        "data directory {dir} is damaged: {reason}; in a cluster, remove the node and let a new one join under another number; restore a single node from a backup"
+        "data directory {dir} is damaged: {reason}; in a cluster, remove the node and let a new one join under another number; restore a single node from a backup or a copy"
     )]
     Damaged { dir: PathBuf, reason: String },
     #[error("cannot {action} in data directory {dir}")]

@@ -5,6 +5,10 @@ mod checks;
 mod site;
 
 use std::fs;
+use std::io::{BufRead, BufReader};
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+use std::process::Stdio;
 
 use meson_tests::{DEADLINE, text, wait_for};
 
@@ -19,7 +23,22 @@ const JOURNAL: &str = "coordinator/shards/node/db/0.jnl";
 /// Starts node 1, which must end by itself and leave its data as it is. Returns the exit code and the message.
 fn refused(site: &Site) -> (Option<i32>, String) {
     let before = files(&site.path(ORIGINAL));
-    let output = site.mesond("start", 1).output().unwrap();
+    let mut start = site.mesond("start", 1);
+    let mut process = start
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    // A coordinator that serves prints a line.
+    let mut ready = String::new();
+    BufReader::new(process.stdout.take().unwrap())
+        .read_line(&mut ready)
+        .unwrap();
+    if !ready.is_empty() {
+        process.kill().unwrap();
+    }
+    let output = process.wait_with_output().unwrap();
+    assert_eq!(ready, "", "{}", text(&output));
     assert!(
         files(&site.path(ORIGINAL)) == before,
         "the data has changed"
@@ -110,15 +129,47 @@ fn killed_conversion_starts_again() {
 
 #[test]
 fn damaged_old_data_is_not_converted() {
-    let site = Site::unpack(POSITIONAL);
-    let mut journal = fs::read(site.path(JOURNAL)).unwrap();
-    journal[20_000..20_100].fill(0x55);
-    fs::write(site.path(JOURNAL), journal).unwrap();
-    let (_, message) = refused(&site);
-    for part in [JOURNAL, "is damaged at byte", "from a backup"] {
-        assert!(message.contains(part), "{message}");
+    type Damage = fn(&Path) -> std::io::Result<()>;
+    let overwrite: Damage = |path| {
+        let file = fs::File::options().write(true).open(path)?;
+        file.write_all_at(&[0x55; 100], 20_000)
+    };
+    let (empty, remove): (Damage, Damage) = (|it| fs::write(it, ""), |it| fs::remove_file(it));
+    let remove_folder: Damage = |it| fs::remove_dir_all(it);
+    for (part, damage, cause) in [
+        (
+            "0.jnl",
+            overwrite,
+            "shards/node/db/0.jnl is damaged at byte",
+        ),
+        ("0.jnl", empty, "no shard has a vote"),
+        ("0.jnl", remove, "shards/node/db has no journal"),
+        ("version", remove, "shards/node/db/version is missing"),
+        (
+            "keyspaces/0/tables/3",
+            remove,
+            "tables of the database are missing",
+        ),
+        (
+            "keyspaces/2",
+            remove_folder,
+            "\"meta\" of the database is missing",
+        ),
+        (
+            "keyspaces/3",
+            remove_folder,
+            "\"state\" of the database is missing",
+        ),
+    ] {
+        let site = Site::unpack(POSITIONAL);
+        damage(&site.path(ORIGINAL).join("db").join(part)).unwrap();
+        let (_, message) = refused(&site);
+        assert!(
+            message.contains(cause) && message.contains("from a backup"),
+            "{message}"
+        );
+        assert!(!site.path("coordinator/shards/converted").exists());
     }
-    assert!(!site.path("coordinator/shards/converted").exists());
 }
 
 #[test]

@@ -92,13 +92,18 @@ impl Converted {
             reason: error.to_string(),
         };
         let all = (0..options.shards).map(ShardId::new);
-        let mut is_recognized = false;
-        for shard in all.clone() {
-            let vote = store.get_meta(&keys::meta(shard, keys::Meta::Vote));
-            let vote = vote.map_err(damaged)?;
-            is_recognized |= vote.is_some_and(|vote| conversion.recognizes(&vote));
-        }
-        if !is_recognized {
+        let votes = all
+            .clone()
+            .map(|shard| store.get_meta(&keys::meta(shard, keys::Meta::Vote)));
+        // Without a vote, the format is unknown. A node stores its first one moments after its first start.
+        let Some(vote) = votes.filter_map(Result::transpose).next() else {
+            return Err(OpenError::Damaged {
+                dir: root.to_owned(),
+                reason: "no shard has a vote; if this node never had data, delete the directory"
+                    .to_owned(),
+            });
+        };
+        if !conversion.recognizes(&vote.map_err(damaged)?) {
             return dir::mark_readable(&original)
                 .map(|()| None)
                 .map_err(|error| OpenError::io(root, "mark the database as readable", error));
@@ -172,7 +177,7 @@ impl Converted {
         info!(
             converted = %converted.display(),
             original = %root.join(dir::NODE).display(),
-            "data converted; the original is unchanged, and can be deleted"
+            "data converted; the original is unchanged; check your runs before you delete it"
         );
         Ok(())
     }
@@ -291,7 +296,8 @@ fn copy(from: &Path, to: &Path) -> io::Result<()> {
         if from.is_dir() {
             copy(&from, &to)?;
         } else if !never_change || fs::hard_link(&from, &to).is_err() {
-            fs::copy(&from, &to)?;
+            // `fs::copy` would keep a protection against writes.
+            io::copy(&mut File::open(&from)?, &mut File::create(&to)?)?;
         }
     }
     Ok(())

@@ -22,7 +22,7 @@ use std::{
 use fjall::PersistMode;
 use serde::{Deserialize, Serialize};
 
-use super::{open_database, open_keyspace};
+use super::{KEYSPACES, journal, open_database, open_keyspace};
 use crate::{
     errors::OpenError,
     ids::{ClusterId, NodeId},
@@ -119,13 +119,24 @@ pub(super) fn open(dir: &Path, options: &Options) -> Result<DataDir, OpenError> 
         database: node.join(DATABASE),
         snapshots: node.join("snapshots"),
     };
-    for part in [&opened.database, &opened.snapshots] {
-        if !part.is_dir() {
+    let version = opened.database.join("version");
+    for part in [&opened.database, &opened.snapshots, &version] {
+        if !part.exists() {
             return Err(OpenError::Damaged {
                 dir: dir.to_owned(),
                 reason: format!("{} is missing", part.display()),
             });
         }
+    }
+    // The database would start without the writes that were in it.
+    if journal::files(&opened.database)
+        .map_err(io("look for the journal"))?
+        .is_empty()
+    {
+        return Err(OpenError::Damaged {
+            dir: dir.to_owned(),
+            reason: format!("{} has no journal (*.jnl)", opened.database.display()),
+        });
     }
     Ok(opened)
 }
@@ -162,7 +173,7 @@ fn create(dir: &Path, node: &Path, options: &Options) -> Result<(), OpenError> {
     fs::create_dir_all(building.join("snapshots")).map_err(io("create the snapshot directory"))?;
     {
         let database = open_database(&building.join(DATABASE), options).map_err(database_io)?;
-        for name in ["log", "meta", "state"] {
+        for name in KEYSPACES {
             open_keyspace(&database, name, options).map_err(database_io)?;
         }
         database

@@ -94,7 +94,7 @@ pub(super) enum Error {
 }
 
 /// Returns the journal files with their numbers, the oldest first.
-fn files(database: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
+pub(super) fn files(database: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
     let mut journals = Vec::new();
     for entry in fs::read_dir(database)? {
         let path = entry?.path();

@@ -85,6 +85,8 @@ use crate::{
     status::{Durations, IoStats},
 };
 
+const KEYSPACES: [&str; 3] = ["log", "meta", "state"];
+
 /// A failed access to the database.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("cannot {action}: {cause}")]
@@ -203,8 +205,19 @@ impl Store {
                 dir: root.to_owned(),
                 reason: format!("the database's journal cannot be replayed: {error}"),
             },
+            fjall::Error::Storage(fjall::LsmError::Unrecoverable) => OpenError::Damaged {
+                dir: root.to_owned(),
+                reason: "tables of the database are missing".to_owned(),
+            },
             error => at("open the database")(error),
         })?;
+        // The database would create it again, without its content.
+        if let Some(name) = KEYSPACES.iter().find(|it| !database.keyspace_exists(it)) {
+            return Err(OpenError::Damaged {
+                dir: root.to_owned(),
+                reason: format!("the keyspace {name:?} of the database is missing"),
+            });
+        }
         let keyspace =
             |name| open_keyspace(&database, name, options).map_err(at("open a keyspace"));
         let meta = keyspace("meta")?;
