@@ -44,6 +44,7 @@ pub(crate) async fn run(client: &Client, folder: &Path, json: bool) -> Result<()
         taken_at,
         shards,
         nodes: cluster.nodes.iter().map(|node| node.id).collect(),
+        version: cluster.version,
     };
     let text = serde_json::to_vec_pretty(&manifest).unwrap_or_default();
     File::create(unfinished.join(MANIFEST))

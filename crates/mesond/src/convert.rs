@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use meson_consensus::{Converted, Options, ShardId};
+use meson_core::version::ClusterVersion;
 use meson_engine::machine::{Positional, ShardMachine};
 use meson_protocol::backup::{FORMAT, MANIFEST, Manifest, PARTS, file};
 
@@ -75,6 +76,7 @@ fn write_backup(
         taken_at: system::now().to_rfc3339(),
         shards,
         nodes,
+        version: Some(ClusterVersion::V1.0),
     })?;
     Ok(std::fs::write(manifest, text)?)
 }

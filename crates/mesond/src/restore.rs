@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail, ensure};
 use clap::Args;
 use meson_consensus::{ClusterId, ConsensusNode, NodeId, Options as Raft, ShardId};
+use meson_core::version::ClusterVersion;
 use meson_engine::bootstrap::{new_incarnation, write_restored_record};
 use meson_protocol::backup::{FORMAT, MANIFEST, Manifest, PARTS, file};
 
@@ -99,6 +100,11 @@ fn read(folder: &Path) -> anyhow::Result<Manifest> {
         manifest.format <= FORMAT,
         "the backup has format {}, but this release reads only {FORMAT}; use the release that wrote the backup",
         manifest.format
+    );
+    let (version, newest) = (manifest.version.unwrap_or_default(), ClusterVersion::NEWEST);
+    ensure!(
+        version <= newest.0,
+        "the backup has cluster version {version}, but this release supports versions up to {newest}; use the release that wrote the backup"
     );
     Ok(manifest)
 }

@@ -31,6 +31,9 @@ pub struct Manifest {
     pub shards: u16,
     /// The numbers of the coordinators at that time. The restored cluster must not use them again.
     pub nodes: Vec<u64>,
+    /// The cluster version of the data. `None`: unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version: Option<u32>,
 }
 
 /// Returns the path of a part of a shard.

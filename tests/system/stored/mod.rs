@@ -205,3 +205,19 @@ fn data_folder_of_a_newer_release_is_refused() {
         assert!(message.contains(part), "{message}");
     }
 }
+
+#[test]
+fn backup_of_a_newer_release_is_refused() {
+    let mut site = Site::unpack("0.2.0");
+    let path = site.path("backup/backup.json");
+    let manifest = fs::read_to_string(&path).unwrap();
+    fs::write(path, manifest.replacen('{', "{\"version\": 99,", 1)).unwrap();
+    site.configure("restored", &[]);
+    let output = site.mesond("restore", 2).arg("backup").output().unwrap();
+    assert!(
+        text(&output).contains("cluster version 99"),
+        "{}",
+        text(&output)
+    );
+    assert!(!output.status.success() && !site.path("restored").exists());
+}
