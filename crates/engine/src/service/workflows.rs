@@ -380,8 +380,9 @@ impl Engine {
         };
         let ((from, _), (day_starts, day_ends)) = (span(&request.from)?, span(&request.to)?);
         // A day that has not ended counts until now.
-        let to = if day_starts < day_ends {
-            day_ends.min(self.node.now())
+        let now = self.node.now();
+        let to = if (day_starts..day_ends).contains(&now) {
+            now
         } else {
             day_ends
         };

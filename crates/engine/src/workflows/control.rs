@@ -127,7 +127,7 @@ impl ChangeWorkflow {
                     from.to_rfc3339(),
                     to.to_rfc3339()
                 ),
-                "correct --from and --to",
+                "--from must be before --to, and both must be in the past",
             ));
         }
         let total = timetable.between(from, to).take(MAX_BACKFILL + 1).count();
