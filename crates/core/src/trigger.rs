@@ -1,9 +1,12 @@
 //! Triggers: events that start runs of a registered workflow.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
+
+use crate::units::Timestamp;
 
 /// Maximum number of triggers of a workflow.
 pub const MAX_TRIGGERS: usize = 32;
@@ -56,6 +59,29 @@ impl EndState {
     #[must_use]
     pub fn includes(self, state: &str) -> bool {
         self == Self::Any || self.name() == state
+    }
+}
+
+/// A trigger of a registered workflow, from its deployment or the end of a pause on.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Subscription {
+    pub trigger: Trigger,
+    /// When it began. It counts only for shards without a position, because clocks can differ.
+    pub since: Timestamp,
+    /// The number of the last earlier event, by shard. Needs cluster version 3. Lacks shards that
+    /// were unreachable.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub positions: BTreeMap<u16, u64>,
+}
+
+impl Subscription {
+    /// Returns whether the event with this number in a shard has happened after the beginning.
+    #[must_use]
+    pub fn covers(&self, shard: u16, number: u64, at: Timestamp) -> bool {
+        match self.positions.get(&shard) {
+            Some(position) => number > *position,
+            None => at >= self.since,
+        }
     }
 }
 

@@ -12,6 +12,7 @@ use meson_core::definition::Definition;
 use meson_core::run::{Record, RunEvent, codec};
 use meson_core::sizing::Profile;
 use meson_core::slots::Limit;
+use meson_core::trigger::Subscription;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -24,7 +25,7 @@ use crate::runs::results::StepResult;
 use crate::runs::secrets::{SealedEntry, SecretEntry};
 use crate::runs::signals::{SignalEntry, SignalId, SignalList};
 use crate::workflows::entries::{DefinitionEntry, VersionEntry, WorkflowEntry};
-use crate::workflows::triggers::{Position, TriggerEntry};
+use crate::workflows::triggers::Position;
 
 /// The values of all shards, by shard and key.
 type State = BTreeMap<(u16, Bytes), Bytes>;
@@ -51,7 +52,7 @@ fn tables() -> [(&'static str, Rewrite); 14] {
         table::<WorkflowEntry>(),
         table::<VersionEntry>(),
         table::<DefinitionEntry>(),
-        table::<TriggerEntry>(),
+        table::<Subscription>(),
         table::<Position>(),
         table::<SignalList>(),
         table::<SignalEntry>(),

@@ -53,8 +53,11 @@ impl ShardCall for ReadNews {
     async fn serve(self, leader: Leader) -> Result<NewsPage, EngineError> {
         let until = Instant::now() + self.wait.min(leader.node.timing().long_poll);
         loop {
-            // The position makes sure that a later read returns what this one misses.
-            let reader = Reader::local(&leader.shard).await?;
+            let reader = match self.after {
+                // The position makes sure that a later read returns what this one misses.
+                Some(_) => Reader::local(&leader.shard).await?,
+                None => leader.read().await?,
+            };
             let newest = reader.newest_news()?;
             // After the restore of a backup, the position may be too high.
             let after = self.after.unwrap_or(newest).min(newest);

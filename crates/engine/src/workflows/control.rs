@@ -60,8 +60,7 @@ impl ShardCall for ChangeWorkflow {
                 });
             };
             let before = value.clone();
-            let now = leader.node.now();
-            self.apply(&mut value, now)?;
+            self.apply(&mut value, leader.node.now())?;
             if value == before {
                 return Ok(());
             }
@@ -69,7 +68,15 @@ impl ShardCall for ChangeWorkflow {
             if self.change == WorkflowChange::Resume {
                 // The triggers begin again, so that no leader starts runs for events of the pause.
                 let (node, name, all) = (&leader.node, &self.workflow, &value.automation.triggers);
-                changes.extend(triggers::replace(node, &reader, name, &[], all, now)?);
+                let positions = triggers::positions(&leader, all).await?;
+                changes.extend(triggers::replace(
+                    node,
+                    &reader,
+                    name,
+                    &[],
+                    all,
+                    &positions,
+                )?);
             }
             drop(reader);
             if leader.write(changes).await? {

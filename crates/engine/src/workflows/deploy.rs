@@ -1,5 +1,7 @@
 //! Registers versions of workflows, and deletes workflows.
 
+use std::collections::BTreeMap;
+
 use meson_core::definition::Definition;
 use serde::{Deserialize, Serialize};
 
@@ -42,6 +44,8 @@ impl ShardCall for Deploy {
         let definition: Definition =
             serde_json::from_str(&self.definition).map_err(crate::machine::codec)?;
         let digest = digest_of(self.definition.as_bytes());
+        let after = &definition.automation.triggers;
+        let positions = triggers::positions(&leader, after).await?;
         // The time limit of the call ends this loop.
         loop {
             let reader = leader.read().await?;
@@ -50,9 +54,8 @@ impl ShardCall for Deploy {
             let versions = reader.entries::<VersionEntry>(&prefix, None, MAX_VERSIONS)?;
             let before = stored.as_ref().map(|it| &it.value.automation);
             let before = before.map_or(&[][..], |it| it.triggers.as_slice());
-            let (after, now) = (&definition.automation.triggers, leader.node.now());
             let (node, name) = (&leader.node, &definition.name);
-            let triggers = triggers::replace(node, &reader, name, before, after, now)?;
+            let triggers = triggers::replace(node, &reader, name, before, after, &positions)?;
             drop(reader);
             let same = |known: &&Stored<VersionEntry>| {
                 known.value.digest == digest && known.value.bundle == self.bundle
@@ -160,9 +163,14 @@ impl ShardCall for RemoveWorkflow {
                 return Ok(());
             };
             let before = &stored.value.automation.triggers;
-            let now = leader.node.now();
-            let mut changes =
-                triggers::replace(&leader.node, &reader, &self.workflow, before, &[], now)?;
+            let mut changes = triggers::replace(
+                &leader.node,
+                &reader,
+                &self.workflow,
+                before,
+                &[],
+                &BTreeMap::new(),
+            )?;
             drop(reader);
             changes.extend(versions.iter().flat_map(delete_version));
             changes.push(Change::delete::<WorkflowEntry>(

@@ -7,16 +7,21 @@
 //! One command stores a cause and the position after it. So each cause is stored once, whatever fails.
 //! The id of its run is derived from it.
 
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::future::join_all;
 use meson_consensus::ShardId;
-use meson_core::trigger::Trigger;
+use meson_core::trigger::{Subscription, Trigger};
 use meson_core::units::Timestamp;
+use meson_core::version::ClusterVersion;
 use serde::{Deserialize, Serialize};
 
 use super::causes::Cause;
 use super::entries::WorkflowEntry;
 use super::scheduler::Planned;
 use crate::foundation::error::EngineError;
-use crate::machine::{Change, Entry, News, NewsEvent, Reader};
+use crate::machine::{Change, Entry, News, NewsEvent, Reader, version_of};
 use crate::runs::news::ReadNews;
 use crate::runs::{Leader, Node};
 
@@ -24,16 +29,11 @@ use crate::runs::{Leader, Node};
 const MAX_WORKFLOWS: usize = 10_000;
 /// The position is stored at least after this number of news. After a failure, they are read again.
 const SAVE_EVERY: u64 = 1_000;
+/// How long a new trigger waits for the position of a shard. An election is shorter.
+const POSITION_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// A trigger of a registered workflow. The name is its topic and the workflow ([`entry_name`]).
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct TriggerEntry {
-    trigger: Trigger,
-    /// Earlier events start no runs.
-    since: Timestamp,
-}
-
-impl Entry for TriggerEntry {
+/// The name is the topic of the trigger and the workflow ([`entry_name`]).
+impl Entry for Subscription {
     const TABLE: &'static str = "trigger/";
 }
 
@@ -49,31 +49,50 @@ impl Entry for Position {
     const TABLE: &'static str = "trigger-position/";
 }
 
-/// Returns the changes that replace the triggers of a workflow. New triggers begin now.
+/// Returns the present position in the news of each shard, for these triggers.
+pub(super) async fn positions(
+    leader: &Leader,
+    triggers: &[Trigger],
+) -> Result<BTreeMap<u16, u64>, EngineError> {
+    if triggers.is_empty() || version_of(&leader.shard).await? < ClusterVersion::V3 {
+        return Ok(BTreeMap::new());
+    }
+    let read = leader.node.consensus().shards().iter().map(|shard| async {
+        let (after, wait) = (None, Duration::ZERO);
+        let page = leader
+            .node
+            .call_shard_within(shard, ReadNews { after, wait }, POSITION_TIMEOUT);
+        Some((shard.id().get(), page.await.ok()?.position))
+    });
+    Ok(join_all(read).await.into_iter().flatten().collect())
+}
+
+/// Returns the changes that replace the triggers of a workflow. New triggers begin now, at these [`positions`].
 pub(super) fn replace(
     node: &Node,
     reader: &Reader,
     workflow: &str,
     before: &[Trigger],
     after: &[Trigger],
-    now: Timestamp,
+    positions: &BTreeMap<u16, u64>,
 ) -> Result<Vec<Change>, EngineError> {
     let revision = |name: &str| {
-        let stored = reader.entry::<TriggerEntry>(name)?;
+        let stored = reader.entry::<Subscription>(name)?;
         Ok::<_, EngineError>(stored.map_or(0, |stored| stored.revision))
     };
     let mut changes = Vec::new();
     for trigger in before {
         if after.iter().all(|it| it.topic() != trigger.topic()) {
             let name = entry_name(trigger, workflow);
-            changes.push(Change::delete::<TriggerEntry>(&name, revision(&name)?));
+            changes.push(Change::delete::<Subscription>(&name, revision(&name)?));
         }
     }
     for trigger in after.iter().filter(|it| !before.contains(it)) {
         let name = entry_name(trigger, workflow);
-        let entry = TriggerEntry {
+        let entry = Subscription {
             trigger: trigger.clone(),
-            since: now,
+            since: node.now(),
+            positions: positions.clone(),
         };
         changes.push(Change::put(&name, revision(&name)?, &entry)?);
     }
@@ -109,7 +128,7 @@ impl Planned for Position {
         let mut position = saved;
         loop {
             let reader = Reader::local(&leader.shard).await?;
-            if reader.entries::<TriggerEntry>("", None, 1)?.is_empty() {
+            if reader.entries::<Subscription>("", None, 1)?.is_empty() {
                 return Ok(None);
             }
             drop(reader);
@@ -150,15 +169,16 @@ async fn store_causes(
     // triggers.
     let reader = Reader::local(&leader.shard).await?;
     let mut changes = Vec::new();
-    for entry in reader.entries::<TriggerEntry>(&topic, None, MAX_WORKFLOWS)? {
-        let TriggerEntry { trigger, since } = entry.value;
+    for entry in reader.entries::<Subscription>(&topic, None, MAX_WORKFLOWS)? {
+        let is_covered = entry.value.covers(source.get(), number, news.at);
+        let trigger = entry.value.trigger;
         let workflow = &entry.name[topic.len()..];
         let fits = match &trigger {
             Trigger::After { state: wanted, .. } => wanted.includes(state),
             Trigger::Signal(_) | Trigger::Artifact(_) => true,
         };
         let known = reader.entry::<WorkflowEntry>(workflow)?;
-        if !fits || news.at < since || known.is_none_or(|it| it.value.paused.is_some()) {
+        if !fits || !is_covered || known.is_none_or(|it| it.value.paused.is_some()) {
             continue;
         }
         let name = format!("{workflow}/{source}-{number}");
