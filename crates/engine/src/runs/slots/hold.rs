@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tokio::sync::{Semaphore, oneshot, watch};
+use tokio::sync::{oneshot, watch};
 use tracing::warn;
 
 use super::calls::{ChangeLimit, LimitChange, ReadLimit};
@@ -11,9 +11,7 @@ use super::lines::Place;
 use crate::foundation::layout::ShardKey;
 use crate::runs::Node;
 
-/// Calls of this process that wait for slots. Coordinators can exchange about 1,000 calls at a time.
-static WAITING_CALLS: Semaphore = Semaphore::const_new(256);
-/// How often further requests check whether they have their slots.
+/// How often a request checks whether it has its slots, if too many calls wait.
 const CHECK: Duration = Duration::from_secs(2);
 /// Pause after an error.
 const RETRY: Duration = Duration::from_secs(1);
@@ -119,13 +117,13 @@ async fn join(node: &Node, claim: &Claim) -> bool {
 async fn wait(node: &Node, claim: &Claim, place: &Place<'_>) {
     loop {
         let mut call = ReadLimit::now(&claim.limit);
-        let permit = WAITING_CALLS.try_acquire();
+        let permit = node.lines().waiting_call();
         // After a restart, a request in the line may have slots already. So the first read does not wait.
         if place.knows_limit() {
             call.holder.clone_from(&claim.request.holder);
             match permit {
-                Ok(_) => call.wait = node.timing().long_poll,
-                Err(_) => tokio::time::sleep(CHECK).await,
+                Some(_) => call.wait = node.timing().long_poll,
+                None => tokio::time::sleep(CHECK).await,
             }
         }
         match node.call(&ShardKey::limit(&claim.limit), call).await {

@@ -4,13 +4,27 @@ use std::collections::BTreeMap;
 
 use dashmap::DashMap;
 use meson_core::slots::{Limit, Line, Ticket};
-use tokio::sync::oneshot;
+use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
 
 use super::claim::Claim;
 
+/// Calls of a coordinator that wait for slots. Coordinators can exchange about 1,000 calls at a time.
+const WAITING_CALLS: usize = 256;
+
 /// The lines of this coordinator, by limit. A line exists while it has requests.
-#[derive(Default)]
-pub(crate) struct Lines(DashMap<String, Waiting>);
+pub(crate) struct Lines {
+    by_limit: DashMap<String, Waiting>,
+    calls: Semaphore,
+}
+
+impl Default for Lines {
+    fn default() -> Self {
+        Self {
+            by_limit: DashMap::new(),
+            calls: Semaphore::new(WAITING_CALLS),
+        }
+    }
+}
 
 #[derive(Default)]
 struct Waiting {
@@ -35,11 +49,16 @@ pub(super) struct Place<'l> {
 }
 
 impl Lines {
+    /// Returns the permission for a call that waits. `None`: too many calls wait already.
+    pub(super) fn waiting_call(&self) -> Option<SemaphorePermit<'_>> {
+        self.calls.try_acquire().ok()
+    }
+
     /// Waits until the request is admitted.
     pub(super) async fn enter<'l>(&'l self, claim: &'l Claim) -> Place<'l> {
         let (sender, woken) = oneshot::channel();
         let ticket = {
-            let mut waiting = self.0.entry(claim.limit.clone()).or_default();
+            let mut waiting = self.by_limit.entry(claim.limit.clone()).or_default();
             let (ticket, is_admitted) = waiting.line.enter(&claim.request);
             waiting
                 .asleep
@@ -59,13 +78,13 @@ impl Lines {
 impl Place<'_> {
     /// Returns whether a request of this line has read the stored limit.
     pub(super) fn knows_limit(&self) -> bool {
-        let waiting = self.lines.0.get(self.limit);
+        let waiting = self.lines.by_limit.get(self.limit);
         waiting.is_some_and(|waiting| waiting.line.knows_limit())
     }
 
     /// Admits the requests that the stored limit knows.
     pub(super) fn learn(&self, limit: &Limit) {
-        if let Some(mut waiting) = self.lines.0.get_mut(self.limit) {
+        if let Some(mut waiting) = self.lines.by_limit.get_mut(self.limit) {
             let admitted = waiting.line.learn(limit);
             waiting.wake(&admitted);
         }
@@ -74,7 +93,7 @@ impl Place<'_> {
 
 impl Drop for Place<'_> {
     fn drop(&mut self) {
-        self.lines.0.remove_if_mut(self.limit, |_, waiting| {
+        self.lines.by_limit.remove_if_mut(self.limit, |_, waiting| {
             let admitted = waiting.line.leave(self.ticket);
             waiting.wake(&admitted);
             waiting.asleep.remove(&self.ticket);
