@@ -62,3 +62,9 @@ fn consensus_keeps_commands_with_fresh_seeds() {
 fn clusters_keep_their_promises_with_fresh_seeds() {
     simulate(&["--subject", "cluster", "--seeds", "20"]);
 }
+
+/// These seeds have long queues, upgrades and clocks that jump.
+#[test]
+fn automation_keeps_its_promises() {
+    simulate(&["--subject", "automation", "--first", "1", "--seeds", "8"]);
+}
