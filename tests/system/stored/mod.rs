@@ -1,6 +1,8 @@
 //! The present release continues with the data of each earlier one. `crates/engine/tests/recorded/README.md` describes
 //! the data.
 
+#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
+
 mod checks;
 mod site;
 
