@@ -99,11 +99,7 @@ pub async fn run(plan: &Plan) -> Result<Outcome> {
         workload: workload.clone(),
         recorder: recorder.clone(),
     };
-    // Release 0.1 has no schedules.
-    let has_schedule = plan.scenario != Scenario::Upgrade;
-    if has_schedule {
-        schedule::begin(&http, &directory).await?;
-    }
+    schedule::begin(&http, &directory).await?;
     let load = Load::start(
         &submitter,
         LoadPlan {
@@ -137,7 +133,7 @@ pub async fn run(plan: &Plan) -> Result<Outcome> {
             break;
         }
     }
-    if has_schedule && let Err(error) = schedule::end(&http, &directory).await {
+    if let Err(error) = schedule::end(&http, &directory).await {
         let text = format!("cannot pause the schedule: {error:#}");
         recorder.note(What::NotRecovered { text });
     }
