@@ -212,7 +212,15 @@ async fn data_without_a_reference_is_deleted() {
         later();
         let state = keys(
             &world,
-            &["def/", "bun/", "art/", "entry/result/", "run/", "idle/"],
+            &[
+                "def/",
+                "bun/",
+                "art/",
+                "entry/result/",
+                "entry/result-use/",
+                "run/",
+                "idle/",
+            ],
         )
         .await;
         state.is_empty() && !exists(&model).await

@@ -2,17 +2,20 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use meson_core::definition::{Cache, Definition, Param, ParamType, Step};
 use meson_core::expression::{ArtifactRef, Template};
-use meson_core::units::Bytes;
+use meson_core::units::{Bytes, Timestamp};
+use meson_core::version::ClusterVersion;
 use meson_protocol::api::SubmitRun;
 use serde_json::json;
 
 use crate::flows::{for_each_of, producer, sequence, task, workflow};
+use crate::retention::keys;
 use crate::scripted::{Cluster, Fate};
-use crate::world::{World, request};
+use crate::world::{World, request, until};
 
 /// Each launched task writes its run as its output, and the same artifact.
 fn cluster() -> Arc<Cluster> {
@@ -172,5 +175,59 @@ async fn loop_runs_only_its_new_iterations() {
     let page = world.engine.iterations(&run, "fit", None, 9).await.unwrap();
     let states: Vec<&str> = page.items.iter().map(|it| it.state.as_str()).collect();
     assert_eq!(states, ["memoized", "memoized", "succeeded"]);
+    world.close().await;
+}
+
+#[actix::test]
+async fn unused_results_expire_through_an_index() {
+    const DAY: u64 = 86_400_000;
+    let (dir, cluster) = (tempfile::tempdir().unwrap(), cluster());
+    let day = Arc::new(AtomicU64::new(1_000));
+    let open = async |version| {
+        let day = Arc::clone(&day);
+        let world = World::open_with(dir.path(), &cluster, 1, |options| {
+            options.clock = Arc::new(move || Timestamp(day.load(Ordering::SeqCst) * DAY));
+            options.newest_version = version;
+            options.retention.every = Duration::from_millis(20);
+        });
+        let world = world.await;
+        let has_version = async || world.engine.cluster().version == Some(version.0);
+        until("the cluster version", has_version).await;
+        world
+    };
+    let state = async |world: &World, id: &str| {
+        let definition = workflow(id.split_once('-').unwrap().0, cached("fit"));
+        first_step(world, request(id, &definition)).await.0
+    };
+    let count = async |world: &World, table: &str| keys(world, &[table]).await.len();
+
+    let world = open(ClusterVersion::V2).await;
+    for id in ["unused-1", "used-1"] {
+        state(&world, id).await;
+    }
+    assert_eq!(
+        count(&world, "entry/result-").await,
+        0,
+        "release 0.2 has no index"
+    );
+    world.close().await;
+
+    let world = open(ClusterVersion::V3).await;
+    until("a complete index", async || {
+        count(&world, "entry/result-index/").await == 1
+    })
+    .await;
+    state(&world, "new-1").await;
+    day.fetch_add(50, Ordering::SeqCst);
+    assert_eq!(state(&world, "used-2").await, "memoized");
+    assert_eq!(count(&world, "entry/result-use/").await, 3);
+    day.fetch_add(50, Ordering::SeqCst);
+    until("two deletions", async || {
+        count(&world, "entry/result/").await == 1
+    })
+    .await;
+    assert_eq!(count(&world, "entry/result-use/").await, 1);
+    assert_eq!(state(&world, "used-3").await, "memoized");
+    assert_eq!(state(&world, "unused-2").await, "succeeded");
     world.close().await;
 }

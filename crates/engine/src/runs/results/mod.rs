@@ -1,7 +1,9 @@
 //! Results of steps that later runs reuse.
 //!
 //! A result is stored under its [`ResultKey`]. The shard of a series keeps its results side by side, so
-//! that a search without success can say what has changed.
+//! that a search without success can say what has changed. [`expiry`] deletes unused results.
+
+mod expiry;
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -14,17 +16,16 @@ use meson_core::version::ClusterVersion;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use self::expiry::Edit;
+pub(crate) use self::expiry::delete_unused;
 use super::call::{DONE, Leader, ShardCall};
-use super::node::Node;
 use crate::foundation::error::EngineError;
-use crate::machine::{Change, Entry, RESULTS, Reader, Stored, require};
+use crate::machine::{Entry, RESULTS, Stored, require};
 
 /// Results per series. A new one replaces the one that was not used for the longest time.
 const PER_SERIES: usize = 50;
 /// The time of the last use is stored once in this time.
 const RENEW_AFTER: Duration = Duration::from_secs(86_400);
-/// Results that are read at a time. Each has at most 256 KiB.
-const PAGE: usize = 64;
 
 /// The outputs of a step. The name of the entry is the series and the digest of the key.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -70,23 +71,19 @@ impl ShardCall for PutResult {
             let reader = leader.read().await?;
             let series = format!("{}/", key.series);
             let known = reader.entries::<StepResult>(&series, None, PER_SERIES)?;
-            drop(reader);
+            let mut edit = Edit::new(&leader, reader).await?;
             let same = known.iter().find(|known| known.name == name);
-            let revision = same.map_or(0, |same| same.revision);
-            let mut changes = vec![Change::put(&name, revision, &result)?];
-            if same.is_none() && known.len() == PER_SERIES {
-                let oldest = known.iter().min_by_key(|known| known.value.used_at);
-                changes.extend(oldest.map(delete));
+            edit.put(&name, same, &result)?;
+            let is_full = same.is_none() && known.len() == PER_SERIES;
+            let oldest = known.iter().min_by_key(|known| known.value.used_at);
+            if let Some(oldest) = oldest.filter(|_| is_full) {
+                edit.delete(oldest)?;
             }
-            if leader.write(changes).await? {
+            if edit.commit().await? {
                 return Ok(());
             }
         }
     }
-}
-
-fn delete(result: &Stored<StepResult>) -> Change {
-    Change::delete::<StepResult>(&result.name, result.revision)
 }
 
 /// Searches for the result with this key.
@@ -135,13 +132,17 @@ impl ShardCall for FindResult {
 }
 
 /// Stores that a result was used, so that it is kept.
-async fn renew(leader: &Leader, mut found: Stored<StepResult>) -> Result<(), EngineError> {
+async fn renew(leader: &Leader, found: Stored<StepResult>) -> Result<(), EngineError> {
     let now = leader.node.now();
     if now.since(found.value.used_at) >= RENEW_AFTER {
-        found.value.used_at = now;
+        let renewed = StepResult {
+            used_at: now,
+            ..found.value.clone()
+        };
+        let mut edit = Edit::new(leader, leader.read().await?).await?;
+        edit.put(&found.name, Some(&found), &renewed)?;
         // After a conflict, another call has stored the same.
-        let renewed = Change::put(&found.name, found.revision, &found.value)?;
-        leader.write(vec![renewed]).await?;
+        edit.commit().await?;
     }
     Ok(())
 }
@@ -149,29 +150,4 @@ async fn renew(leader: &Leader, mut found: Stored<StepResult>) -> Result<(), Eng
 /// Returns whether all coordinators can store results. `shard` is the shard of the run.
 pub(crate) async fn are_supported(shard: &Shard) -> bool {
     require(shard, ClusterVersion::V2).await.is_ok()
-}
-
-/// Deletes results of a shard that were not used for as long as artifacts are kept. Does nothing if this
-/// coordinator does not lead it.
-pub(crate) async fn delete_unused(node: &Node, shard: &Shard) -> Result<(), EngineError> {
-    let retention = node.options().retention.artifacts;
-    let (Some(leader), Some(retention)) = (Leader::here(node, shard), retention) else {
-        return Ok(());
-    };
-    let mut after: Option<String> = None;
-    loop {
-        let reader = Reader::local(shard).await?;
-        let page = reader.entries::<StepResult>("", after.as_deref(), PAGE)?;
-        drop(reader);
-        let is_unused = |it: &&Stored<StepResult>| node.now().since(it.value.used_at) >= retention;
-        let unused: Vec<Change> = page.iter().filter(is_unused).map(delete).collect();
-        // After a conflict, one of them is in use again. The next round deletes the others.
-        if !unused.is_empty() {
-            leader.write(unused).await?;
-        }
-        if page.len() < PAGE {
-            return Ok(());
-        }
-        after = page.last().map(|last| last.name.clone());
-    }
 }
