@@ -15,6 +15,7 @@ use meson_core::{
     definition::Automation,
     ids::RunId,
     trigger::{EndState, Trigger},
+    version::ClusterVersion,
 };
 use meson_engine::{Coverage, Engine, Submitter};
 use meson_protocol::api::{RunSummary, SendSignal, StartRun, SubmitRun};
@@ -246,6 +247,11 @@ impl Users {
 
     /// Returns the number of episodes.
     async fn episodes(&self, mut random: StdRng) -> Result<usize> {
+        // In cluster version 2, triggers compare the clocks of coordinators, and lose events if a clock jumps.
+        let is_upgraded = |engine: Engine| async move {
+            (engine.cluster().version >= Some(ClusterVersion::V3.0)).then_some(())
+        };
+        self.get(is_upgraded).await;
         let mut episodes = Vec::new();
         while episodes.is_empty() || !self.faults_are_over.get() {
             episodes.push(self.episode(episodes.len()).await);
