@@ -16,7 +16,7 @@ use tracing::warn;
 use super::actor::{KillStep, StepSeed};
 use crate::foundation::error::ErrorKind;
 use crate::foundation::layout::ShardKey;
-use crate::runs::control::{self, AwaitEnd, ReadSummary, RunEnd};
+use crate::runs::control::{self, AwaitEnd, RunEnd};
 use crate::runs::run::{DescribeAttempt, Report, ReportError};
 use crate::runs::slots::{Claim, Hold};
 use crate::runs::submit::{Submission, child_run_id, submit};
@@ -181,12 +181,9 @@ async fn has_child(seed: &StepSeed) -> bool {
     let Some((run, _)) = submission(seed).await else {
         return true;
     };
-    let key = ShardKey::run(&run);
     loop {
-        let call = ReadSummary { run: run.clone() };
-        match seed.node.call(&key, call).await {
-            Ok(_) => return true,
-            Err(error) if error.kind() == ErrorKind::NotFound => return false,
+        match control::find(&seed.node, &run).await {
+            Ok(found) => return found.is_some(),
             Err(error) => warn!(%run, %error, "cannot find the child run, trying again"),
         }
         tokio::time::sleep(RETRY).await;
