@@ -120,8 +120,12 @@ pub(super) fn open(dir: &Path, options: &Options) -> Result<DataDir, OpenError> 
         snapshots: node.join("snapshots"),
     };
     let version = opened.database.join("version");
-    for part in [&opened.database, &opened.snapshots, &version] {
-        if !part.exists() {
+    for (part, is_there) in [
+        (&opened.database, opened.database.is_dir()),
+        (&opened.snapshots, opened.snapshots.is_dir()),
+        (&version, version.is_file()),
+    ] {
+        if !is_there {
             return Err(OpenError::Damaged {
                 dir: dir.to_owned(),
                 reason: format!("{} is missing", part.display()),
