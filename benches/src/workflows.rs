@@ -50,7 +50,7 @@ fn definition(name: &str, nodes: Vec<Node>) -> Definition {
         name: name.to_owned(),
         doc: String::new(),
         params: Vec::new(),
-        owner: String::new(),
+        owner: "".into(),
         region: String::new(),
         replication: Replication::Regional,
         retention: None,

@@ -43,7 +43,7 @@ pub(crate) fn idle_workflow(name: &str, automation: Automation) -> DeployWorkflo
         name: name.to_owned(),
         doc: String::new(),
         params: Vec::new(),
-        owner: String::new(),
+        owner: "".into(),
         region: String::new(),
         replication: meson_core::definition::Replication::Global,
         retention: None,

@@ -61,7 +61,7 @@ struct Episode {
 
 fn by(owner: &str) -> Submitter {
     Submitter {
-        owner: Some(owner.to_owned()).filter(|it| !it.is_empty()),
+        owner: (!owner.is_empty()).then(|| owner.into()),
         token: None,
     }
 }
@@ -185,7 +185,15 @@ impl Users {
             let values = BTreeMap::new();
             async move {
                 engine
-                    .send_signal(&signal, "", SendSignal { id, values })
+                    .send_signal(
+                        &signal,
+                        "",
+                        SendSignal {
+                            id,
+                            values,
+                            owner: None,
+                        },
+                    )
                     .await
                     .ok()
             }

@@ -361,7 +361,7 @@ impl Simulation {
                         gang,
                         ..Shape::default()
                     },
-                    owner: "ada".to_owned(),
+                    owner: "ada".into(),
                     deadline: None,
                 }
             }

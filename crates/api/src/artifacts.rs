@@ -3,13 +3,17 @@
 use actix_web::HttpResponse;
 use actix_web::http::StatusCode;
 use actix_web::web::{Data, Path, Query};
+use meson_engine::EngineError;
+use meson_protocol::api::ArtifactView;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
+use crate::access::Caller;
 use crate::error::Refusal;
 use crate::options::ApiOptions;
 use crate::runs::coverage;
 use crate::transfers::digest as parse_digest;
+use crate::whose::OwnerQuery;
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -41,20 +45,46 @@ pub(crate) async fn list(
     Ok(HttpResponse::Ok().json(page))
 }
 
+/// Returns the artifact that the caller means. Refuses to guess between owners.
+async fn find(
+    state: &ApiOptions,
+    caller: &Caller,
+    (name, id): (String, String),
+    query: &OwnerQuery,
+) -> Result<ArtifactView, Refusal> {
+    let mut found = state.engine.artifacts_with(&name, &id).await?;
+    query.narrow(caller, &mut found, |it| &it.owner);
+    if found.iter().any(|it| it.owner != found[0].owner) {
+        let owners: Vec<_> = found.iter().map(|it| &it.owner).collect();
+        return Err(Refusal::new(
+            StatusCode::CONFLICT,
+            "several_owners",
+            format!("the owners {owners:?} have an artifact {name} with the id {id:?}"),
+            "choose one with `--owner`, or with the query parameter `owner`",
+        ));
+    }
+    let newest = found.into_iter().next();
+    Ok(newest.ok_or(EngineError::ArtifactNotFound { name, id })?)
+}
+
 pub(crate) async fn show(
     state: Data<ApiOptions>,
+    caller: Caller,
     path: Path<(String, String)>,
+    query: Query<OwnerQuery>,
 ) -> Result<HttpResponse, Refusal> {
-    Ok(HttpResponse::Ok().json(state.engine.artifact(&path.0, &path.1).await?))
+    Ok(HttpResponse::Ok().json(find(&state, &caller, path.into_inner(), &query).await?))
 }
 
 /// Returns the stored content: a file, or a tar archive of a folder. The header `Meson-Kind` is `file` or
 /// `directory`. The client must check the digest in the header `Meson-Digest`.
 pub(crate) async fn content(
     state: Data<ApiOptions>,
+    caller: Caller,
     path: Path<(String, String)>,
+    query: Query<OwnerQuery>,
 ) -> Result<HttpResponse, Refusal> {
-    let artifact = state.engine.artifact(&path.0, &path.1).await?;
+    let artifact = find(&state, &caller, path.into_inner(), &query).await?;
     let digest = artifact
         .digest
         .parse()

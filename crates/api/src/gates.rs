@@ -20,10 +20,9 @@ pub(crate) async fn signal(
     body: Json<SendSignal>,
 ) -> Response {
     let by = caller.token_name().unwrap_or_default();
-    let sent = state
-        .engine
-        .send_signal(&name, by, body.into_inner())
-        .await?;
+    let mut request = body.into_inner();
+    request.owner = Some(caller.owner(request.owner)?);
+    let sent = state.engine.send_signal(&name, by, request).await?;
     Ok(HttpResponse::Ok().json(sent))
 }
 

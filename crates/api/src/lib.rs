@@ -56,6 +56,7 @@ mod tasks;
 mod tests;
 mod tokens;
 mod transfers;
+mod whose;
 mod workflows;
 
 pub use error::ApiError;

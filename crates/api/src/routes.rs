@@ -21,7 +21,8 @@ use crate::error::Refusal;
 use crate::openapi::{BYTES, Body, JSON, Shape};
 use crate::{
     artifacts, bundles, cluster, gates, interface, log_search, logs, openapi, pause, pools,
-    reports, runs, secrets, sign_in, slots, stream, sweeps, tasks, tokens, transfers, workflows,
+    reports, runs, secrets, sign_in, slots, stream, sweeps, tasks, tokens, transfers, whose,
+    workflows,
 };
 
 const PUBLIC: Permission = Permission::Public;
@@ -83,7 +84,7 @@ pub(crate) fn table() -> Vec<Endpoint> {
         get("/v1/workflows/{workflow}/schedule", VIEWER, "List the next times of the schedule", to(workflows::schedule)).query::<workflows::TimesQuery>().returns::<ScheduleTimes>(),
         post("/v1/workflows/{workflow}/backfills", AUTHOR, "Start runs for times of the schedule in the past", to(workflows::start_backfill)).takes::<StartBackfill>().returns::<BackfillStarted>(),
         delete("/v1/workflows/{workflow}/backfills", AUTHOR, "Stop all backfills of a workflow", to(workflows::stop_backfills)).returns::<Empty>(),
-        get("/v1/workflows/{workflow}/profile", VIEWER, "Show requested and used resources of a workflow's steps", to(runs::profile)).returns::<WorkflowProfile>(),
+        get("/v1/workflows/{workflow}/profile", VIEWER, "Show requested and used resources of a workflow's steps", to(runs::profile)).query::<whose::OwnerQuery>().returns::<WorkflowProfile>(),
         post("/v1/signals/{name}", AUTHOR, "Send a signal to waiting steps and triggers", to(gates::signal)).takes::<SendSignal>().returns::<SignalSent>(),
         get("/v1/approvals", VIEWER, "List the steps that wait for a decision", to(gates::approvals)).query::<gates::ApprovalsQuery>().returns::<Page<ApprovalView>>(),
         post("/v1/runs/{run}/steps/{step}/decision", AUTHOR, "Approve or reject a step that waits for a decision", to(gates::decide)).takes::<DecideApproval>().returns::<Empty>(),
@@ -107,8 +108,8 @@ pub(crate) fn table() -> Vec<Endpoint> {
         get("/v1/bundles/{digest}", TASK_OR_VIEWER, "Read the packed files of a workflow", to(bundles::get)).returns_media(BYTES),
         put("/v1/bundles/{digest}", AUTHOR, "Store the packed files of a workflow", to(bundles::put)).takes_media(BYTES).returns_nothing(204),
         get("/v1/artifacts", VIEWER, "List artifacts", to(artifacts::list)).query::<artifacts::ListQuery>().returns::<Page<ArtifactView>>(),
-        get("/v1/artifacts/{name}/{id}", VIEWER, "Show an artifact", to(artifacts::show)).returns::<ArtifactView>(),
-        get("/v1/artifacts/{name}/{id}/content", VIEWER, "Download an artifact", to(artifacts::content)).returns_media(BYTES),
+        get("/v1/artifacts/{name}/{id}", VIEWER, "Show an artifact", to(artifacts::show)).query::<whose::OwnerQuery>().returns::<ArtifactView>(),
+        get("/v1/artifacts/{name}/{id}/content", VIEWER, "Download an artifact", to(artifacts::content)).query::<whose::OwnerQuery>().returns_media(BYTES),
         get("/v1/files/{digest}", VIEWER, "Download a file that an output of a step refers to", to(artifacts::file)).returns_media(BYTES),
         get("/v1/pools", VIEWER, "List pools with their state", to(pools::list)).lists::<PoolView>(),
         post("/v1/pools/{pool}/release", OPERATOR, "Resume launches that the circuit breaker has paused", to(pools::release)).returns::<PoolView>(),

@@ -14,6 +14,7 @@ use crate::access::Caller;
 use crate::access::audit::Created;
 use crate::error::Refusal;
 use crate::options::ApiOptions;
+use crate::whose::OwnerQuery;
 
 type Response = Result<HttpResponse, Refusal>;
 
@@ -166,8 +167,23 @@ pub(crate) async fn delete(state: Data<ApiOptions>, caller: Caller, run: Path<St
     empty()
 }
 
-pub(crate) async fn profile(state: Data<ApiOptions>, workflow: Path<String>) -> Response {
-    Ok(HttpResponse::Ok().json(state.engine.profile(&workflow).await?))
+pub(crate) async fn profile(
+    state: Data<ApiOptions>,
+    caller: Caller,
+    workflow: Path<String>,
+    query: Query<OwnerQuery>,
+) -> Response {
+    let mut found = state.engine.profiles(&workflow).await?;
+    query.narrow(&caller, &mut found, |it| &it.owner);
+    let newest = found
+        .into_iter()
+        .next()
+        .unwrap_or_else(|| meson_protocol::api::WorkflowProfile {
+            workflow: workflow.into_inner(),
+            owner: "".into(),
+            steps: Vec::new(),
+        });
+    Ok(HttpResponse::Ok().json(newest))
 }
 
 #[derive(Deserialize, IntoParams)]

@@ -20,6 +20,7 @@
 //! * [`slots`]: limits that attempts and runs share.
 //! * [`resources`], [`sizing`]: the amounts that a step requests, and how measured usage changes
 //!   them.
+//! * [`owner`]: owners, and what may pass between them.
 //! * [`ids`], [`units`]: types for names, ids, times and sizes.
 //! * [`json`]: stores JSON values in binary messages. [`clock`]: the interface to the wall clock.
 //! * [`version`]: the cluster version, which limits what may be written during an upgrade.
@@ -34,6 +35,7 @@ pub mod expression;
 pub mod ids;
 pub mod json;
 pub mod matching;
+pub mod owner;
 pub mod params;
 pub mod resources;
 pub mod run;

@@ -158,7 +158,7 @@ mod tests {
             name: "w".to_owned(),
             doc: String::new(),
             params: params.collect(),
-            owner: String::new(),
+            owner: "".into(),
             region: String::new(),
             replication: crate::definition::Replication::Regional,
             retention: None,

@@ -6,6 +6,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::owner::Owner;
 use crate::units::Timestamp;
 
 /// Maximum number of triggers of a workflow.
@@ -85,10 +86,21 @@ impl Subscription {
     }
 }
 
+/// The tag with the run, artifact or signal that has started a run.
+pub const CAUSE: &str = "cause";
+/// The tag with the [`Source::depth`] of a run, from 2 on.
+pub const DEPTH: &str = "cause_depth";
+
+/// Returns the [`Source::depth`] of a run with these tags.
+pub fn depth(tags: &BTreeMap<String, String>) -> u32 {
+    let tagged = tags.get(DEPTH).and_then(|depth| depth.parse().ok());
+    tagged.unwrap_or_else(|| tags.contains_key(CAUSE).into())
+}
+
 /// The run that has caused an event.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Source {
-    pub owner: String,
+    pub owner: Owner,
     /// False for runs of files, and for runs that are steps of other runs.
     pub is_registered: bool,
     /// The number of triggered runs in a row, up to this one. 0: no trigger has started it.
@@ -113,8 +125,8 @@ impl Trigger {
     /// A step reads an artifact with the secrets of its workflow, and may unpickle it. So an artifact
     /// counts only if a registered workflow of the same owner has stored it.
     #[must_use]
-    pub fn decide(&self, owner: &str, source: Option<&Source>) -> Verdict {
-        let is_trusted = source.is_some_and(|it| it.is_registered && it.owner == owner);
+    pub fn decide(&self, owner: &Owner, source: Option<&Source>) -> Verdict {
+        let is_trusted = source.is_some_and(|it| it.is_registered && it.owner == *owner);
         match source.map_or(0, |it| it.depth) {
             _ if matches!(self, Self::Artifact(_)) && !is_trusted => Verdict::Ignore,
             MAX_DEPTH.. => Verdict::Circle,

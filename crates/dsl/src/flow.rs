@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use meson_core::definition::{Automation, Items, Join, Replication};
+use meson_core::owner::Owner;
 use meson_core::units::Duration;
 use starlark::codemap::FileSpan;
 
@@ -104,7 +105,7 @@ pub(crate) struct WorkflowDef {
     pub(crate) name: String,
     pub(crate) doc: String,
     pub(crate) params: Vec<Arc<ParamDef>>,
-    pub(crate) owner: String,
+    pub(crate) owner: Owner,
     pub(crate) region: String,
     pub(crate) replication: Replication,
     pub(crate) retention: Option<Duration>,

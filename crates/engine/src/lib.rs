@@ -42,6 +42,7 @@ pub use foundation::options::{EngineLimits, EngineOptions, EngineTiming, Retenti
 pub use foundation::{clock, error, metrics, options};
 pub use machine::ShardMachine;
 pub use runs::attempts::AttemptAccess;
+pub use runs::owners::OwnerChange;
 /// The pure state machine of an attempt, for simulations.
 pub mod step {
     pub use crate::runs::step::{Action, Event, StepState};

@@ -376,7 +376,7 @@ mod tests {
             resources: Resources::DEFAULT,
             revocable: Resources::ZERO,
             ports: Vec::new(),
-            owner: String::new(),
+            owner: "".into(),
             payload: Bytes::new(),
         }
     }

@@ -504,7 +504,7 @@ mod tests {
             resources: Resources::DEFAULT,
             revocable: Resources::ZERO,
             ports: Vec::new(),
-            owner: String::new(),
+            owner: "".into(),
             payload: payload.encode().unwrap().into(),
         };
         let (secret, pod) = objects().attempt(&task, "cpu-1", &class).unwrap();

@@ -8,6 +8,7 @@ use std::str::FromStr;
 
 use clap::{Args, Parser, Subcommand, ValueHint};
 use clap_complete::Shell;
+use meson_core::owner::Owner;
 use meson_protocol::api::{DecideApproval, Role, Verdict};
 
 /// Heading of the options that all commands have.
@@ -194,6 +195,9 @@ pub(crate) enum Command {
     Profile {
         /// Workflow name.
         workflow: String,
+        /// Owner of the runs. Default: an owner of your token, or the one with the newest run.
+        #[arg(long)]
+        owner: Option<Owner>,
     },
     /// Cancel runs and kill their tasks.
     Cancel {
@@ -267,6 +271,9 @@ pub(crate) enum Command {
         /// Values of the signal. JSON values keep their type, everything else is text.
         #[arg(value_name = "NAME=VALUE", value_parser = parameter)]
         values: Vec<(String, String)>,
+        /// Owner that sends the signal. Default: the first owner of your token.
+        #[arg(long)]
+        owner: Option<Owner>,
     },
     /// List the steps that wait for a decision.
     Approvals,
@@ -521,6 +528,9 @@ pub(crate) enum ArtifactCommand {
         name: String,
         /// Artifact id.
         id: String,
+        /// Owner of the artifact, if several owners use this name and id. Default: an owner of your token.
+        #[arg(long)]
+        owner: Option<Owner>,
     },
     /// Download an artifact.
     Fetch {
@@ -528,6 +538,9 @@ pub(crate) enum ArtifactCommand {
         name: String,
         /// Artifact id.
         id: String,
+        /// Owner of the artifact, if several owners use this name and id. Default: an owner of your token.
+        #[arg(long)]
+        owner: Option<Owner>,
         /// File or folder to create. Default: the artifact's name, in the current folder.
         #[arg(long, value_name = "PATH", value_hint = ValueHint::AnyPath)]
         to: Option<PathBuf>,
@@ -622,7 +635,7 @@ pub(crate) struct NewToken {
     /// Owner whose runs an author may submit, cancel and retry. Can be repeated. Runs without an owner get the
     /// first one.
     #[arg(long = "owner", value_name = "OWNER")]
-    pub(crate) owners: Vec<String>,
+    pub(crate) owners: Vec<Owner>,
     /// Lifetime: like `12h` or `90d`, or `never` [default: 90d; 1d with --secret].
     #[arg(long, value_name = "TIME")]
     pub(crate) expires: Option<Lifetime>,
@@ -643,7 +656,7 @@ pub(crate) enum SecretCommand {
         /// Owner of the steps that may use the secret. With "", all steps may. Default: the first owner of
         /// your token, or all steps if it has none.
         #[arg(long)]
-        owner: Option<String>,
+        owner: Option<Owner>,
     },
     /// List secrets, without their values.
     List,

@@ -5,12 +5,13 @@ use std::path::{Path, PathBuf};
 
 use futures::StreamExt;
 use meson_artifacts::BlobRef;
+use meson_core::owner::Owner;
 use meson_protocol::api::{ArtifactView, Page};
 
 use crate::args::ArtifactCommand;
 use crate::client::Client;
 use crate::failure::Failure;
-use crate::paths::valid_name;
+use crate::paths::{owner_query, valid_name};
 use crate::show;
 
 /// Artifacts per request.
@@ -24,11 +25,17 @@ pub(crate) async fn run(
 ) -> Result<(), Failure> {
     match command.unwrap_or(ArtifactCommand::List { name: None }) {
         ArtifactCommand::List { name } => list(client, name, json).await,
-        ArtifactCommand::Show { name, id } => {
-            let artifact: ArtifactView = client.get(&path(&name, &id)?, &[]).await?;
+        ArtifactCommand::Show { name, id, owner } => {
+            let artifact: ArtifactView =
+                client.get(&path(&name, &id)?, &owner_query(owner)).await?;
             show::print(json, &artifact, show::artifact)
         }
-        ArtifactCommand::Fetch { name, id, to } => fetch(client, &name, &id, to).await,
+        ArtifactCommand::Fetch {
+            name,
+            id,
+            owner,
+            to,
+        } => fetch(client, &name, &id, owner, to).await,
     }
 }
 
@@ -63,8 +70,15 @@ fn escape(text: &str) -> String {
 }
 
 /// Downloads an artifact to `to`, or to its name in the current folder, and checks its digest.
-async fn fetch(client: &Client, name: &str, id: &str, to: Option<PathBuf>) -> Result<(), Failure> {
-    let artifact: ArtifactView = client.get(&path(name, id)?, &[]).await?;
+async fn fetch(
+    client: &Client,
+    name: &str,
+    id: &str,
+    owner: Option<Owner>,
+    to: Option<PathBuf>,
+) -> Result<(), Failure> {
+    let query = owner_query(owner);
+    let artifact: ArtifactView = client.get(&path(name, id)?, &query).await?;
     let target = to.unwrap_or_else(|| PathBuf::from(name));
     if target.exists() {
         return Err(Failure::input(format!(
@@ -81,7 +95,7 @@ async fn fetch(client: &Client, name: &str, id: &str, to: Option<PathBuf>) -> Re
     };
     let mut file = tempfile::NamedTempFile::new_in(folder).map_err(local)?;
     let (_, body) = client
-        .bytes(&format!("{}/content", path(name, id)?), &[])
+        .bytes(&format!("{}/content", path(name, id)?), &query)
         .await?;
     let mut body = std::pin::pin!(body);
     while let Some(bytes) = body.next().await {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use comfy_table::Cell;
+use meson_core::owner::Owner;
 use meson_protocol::api::{ApprovalView, DecideApproval, Page, SendSignal, SignalSent};
 use serde_json::Value;
 
@@ -21,6 +22,7 @@ pub(crate) async fn signal(
     client: &Client,
     name: &str,
     values: &[(String, String)],
+    owner: Option<Owner>,
     json: bool,
 ) -> Result<(), Failure> {
     let values: BTreeMap<String, Value> = values
@@ -31,6 +33,7 @@ pub(crate) async fn signal(
         // A repeated request sends no second signal.
         id: Some(format!("{:032x}", rand::random::<u128>())),
         values,
+        owner,
     };
     let path = format!("/v1/signals/{}", valid_name(name)?);
     let sent: SignalSent = client.post(&path, &request).await?;

@@ -194,8 +194,8 @@ async fn run(cli: Cli) -> Result<(), Failure> {
             };
             show::print(json, &explanation, |it| explain::step(it) + &failures)
         }
-        Command::Profile { workflow } => {
-            let profile = profile::fetch(&client()?, &workflow).await?;
+        Command::Profile { workflow, owner } => {
+            let profile = profile::fetch(&client()?, &workflow, owner).await?;
             show::print(json, &profile, profile::table)
         }
         Command::Cancel {
@@ -246,7 +246,11 @@ async fn run(cli: Cli) -> Result<(), Failure> {
             let events = history(&client()?, &run).await?;
             show::print(json, &events, |events| show::history(events))
         }
-        Command::Signal { name, values } => gates::signal(&client()?, &name, &values, json).await,
+        Command::Signal {
+            name,
+            values,
+            owner,
+        } => gates::signal(&client()?, &name, &values, owner, json).await,
         Command::Approvals => gates::list(&client()?, json).await,
         Command::Approve { step, choice } => {
             let request = step.request(Verdict::Approve, choice);

@@ -1,6 +1,7 @@
 //! Parts of URL paths, and folders of the user. Names are checked here, so that a typing mistake does not address another
 //! route.
 
+use meson_core::owner::Owner;
 use std::path::PathBuf;
 
 use crate::failure::Failure;
@@ -35,4 +36,9 @@ pub(crate) fn user_folder(
         Some(folder) => PathBuf::from(folder),
         None => PathBuf::from(get("HOME").unwrap_or_default()).join(default),
     }
+}
+
+/// Returns the query that selects the object of one owner.
+pub(crate) fn owner_query(owner: Option<Owner>) -> Vec<(&'static str, String)> {
+    Vec::from_iter(owner.map(|owner| ("owner", owner.to_string())))
 }

@@ -3,21 +3,26 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use meson_core::owner::Owner;
 use meson_core::units::Bytes;
 use meson_protocol::api::{Amounts, Quantiles, StepProfile, WorkflowProfile};
 
 use crate::client::Client;
 use crate::failure::Failure;
-use crate::paths::valid_name;
+use crate::paths::{owner_query, valid_name};
 use crate::show;
 use crate::usage::seconds;
 
 /// Time limit of [`peak_memory`], which must not delay `mesonctl check` without a cluster.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(1);
 
-pub(crate) async fn fetch(client: &Client, workflow: &str) -> Result<WorkflowProfile, Failure> {
+pub(crate) async fn fetch(
+    client: &Client,
+    workflow: &str,
+    owner: Option<Owner>,
+) -> Result<WorkflowProfile, Failure> {
     let path = format!("/v1/workflows/{}/profile", valid_name(workflow)?);
-    client.get(&path, &[]).await
+    client.get(&path, &owner_query(owner)).await
 }
 
 /// Returns the highest memory usage of each step in recent runs, for the warnings of the compiler. Empty if
@@ -147,6 +152,7 @@ mod tests {
             why: "because".to_owned(),
         };
         let mut profile = WorkflowProfile {
+            owner: Owner::default(),
             workflow: "w".to_owned(),
             steps: vec![step(Some(Amounts {
                 cpus: 0.9,

@@ -152,7 +152,7 @@ fn details(workflow: &WorkflowView) -> String {
         }
     };
     add("about", &workflow.doc);
-    add("owner", &workflow.owner);
+    add("owner", workflow.owner.as_str());
     add("deployed", &workflow.deployed_at);
     if let Some(schedule) = &workflow.schedule {
         add("schedule", &schedule.times);

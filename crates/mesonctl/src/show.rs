@@ -341,15 +341,20 @@ pub(crate) fn artifacts(list: &[ArtifactView]) -> String {
     if list.is_empty() {
         return "no artifacts".to_owned();
     }
-    let mut table = table(&["NAME", "ID", "BYTES", "CREATED BY", "AT"]);
+    let has_owners = list.iter().any(|it| it.owner != list[0].owner);
+    let columns = ["NAME", "ID", "BYTES", "CREATED BY", "AT", "OWNER"];
+    let columns = &columns[..5 + usize::from(has_owners)];
+    let mut table = table(columns);
     for artifact in list {
-        table.add_row([
+        let row = [
             artifact.name.clone(),
             artifact.id.clone(),
             artifact.bytes.to_string(),
             format!("{} in {}", artifact.step, artifact.run),
             artifact.created_at.clone(),
-        ]);
+            artifact.owner.to_string(),
+        ];
+        table.add_row(&row[..columns.len()]);
     }
     table.to_string()
 }

@@ -188,7 +188,7 @@ mod tests {
                 workflow: "report".to_owned(),
                 version: Some(1),
                 run: "report-1".parse().unwrap(),
-                owner: String::new(),
+                owner: "".into(),
                 reason: Some(reason.to_owned()),
                 steps: Vec::new(),
                 started_at: "2026-12-23T05:00:00.000Z".to_owned(),

@@ -11,6 +11,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use hmac::{Hmac, KeyInit, Mac};
 use meson_core::ids::RunId;
+use meson_core::owner::Owner;
 use serde::{Deserialize, Serialize};
 use sha2::Sha256;
 
@@ -38,7 +39,7 @@ pub struct NotifiedRun {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<u32>,
     pub run: RunId,
-    pub owner: String,
+    pub owner: Owner,
     /// Why the run failed or is stuck, or the question of an approval.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
@@ -176,7 +177,7 @@ mod tests {
                 workflow: "report".to_owned(),
                 version: Some(3),
                 run: "report-1".parse().unwrap(),
-                owner: String::new(),
+                owner: "".into(),
                 reason: Some(
                     "step train failed: exit status 1\nTraceback:\n  File \"a.py\"\nKeyError: 'x'\n"
                         .to_owned(),

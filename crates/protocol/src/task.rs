@@ -85,7 +85,7 @@ impl TaskPayload {
                 ports: Vec::new(),
                 timeout: None,
                 deadline: None,
-                owner: String::new(),
+                owner: "".into(),
                 region: String::new(),
                 pool: String::new(),
             },

@@ -30,6 +30,7 @@ use actix_web::web::Data;
 use actix_web::{FromRequest, HttpMessage, HttpRequest};
 use meson_core::definition::{Definition, StepKind};
 use meson_core::ids::TaskId;
+use meson_core::owner::Owner;
 use meson_engine::machine::TokenRecord;
 use meson_engine::{AttemptAccess, Engine, Submitter, TokenError};
 use meson_protocol::api::Role;
@@ -295,7 +296,7 @@ impl Caller {
                 self.check_owner(owner)?;
             }
         }
-        let named = !definition.owner.is_empty();
+        let named = !definition.owner.is_default();
         Ok(Submitter {
             owner: token.owners.first().filter(|_| !named).cloned(),
             token: Some(token.name.clone()),
@@ -320,16 +321,16 @@ impl Caller {
     }
 
     /// Returns the owner of an object that the caller creates. `None`: the first owner of the token.
-    pub(crate) fn owner(&self, chosen: Option<String>) -> Result<String, Refusal> {
+    pub(crate) fn owner(&self, chosen: Option<Owner>) -> Result<Owner, Refusal> {
         match (chosen, self) {
             (Some(owner), _) => self.check_owner(&owner).map(|()| owner),
             (None, Self::Token(token)) => Ok(token.owners.first().cloned().unwrap_or_default()),
-            (None, _) => Ok(String::new()),
+            (None, _) => Ok(Owner::default()),
         }
     }
 
     /// Refuses changes of runs and secrets of an owner that the token does not include.
-    pub(crate) fn check_owner(&self, owner: &str) -> Result<(), Refusal> {
+    pub(crate) fn check_owner(&self, owner: &Owner) -> Result<(), Refusal> {
         match self {
             _ if self.manages_all_owners() => Ok(()),
             Self::Token(token) if token.owners.iter().any(|own| own == owner) => Ok(()),
@@ -354,17 +355,17 @@ impl Caller {
 }
 
 /// Returns the owners in a definition, its steps and its nested workflows.
-fn owners(definition: &Definition) -> Vec<&str> {
-    let mut found = vec![definition.owner.as_str()];
+fn owners(definition: &Definition) -> Vec<&Owner> {
+    let mut found = vec![&definition.owner];
     let mut open = vec![definition];
     while let Some(definition) = open.pop() {
         for (_, step) in definition.steps() {
-            found.push(step.owner.as_str());
+            found.push(&step.owner);
             if let StepKind::Workflow { definition, .. } = &step.kind {
                 open.push(definition);
             }
         }
     }
-    found.retain(|owner| !owner.is_empty());
+    found.retain(|owner| !owner.is_default());
     found
 }

@@ -164,7 +164,7 @@ async fn foreign_web_pages_are_refused_without_tokens() {
 /// Returns a workflow with one step, and their owners.
 pub(super) fn workflow(owner: &str, step: &str) -> SubmitRun {
     let step = Step {
-        owner: step.to_owned(),
+        owner: step.into(),
         ..Step::new("a", StepKind::Noop)
     };
     let definition = Definition {
@@ -172,7 +172,7 @@ pub(super) fn workflow(owner: &str, step: &str) -> SubmitRun {
         name: "w".to_owned(),
         doc: String::new(),
         params: Vec::new(),
-        owner: owner.to_owned(),
+        owner: owner.into(),
         region: String::new(),
         replication: Replication::Regional,
         retention: None,

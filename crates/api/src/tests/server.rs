@@ -99,7 +99,7 @@ impl Server {
         let token = NamedToken::new(name, [role as u8 + 1; 32]).unwrap();
         let request = CreateToken {
             role,
-            owners: vec!["ml".to_owned()],
+            owners: vec!["ml".into()],
             expires_in_s,
             sha256: token.digest(),
         };

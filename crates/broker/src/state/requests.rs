@@ -65,8 +65,8 @@ impl Broker {
         };
         let resources = role.agents.amount_held(agent, &claim.resources);
         known.resources = resources;
-        known.owner.clone_from(&claim.owner);
-        let held = self.held.entry(claim.owner.clone());
+        known.owner = claim.owner.to_string();
+        let held = self.held.entry(known.owner.clone());
         let held = held.or_insert(Resources::ZERO);
         *held = held.plus(&resources);
         role.agents.hold_found(agent, &resources);

@@ -21,6 +21,7 @@ pub use self::notify::NotifyOn;
 use crate::expression::{Expression, Template};
 use crate::ids::NodeId;
 use crate::matching::{Gang, Spread};
+use crate::owner::Owner;
 use crate::resources::Resources;
 use crate::schedule::Schedule;
 use crate::sizing::Auto;
@@ -41,8 +42,8 @@ pub struct Definition {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub params: Vec<Param>,
     /// The owner for quotas and fair shares. Empty: the default owner.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub owner: String,
+    #[serde(default, skip_serializing_if = "Owner::is_default")]
+    pub owner: Owner,
     /// The home region. Empty: the region of the coordinator that accepts the run.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub region: String,
@@ -268,8 +269,8 @@ pub struct Step {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub pool: String,
     /// Empty: the owner of the workflow.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub owner: String,
+    #[serde(default, skip_serializing_if = "Owner::is_default")]
+    pub owner: Owner,
 }
 
 impl Step {
@@ -310,7 +311,7 @@ impl Step {
             deadline: None,
             regions: Vec::new(),
             pool: String::new(),
-            owner: String::new(),
+            owner: "".into(),
         }
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{Command, Step, StepKind};
 use crate::expression::{Reference, Template};
+use crate::owner::Owner;
 
 impl Step {
     /// Returns every template of the step, with the name of its field.
@@ -70,12 +71,8 @@ impl Step {
     }
 
     /// Returns the owner of the step in a run of `owner`.
-    pub fn owner_or<'s>(&'s self, owner: &'s str) -> &'s str {
-        if self.owner.is_empty() {
-            owner
-        } else {
-            &self.owner
-        }
+    pub fn owner_or<'s>(&'s self, owner: &'s Owner) -> &'s Owner {
+        self.owner.or(owner)
     }
 }
 

@@ -15,6 +15,7 @@ use crate::definition::Definition;
 use crate::expression::{Expression, ResolvedText};
 use crate::ids::{Attempt, Instance, TaskId};
 use crate::matching::{Gang, Spread};
+use crate::owner::Owner;
 use crate::resources::Resources;
 use crate::units::{Duration, Timestamp};
 
@@ -119,7 +120,7 @@ pub struct LaunchSpec {
     /// When the step should be finished.
     pub deadline: Option<Timestamp>,
     /// The owner for quotas and fair shares.
-    pub owner: String,
+    pub owner: Owner,
     /// The preferred region. Empty: the region of the run.
     pub region: String,
     /// Empty: the default pool of the region.

@@ -15,6 +15,7 @@ use super::state::{header, status, step_record};
 use crate::definition::{Command, Step, StepKind};
 use crate::expression::{CompiledTemplate, EvalError, Piece, ResolvedText, ShellText, Template};
 use crate::ids::{Attempt, Instance, TaskId};
+use crate::owner::Owner;
 use crate::params;
 use crate::resources::Resources;
 use crate::units::{Duration, Timestamp};
@@ -101,7 +102,7 @@ pub fn launch_spec(
 pub struct Allocation {
     /// The amounts for each task.
     pub resources: Resources,
-    pub owner: String,
+    pub owner: Owner,
     /// Maximum duration, if known.
     pub lasts: Option<Duration>,
     /// When the step should be finished.
@@ -133,7 +134,7 @@ fn allocation_of(
     let owner = step.owner_or(&header.owner);
     Allocation {
         resources: sized(&step.resources, record),
-        owner: owner.to_owned(),
+        owner: owner.clone(),
         lasts: step.timeout,
         deadline: step.deadline.map(|deadline| {
             status

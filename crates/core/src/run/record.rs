@@ -15,6 +15,7 @@ use super::reuse::Reuse;
 use super::selection::Selection;
 use crate::definition::Definition;
 use crate::ids::{Attempt, Instance, NodeId, RunId};
+use crate::owner::Owner;
 use crate::sizing::{Samples, SizedRequest, Usage, UsageSummary};
 use crate::units::{Duration, Timestamp};
 
@@ -54,7 +55,7 @@ pub struct RunHeader {
     #[serde(with = "crate::json")]
     pub params: BTreeMap<String, Value>,
     /// The owner for steps that have none.
-    pub owner: String,
+    pub owner: Owner,
     /// Run steps even if their artifacts exist.
     pub force: bool,
     /// When the run was accepted.
@@ -125,6 +126,11 @@ impl RunHeader {
             breakpoints: Vec::new(),
             dates_children: false,
         }
+    }
+
+    /// Returns the [depth](crate::trigger::Source::depth) of the run. `None`: it is not of a registered workflow.
+    pub fn depth(&self) -> Option<u32> {
+        self.version.map(|_| crate::trigger::depth(&self.tags))
     }
 
     /// Returns the time that is a part of the ids of child runs.

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::samples::{MeasuredEnd, Samples};
 use super::usage::Usage;
 use super::{MIN_SAMPLES, add_percent, next_mem, round_up};
+use crate::owner::Owner;
 use crate::resources::MilliCpus;
 use crate::units::{Bytes, Timestamp};
 
@@ -33,6 +34,9 @@ pub struct Profile {
     pub asked_cpus: MilliCpus,
     pub asked_mem: Bytes,
     pub last_at: Timestamp,
+    /// The owner of the runs. `None`: before cluster version 3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub owner: Option<Owner>,
 }
 
 impl Profile {

@@ -171,7 +171,7 @@ impl Flow {
                 param("items", ParamType::List, json!(["a", "b", "c"])),
                 param("cohort", ParamType::String, json!("2026-11")),
             ],
-            owner: "team".to_owned(),
+            owner: "team".into(),
             region: String::new(),
             replication: Replication::Regional,
             retention: None,

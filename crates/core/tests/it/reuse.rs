@@ -113,7 +113,7 @@ fn results_are_not_shared_between_owners() {
             .produces("model", "m-1")
             .with(|step| step.produces[0].shared = shared)
     };
-    let owner = |header: &mut RunHeader| header.owner = "other".to_owned();
+    let owner = |header: &mut RunHeader| header.owner = "other".into();
     let workflow = |header: &mut RunHeader| header.workflow = "other".to_owned();
     for (flow, across_workflows) in [
         (cached("a"), false),

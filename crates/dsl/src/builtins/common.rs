@@ -165,7 +165,7 @@ pub(super) fn step(
         deadline: positive_duration(&args, "deadline")?,
         regions,
         pool,
-        owner: args.string("owner")?.unwrap_or_default(),
+        owner: args.string("owner")?.unwrap_or_default().into(),
     };
     let files = session.named.take();
     let extras = Extras {

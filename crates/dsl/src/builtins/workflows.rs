@@ -220,7 +220,7 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
             name,
             doc: args.string("doc")?.unwrap_or_default(),
             params,
-            owner: args.string("owner")?.unwrap_or_default(),
+            owner: args.string("owner")?.unwrap_or_default().into(),
             region: args.string("region")?.unwrap_or_default(),
             replication,
             retention: args.parsed("retention")?,

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use meson_consensus::{NodeId, ProposeError, Shard, Term};
 use meson_core::expression::ArtifactRef;
 use meson_core::ids::{RunId, TaskId};
+use meson_core::owner::Owner;
 use meson_core::run::RunHeader;
 use meson_core::run::codec::{self, CodecError};
 use meson_core::units::Timestamp;
@@ -45,7 +46,33 @@ pub struct ArtifactEntry {
     pub announced: bool,
     /// The owner of the run. `None`: it was stored before cluster version 3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub owner: Option<String>,
+    pub owner: Option<Owner>,
+    /// The [depth](meson_core::trigger::Source::depth) of the run. `None`: it is not of a registered workflow.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub depth: Option<u32>,
+}
+
+impl ArtifactEntry {
+    /// Returns a value that is greater for newer artifacts. If two have the same time, the task id decides. So the
+    /// result does not depend on the order of their arrival.
+    pub(crate) fn recency(&self) -> (Timestamp, &TaskId) {
+        (self.created_at, &self.task)
+    }
+
+    /// Returns whether both artifacts have the same name and id.
+    pub(crate) fn has_id_of(&self, other: &Self) -> bool {
+        self.name == other.name && self.id == other.id
+    }
+}
+
+/// The owner for an artifact without one.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OwnedArtifact {
+    pub name: String,
+    pub id: String,
+    /// If another attempt has stored the artifact in the meantime, nothing is changed.
+    pub task: TaskId,
+    pub owner: Owner,
 }
 
 /// Why and since when a run is stuck.
@@ -82,9 +109,22 @@ pub enum Deletion {
         name: String,
         id: String,
         created_at: Timestamp,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        owner: Option<Owner>,
     },
+    /// All profiles that were last used on an earlier day.
+    Profiles { before: Timestamp },
     /// A definition or bundle that is marked as idle, with its mark. For a blob, only the mark.
     Idle { digest: String },
+}
+
+impl Deletion {
+    fn needs_version_3(&self) -> bool {
+        matches!(
+            self,
+            Self::Artifact { owner: Some(_), .. } | Self::Profiles { .. }
+        )
+    }
 }
 
 /// The result of a [`Deletion`].
@@ -121,6 +161,10 @@ pub enum Command {
     },
     /// Registers an artifact, unless a newer one with the same id exists.
     PutArtifact(Box<ArtifactEntry>),
+    /// Gives artifacts from before cluster version 3 their owners.
+    AssignArtifacts {
+        items: Vec<OwnedArtifact>,
+    },
     /// Stores a piece of a bundle. The last piece completes the bundle, if its digest is correct.
     PutBundlePiece {
         digest: String,
@@ -188,6 +232,8 @@ impl Command {
         match self {
             Self::CreateRun { header, .. } if header.dates_children => ClusterVersion::V3,
             Self::PutArtifact(entry) if entry.owner.is_some() => ClusterVersion::V3,
+            Self::AssignArtifacts { .. } => ClusterVersion::V3,
+            Self::Delete { items, .. } if items.iter().any(Deletion::needs_version_3) => ClusterVersion::V3,
             Self::CreateRun {
                 header, indexed, ..
             } if *indexed || header.needs_version_2() => ClusterVersion::V2,

@@ -17,10 +17,10 @@ use meson_core::ids::RunId;
 use meson_core::run::{RecordKey, RunState};
 use meson_core::units::Timestamp;
 
-use super::Fault;
 use super::command::{ArtifactEntry, Deleted, Deletion, Response, decode};
 use super::keys::{self, RunKeys};
 use super::runs::{read_header, read_status};
+use super::{Fault, profiles};
 
 /// Deletes at most `budget` keys, and a few more in the indexes.
 pub(super) fn delete(
@@ -39,10 +39,12 @@ pub(super) fn delete(
                 name,
                 id,
                 created_at,
+                owner,
             } => {
                 budget -= 1;
-                delete_artifact(tx, &keys::artifact(name, id), *created_at)?
+                delete_artifact(tx, &keys::artifact(name, id, owner.as_ref()), *created_at)?
             }
+            Deletion::Profiles { before } => profiles::delete_unused(tx, *before, &mut budget),
             Deletion::Idle { digest } => delete_idle(tx, digest, &mut budget),
         });
     }

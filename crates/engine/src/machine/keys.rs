@@ -12,7 +12,7 @@
 //! | `end/` !ended id | ended runs, the latest first; the retention, if the workflow sets one |
 //! | `gone/` id | a deleted run with remaining keys; the next key to delete |
 //! | `idle/` digest | since when a definition, bundle or blob has no reference (milliseconds) |
-//! | `art/` name `\0` id | the newest [`ArtifactEntry`](super::ArtifactEntry) |
+//! | `art/` name `\0` id `\0` owner | the newest [`ArtifactEntry`](super::ArtifactEntry) |
 //! | `bun/` digest `\0m` | [`BundleMeta`](super::BundleMeta) |
 //! | `bun/` digest `\0c` index | a piece of the bundle |
 //! | `pool/` name | the framework id of the pool |
@@ -24,7 +24,11 @@
 //! | `news` | the number of the newest item of the [news](super::news), 8 bytes |
 //! | `news/` number | a [`News`](super::News) |
 //! | `flow/` workflow `\0` !created id | empty; the runs of a workflow, the newest first |
-//! | `prof/` workflow `\0` step | the [`Profile`](meson_core::sizing::Profile) of a step in this shard's runs |
+//! | `usage/` workflow `\0` owner step | the [`Profile`](meson_core::sizing::Profile) of a step in this shard's runs |
+//! | `usage-day/` day key | empty; the keys of all profiles, by the day of their last use |
+//!
+//! An owner is its [`Owner::key`]. Before cluster version 3, the key of an artifact ends after its id, and that of a
+//! profile is `prof/` workflow `\0` step.
 //!
 //! Numbers are big-endian, so keys are sorted by number. `!` means the complement of a number, so
 //! that the newest entry is first. Ids contain no zero byte, so the keys of one run are never a
@@ -34,6 +38,7 @@
 
 use meson_consensus::NodeId;
 use meson_core::ids::RunId;
+use meson_core::owner::Owner;
 use meson_core::run::RecordKey;
 use meson_core::units::Timestamp;
 
@@ -56,6 +61,8 @@ pub(crate) const ENTRIES: &[u8] = b"entry/";
 pub(crate) const REVISION: &[u8] = b"revision";
 pub(crate) const NEWEST_NEWS: &[u8] = b"news";
 pub(crate) const NEWS: &[u8] = b"news/";
+pub(crate) const OWNERLESS_PROFILES: &[u8] = b"prof/";
+pub(crate) const PROFILE_USES: &[u8] = b"usage-day/";
 
 /// Keys that change when a run is created, ends, continues or gets stuck, and when a registered
 /// workflow changes. The event stream follows them. So a new state of runs must change one of them.
@@ -201,8 +208,10 @@ pub(crate) fn read_run(key: &[u8]) -> Option<RunId> {
     std::str::from_utf8(key.get(4..)?).ok()?.parse().ok()
 }
 
-pub(crate) fn artifact(name: &str, id: &str) -> Vec<u8> {
-    [ARTIFACTS, name.as_bytes(), &[0], id.as_bytes()].concat()
+/// Without an owner, the key is also the common prefix of the artifacts of all owners.
+pub(crate) fn artifact(name: &str, id: &str, owner: Option<&Owner>) -> Vec<u8> {
+    let owner = owner.map_or_else(String::new, |owner| format!("\0{}", owner.key()));
+    [&artifacts_named(name), id.as_bytes(), owner.as_bytes()].concat()
 }
 
 /// The common prefix of all artifacts with this name.
@@ -222,13 +231,27 @@ pub(crate) fn bundle_pieces(digest: &str) -> Vec<u8> {
     [b"bun/", digest.as_bytes(), b"\0c"].concat()
 }
 
-pub(crate) fn profile(workflow: &str, step: &str) -> Vec<u8> {
-    [&profiles(workflow)[..], step.as_bytes()].concat()
+pub(crate) fn profile(workflow: &str, owner: Option<&Owner>, step: &str) -> Vec<u8> {
+    match owner {
+        Some(owner) => [&profiles(workflow), owner.key().as_bytes(), step.as_bytes()].concat(),
+        None => [
+            OWNERLESS_PROFILES,
+            workflow.as_bytes(),
+            &[0],
+            step.as_bytes(),
+        ]
+        .concat(),
+    }
 }
 
-/// The common prefix of the profiles of a workflow.
+/// The common prefix of the profiles of a workflow that have an owner.
 pub(crate) fn profiles(workflow: &str) -> Vec<u8> {
-    [b"prof/", workflow.as_bytes(), &[0]].concat()
+    [b"usage/", workflow.as_bytes(), &[0]].concat()
+}
+
+/// The entry in the index for the profile with this key.
+pub(crate) fn profile_use(at: Timestamp, profile: &[u8]) -> Vec<u8> {
+    [PROFILE_USES, &(at.0 / 86_400_000).to_be_bytes(), profile].concat()
 }
 
 pub(crate) fn node(node: NodeId) -> Vec<u8> {

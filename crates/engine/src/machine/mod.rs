@@ -54,6 +54,8 @@ mod delete_tests;
 mod digests;
 pub(crate) mod keys;
 mod news;
+#[cfg(test)]
+mod owner_tests;
 mod positional;
 mod profiles;
 mod read;
@@ -74,7 +76,9 @@ use meson_core::version::ClusterVersion;
 
 use self::command::encode;
 pub(crate) use self::command::propose;
-pub use self::command::{ArtifactEntry, BundleMeta, Command, Deleted, Deletion, Response, Stuck};
+pub use self::command::{
+    ArtifactEntry, BundleMeta, Command, Deleted, Deletion, OwnedArtifact, Response, Stuck,
+};
 pub(crate) use self::definitions::to_bytes;
 pub use self::definitions::{Definitions, digest_of};
 pub(crate) use self::digests::{DigestPage, RESULTS};
@@ -181,6 +185,7 @@ fn apply(command: Command, tx: &mut Transaction<'_>) -> Result<Response, Fault> 
             events,
         } => runs::append(tx, &run, first_seq, at, &events),
         Command::PutArtifact(entry) => stores::put_artifact(tx, &entry),
+        Command::AssignArtifacts { items } => stores::assign_artifacts(tx, items),
         Command::PutBundlePiece {
             digest,
             bytes,

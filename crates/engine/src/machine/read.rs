@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use meson_consensus::{Consistency, LogIndex, NodeId, ReadError, Shard, ShardId, View};
 use meson_core::ids::RunId;
+use meson_core::owner::Owner;
 use meson_core::run::{
     MemoryRecords, Plan, Record, RecordKey, Records, RunEvent, RunHeader, RunStatus, Scan,
 };
@@ -400,21 +401,31 @@ impl Reader {
             .is_some())
     }
 
-    pub(crate) fn artifact(
+    /// Returns the artifact of each owner with this name and id, the newest first.
+    pub(crate) fn artifacts_with(
         &self,
         name: &str,
         id: &str,
-    ) -> Result<Option<ArtifactEntry>, EngineError> {
-        let stored = self
-            .view
-            .get(&keys::artifact(name, id))
-            .map_err(read_error)?;
-        stored
-            .map(|bytes| decode(&bytes).map_err(codec))
-            .transpose()
+    ) -> Result<Vec<ArtifactEntry>, EngineError> {
+        let key = keys::artifact(name, id, None);
+        let ownerless = self.view.get(&key).map_err(read_error)?;
+        let owned = self.view.scan(&[&key[..], &[0]].concat(), None, usize::MAX);
+        let owned = owned
+            .map_err(read_error)?
+            .into_iter()
+            .map(|(_, value)| value);
+        let found = owned
+            .chain(ownerless)
+            .map(|value| decode(&value).map_err(codec));
+        let mut found: Vec<ArtifactEntry> = found.collect::<Result<_, _>>()?;
+        // An id can contain a zero byte.
+        found.retain(|entry| entry.id == id);
+        found.sort_by(|a, b| b.recency().cmp(&a.recency()));
+        Ok(found)
     }
 
-    /// Returns artifacts after this name and id, sorted by name and id.
+    /// Returns artifacts after this name and id, sorted by name and id. After `limit` of them, returns only those
+    /// with the name and id of the last one.
     pub(crate) fn artifacts(
         &self,
         name: Option<&str>,
@@ -422,14 +433,16 @@ impl Reader {
         limit: usize,
     ) -> Result<Vec<ArtifactEntry>, EngineError> {
         let prefix = name.map_or_else(|| keys::ARTIFACTS.to_vec(), keys::artifacts_named);
-        let from = after.map(|(name, id)| [&keys::artifact(name, id)[..], &[0]].concat());
-        let page = self
-            .view
-            .scan(&prefix, from.as_deref(), limit)
-            .map_err(read_error)?;
-        page.iter()
-            .map(|(_, value)| decode(value).map_err(codec))
-            .collect()
+        let from = after.map(|(name, id)| [&keys::artifact(name, id, None)[..], &[1]].concat());
+        let mut page: Vec<ArtifactEntry> = Vec::new();
+        for item in self.view.iter(&prefix, from.as_deref()) {
+            let entry: ArtifactEntry = decode(&item.map_err(read_error)?.1).map_err(codec)?;
+            if page.len() >= limit && page.last().is_none_or(|last| !last.has_id_of(&entry)) {
+                break;
+            }
+            page.push(entry);
+        }
+        Ok(page)
     }
 
     /// Returns the bytes of a bundle. `None`: it does not exist or is incomplete.
@@ -452,19 +465,40 @@ impl Reader {
         Ok(Some(bytes.freeze()))
     }
 
-    /// Returns the resource usage of a workflow's steps in this shard's runs.
-    pub(crate) fn profiles(&self, workflow: &str) -> Result<Vec<(String, Profile)>, EngineError> {
-        let prefix = keys::profiles(workflow);
-        let page = self
+    /// Returns the resource usage of a workflow's steps in this shard's runs. `owner` leaves out other owners.
+    pub(crate) fn profiles(
+        &self,
+        workflow: &str,
+        owner: Option<&Owner>,
+    ) -> Result<Vec<(String, Profile)>, EngineError> {
+        let owned = owner.map_or_else(
+            || keys::profiles(workflow),
+            |_| keys::profile(workflow, owner, ""),
+        );
+        let mut found = Vec::new();
+        for prefix in [owned, keys::profile(workflow, None, "")] {
+            for (key, value) in self
+                .view
+                .scan(&prefix, None, PROFILES)
+                .map_err(read_error)?
+            {
+                let profile: Profile = decode(&value).map_err(codec)?;
+                let step = &key[keys::profile(workflow, profile.owner.as_ref(), "").len()..];
+                found.push((String::from_utf8_lossy(step).into_owned(), profile));
+            }
+        }
+        Ok(found)
+    }
+
+    /// Returns whether a profile was last used on an earlier day.
+    pub(crate) fn has_profiles_before(&self, time: Timestamp) -> Result<bool, EngineError> {
+        let oldest = self
             .view
-            .scan(&prefix, None, PROFILES)
+            .scan(keys::PROFILE_USES, None, 1)
             .map_err(read_error)?;
-        page.iter()
-            .map(|(key, value)| {
-                let step = String::from_utf8_lossy(&key[prefix.len()..]).into_owned();
-                Ok((step, decode(value).map_err(codec)?))
-            })
-            .collect()
+        Ok(oldest
+            .first()
+            .is_some_and(|(key, _)| *key < keys::profile_use(time, b"")))
     }
 
     /// Returns the objects that have changed after a position, and the position after these changes.

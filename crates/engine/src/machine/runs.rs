@@ -163,9 +163,7 @@ pub(super) fn append(
         Some(read_header(tx, &keys)?)
     };
     let profiles = match &header {
-        Some(header) if !measured.is_empty() => {
-            profiles::updates(tx, &header.workflow, at, &measured)?
-        }
+        Some(header) if !measured.is_empty() => profiles::updates(tx, header, at, &measured)?,
         _ => Vec::new(),
     };
     let changes = changes
@@ -179,8 +177,11 @@ pub(super) fn append(
             None => tx.delete(keys.record(&key)),
         }
     }
-    for (key, profile) in profiles {
-        tx.put(key, profile);
+    for (key, value) in profiles {
+        match value {
+            Some(value) => tx.put(key, value),
+            None => tx.delete(key),
+        }
     }
     let mut seq = last;
     for event in events {

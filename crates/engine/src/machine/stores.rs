@@ -5,34 +5,66 @@ use meson_consensus::{NodeId, Transaction};
 use sha2::{Digest, Sha256};
 
 use super::Fault;
-use super::command::{ArtifactEntry, BundleMeta, Response, decode, encode};
+use super::command::{ArtifactEntry, BundleMeta, OwnedArtifact, Response, decode, encode};
 use super::{keys, news};
 
 /// Must be higher than the number of pieces of the largest bundle.
 const MAX_PIECES: u32 = 4_096;
 
-/// Registers an artifact, unless a newer one with the same id exists.
+/// Registers an artifact, unless its owner has a newer one with the same id. Also replaces one without an owner.
 pub(super) fn put_artifact(
     tx: &mut Transaction<'_>,
     entry: &ArtifactEntry,
 ) -> Result<Response, Fault> {
-    let key = keys::artifact(&entry.name, &entry.id);
-    let mut is_new = true;
-    if let Some(stored) = tx.get(&key) {
-        let stored: ArtifactEntry = decode(&stored)?;
-        // If two artifacts have the same time, the task id decides. So the result does not depend
-        // on their order.
-        if (stored.created_at, &stored.task) >= (entry.created_at, &entry.task) {
-            return Ok(Response::Done);
-        }
-        // After a failure, an attempt registers its artifact again.
-        is_new = stored.task != entry.task;
+    let key = keys::artifact(&entry.name, &entry.id, entry.owner.as_ref());
+    let ownerless = keys::artifact(&entry.name, &entry.id, None);
+    let (own, old) = (read_artifact(tx, &key)?, read_artifact(tx, &ownerless)?);
+    if own
+        .as_ref()
+        .is_some_and(|own| own.recency() >= entry.recency())
+    {
+        return Ok(Response::Done);
     }
-    tx.put(key, encode(entry)?);
+    let value = encode(entry)?;
+    if key != ownerless
+        && old
+            .as_ref()
+            .is_some_and(|old| old.recency() <= entry.recency())
+    {
+        tx.delete(ownerless);
+    }
+    tx.put(key, value);
+    // After a failure, an attempt registers its artifact again.
+    let is_new = own.iter().chain(&old).all(|it| it.task != entry.task);
     if entry.announced && is_new {
         news::artifact_stored(tx, entry);
     }
     Ok(Response::Done)
+}
+
+/// Moves artifacts without an owner to the keys of their owners.
+pub(super) fn assign_artifacts(
+    tx: &mut Transaction<'_>,
+    items: Vec<OwnedArtifact>,
+) -> Result<Response, Fault> {
+    for item in items {
+        let ownerless = keys::artifact(&item.name, &item.id, None);
+        let key = keys::artifact(&item.name, &item.id, Some(&item.owner));
+        let Some(mut entry) = read_artifact(tx, &ownerless)?.filter(|it| it.task == item.task)
+        else {
+            continue;
+        };
+        entry.owner = Some(item.owner);
+        if read_artifact(tx, &key)?.is_none_or(|own| own.recency() < entry.recency()) {
+            tx.put(key, encode(&entry)?);
+        }
+        tx.delete(ownerless);
+    }
+    Ok(Response::Done)
+}
+
+fn read_artifact(tx: &Transaction<'_>, key: &[u8]) -> Result<Option<ArtifactEntry>, Fault> {
+    Ok(tx.get(key).map(|bytes| decode(&bytes)).transpose()?)
 }
 
 pub(super) fn put_bundle_piece(

@@ -29,14 +29,14 @@ pub(super) async fn reader(shard: &Shard) -> Reader {
     Reader::latest(shard).await.unwrap()
 }
 
-fn header(id: &str, at: u64) -> Box<RunHeader> {
+pub(super) fn header(id: &str, at: u64) -> Box<RunHeader> {
     Box::new(RunHeader {
         id: id.parse().unwrap(),
         workflow: "w".to_owned(),
         definition: "sha256:00".to_owned(),
         bundle: None,
         params: BTreeMap::new(),
-        owner: String::new(),
+        owner: "".into(),
         force: false,
         created_at: Timestamp(at),
         parent: None,
@@ -213,6 +213,7 @@ async fn newest_artifact_is_kept_in_any_order() {
             created_at: Timestamp(at),
             announced: true,
             owner: None,
+            depth: None,
         }))
     };
     for command in [entry(2, "new"), entry(1, "old")] {
@@ -222,7 +223,10 @@ async fn newest_artifact_is_kept_in_any_order() {
         );
     }
     let read = reader(&shard).await;
-    let found = read.artifact("model", "global/2026").unwrap().unwrap();
+    let found = read
+        .artifacts_with("model", "global/2026")
+        .unwrap()
+        .remove(0);
     assert_eq!(found.blob.digest, "new");
     assert_eq!(
         read.artifacts(Some("mode"), None, 9).unwrap().len(),
@@ -320,7 +324,7 @@ async fn state_of_a_later_cluster_version_is_refused() {
     node.shutdown().await;
 }
 
-fn measured(node: u32, step: &str, mib: u64) -> RunEvent {
+pub(super) fn measured(node: u32, step: &str, mib: u64) -> RunEvent {
     RunEvent::AttemptMeasured {
         instance: Instance {
             node: meson_core::ids::NodeId(node),
@@ -367,7 +371,7 @@ async fn step_profiles_cover_all_runs_of_a_workflow() {
             Response::OutOfSequence { .. }
         ));
     }
-    let profiles = reader(&shard).await.profiles("w").unwrap();
+    let profiles = reader(&shard).await.profiles("w", None).unwrap();
     let steps: Vec<&str> = profiles.iter().map(|(step, _)| step.as_str()).collect();
     assert_eq!(steps, ["check", "train"]);
     let train = profiles[1].1.samples();
@@ -377,6 +381,12 @@ async fn step_profiles_cover_all_runs_of_a_workflow() {
         (100 << 20, 200 << 20)
     );
     assert_eq!(profiles[1].1.last_at, Timestamp(9));
-    assert!(reader(&shard).await.profiles("other").unwrap().is_empty());
+    assert!(
+        reader(&shard)
+            .await
+            .profiles("other", None)
+            .unwrap()
+            .is_empty()
+    );
     node.shutdown().await;
 }

@@ -1,6 +1,7 @@
 //! Stores tokens of the HTTP API. Only their digests are stored.
 
 use meson_consensus::Transaction;
+use meson_core::owner::Owner;
 use meson_core::units::{Duration, Timestamp};
 use meson_protocol::api::Role;
 use serde::{Deserialize, Serialize};
@@ -20,7 +21,7 @@ pub struct TokenRecord {
     pub name: String,
     pub role: Role,
     /// The token may submit and change runs of these owners.
-    pub owners: Vec<String>,
+    pub owners: Vec<Owner>,
     /// SHA-256 of the token. `None`: the token was created offline and is revoked.
     pub digest: Option<String>,
     /// When it was created or revoked.

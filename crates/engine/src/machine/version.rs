@@ -8,7 +8,7 @@ use meson_consensus::{CannotApply, Consistency, Shard, Term, Transaction};
 use meson_core::version::ClusterVersion;
 
 use super::command::{Command, Response, propose};
-use super::{Fault, keys};
+use super::{Fault, keys, profiles};
 use crate::foundation::error::EngineError;
 
 pub(crate) const RELEASE: &str = env!("CARGO_PKG_VERSION");
@@ -18,10 +18,18 @@ pub(super) fn raise(tx: &mut Transaction<'_>, to: ClusterVersion) -> Result<Resp
     if to > ClusterVersion::NEWEST {
         return Err(Fault::Unreadable(unknown(to)));
     }
-    if stored(tx.get(keys::VERSION).as_deref()).is_none_or(|now| now < to) {
+    if to >= ClusterVersion::V3 {
+        profiles::assign_owners(tx)?;
+    }
+    if !has(tx, to) {
         tx.put(keys::VERSION, to.0.to_be_bytes().to_vec());
     }
     Ok(Response::Done)
+}
+
+/// Returns whether the state has at least this version.
+pub(super) fn has(tx: &Transaction<'_>, version: ClusterVersion) -> bool {
+    stored(tx.get(keys::VERSION).as_deref()) >= Some(version)
 }
 
 /// Fails if this release does not support the cluster version in the state.

@@ -4,6 +4,7 @@
 //!   every few minutes, for each shard led here:
 //!     [`runs`]    index of ended runs ──► Delete command ──► logs in the store ──► mark of the deletion
 //!     [`sweep`]   skips the parts of this index without expired runs
+//!     [`owners`]  once after the upgrade: artifacts get their owners
 //!   once a day, on the leader of the first shard:
 //!     [`search`]  digests in all shards ──► unused definitions, bundles, blobs and artifacts
 //!   after the end of an attempt:
@@ -18,6 +19,7 @@
 //! May import all layers except [`service`](crate::service).
 
 mod logs;
+mod owners;
 mod runs;
 mod search;
 mod sweep;
@@ -36,9 +38,10 @@ use self::runs::LastSweep;
 pub(crate) use self::runs::{Delete, DeleteRun, ReadParent, active_parent};
 pub(crate) use self::search::{MarkIdle, ReadDigests};
 use crate::cluster::Cluster;
+use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
-use crate::machine::require;
-use crate::runs::{Node, results, signals};
+use crate::machine::{Deleted, Deletion, Reader, require};
+use crate::runs::{Leader, Node, ShardCall, results, signals};
 
 /// The first search starts this long after this node became the leader. Before that, a step that
 /// ended while there was no leader may have uploaded blobs that the run does not refer to yet.
@@ -99,7 +102,7 @@ async fn run(node: Node) {
     }
 }
 
-/// Deletes old runs, and with `is_interval` old signals and unused results, if this node leads the shard.
+/// Deletes old runs, and with `is_interval` old signals, results and profiles, if this node leads the shard.
 async fn delete(node: Node, shard: Shard, is_interval: bool, last: &mut LastSweep) {
     // Release 0.1 has no deletions, so during an upgrade nothing is deleted.
     if !shard.leadership().borrow().local || require(&shard, ClusterVersion::V2).await.is_err() {
@@ -114,6 +117,31 @@ async fn delete(node: Node, shard: Shard, is_interval: bool, last: &mut LastSwee
     if is_interval && let Err(error) = results::delete_unused(&node, &shard).await {
         tracing::warn!(shard = %shard.id(), %error, "cannot delete unused results, trying again later");
     }
+    let Some(leader) = Leader::here(&node, &shard).filter(|_| is_interval) else {
+        return;
+    };
+    if let Err(error) = delete_profiles(&leader).await {
+        tracing::warn!(shard = %shard.id(), %error, "cannot delete unused profiles, trying again later");
+    }
+    if let Err(error) = owners::assign(&leader).await {
+        tracing::warn!(shard = %shard.id(), %error, "cannot give artifacts their owners, trying again later");
+    }
+}
+
+/// Deletes the profiles of steps that have not run for as long as artifacts are kept.
+async fn delete_profiles(leader: &Leader) -> Result<(), EngineError> {
+    let Some(retention) = leader.node.options().retention.artifacts else {
+        return Ok(());
+    };
+    let before = earliest_now(&leader.node).before(retention);
+    let mut is_left = Reader::local(&leader.shard)
+        .await?
+        .has_profiles_before(before)?;
+    while is_left {
+        let call = Delete(vec![Deletion::Profiles { before }]);
+        is_left = call.serve(leader.clone()).await? == [Deleted::Part];
+    }
+    Ok(())
 }
 
 /// Returns the time of the slowest clock in the cluster. So a clock that is ahead does not delete

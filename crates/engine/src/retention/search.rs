@@ -249,7 +249,7 @@ impl Found {
                 };
                 let page = node.call_shard(shard, call).await?;
                 after = page.last().map(|last| (last.name.clone(), last.id.clone()));
-                let whole = page.len() == BATCH;
+                let whole = page.len() >= BATCH;
                 for entry in page {
                     if !self.is_expired(&entry, retention) {
                         continue;
@@ -258,6 +258,7 @@ impl Found {
                         name: entry.name,
                         id: entry.id,
                         created_at: entry.created_at,
+                        owner: entry.owner,
                     });
                     changes.send_if_full().await?;
                 }

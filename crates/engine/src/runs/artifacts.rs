@@ -1,5 +1,6 @@
-//! Calls to the registry of artifacts.
+//! Calls to the registry of artifacts. Each owner has its own ids.
 
+use meson_core::owner::Owner;
 use meson_core::version::ClusterVersion;
 use serde::{Deserialize, Serialize};
 
@@ -20,7 +21,9 @@ impl ShardCall for PutArtifact {
         let mut entry = self.0;
         let version = version_of(&leader.shard).await?;
         entry.announced = version >= ClusterVersion::V2;
-        entry.owner.take_if(|_| version < ClusterVersion::V3);
+        if version < ClusterVersion::V3 {
+            (entry.owner, entry.depth) = (None, None);
+        }
         leader
             .commit(&Command::PutArtifact(entry), Self::ACTION)
             .await
@@ -32,6 +35,9 @@ impl ShardCall for PutArtifact {
 pub(crate) struct FindArtifact {
     pub(crate) name: String,
     pub(crate) id: String,
+    /// Leaves out the artifacts of other owners.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) owner: Option<Owner>,
 }
 
 impl ShardCall for FindArtifact {
@@ -40,11 +46,35 @@ impl ShardCall for FindArtifact {
     const NAMES: (&'static str, &'static str) = ("Artifact", "Artifact");
 
     async fn serve(self, leader: Leader) -> Result<Option<ArtifactEntry>, EngineError> {
-        leader.read().await?.artifact(&self.name, &self.id)
+        let found = leader.read().await?.artifacts_with(&self.name, &self.id)?;
+        let of = |owner: Option<&Owner>| found.iter().find(|it| it.owner.as_ref() == owner);
+        let found = match &self.owner {
+            Some(owner) => of(Some(owner)).or_else(|| of(None)),
+            None => found.first(),
+        };
+        Ok(found.cloned())
     }
 }
 
-/// Lists the artifacts of a shard, sorted by name and id.
+/// Finds the artifact of each owner with this name and id, the newest first. Needs cluster version 3.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct FindArtifacts {
+    pub(crate) name: String,
+    pub(crate) id: String,
+}
+
+impl ShardCall for FindArtifacts {
+    type Reply = Vec<ArtifactEntry>;
+    const ACTION: &'static str = "look up an artifact";
+    const NAMES: (&'static str, &'static str) = ("ArtifactsWithId", "Artifacts");
+
+    async fn serve(self, leader: Leader) -> Result<Vec<ArtifactEntry>, EngineError> {
+        leader.read().await?.artifacts_with(&self.name, &self.id)
+    }
+}
+
+/// Lists the artifacts of a shard, sorted by name and id. Artifacts with the same name and id are on one page, so
+/// it can have more than `limit`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct ListArtifacts {
     /// `None`: all names.

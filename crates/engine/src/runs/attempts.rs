@@ -7,6 +7,7 @@ use std::time::Duration;
 use meson_actors::ChildRef;
 use meson_broker::messages::Signal;
 use meson_core::ids::{Attempt, Instance, TaskId};
+use meson_core::owner::Owner;
 use meson_core::run::record::{StepPhase, StepRecord};
 use meson_core::run::{
     AttemptPlacement, Input, LateReport, Plan, RunEvent, RunHeader, RunState, StepState,
@@ -20,7 +21,6 @@ use tracing::debug;
 use super::call::{DONE, Leader, ShardCall};
 use super::control::ChangeRun;
 use super::run::{GetSteps, StopAttempt};
-use super::secrets::owner_of;
 use super::step::{Join, StepActor};
 use crate::foundation::error::EngineError;
 use crate::machine::{Reader, require};
@@ -93,7 +93,7 @@ impl ShardCall for ReadAccess {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct UsedSecrets {
     /// The owner of the step.
-    pub(crate) owner: String,
+    pub(crate) owner: Owner,
     /// The names of the secrets, by environment variable.
     pub(crate) variables: BTreeMap<String, String>,
 }
@@ -119,7 +119,7 @@ impl ShardCall for ReadUsedSecrets {
         Ok(step
             .and_then(|step| plan.step(step))
             .map(|step| UsedSecrets {
-                owner: owner_of(step, &header.owner).to_owned(),
+                owner: step.owner_or(&header.owner).clone(),
                 variables: step.secrets.clone(),
             }))
     }

@@ -69,7 +69,7 @@ pub(crate) struct Leader {
 
 impl Leader {
     /// Returns this coordinator as the leader of a shard. `None`: it does not lead the shard.
-    pub(super) fn here(node: &Node, shard: &Shard) -> Option<Self> {
+    pub(crate) fn here(node: &Node, shard: &Shard) -> Option<Self> {
         let now = *shard.leadership().borrow();
         now.local.then(|| Self {
             node: node.clone(),

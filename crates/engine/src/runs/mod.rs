@@ -17,7 +17,7 @@
 //! * [`submit`]: creates runs. [`control`]: cancels and resumes runs, and waits for them. [`retry`]:
 //!   repeats iterations.
 //! * [`results`]: results of steps that later runs reuse.
-//! * [`attempts`], [`artifacts`], [`bundles`], [`profiles`], [`secrets`]: calls about these objects.
+//! * [`attempts`], [`artifacts`], [`bundles`], [`owners`], [`profiles`], [`secrets`]: calls about these objects.
 //! * [`notifications`]: the events of runs that people and programs get notifications about.
 //! * [`slots`]: limits that steps take, and the number of active runs of a workflow.
 //! * [`signals`]: calls that send and read signals. [`news`]: wakes attempts that wait for them.
@@ -37,6 +37,7 @@ pub(crate) mod guardian;
 pub(crate) mod news;
 pub(crate) mod node;
 pub(crate) mod notifications;
+pub(crate) mod owners;
 pub(crate) mod profiles;
 pub(crate) mod progress;
 pub(crate) mod results;

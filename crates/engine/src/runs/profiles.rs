@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures::future::{join_all, try_join_all};
 use meson_core::definition::Definition;
+use meson_core::owner::Owner;
 use meson_core::sizing::{Profile, UsageSummary};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
@@ -22,6 +23,9 @@ const WAIT: Duration = Duration::from_secs(2);
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct ReadProfiles {
     workflow: String,
+    /// `None`: all owners.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    owner: Option<Owner>,
 }
 
 impl ShardCall for ReadProfiles {
@@ -30,21 +34,39 @@ impl ShardCall for ReadProfiles {
     const NAMES: (&'static str, &'static str) = ("Profiles", "Profiles");
 
     async fn serve(self, leader: Leader) -> Result<Vec<(String, Profile)>, EngineError> {
-        leader.read().await?.profiles(&self.workflow)
+        leader
+            .read()
+            .await?
+            .profiles(&self.workflow, self.owner.as_ref())
     }
 }
 
-/// Returns the profiles of a workflow's steps.
+/// Returns the profiles of a workflow's steps, by owner. `owner` leaves out other owners.
 pub(crate) async fn read(
     node: &Node,
     workflow: &str,
-) -> Result<BTreeMap<String, Profile>, EngineError> {
+    owner: Option<&Owner>,
+) -> Result<BTreeMap<Owner, BTreeMap<String, Profile>>, EngineError> {
     let call = ReadProfiles {
         workflow: workflow.to_owned(),
+        owner: owner.cloned(),
     };
     let shards = node.consensus().shards().iter();
     let parts = try_join_all(shards.map(|shard| node.call_shard(shard, call.clone()))).await?;
-    Ok(merge(parts))
+    let mut owners: BTreeMap<Owner, Vec<_>> = BTreeMap::new();
+    for (step, profile) in parts.into_iter().flatten() {
+        let owner = profile
+            .owner
+            .as_ref()
+            .or(owner)
+            .cloned()
+            .unwrap_or_default();
+        owners.entry(owner).or_default().push((step, profile));
+    }
+    Ok(owners
+        .into_iter()
+        .map(|(owner, part)| (owner, merge([part])))
+        .collect())
 }
 
 /// Returns the past resource usage of the steps with `auto` resources. Shards that do not reply in
@@ -52,6 +74,7 @@ pub(crate) async fn read(
 pub(super) async fn learned(
     node: &Node,
     definition: &Definition,
+    owner: &Owner,
 ) -> BTreeMap<String, UsageSummary> {
     let steps: Vec<&str> = definition
         .steps()
@@ -63,6 +86,7 @@ pub(super) async fn learned(
     }
     let call = ReadProfiles {
         workflow: definition.name.clone(),
+        owner: Some(owner.clone()),
     };
     let replies = node.consensus().shards().iter().map(|shard| {
         let reply = timeout(WAIT, node.call_shard(shard, call.clone()));

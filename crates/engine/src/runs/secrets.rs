@@ -9,7 +9,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use meson_core::definition::{Definition, Step, StepKind};
+use meson_core::definition::{Definition, StepKind};
+use meson_core::owner::Owner;
 use meson_core::units::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -26,7 +27,7 @@ const MAX_SECRETS: usize = 4_096;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SecretEntry {
     /// Only steps of this owner get the value. Empty: all steps.
-    pub(crate) owner: String,
+    pub(crate) owner: Owner,
     /// The token of the user who set the value.
     pub(crate) set_by: String,
     pub(crate) set_at: Timestamp,
@@ -45,20 +46,12 @@ impl Entry for SealedEntry {
     const TABLE: &'static str = "sealed/";
 }
 
-/// Returns the owner of a step in a run of the owner `run`.
-pub(super) fn owner_of<'s>(step: &'s Step, run: &'s str) -> &'s str {
-    match step.owner.as_str() {
-        "" => run,
-        own => own,
-    }
-}
-
 /// Checks that the secrets of a workflow exist, and that its steps may use them. `owner` is the owner
 /// of its runs.
 pub(crate) async fn check(
     node: &Node,
     definition: &Definition,
-    owner: &str,
+    owner: &Owner,
 ) -> Result<(), EngineError> {
     let mut used = BTreeSet::new();
     collect(definition, owner, &mut used);
@@ -71,11 +64,11 @@ pub(crate) async fn check(
 }
 
 /// Collects the names of all secrets, each with the owner of a step that uses it.
-fn collect(definition: &Definition, owner: &str, used: &mut BTreeSet<(String, String)>) {
+fn collect(definition: &Definition, owner: &Owner, used: &mut BTreeSet<(String, Owner)>) {
     for (_, step) in definition.steps() {
-        let owner = owner_of(step, owner);
+        let owner = step.owner_or(owner);
         let names = step.secrets.values();
-        used.extend(names.map(|name| (name.clone(), owner.to_owned())));
+        used.extend(names.map(|name| (name.clone(), owner.clone())));
         if let StepKind::Workflow { definition, .. } = &step.kind {
             collect(definition, owner, used);
         }
@@ -83,7 +76,7 @@ fn collect(definition: &Definition, owner: &str, used: &mut BTreeSet<(String, St
 }
 
 /// Fails if a step of `owner` cannot use a secret.
-fn check_use(known: &[Stored<SecretEntry>], name: &str, owner: &str) -> Result<(), EngineError> {
+fn check_use(known: &[Stored<SecretEntry>], name: &str, owner: &Owner) -> Result<(), EngineError> {
     let Some(found) = known.iter().find(|secret| secret.name == name) else {
         let names = known.iter().map(|secret| secret.name.as_str());
         return Err(EngineError::SecretNotFound {
@@ -92,7 +85,7 @@ fn check_use(known: &[Stored<SecretEntry>], name: &str, owner: &str) -> Result<(
         });
     };
     let allowed = &found.value.owner;
-    if allowed.is_empty() || allowed == owner {
+    if allowed.is_default() || allowed == owner {
         return Ok(());
     }
     Err(EngineError::BadInput {
@@ -190,7 +183,7 @@ impl ShardCall for RemoveSecret {
 /// Returns the encrypted values of secrets for a step of `owner`, by name.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct ReadSealed {
-    pub(crate) owner: String,
+    pub(crate) owner: Owner,
     pub(crate) names: BTreeSet<String>,
 }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use meson_core::definition::{Automation, Definition, Replication, StepKind};
 use meson_core::ids::{IdError, NodeId, RunId, TaskId};
+use meson_core::owner::Owner;
 use meson_core::params::{ParamError, bind};
 use meson_core::run::{Plan, RunHeader};
 use meson_core::units::Timestamp;
@@ -40,7 +41,7 @@ pub(crate) struct Submission {
     /// Whether steps run even if their artifacts exist.
     pub(crate) force: bool,
     /// `None`: the owner from the definition.
-    pub(crate) owner: Option<String>,
+    pub(crate) owner: Option<Owner>,
     /// The attempt that runs this workflow as its step.
     pub(crate) parent: Option<TaskId>,
     /// The version of the registered workflow.
@@ -110,9 +111,9 @@ pub(crate) async fn submit(node: &Node, submission: Submission) -> Result<RunId,
     })?;
     let breakpoints = breakpoints(&plan, &pause_before)?;
     check_bundle(node, bundle.as_deref()).await?;
-    let run_owner = owner.as_deref().unwrap_or(&definition.owner);
+    let run_owner = owner.as_ref().unwrap_or(&definition.owner);
     secrets::check(node, definition, run_owner).await?;
-    let learned = profiles::learned(node, definition).await;
+    let learned = profiles::learned(node, definition, run_owner).await;
     let new_id = || {
         generate_id(
             node,
@@ -277,15 +278,15 @@ pub(crate) fn keyed_run_id(
 pub(crate) async fn run_id_for_key(
     node: &Node,
     definition: &Definition,
-    owner: &str,
+    owner: &Owner,
     key: &str,
 ) -> Result<RunId, EngineError> {
     let shared = keyed_run_id(node, definition, key)?;
-    if owner.is_empty() {
+    if owner.is_default() {
         return Ok(shared);
     }
     let found = control::find(node, &shared).await?;
-    if found.is_some_and(|run| run.owner == owner) {
+    if found.is_some_and(|run| run.owner == *owner) {
         return Ok(shared);
     }
     let own = keyed_run_id(node, definition, &format!("{owner}\0{key}"))?;

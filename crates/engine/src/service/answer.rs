@@ -25,7 +25,7 @@ use crate::foundation::error::EngineError;
 use crate::pools::broker_connection;
 use crate::pools::messages::Opening;
 use crate::retention::{Delete, DeleteRun, MarkIdle, ReadDigests, ReadParent};
-use crate::runs::artifacts::{FindArtifact, ListArtifacts, PutArtifact};
+use crate::runs::artifacts::{FindArtifact, FindArtifacts, ListArtifacts, PutArtifact};
 use crate::runs::attempts::{
     HasEnded, IsWanted, JoinGang, MarkReport, ReadAccess, ReadUsedSecrets, TellStep,
 };
@@ -33,6 +33,7 @@ use crate::runs::bundles::{HasBundle, PutBundlePiece, ReadBundle};
 use crate::runs::call::NamedReply;
 use crate::runs::control::{AwaitEnd, ChangeRun, ReadSummary, ResumeRun};
 use crate::runs::news::ReadNews;
+use crate::runs::owners::{ChangeOwner, ReadOwners};
 use crate::runs::profiles::ReadProfiles;
 use crate::runs::results::{FindResult, PutResult};
 use crate::runs::retry::RetryIterations;
@@ -79,6 +80,7 @@ shard_calls! {
     Applied: ReadApplied,
     Artifact: FindArtifact,
     Artifacts: ListArtifacts,
+    ArtifactsWithId: FindArtifacts,
     Attempt: ReadAccess,
     AwaitEnd: AwaitEnd,
     Bundle: ReadBundle,
@@ -98,6 +100,8 @@ shard_calls! {
     KnowsNode: KnowsNode,
     MarkIdle: MarkIdle,
     MarkReport: MarkReport,
+    ChangeOwner: ChangeOwner,
+    Owners: ReadOwners,
     Parent: ReadParent,
     PreviousEnd: PreviousEnd,
     Pool: ShowPool,

@@ -8,24 +8,36 @@ use super::Engine;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::ArtifactEntry;
-use crate::runs::artifacts::FindArtifact;
+use crate::runs::artifacts::{FindArtifact, FindArtifacts};
 use crate::runs::bundles::{self, ReadBundle};
 
 impl Engine {
-    /// Returns the newest artifact with this name and id.
+    /// Returns the artifact of each owner with this name and id, the newest first.
     ///
     /// # Errors
-    /// The artifact does not exist, or its shard is unavailable.
-    pub async fn artifact(&self, name: &str, id: &str) -> Result<ArtifactView, EngineError> {
+    /// The shard is unavailable.
+    pub async fn artifacts_with(
+        &self,
+        name: &str,
+        id: &str,
+    ) -> Result<Vec<ArtifactView>, EngineError> {
         let (key, name, id) = (ShardKey::artifact(name, id), name.to_owned(), id.to_owned());
         let call = FindArtifact {
-            name: name.clone(),
-            id: id.clone(),
+            name,
+            id,
+            owner: None,
         };
-        let entry = self.node.call(&key, call).await?;
-        entry
-            .map(artifact_view)
-            .ok_or(EngineError::ArtifactNotFound { name, id })
+        let found = match self.node.call(&key, call).await? {
+            // The owner shows that the leader knows the second call.
+            Some(ArtifactEntry {
+                name,
+                id,
+                owner: Some(_),
+                ..
+            }) => self.node.call(&key, FindArtifacts { name, id }).await?,
+            only => Vec::from_iter(only),
+        };
+        Ok(found.into_iter().map(artifact_view).collect())
     }
 
     /// Returns whether `grant` allows the attempt to read the artifact with this digest.
@@ -68,6 +80,7 @@ pub(super) fn artifact_view(entry: ArtifactEntry) -> ArtifactView {
     ArtifactView {
         name: entry.name,
         id: entry.id,
+        owner: entry.owner.unwrap_or_default(),
         digest: entry.blob.digest,
         bytes: entry.blob.bytes.0,
         directory: entry.blob.directory,

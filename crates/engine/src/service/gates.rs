@@ -49,7 +49,7 @@ impl Engine {
         by: &str,
         request: SignalRequest,
     ) -> Result<SignalSent, EngineError> {
-        let SignalRequest { id, values } = request;
+        let SignalRequest { id, values, .. } = request;
         let refused = |reason: String, remedy: &str| EngineError::BadInput {
             action: SendSignal::ACTION,
             reason,

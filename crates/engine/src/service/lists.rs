@@ -145,8 +145,16 @@ impl Engine {
         let (entries, missing) = self.call_all_shards(&call, coverage).await?;
         let mut entries: Vec<_> = entries.into_iter().flatten().collect();
         entries.sort_by(|a, b| (&a.name, &a.id).cmp(&(&b.name, &b.id)));
+        // The position has no owner, so equal names and ids must be on one page.
+        let mut end = limit;
+        while entries
+            .get(end)
+            .is_some_and(|next| next.has_id_of(&entries[end - 1]))
+        {
+            end += 1;
+        }
         let more = entries.len() > limit;
-        entries.truncate(limit);
+        entries.truncate(end);
         let next = entries
             .last()
             .filter(|_| more)
@@ -345,7 +353,7 @@ fn unreadable_run(
         id: run.clone(),
         workflow: String::new(),
         state: stuck::STATE.to_owned(),
-        owner: String::new(),
+        owner: "".into(),
         created_at: created.to_rfc3339(),
         started_at: Some(created.to_rfc3339()),
         finished_at: None,

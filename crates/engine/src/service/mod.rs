@@ -16,7 +16,7 @@
 //!   [`slots`]: limits that steps and runs share.
 //! * [`gates`]: signals, and steps that wait for a decision.
 //! * [`explain`]: why a step is not running. [`profile`]: the resource usage of steps.
-//! * [`pools`]: the state of pools. [`tokens`]: tokens of the HTTP API.
+//! * [`pools`]: the state of pools. [`tokens`]: tokens of the HTTP API. [`owners`]: the settings of owners.
 //! * [`cluster`]: nodes, shards and leaders; [`membership`]: adds and removes nodes; [`replicas`]:
 //!   the replicas of this node; [`backup`]: copies of shards; [`health`]: whether this node is
 //!   ready.
@@ -39,6 +39,7 @@ mod health;
 mod iterations;
 mod lists;
 mod membership;
+mod owners;
 mod pause;
 mod pools;
 mod profile;

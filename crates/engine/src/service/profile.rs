@@ -1,5 +1,8 @@
 //! Shows the resource usage of a workflow's steps in earlier runs.
 
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
 use meson_core::resources::MilliCpus;
 use meson_core::sizing::{Histogram, MIN_SAMPLES, Profile};
 use meson_core::units::Bytes;
@@ -10,16 +13,20 @@ use crate::foundation::error::EngineError;
 use crate::runs::profiles;
 
 impl Engine {
-    /// Compares requested and used resources of each step, over the recent runs of a workflow.
+    /// Compares requested and used resources of each step, over the recent runs of a workflow. Returns one profile
+    /// for each owner that has run a workflow with this name, the one with the newest attempt first.
     ///
     /// # Errors
     /// A shard is unavailable.
-    pub async fn profile(&self, workflow: &str) -> Result<WorkflowProfile, EngineError> {
-        let steps = profiles::read(&self.node, workflow).await?;
-        Ok(WorkflowProfile {
+    pub async fn profiles(&self, workflow: &str) -> Result<Vec<WorkflowProfile>, EngineError> {
+        let mut owners = Vec::from_iter(profiles::read(&self.node, workflow, None).await?);
+        owners.sort_by_key(|(_, steps)| Reverse(steps.values().map(|it| it.last_at).max()));
+        let view = |(owner, steps): (_, BTreeMap<_, _>)| WorkflowProfile {
             workflow: workflow.to_owned(),
+            owner,
             steps: steps.into_iter().map(step_view).collect(),
-        })
+        };
+        Ok(owners.into_iter().map(view).collect())
     }
 }
 

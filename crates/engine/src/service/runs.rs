@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use meson_core::definition::{Definition, Replication};
 use meson_core::ids::{IterPath, NodeId, RunId};
+use meson_core::owner::Owner;
 use meson_core::run::view::{self, IterationPage};
 use meson_core::run::{Input, RunState, RunStatus};
 use meson_protocol::api::{EventView, RunAccepted, RunDetail, RunSummary, SubmitRun};
@@ -27,7 +28,7 @@ use crate::runs::{Json, Leader, ShardCall, stuck};
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Submitter {
     /// The owner of runs whose workflow names none.
-    pub owner: Option<String>,
+    pub owner: Option<Owner>,
     /// The name of the token. `None`: this coordinator needs no tokens.
     pub token: Option<String>,
 }
@@ -82,7 +83,7 @@ impl Engine {
             pause_before,
         } = request;
         check_tags(&tags)?;
-        let owner = submitter.owner.as_deref().unwrap_or(&definition.owner);
+        let owner = submitter.owner.as_ref().unwrap_or(&definition.owner);
         let id = match (id, key) {
             (Some(_), Some(_)) => {
                 return Err(EngineError::BadInput {
@@ -113,12 +114,12 @@ impl Engine {
     }
 
     /// Refuses an id that the schedule of another owner needs.
-    async fn check_chosen_id(&self, id: RunId, owner: &str) -> Result<RunId, EngineError> {
+    async fn check_chosen_id(&self, id: RunId, owner: &Owner) -> Result<RunId, EngineError> {
         let Some(workflow) = submit::scheduled_workflow(&id) else {
             return Ok(id);
         };
         match self.owner_if_registered(workflow).await? {
-            Some(other) if other != owner => Err(EngineError::BadInput {
+            Some(other) if other != *owner => Err(EngineError::BadInput {
                 action: CreateRun::ACTION,
                 reason: format!(
                     "the id {id} is reserved for the schedule of workflow {workflow}, which has another owner"

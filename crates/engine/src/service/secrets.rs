@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use meson_certs::SealingKey;
 use meson_core::ids::TaskId;
+use meson_core::owner::Owner;
 use meson_protocol::api::SecretView;
 use meson_protocol::task::TaskSecrets;
 use meson_protocol::token::Secret;
@@ -34,7 +35,7 @@ impl Engine {
         &self,
         name: &str,
         value: &Secret,
-        owner: &str,
+        owner: &Owner,
         by: &str,
     ) -> Result<(), EngineError> {
         check_name(PutSecret::ACTION, name)?;
@@ -47,7 +48,7 @@ impl Engine {
         let call = PutSecret {
             name: name.to_owned(),
             entry: SecretEntry {
-                owner: owner.to_owned(),
+                owner: owner.clone(),
                 set_by: by.to_owned(),
                 set_at: self.node.now(),
             },

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dashmap::DashMap;
+use meson_core::owner::Owner;
 use meson_core::run::{RunState, StepState};
 use meson_core::sizing::{Histogram, time_left};
 use meson_core::units::Timestamp;
@@ -26,9 +27,12 @@ const WAIT: Duration = Duration::from_millis(500);
 /// Number of workflows with known durations.
 const MAX_WORKFLOWS: usize = 1_000;
 
-/// Durations by workflow. Cheap to clone.
+/// Durations by owner and workflow. Cheap to clone.
 #[derive(Clone, Default)]
-pub(super) struct KnownDurations(Arc<DashMap<String, (Instant, Arc<Durations>)>>);
+pub(super) struct KnownDurations(Arc<DashMap<(Owner, String), Read>>);
+
+/// When durations were read.
+type Read = (Instant, Arc<Durations>);
 
 /// Durations in milliseconds.
 #[derive(Default)]
@@ -44,7 +48,9 @@ impl Engine {
         if detail.run.state != RunState::Running.name() {
             return;
         }
-        let known = self.durations(&detail.run.workflow).await;
+        let known = self
+            .durations(&detail.run.owner, &detail.run.workflow)
+            .await;
         let now = self.node.now();
         let seconds = |durations: &Histogram, started: &str| {
             let elapsed = now.since(started.parse::<Timestamp>().ok()?);
@@ -68,13 +74,13 @@ impl Engine {
         }
     }
 
-    async fn durations(&self, workflow: &str) -> Arc<Durations> {
-        let known = &self.durations.0;
-        let fresh = known.get(workflow).filter(|it| it.0.elapsed() < FRESH);
+    async fn durations(&self, owner: &Owner, workflow: &str) -> Arc<Durations> {
+        let (known, key) = (&self.durations.0, (owner.clone(), workflow.to_owned()));
+        let fresh = known.get(&key).filter(|it| it.0.elapsed() < FRESH);
         if let Some(found) = fresh {
             return Arc::clone(&found.1);
         }
-        let found = match timeout(WAIT, Box::pin(self.read_durations(workflow))).await {
+        let found = match timeout(WAIT, Box::pin(self.read_durations(owner, workflow))).await {
             Ok(Ok(durations)) => Arc::new(durations),
             Ok(Err(error)) => {
                 tracing::debug!(workflow, %error, "cannot read the durations of earlier runs");
@@ -85,18 +91,26 @@ impl Engine {
         if known.len() >= MAX_WORKFLOWS {
             known.clear();
         }
-        known.insert(workflow.to_owned(), (Instant::now(), Arc::clone(&found)));
+        known.insert(key, (Instant::now(), Arc::clone(&found)));
         found
     }
 
-    async fn read_durations(&self, workflow: &str) -> Result<Durations, EngineError> {
+    async fn read_durations(
+        &self,
+        owner: &Owner,
+        workflow: &str,
+    ) -> Result<Durations, EngineError> {
         let state = Some(RunState::Succeeded.name());
         let (runs, steps) = tokio::try_join!(
             self.runs(None, RUNS, Some(workflow), state, Coverage::Whole),
-            profiles::read(&self.node, workflow),
+            profiles::read(&self.node, workflow, Some(owner)),
         )?;
         let mut durations = Durations::default();
-        for run in runs.items.iter().filter(|run| run.retries == 0) {
+        for run in runs
+            .items
+            .iter()
+            .filter(|run| run.retries == 0 && run.owner == *owner)
+        {
             let time = |text: &str| text.parse::<Timestamp>().ok();
             let started = run.started_at.as_deref().and_then(time);
             let finished = run.finished_at.as_deref().and_then(time);
@@ -104,7 +118,7 @@ impl Engine {
                 durations.runs.add(finished.since(started).0);
             }
         }
-        let steps = steps.into_iter();
+        let steps = steps.into_values().flatten();
         durations.steps = steps.map(|(step, it)| (step, it.samples().wall)).collect();
         Ok(durations)
     }

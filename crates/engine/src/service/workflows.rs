@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use meson_core::definition::Definition;
 use meson_core::ids::RunId;
+use meson_core::owner::Owner;
 use meson_core::schedule::{Omission, Overlap, Schedule, Times, Timetable};
 use meson_core::trigger::Trigger;
 use meson_core::units::Timestamp;
@@ -66,9 +67,9 @@ impl Engine {
                 .owner_if_registered(&workflow)
                 .await?
                 .or(submitter.owner),
-            named => Some(named.to_owned()),
+            named => Some(named.into()),
         };
-        secrets::check(&self.node, definition, owner.as_deref().unwrap_or_default()).await?;
+        secrets::check(&self.node, definition, &owner.clone().unwrap_or_default()).await?;
         submit::check_bundle(&self.node, bundle.as_deref()).await?;
         let triggers = &definition.automation.triggers;
         let warnings = self.check_triggers(&workflow, triggers).await?;
@@ -293,7 +294,7 @@ impl Engine {
             bundle: version.bundle,
             force,
             tags,
-            owner: Some(owner).filter(|owner| !owner.is_empty()),
+            owner: Some(owner).filter(|owner| !owner.is_default()),
             version: Some(version.version),
             started_by: submitter.token,
             pause_before,
@@ -307,7 +308,7 @@ impl Engine {
     ///
     /// # Errors
     /// The workflow is not registered, or the shard is unavailable.
-    pub async fn workflow_owner(&self, workflow: &str) -> Result<String, EngineError> {
+    pub async fn workflow_owner(&self, workflow: &str) -> Result<Owner, EngineError> {
         Ok(self.registered(workflow).await?.owner)
     }
 
@@ -315,7 +316,7 @@ impl Engine {
     pub(super) async fn owner_if_registered(
         &self,
         workflow: &str,
-    ) -> Result<Option<String>, EngineError> {
+    ) -> Result<Option<Owner>, EngineError> {
         match self.workflow_owner(workflow).await {
             Err(error) if error.code() == "workflow_not_found" => Ok(None),
             found => found.map(Some),

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use meson_core::definition::{Param, ParamType};
+use meson_core::owner::Owner;
 use meson_core::trigger::{MAX_DEPTH, Source, Trigger, Verdict};
 use meson_core::units::Timestamp;
 use meson_protocol::api::RunSummary;
@@ -95,14 +96,14 @@ impl Cause {
         &self,
         leader: &Leader,
         name: &str,
-        owner: &str,
+        owner: &Owner,
         version: Version,
     ) -> Result<(), EngineError> {
         let (node, definition) = (&leader.node, &*version.definition);
         let (workflow, mut object) = (definition.name.as_str(), self.object());
-        let artifact = self.artifact(node).await?;
+        let artifact = self.artifact(node, owner).await?;
         let source = self.source(node, artifact.as_ref()).await?;
-        let is_replaced = artifact.as_ref().and_then(|it| it.owner.as_deref());
+        let is_replaced = artifact.as_ref().and_then(|it| it.owner.as_ref());
         let is_replaced = is_replaced.is_some_and(|it| it != owner);
         let problem = match self.trigger.decide(owner, source.as_ref()) {
             Verdict::Ignore => {
@@ -134,7 +135,7 @@ impl Cause {
                     id: Some(keyed_run_id(node, definition, name)?),
                     params: params.collect(),
                     bundle: version.entry.bundle.clone(),
-                    owner: Some(owner.to_owned()),
+                    owner: Some(owner.clone()),
                     version: Some(version.entry.number),
                     tags,
                     started_by: Some(self.trigger.to_string()),
@@ -156,12 +157,24 @@ impl Cause {
     }
 
     /// Returns the newest artifact with the name and id of the event.
-    async fn artifact(&self, node: &Node) -> Result<Option<ArtifactEntry>, EngineError> {
+    async fn artifact(
+        &self,
+        node: &Node,
+        owner: &Owner,
+    ) -> Result<Option<ArtifactEntry>, EngineError> {
         let NewsEvent::ArtifactStored { name, id, .. } = &self.news.event else {
             return Ok(None);
         };
         let (key, name, id) = (ShardKey::artifact(name, id), name.clone(), id.clone());
-        node.call(&key, FindArtifact { name, id }).await
+        node.call(
+            &key,
+            FindArtifact {
+                name,
+                id,
+                owner: Some(owner.clone()),
+            },
+        )
+        .await
     }
 
     async fn source(

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use meson_core::definition::Definition;
+use meson_core::owner::Owner;
 use serde::{Deserialize, Serialize};
 
 use super::entries::{DefinitionEntry, VersionEntry, WorkflowEntry, version_name};
@@ -22,7 +23,7 @@ pub(crate) struct Deploy {
     pub(crate) definition: String,
     pub(crate) bundle: Option<String>,
     /// The owner of runs, if the definition has none.
-    pub(crate) owner: Option<String>,
+    pub(crate) owner: Option<Owner>,
     pub(crate) author: String,
     pub(crate) note: String,
 }
@@ -118,7 +119,7 @@ impl Deploy {
         progress.deploy(before.automation.schedule.as_ref(), schedule, now);
         let owner = match (&self.owner, definition.owner.as_str()) {
             (Some(owner), "") => owner.clone(),
-            (_, owner) => owner.to_owned(),
+            (_, owner) => owner.into(),
         };
         WorkflowEntry {
             owner,

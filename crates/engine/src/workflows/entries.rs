@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use meson_core::definition::{Automation, Definition};
+use meson_core::owner::Owner;
 use meson_core::run::Pause;
 use meson_core::schedule::Progress;
 use meson_core::units::Timestamp;
@@ -15,7 +16,7 @@ use crate::machine::{Definitions, Entry, Reader, Stored, codec};
 /// A registered workflow. The name of the entry is the name of the workflow.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct WorkflowEntry {
-    pub(crate) owner: String,
+    pub(crate) owner: Owner,
     /// The first line of its documentation.
     pub(crate) doc: String,
     /// The number of the version that runs use.

@@ -92,6 +92,7 @@ impl Site {
 
     async fn signal(&self, name: &str) -> String {
         let request = SendSignal {
+            owner: None,
             id: None,
             values: BTreeMap::new(),
         };
@@ -130,7 +131,7 @@ impl Site {
 /// Returns an author with this owner, or an operator.
 fn by(owner: &str) -> Submitter {
     Submitter {
-        owner: Some(owner.to_owned()).filter(|it| !it.is_empty()),
+        owner: (!owner.is_empty()).then(|| owner.into()),
         token: None,
     }
 }
@@ -321,7 +322,7 @@ async fn deployment_keeps_the_owner_unless_the_file_names_one() {
         assert_eq!(owner().await, "ml");
     }
     let mut named = workflow("w", noop("d"));
-    named.owner = "ads".to_owned();
+    named.owner = "ads".into();
     site.deploy("", &named).await;
     assert_eq!(owner().await, "ads");
     site.world.close().await;

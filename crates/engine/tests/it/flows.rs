@@ -101,7 +101,7 @@ pub(crate) fn workflow(name: &str, flow: impl Into<Flow>) -> Definition {
         name: name.to_owned(),
         doc: String::new(),
         params: Vec::<Param>::new(),
-        owner: String::new(),
+        owner: "".into(),
         region: String::new(),
         replication: Replication::Regional,
         retention: None,

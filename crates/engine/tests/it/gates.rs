@@ -49,6 +49,7 @@ fn approval(name: &str, choices: &[&str]) -> Step {
 
 fn signal(id: &str, n: i32) -> SendSignal {
     SendSignal {
+        owner: None,
         id: Some(id.to_owned()),
         values: BTreeMap::from([("n".to_owned(), json!(n))]),
     }
@@ -448,6 +449,7 @@ async fn signals_and_artifacts_set_parameters() {
     assert_eq!(params("artifact model").await["model"], model);
     let values = json!({ "date": 20_261_101, "other": 1 });
     let request = SendSignal {
+        owner: None,
         id: None,
         values: serde_json::from_value(values).unwrap(),
     };

@@ -189,7 +189,12 @@ async fn step_is_skipped_if_its_artifact_exists() {
     let definition = workflow("w", producer("train", "model", "global"));
     let first = world.submit("w-1", &definition).await;
     assert_eq!(world.ended(&first).await.state, "succeeded");
-    let artifact = world.engine.artifact("model", "global").await.unwrap();
+    let artifact = world
+        .engine
+        .artifacts_with("model", "global")
+        .await
+        .unwrap()
+        .remove(0);
     assert_eq!(
         (artifact.digest, artifact.task.as_str()),
         (blob.digest, "w-1.train.1")

@@ -205,7 +205,14 @@ async fn data_without_a_reference_is_deleted() {
     // The run refers to these.
     assert!(exists(&model).await);
     assert!(engine.has_bundle(&digest).await.unwrap());
-    engine.artifact("model", "global").await.unwrap();
+    assert_eq!(
+        engine
+            .artifacts_with("model", "global")
+            .await
+            .unwrap()
+            .len(),
+        1
+    );
 
     engine.delete(&run).await.unwrap();
     until("no data of the deleted run", async || {

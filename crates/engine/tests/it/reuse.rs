@@ -122,7 +122,7 @@ async fn results_belong_to_their_owner_and_workflow() {
     let own = || producer("train", "model", "global");
     let define = |workflow_name: &str, owner: &str, step: Step| -> Definition {
         let mut definition = workflow(workflow_name, step);
-        definition.owner = owner.to_owned();
+        definition.owner = owner.into();
         definition
     };
     for (id, definition, state) in [
@@ -143,7 +143,12 @@ async fn results_belong_to_their_owner_and_workflow() {
         assert_eq!(found, state, "{id}");
     }
     // The registry has the newest artifact with this id.
-    let artifact = world.engine.artifact("model", "global").await.unwrap();
+    let artifact = world
+        .engine
+        .artifacts_with("model", "global")
+        .await
+        .unwrap()
+        .remove(0);
     assert_eq!(artifact.task, "b-3.train.1");
     world.close().await;
 }

@@ -18,13 +18,13 @@ const USER: &str = "ada-lovelace";
 
 async fn set(engine: &Engine, name: &str, value: &str, owner: &str) -> Result<(), EngineError> {
     let value = Secret::from(value);
-    engine.set_secret(name, &value, owner, USER).await
+    engine.set_secret(name, &value, &owner.into(), USER).await
 }
 
 /// Returns a workflow with a step of `owner` that gets a secret in the variable PASSWORD.
 fn using(secret: &str, owner: &str) -> Definition {
     let mut step = task("load");
-    step.owner = owner.to_owned();
+    step.owner = owner.into();
     step.secrets = [("PASSWORD".to_owned(), secret.to_owned())].into();
     workflow("w", step)
 }

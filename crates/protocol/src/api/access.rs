@@ -1,5 +1,6 @@
 //! Roles and access tokens.
 
+use meson_core::owner::Owner;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -59,7 +60,7 @@ pub struct CreateToken {
     pub role: Role,
     /// An author may manage the runs of these owners. Runs without an owner get the first one.
     #[serde(default)]
-    pub owners: Vec<String>,
+    pub owners: Vec<Owner>,
     /// `None`: the token does not expire.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_in_s: Option<u64>,
@@ -74,7 +75,7 @@ pub struct TokenView {
     pub name: String,
     pub role: Role,
     /// An author may manage the runs of these owners.
-    pub owners: Vec<String>,
+    pub owners: Vec<Owner>,
     /// RFC 3339.
     pub created_at: String,
     /// RFC 3339. `None`: the token does not expire.
@@ -98,7 +99,7 @@ pub struct SessionView {
     pub name: String,
     pub role: Role,
     /// An author may manage the runs of these owners.
-    pub owners: Vec<String>,
+    pub owners: Vec<Owner>,
     /// Whether requests need a token.
     pub tokens: bool,
 }

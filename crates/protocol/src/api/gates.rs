@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use meson_core::ids::RunId;
+use meson_core::owner::Owner;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
@@ -18,6 +19,9 @@ pub struct SendSignal {
     /// At most 64 KiB as JSON.
     #[serde(default)]
     pub values: BTreeMap<String, Value>,
+    /// The owner that sends the signal. `None`: the first owner of the token.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub owner: Option<Owner>,
 }
 
 /// The response to [`SendSignal`].
@@ -56,7 +60,7 @@ pub enum Verdict {
 pub struct ApprovalView {
     pub run: RunId,
     pub workflow: String,
-    pub owner: String,
+    pub owner: Owner,
     pub step: String,
     /// The position in the enclosing loops.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -20,6 +20,7 @@ mod workflows;
 use std::borrow::Cow;
 
 use meson_core::ids::RunId;
+use meson_core::owner::Owner;
 pub use meson_core::run::view::PauseView;
 use serde::{Deserialize, Serialize};
 use utoipa::openapi::RefOr;
@@ -137,6 +138,9 @@ pub struct ArtifactView {
     /// The name of the step's output.
     pub name: String,
     pub id: String,
+    /// The owner of the run. Each owner has its own ids.
+    #[serde(default)]
+    pub owner: Owner,
     /// `sha256:` and 64 hexadecimal digits.
     pub digest: String,
     /// Size of the stored blob.

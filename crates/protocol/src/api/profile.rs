@@ -1,5 +1,6 @@
 //! The measured usage of steps.
 
+use meson_core::owner::Owner;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -7,6 +8,9 @@ use utoipa::ToSchema;
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct WorkflowProfile {
     pub workflow: String,
+    /// The owner of the runs.
+    #[serde(default)]
+    pub owner: Owner,
     /// Steps with at least one measured attempt, by name.
     pub steps: Vec<StepProfile>,
 }

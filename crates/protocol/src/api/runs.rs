@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use meson_core::definition::{Definition, Replication};
 use meson_core::ids::RunId;
+use meson_core::owner::Owner;
 use meson_core::run::view::{PauseView, RunView};
 use meson_core::sizing::Usage;
 use serde::{Deserialize, Serialize};
@@ -142,7 +143,7 @@ pub struct RunSummary {
     /// `running`, `paused`, `succeeded`, `failed`, `cancelled`, or `stuck` if the actor of the run
     /// crashes repeatedly.
     pub state: String,
-    pub owner: String,
+    pub owner: Owner,
     /// RFC 3339. When the run was accepted.
     #[serde(default)]
     #[schema(required = true)]

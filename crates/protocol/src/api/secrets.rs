@@ -1,5 +1,6 @@
 //! Secrets of steps. No response contains a value.
 
+use meson_core::owner::Owner;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -15,7 +16,7 @@ pub struct SetSecret {
     /// Only steps of this owner get the value. Empty: all steps. `None`: the first owner of the token,
     /// or all steps if it has none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub owner: Option<String>,
+    pub owner: Option<Owner>,
 }
 
 /// An item of `GET /v1/secrets`.
@@ -23,7 +24,7 @@ pub struct SetSecret {
 pub struct SecretView {
     pub name: String,
     /// Only steps of this owner get the value. Empty: all steps.
-    pub owner: String,
+    pub owner: Owner,
     /// The token of the user who set the value.
     pub set_by: String,
     /// RFC 3339.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use meson_core::definition::Definition;
 use meson_core::ids::RunId;
+use meson_core::owner::Owner;
 use meson_core::run::view::PauseView;
 use meson_core::trigger::Trigger;
 use serde::{Deserialize, Serialize};
@@ -68,7 +69,7 @@ pub struct WorkflowView {
     pub name: String,
     /// The version that runs use.
     pub version: u32,
-    pub owner: String,
+    pub owner: Owner,
     /// The first line of its documentation.
     pub doc: String,
     /// RFC 3339.

@@ -84,7 +84,7 @@ impl Holding {
         Self {
             agent: agent.to_owned(),
             resources,
-            owner: claim.owner.clone(),
+            owner: claim.owner.to_string(),
             since: claim.started_at.unwrap_or(now),
             is_start: claim.started_at.is_some(),
             timeout: claim.lasts,

@@ -46,7 +46,7 @@ impl From<&QueuedRequest> for Allocation {
     fn from(request: &QueuedRequest) -> Self {
         Self {
             resources: request.shape.resources,
-            owner: request.owner.clone(),
+            owner: request.owner.as_str().into(),
             lasts: request.shape.lasts,
             deadline: request.deadline,
             started_at: None,

@@ -8,7 +8,7 @@ use crate::settings::OwnerTerms;
 fn claim(cpus: u64) -> Allocation {
     Allocation {
         resources: resources(cpus, 64),
-        owner: "ada".to_owned(),
+        owner: "ada".into(),
         lasts: Some(Duration::from_secs(600)),
         deadline: None,
         started_at: None,

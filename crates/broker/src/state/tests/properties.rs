@@ -187,7 +187,7 @@ impl Pool {
                     let IterPath(path) = &task.path;
                     Box::new(Allocation {
                         resources: resources(cpus, 16),
-                        owner: format!("owner-{}", path[0] % 2),
+                        owner: format!("owner-{}", path[0] % 2).into(),
                         lasts: None,
                         deadline: None,
                         started_at: None,

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
 
+use crate::owner::Owner;
 use crate::run::record::{Pause, StepRecord, StepState};
 use crate::sizing::{Histogram, Samples, Usage};
 
@@ -18,7 +19,7 @@ pub struct RunView {
     /// crashes repeatedly.
     pub state: String,
     pub params: BTreeMap<String, Value>,
-    pub owner: String,
+    pub owner: Owner,
     /// RFC 3339. When the run was accepted.
     #[serde(default)]
     #[schema(required = true)]

@@ -31,7 +31,7 @@ pub(super) fn samples() -> Vec<Command> {
             definition: digest_of(b"{}"),
             bundle: Some(digest_of(b"hello world")),
             params: BTreeMap::from([("date".to_owned(), json!({"day": 17, "rate": 0.5}))]),
-            owner: "ranking".to_owned(),
+            owner: "ranking".into(),
             force: true,
             created_at: Timestamp(1_000),
             parent: Some("daily-1.recommend.1".to_owned()),
@@ -95,7 +95,8 @@ pub(super) fn samples() -> Vec<Command> {
             outputs: BTreeMap::from([("rmse".to_owned(), json!(0.25))]),
             created_at: Timestamp(4_000),
             announced,
-            owner: announced.then(|| "ranking".to_owned()),
+            owner: announced.then(|| "ranking".into()),
+            depth: announced.then_some(1),
         }))
     };
     let registered = |id: &str| Command::CreateRun {
@@ -160,7 +161,7 @@ fn upkeep() -> Vec<Command> {
         Command::PutToken(Box::new(TokenRecord {
             name: name.to_owned(),
             role: Role::Author,
-            owners: vec!["ranking".to_owned()],
+            owners: vec!["ranking".into()],
             digest: Some(digest_of(name.as_bytes())),
             created_at: Timestamp(5_000),
             expires_at: Some(Timestamp(9_000)),
@@ -222,6 +223,7 @@ fn upkeep() -> Vec<Command> {
                     run: "recommend-5".parse().unwrap(),
                 },
                 Deletion::Artifact {
+                    owner: None,
                     name: "model".to_owned(),
                     id: "expired".to_owned(),
                     created_at: Timestamp(4_000),

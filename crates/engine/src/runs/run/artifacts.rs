@@ -10,6 +10,7 @@ use actix::prelude::*;
 use futures::future::try_join_all;
 use meson_core::expression::ArtifactRef;
 use meson_core::ids::Instance;
+use meson_core::owner::Owner;
 use meson_core::run::{Input, Outcome, ResolvedArtifact, ResultKey, Reuse};
 use serde_json::Value;
 use tracing::warn;
@@ -69,6 +70,7 @@ impl RunActor {
                     // The leader of the registry decides.
                     announced: false,
                     owner: Some(self.run.header().owner.clone()),
+                    depth: self.run.header().depth(),
                 })
             })
             .collect();
@@ -122,7 +124,7 @@ impl RunActor {
         ctx: &mut Context<Self>,
     ) {
         let (node, shard) = (self.seed.node.clone(), self.seed.shard.clone());
-        let force = self.run.header().force;
+        let (force, owner) = (self.run.header().force, self.run.header().owner.clone());
         let found = async move {
             let Some(key) = key.filter(|_| !force) else {
                 return (None, None);
@@ -131,7 +133,7 @@ impl RunActor {
                 &node,
                 results::are_supported(&shard).await,
                 *key,
-                &artifacts,
+                (&owner, &artifacts),
             )
             .await
         };
@@ -156,7 +158,7 @@ async fn find(
     node: &Node,
     has_results: bool,
     key: ResultKey,
-    artifacts: &[ResolvedArtifact],
+    artifacts: (&Owner, &[ResolvedArtifact]),
 ) -> (Option<Outputs>, Option<Reuse>) {
     let by_id = key.parts.is_empty();
     let mut reuse = None;
@@ -187,20 +189,21 @@ async fn find(
 /// each artifact. With `only_old`, artifacts that were stored in a later cluster version than 1 count as missing.
 async fn find_outputs(
     node: &Node,
-    artifacts: &[ResolvedArtifact],
+    (owner, artifacts): (&Owner, &[ResolvedArtifact]),
     only_old: bool,
 ) -> Result<Option<(Outputs, String)>, EngineError> {
     let entries = artifacts.iter().map(|artifact| async move {
         let key = ShardKey::artifact(&artifact.name, &artifact.id);
         let (name, id) = (artifact.name.clone(), artifact.id.clone());
-        node.call(&key, FindArtifact { name, id }).await
+        let owner = Some(owner.clone());
+        node.call(&key, FindArtifact { name, id, owner }).await
     });
     let entries: Option<Vec<_>> = try_join_all(entries).await?.into_iter().collect();
     let usable = |entry: &ArtifactEntry| !only_old || !entry.announced;
     let Some(mut entries) = entries.filter(|entries| entries.iter().all(usable)) else {
         return Ok(None);
     };
-    entries.sort_by(|a, b| (a.created_at, &a.task).cmp(&(b.created_at, &b.task)));
+    entries.sort_by(|a, b| a.recency().cmp(&b.recency()));
     let Some(newest) = entries.last() else {
         return Ok(None);
     };

@@ -98,7 +98,7 @@ impl StepActor {
                     lasts: spec.timeout,
                 },
                 deadline: spec.deadline,
-                owner: spec.owner,
+                owner: spec.owner.to_string(),
                 payload,
                 term: actor.seed.term.get(),
                 observer: ctx.address().recipient(),

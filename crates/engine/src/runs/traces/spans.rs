@@ -302,7 +302,7 @@ impl<'c> RunTrace<'c> {
             text("workflow", &run.workflow),
         ];
         attributes.extend(run.version.map(|version| number("version", version.into())));
-        let mut owner = run.owner.as_str();
+        let mut owner = &run.owner;
         if let Some((instance, step)) = step {
             attributes.push(text("step", &step.name));
             if !instance.path.0.is_empty() {
@@ -310,8 +310,8 @@ impl<'c> RunTrace<'c> {
             }
             owner = step.owner_or(owner);
         }
-        if !owner.is_empty() {
-            attributes.push(text("owner", owner));
+        if !owner.is_default() {
+            attributes.push(text("owner", owner.as_str()));
         }
         Span {
             trace_id: self.ids.trace(&run.id),

@@ -233,7 +233,7 @@ impl Fuzz {
                 self.open.insert(task(n));
                 let claim = Allocation {
                     resources: resources(1, 64),
-                    owner: owner(n),
+                    owner: owner(n).into(),
                     lasts: None,
                     deadline: None,
                     started_at: None,
