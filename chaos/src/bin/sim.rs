@@ -61,7 +61,7 @@ fn subject(name: &str) -> Result<Subject, String> {
     let known = Subject::ALL
         .into_iter()
         .find(|subject| subject.name() == name);
-    known.ok_or_else(|| "choose tasks, consensus or cluster".to_owned())
+    known.ok_or_else(|| "choose tasks, consensus, cluster or automation".to_owned())
 }
 
 thread_local! {

@@ -117,16 +117,16 @@ fn executions(history: &History, findings: &mut Findings) {
     }
 }
 
-/// Checks that each successful command was executed to its end.
+/// Checks that the last attempt of each successful command was executed to its end.
 fn earned(history: &History, findings: &mut Findings) {
-    let ends: BTreeSet<(&str, Place<'_>)> = history
+    let ends: BTreeSet<(&str, Place<'_>, u32)> = history
         .end
         .effects
         .iter()
         .filter(|effect| effect.moment == Moment::End)
         .map(|effect| {
             let place = (effect.step.as_str(), effect.iteration.as_deref());
-            (effect.run.as_str(), place)
+            (effect.run.as_str(), place, effect.attempt)
         })
         .collect();
     for (id, run) in &history.end.runs {
@@ -142,11 +142,14 @@ fn earned(history: &History, findings: &mut Findings) {
             let command = definition
                 .step_named(place.0)
                 .is_some_and(|(_, step)| matches!(step.kind, StepKind::Command(_)));
-            if command && !ends.contains(&(id.as_str(), place)) {
+            let starts = run.events.iter().filter(|it| it.kind == "attempt_started");
+            let starts = starts.filter(|it| it.seq < event.seq && self::place(it) == Some(place));
+            let last = starts.filter_map(|it| it.attempt).max().unwrap_or_default();
+            if command && !ends.contains(&(id.as_str(), place, last)) {
                 findings.add(
                     id,
                     format!(
-                        "event {}: {place:?} succeeded, but was never executed to its end",
+                        "event {}: {place:?} succeeded, but attempt {last} was never executed to its end",
                         event.seq
                     ),
                 );
@@ -202,6 +205,15 @@ mod tests {
         broken(Promise::OneCompletion, |history| {
             let again = history.end.effects[0].clone();
             history.end.effects.insert(1, again);
+        });
+    }
+
+    #[test]
+    fn success_by_another_attempt_is_reported() {
+        broken(Promise::OneCompletion, |history| {
+            for event in events_of(history, RUN) {
+                event.attempt = event.attempt.map(|attempt| attempt + 1);
+            }
         });
     }
 

@@ -33,14 +33,9 @@ pub(crate) fn request() -> DeployWorkflow {
         }),
         ..Automation::default()
     };
-    idle_workflow(SCHEDULED, automation)
-}
-
-/// Returns the request that registers a workflow with one step, `nothing`, which needs no resources.
-pub(crate) fn idle_workflow(name: &str, automation: Automation) -> DeployWorkflow {
     let definition = Definition {
         format: FORMAT,
-        name: name.to_owned(),
+        name: SCHEDULED.to_owned(),
         doc: String::new(),
         params: Vec::new(),
         owner: "".into(),

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use futures::FutureExt;
 use meson_engine::Engine;
 use tokio::{
     task::spawn_local,
@@ -51,24 +50,9 @@ impl Client {
         &self,
         request: impl Fn(Engine) -> F + Clone + Send + 'static,
     ) {
-        self.get(1, move |engine| {
-            request(engine).map(|done| done.then_some(()))
-        })
-        .await;
-    }
-
-    /// Does the same from the node `first` on, until one returns a value. Also returns the number of requests.
-    pub(super) async fn get<T: Send + 'static, F: Future<Output = Option<T>> + Send + 'static>(
-        &self,
-        first: u64,
-        request: impl Fn(Engine) -> F + Clone + Send + 'static,
-    ) -> (T, u64) {
-        let mut requests = 0;
-        loop {
-            let node = (first - 1 + requests) % NODES + 1;
-            requests += 1;
-            if let Some(Some(value)) = self.ask(node, request.clone()).await {
-                return (value, requests);
+        for node in (1..=NODES).cycle() {
+            if self.ask(node, request.clone()).await == Some(true) {
+                return;
             }
             sleep(Duration::from_millis(200)).await;
         }

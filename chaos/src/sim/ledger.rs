@@ -3,7 +3,7 @@
 use std::{
     sync::{
         Arc, Mutex, PoisonError,
-        atomic::{AtomicBool, Ordering::SeqCst},
+        atomic::{AtomicBool, AtomicU64, Ordering::SeqCst},
     },
     time::Duration,
 };
@@ -11,7 +11,10 @@ use std::{
 use anyhow::{Result, bail, ensure};
 use bytes::Bytes;
 use futures::future::{FutureExt, join_all};
-use meson_consensus::{ConsensusNode, Consistency, Limits, Options, Shard, SnapshotPolicy, Term};
+use meson_consensus::{
+    CannotApply, ConsensusNode, Consistency, Limits, Options, Shard, ShardId, SnapshotPolicy,
+    StateMachine, Term, Transaction,
+};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::time::sleep;
 
@@ -37,6 +40,33 @@ struct Clients {
     stop: Arc<AtomicBool>,
 }
 
+/// The ledger of one node. Each command begins with the term of its writer.
+#[derive(Default)]
+struct FencedLedger {
+    /// The last term in which this node has led each shard. It has applied all entries of earlier terms.
+    led: [AtomicU64; SHARDS as usize],
+}
+
+impl StateMachine for FencedLedger {
+    fn apply(
+        &self,
+        shard: ShardId,
+        command: &[u8],
+        tx: &mut Transaction<'_>,
+    ) -> Result<Vec<u8>, CannotApply> {
+        let (term, command) = command.split_first_chunk().unwrap_or((&[0; 8], command));
+        let term = u64::from_be_bytes(*term);
+        let led = self.led[usize::from(shard.get())].load(SeqCst);
+        if term < led {
+            return Err(CannotApply {
+                cause: format!("a command of term {term} is applied in term {led}"),
+                remedy: "a deposed leader must change nothing".to_owned(),
+            });
+        }
+        Ledger.apply(shard, command, tx)
+    }
+}
+
 async fn serve(start: Start, clients: Clients) {
     let options = Options {
         snapshots: SnapshotPolicy {
@@ -50,7 +80,8 @@ async fn serve(start: Start, clients: Clients) {
         },
         ..options(&start, SHARDS)
     };
-    let opened = ConsensusNode::open(start.shards(), options, Arc::new(Ledger)).await;
+    let ledger = Arc::new(FencedLedger::default());
+    let opened = ConsensusNode::open(start.shards(), options, ledger.clone()).await;
     let node = match opened {
         Ok(node) => node,
         Err(error) => panic!("node {} does not start: {error}", start.node),
@@ -69,8 +100,20 @@ async fn serve(start: Start, clients: Clients) {
         let seed = start.seed ^ u64::from(shard.id().get());
         let leading = lead(shard.clone(), wire.clone(), *own, clients.clone(), seed);
         tokio::task::spawn_local(leading);
+        tokio::task::spawn_local(note_terms(shard.clone(), Arc::clone(&ledger)));
     }
     std::future::pending::<()>().await;
+}
+
+/// Passes each term in which this node leads the shard to its ledger.
+async fn note_terms(shard: Shard, ledger: Arc<FencedLedger>) {
+    let mut leadership = shard.leadership();
+    while leadership.changed().await.is_ok() {
+        let now = *leadership.borrow_and_update();
+        if now.local {
+            ledger.led[usize::from(shard.id().get())].store(now.term.get(), SeqCst);
+        }
+    }
 }
 
 /// Writes while this node leads the shard.
@@ -109,6 +152,7 @@ async fn write(
             false => random.random_range(0..200),
         };
         let command = Command::new(writer, last, padding).encode();
+        let command = [fence.get().to_be_bytes().as_slice(), &command].concat();
         let Ok(committed) = shard.propose(fence, Bytes::from(command)).await else {
             return;
         };

@@ -1,5 +1,5 @@
 //! A Mesos cluster as one queue of events: the state machines of minimesos' master and agents, and of Meson's executor.
-//! Processes are only a time and a result.
+//! The processes are in [`steps`](super::steps).
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -7,10 +7,6 @@ use std::{
     time::Duration,
 };
 
-use meson_core::{
-    ids::TaskId,
-    run::{FailureClass, LaunchKind},
-};
 use meson_executor::machine::{self, Action, Machine, Outcome, SHORT, Stamp};
 use meson_mesos::{
     executor::{self as api, Call, Update},
@@ -20,7 +16,7 @@ use meson_mesos::{
         TaskId as MesosTaskId,
     },
 };
-use meson_protocol::task::{Started, TaskPayload, TaskResult, Usage};
+use meson_protocol::task::{Started, TaskPayload};
 use minimesos::{
     agent::{
         self, Timeouts, hello,
@@ -33,9 +29,9 @@ use minimesos::{
     master::{self, Config, Master, Moment as Time, Registry, Reply, StreamId},
 };
 use rand::{RngExt, rngs::StdRng};
-use serde_json::json;
 use uuid::Uuid;
 
+use super::steps::{Execution, Process};
 use crate::history::{Effect, Moment};
 
 /// Milliseconds between two processes of the cluster.
@@ -73,6 +69,7 @@ struct Agent {
     state: Option<AgentState>,
     info: AgentInfo,
     stream: Option<StreamId>,
+    is_cut_off: bool,
     frameworks: BTreeMap<FrameworkId, FrameworkRecord>,
     runs: BTreeMap<ContainerId, RunRecord>,
     tasks: BTreeMap<(FrameworkId, MesosTaskId), TaskRecord>,
@@ -92,14 +89,6 @@ struct Container {
     is_ending: bool,
 }
 
-/// The plan for the process of a step.
-#[derive(Clone)]
-struct Process {
-    task: TaskId,
-    ms: u64,
-    result: TaskResult,
-}
-
 pub(super) struct Mesos {
     pub(super) now: u64,
     random: StdRng,
@@ -113,6 +102,8 @@ pub(super) struct Mesos {
     news: Vec<(StreamId, News)>,
     /// Starts and ends of the steps' processes, as in the traces of real ones.
     pub(super) effects: Vec<Effect>,
+    /// All processes, in the order of their starts.
+    pub(super) executions: Vec<Execution>,
 }
 
 impl Mesos {
@@ -129,29 +120,46 @@ impl Mesos {
             schedulers: BTreeSet::new(),
             news: Vec::new(),
             effects: Vec::new(),
+            executions: Vec::new(),
         };
         mesos.start_master();
-        for number in 0..agents {
-            let resources = vec![
-                Resource::scalar("cpus", CPUS),
-                Resource::scalar("mem", 8_192.0),
-            ];
-            mesos.agents.push(Agent {
-                state: None,
-                info: AgentInfo {
-                    hostname: format!("agent-{number}"),
-                    resources,
-                    ..AgentInfo::default()
-                },
-                stream: None,
-                frameworks: BTreeMap::new(),
-                runs: BTreeMap::new(),
-                tasks: BTreeMap::new(),
-                containers: BTreeMap::new(),
-            });
-            mesos.start_agent(number);
+        for _ in 0..agents {
+            mesos.add_agent();
         }
         mesos
+    }
+
+    /// Starts an agent on a new machine.
+    pub(super) fn add_agent(&mut self) {
+        let number = self.agents.len();
+        let resources = vec![
+            Resource::scalar("cpus", CPUS),
+            Resource::scalar("mem", 8_192.0),
+        ];
+        self.agents.push(Agent {
+            state: None,
+            info: AgentInfo {
+                hostname: format!("agent-{number}"),
+                resources,
+                ..AgentInfo::default()
+            },
+            stream: None,
+            is_cut_off: false,
+            frameworks: BTreeMap::new(),
+            runs: BTreeMap::new(),
+            tasks: BTreeMap::new(),
+            containers: BTreeMap::new(),
+        });
+        self.start_agent(number);
+    }
+
+    /// Cuts an agent off from the master, or connects it again. Its tasks continue. The master notices only the missing
+    /// answers.
+    pub(super) fn cut_off(&mut self, number: usize, is_cut_off: bool) {
+        self.agents[number].is_cut_off = is_cut_off;
+        if is_cut_off {
+            self.disconnect(number);
+        }
     }
 
     fn time(&self) -> Time {
@@ -268,6 +276,15 @@ impl Mesos {
 
     pub(super) fn agents(&self) -> usize {
         self.agents.len()
+    }
+
+    /// Returns the agent with the most processes.
+    pub(super) fn busiest(&self) -> usize {
+        let processes = |number: &usize| -> usize {
+            let containers = self.agents[*number].containers.values();
+            containers.map(|it| it.processes.len()).sum()
+        };
+        (0..self.agents.len()).max_by_key(processes).unwrap_or(0)
     }
 
     /// Returns the tasks that are alive according to the agents, with their states.
@@ -436,7 +453,7 @@ impl Mesos {
         let Some(state) = agent.state.as_ref().filter(|_| agent.stream.is_none()) else {
             return;
         };
-        if self.master.is_none() {
+        if self.master.is_none() || agent.is_cut_off {
             self.later(RETRY, Event::Register(number));
             return;
         }
@@ -650,8 +667,7 @@ impl Mesos {
                     return;
                 };
                 *has_started = true;
-                self.effects
-                    .extend(effect(&process.task, Moment::Start, now));
+                self.effects.extend(process.effect(Moment::Start, now));
             }
             machine::Input::Ended { task, outcome } => {
                 let Some((process, has_started)) = container.processes.remove(task) else {
@@ -661,7 +677,7 @@ impl Mesos {
                 let succeeded =
                     matches!(outcome, Outcome::Completed(result) if result.failure.is_none());
                 if succeeded && has_started {
-                    self.effects.extend(effect(&process.task, Moment::End, now));
+                    self.effects.extend(process.effect(Moment::End, now));
                 }
             }
             _ => {}
@@ -694,12 +710,13 @@ impl Mesos {
 
     /// Starts the process of a task.
     fn run(&mut self, number: usize, id: &ContainerId, task: MesosTaskId, payload: &TaskPayload) {
-        let process = process(payload);
+        let process = Process::of(&payload.spec);
         let outcome = Outcome::Completed(Box::new(process.result.clone()));
         let (wait, ms) = (self.random.random_range(1..30), process.ms);
         if let Some(container) = self.agents[number].containers.get_mut(id) {
             container.processes.insert(task.clone(), (process, false));
         }
+        self.record(payload);
         let lasts = machine::Input::Lasts(task.clone());
         let short = u64::try_from(SHORT.as_millis()).unwrap_or_default();
         let started = machine::Input::Started {
@@ -710,6 +727,16 @@ impl Mesos {
         for (after, input) in [(short, lasts), (wait, started), (wait + ms, ended)] {
             self.later(after, Event::Task(number, id.clone(), Box::new(input)));
         }
+    }
+
+    fn record(&mut self, payload: &TaskPayload) {
+        let spec = payload.spec.clone();
+        let containers = self.agents.iter().flat_map(|it| it.containers.values());
+        let processes = containers.flat_map(|it| it.processes.values());
+        let tasks = processes.map(|(process, _)| &process.task);
+        let concurrent = tasks.filter(|task| task.step == spec.task.step);
+        let concurrent = concurrent.cloned().collect();
+        self.executions.push(Execution { spec, concurrent });
     }
 
     fn exit_if_idle(&mut self, number: usize, id: &ContainerId) {
@@ -734,59 +761,5 @@ impl Mesos {
             };
             self.later(DELAY, Event::Agent(number, Box::new(ended)));
         }
-    }
-}
-
-/// Returns the line that the process of a step would write. Of a gang, only the first task writes one.
-fn effect(task: &TaskId, moment: Moment, at: u64) -> Option<Effect> {
-    (task.rank == 0).then(|| Effect {
-        moment,
-        at,
-        run: task.run.to_string(),
-        step: task.step.clone(),
-        iteration: (!task.path.0.is_empty()).then(|| task.path.to_string()),
-        attempt: task.attempt.0,
-    })
-}
-
-/// Returns the plan for a step of the load; see `load/workflows`.
-fn process(payload: &TaskPayload) -> Process {
-    let spec = &payload.spec;
-    let text = match &spec.kind {
-        LaunchKind::Shell(text) => format!("{text:?}"),
-        _ => String::new(),
-    };
-    let seconds = text.split("sleep ").nth(1).and_then(|rest| {
-        let end = rest.find(|sign: char| !sign.is_ascii_digit() && sign != '.');
-        rest[..end.unwrap_or(rest.len())].parse::<f64>().ok()
-    });
-    let round = spec.task.path.0.last().copied().unwrap_or_default();
-    let output = match spec.task.step.as_str() {
-        "toss" => Some(("heads", json!(false))),
-        "cut" => Some(("parts", json!(["a", "b", "c", "d"]))),
-        "work" => Some(("size", json!(7))),
-        "look" => Some(("enough", json!(round >= 2))),
-        _ => None,
-    };
-    let failure =
-        (spec.task.step == "shaky" && spec.task.attempt.0 == 1).then(|| meson_core::run::Failure {
-            class: FailureClass::Step,
-            message: "exit code 1".to_owned(),
-            retryable: true,
-        });
-    let outputs = output.map(|(name, value)| (name.to_owned(), value));
-    let ms = 1 + seconds.map_or(0, |seconds| (seconds * 1_000.0) as u64);
-    Process {
-        task: spec.task.clone(),
-        ms,
-        result: TaskResult {
-            outputs: outputs.into_iter().collect(),
-            failure,
-            usage: Usage {
-                peak_rss_bytes: 8 << 20,
-                cpu_ms: 1,
-                wall_ms: ms,
-            },
-        },
     }
 }

@@ -12,8 +12,9 @@
 //! processes of steps and the moment of a power loss are simulated. `README.md` lists the parts that are left out.
 //!
 //! * `ledger`: consensus alone. `runs`: whole coordinators. `tasks`: attempts, their broker and Mesos, without a runtime.
-//! * `automation`: whole coordinators with limits and triggers.
+//! * `automation`: whole coordinators with the automation of several owners.
 //! * `client`: requests to coordinators. `operator`: upgrades and changes of members.
+//! * `steps`: the processes of steps. `targets`: the receivers of notifications.
 //! * `wire`: messages between processes, with delays, cuts and broken connections.
 //! * `world`: runs the processes in turn, and injects faults.
 
@@ -26,6 +27,8 @@ mod node;
 mod operator;
 mod pool;
 mod runs;
+mod steps;
+mod targets;
 mod tasks;
 mod wire;
 mod world;
@@ -58,7 +61,7 @@ pub enum Subject {
     Consensus,
     /// Three coordinators that run workflows on Mesos.
     Cluster,
-    /// Three coordinators with limits, triggers and deployments of two owners.
+    /// Three coordinators with the limits, triggers, schedules and cached steps of several owners.
     Automation,
 }
 

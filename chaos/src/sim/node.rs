@@ -16,6 +16,7 @@ use meson_consensus::{
 };
 use meson_core::version::ClusterVersion;
 use meson_engine::{Coordinators, Engine, PeerLink, PeerTraffic, bootstrap::History};
+use meson_protocol::notification::Notification;
 use tokio::time::timeout;
 
 use super::{
@@ -46,6 +47,10 @@ pub(super) struct Nodes {
     pub(super) had_data: BTreeMap<u64, bool>,
     /// Requests to the world, each for a node.
     pub(super) requests: Vec<(u64, Request)>,
+    /// The number of notifications that have reached a target.
+    pub(super) sent_notifications: u64,
+    /// The accepted ones, with their targets.
+    pub(super) notifications: Vec<(String, Notification)>,
 }
 
 /// A change of a node that the simulated processes decide.

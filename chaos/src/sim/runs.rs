@@ -54,6 +54,8 @@ const WORKFLOWS: [&str; 12] = [
 const CATCH_UP: Duration = Duration::from_secs(2);
 /// Milliseconds that the cluster has to end all runs after the last fault.
 pub(super) const RECOVERY: u64 = 180_000;
+/// Time between two deletions of expired runs.
+const DELETE_EVERY: Duration = Duration::from_secs(5);
 /// Milliseconds that all replicas have to become equal after the last run.
 const SETTLING: u64 = 30_000;
 
@@ -141,6 +143,8 @@ async fn serve(start: Start, cluster: Cluster) {
     }
     options.newest_version = start.release.version();
     options.peers = start.link.clone();
+    options.notifier = start.link.clone();
+    options.retention.every = DELETE_EVERY;
     options.brokers = Some(Arc::new(Brokers(vec![Arc::new(SimulatedPool {
         wire,
         own,
@@ -337,7 +341,7 @@ pub(super) fn run(seed: u64) -> Report {
 /// Starts coordinators and Mesos. `work` adds clients and faults, and returns a description of what was done.
 pub(super) fn simulate_coordinators(
     seed: u64,
-    work: fn(&mut World, Release) -> Result<String>,
+    work: impl FnOnce(&mut World, Release) -> Result<String>,
 ) -> Report {
     let cluster = Cluster::new(EPOCH, AGENTS, StdRng::seed_from_u64(seed));
     let pool = cluster.clone();
@@ -381,6 +385,18 @@ fn are_equal(replicas: &[Replica]) -> bool {
         .all(|it| *applied.entry(it.shard).or_insert(it.applied) == it.applied)
 }
 
+/// Gives the replicas time to become equal, and returns them.
+pub(super) fn settled_replicas(world: &mut World) -> Result<Vec<Replica>> {
+    let limit = world.now + SETTLING;
+    loop {
+        world.pass(5_000)?;
+        let replicas = replicas(world)?;
+        if are_equal(&replicas) || world.now >= limit {
+            return Ok(replicas);
+        }
+    }
+}
+
 /// Returns the number of runs.
 fn run_and_check(world: &mut World, installed: Release) -> Result<u64> {
     let clients = Clients::default();
@@ -403,14 +419,7 @@ fn run_and_check(world: &mut World, installed: Release) -> Result<u64> {
         );
         world.pass(500)?;
     }
-    let limit = world.now + SETTLING;
-    let replicas = loop {
-        world.pass(5_000)?;
-        let replicas = replicas(world)?;
-        if are_equal(&replicas) || world.now >= limit {
-            break replicas;
-        }
-    };
+    let replicas = settled_replicas(world)?;
     let mut known = clients.lock();
     let mut end = known.end.take().unwrap_or_default();
     end.replicas = replicas;

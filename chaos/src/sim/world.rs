@@ -12,7 +12,7 @@ use std::{
 
 use anyhow::{Context, Result, bail, ensure};
 use futures::future::LocalBoxFuture;
-use meson_consensus::{ConsensusNode, Term};
+use meson_consensus::{ConsensusNode, Leadership, Term};
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use tempfile::TempDir;
 
@@ -20,7 +20,7 @@ use super::{
     Report, Timeline,
     host::Host,
     mesos::Mesos,
-    node::{Directory, Link, Release, Request, copy_folder},
+    node::{Directory, Link, Release, Request, Services, copy_folder},
     pool::Cluster,
     wire::{Place, Process, Wire},
 };
@@ -34,6 +34,8 @@ pub(super) const EPOCH: u64 = 1_795_449_600_000;
 const FAR: u64 = 40;
 /// Milliseconds between two checks of the nodes.
 const CHECK: u64 = 10;
+/// The most milliseconds until an election begins after the loss of a leader.
+const ELECTION: u64 = 3_000;
 /// In memory, because the simulation itself decides which writes a power loss destroys.
 const MEMORY: &str = "/dev/shm";
 
@@ -102,6 +104,8 @@ enum Fault {
     Master,
     /// An agent is killed. `true`: its machine, with everything that runs there.
     Agent(usize, bool),
+    /// An agent is cut off from the master, and returns with its tasks. `true`: a new agent replaces it meanwhile.
+    Away(usize, bool),
     /// An executor is killed.
     Executor(usize),
 }
@@ -129,6 +133,8 @@ impl Fault {
             Self::Master => "Mesos master killed",
             Self::Agent(_, false) => "agent killed",
             Self::Agent(_, true) => "machine of an agent lost",
+            Self::Away(_, false) => "agent cut off",
+            Self::Away(_, true) => "agent cut off and replaced",
             Self::Executor(_) => "executor killed",
         }
     }
@@ -148,7 +154,9 @@ impl fmt::Display for Fault {
                 f.write_str(&texts.collect::<Vec<_>>().join(", "))
             }
             Self::Master => f.write_str("master"),
-            Self::Agent(agent, _) | Self::Executor(agent) => write!(f, "agent {agent}"),
+            Self::Agent(agent, _) | Self::Away(agent, _) | Self::Executor(agent) => {
+                write!(f, "agent {agent}")
+            }
         }
     }
 }
@@ -158,6 +166,8 @@ pub(super) struct World {
     pub(super) directory: Directory,
     pub(super) random: StdRng,
     pub(super) now: u64,
+    /// Whether faults change the clocks of nodes.
+    pub(super) clocks_jump: bool,
     program: Program,
     nodes: BTreeMap<u64, Node>,
     /// The first member that is far away from the others.
@@ -212,6 +222,7 @@ impl World {
             directory: Directory::default(),
             random,
             now: 0,
+            clocks_jump: true,
             program,
             nodes: BTreeMap::new(),
             far: None,
@@ -416,6 +427,12 @@ impl World {
             Fault::Agent(agent, machine) => {
                 self.with_mesos(|mesos| mesos.kill_agent(*agent, *machine));
             }
+            Fault::Away(agent, is_replaced) => self.with_mesos(|mesos| {
+                mesos.cut_off(*agent, true);
+                if *is_replaced {
+                    mesos.add_agent();
+                }
+            }),
             Fault::Executor(agent) => self.with_mesos(|mesos| mesos.kill_executor(*agent)),
         }
         Ok(())
@@ -490,6 +507,7 @@ impl World {
             }
             Fault::Master => self.with_mesos(Mesos::start_master),
             Fault::Agent(agent, _) => self.with_mesos(|mesos| mesos.start_agent(*agent)),
+            Fault::Away(agent, _) => self.with_mesos(|mesos| mesos.cut_off(*agent, false)),
             Fault::Executor(_) => {}
         }
         Ok(())
@@ -527,7 +545,12 @@ impl World {
         for _ in 0..faults {
             let calm = self.random.random_range(0..3_000);
             self.pass(calm)?;
-            let (fault, lasts) = self.draw_fault();
+            let (mut fault, lasts) = self.draw_fault();
+            if self.random.random_ratio(1, 12)
+                && let Some(candidate) = self.provoke_election()?
+            {
+                fault = Fault::Kill(vec![candidate], None);
+            }
             self.begin(&fault)?;
             self.pass(lasts)?;
             self.end(&fault)?;
@@ -535,6 +558,42 @@ impl World {
         let calm = self.random.random_range(0..3_000);
         self.pass(calm)?;
         self.heal()
+    }
+
+    /// Cuts off the messages of the first shard's leader until a candidate has the vote of another node. Returns the candidate.
+    ///
+    /// If the candidate is killed now, a term passes without a leader. The old leader has the longest log, and is elected again,
+    /// with the commands of its old term still waiting.
+    fn provoke_election(&mut self) -> Result<Option<u64>> {
+        let views = |world: &Self| -> Vec<(u64, Leadership)> {
+            let nodes = world.directory.lock();
+            let first = |(node, services): (&u64, &Services)| {
+                let shard = services.consensus.shards().first()?;
+                Some((*node, *shard.leadership().borrow()))
+            };
+            nodes.running.iter().filter_map(first).collect()
+        };
+        let Some((leader, led)) = views(self).into_iter().find(|(_, view)| view.local) else {
+            return Ok(None);
+        };
+        let others = self.nodes.keys().filter(|node| **node != leader);
+        let cut = others.map(|node| (Place::Node(leader), Place::Node(*node)));
+        let cut = Fault::Cut(cut.collect());
+        self.begin(&cut)?;
+        let (limit, mut candidate, mut voters) = (self.now + ELECTION, None, 0);
+        while voters < 2 && self.now < limit {
+            self.pass(TICK)?;
+            let mut later = views(self);
+            later.retain(|(node, view)| *node != leader && view.term > led.term);
+            candidate = candidate.or(later.first().map(|(node, _)| *node));
+            voters = later.len();
+        }
+        self.end(&cut)?;
+        if let Some(node) = candidate {
+            self.timeline
+                .fault(self.now, "election interrupted", format!("node {node}"));
+        }
+        Ok(candidate)
     }
 
     /// Chooses a fault, and how long it lasts.
@@ -546,19 +605,24 @@ impl World {
         let others: Vec<Place> = others.map(Place::Node).collect();
         let power_loss = [None, Some(PowerLoss::Cut), Some(PowerLoss::Torn)];
         let power_loss = *power_loss.choose(random).unwrap_or(&None);
-        let agents = self
-            .mesos
-            .as_ref()
-            .map_or(0, |cluster| cluster.lock().mesos.agents());
+        let (agents, busiest) = self.mesos.as_ref().map_or((0, 0), |cluster| {
+            let mesos = &cluster.lock().mesos;
+            (mesos.agents(), mesos.busiest())
+        });
         if agents > 0 && random.random_ratio(2, 5) {
             let agent = random.random_range(0..agents);
             let link = (Place::Node(victim), Place::Mesos);
-            let fault = match random.random_range(0..5) {
+            let fault = match random.random_range(0..7) {
                 0 => Fault::Master,
                 1 => Fault::Agent(agent, false),
                 2 => Fault::Agent(agent, true),
                 3 => Fault::Executor(agent),
-                _ => Fault::Cut(vec![link, (link.1, link.0)]),
+                4 => Fault::Cut(vec![link, (link.1, link.0)]),
+                _ => {
+                    // After 4 to 6 s, the master reports its tasks as unreachable.
+                    let lasts = random.random_range(4_000..=11_000);
+                    return (Fault::Away(busiest, random.random()), lasts);
+                }
             };
             return (fault, random.random_range(1..=6_000));
         }
@@ -570,7 +634,7 @@ impl World {
                 Fault::Kill(most.collect(), power_loss)
             }
             5 => Fault::Pause(victim),
-            6 if self.mesos.is_some() && random.random_ratio(1, 2) => {
+            6 if self.mesos.is_some() && self.clocks_jump && random.random_ratio(1, 2) => {
                 let hours = *[-3, 3].choose(random).unwrap_or(&3);
                 Fault::Clock(victim, hours * 3_600_000)
             }

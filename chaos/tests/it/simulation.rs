@@ -13,7 +13,7 @@ fn simulate(arguments: &[&str]) -> String {
 
 #[test]
 fn seed_repeats_a_simulation_exactly() {
-    for subject in ["tasks", "consensus", "cluster"] {
+    for subject in ["tasks", "consensus", "cluster", "automation"] {
         let one = ["--subject", subject, "--seed", "7", "--reports", "1"];
         assert_eq!(simulate(&one), simulate(&one), "{subject}");
     }

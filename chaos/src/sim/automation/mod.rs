@@ -1,0 +1,149 @@
+//! Whole coordinators, with the automation of several owners.
+//!
+//! Each file but `users` is a story: users work with one feature while the faults happen, and then check the result. They
+//! repeat each request until it is answered, so they know which runs must exist in the end. The seed chooses the stories, and
+//! they run at the same time.
+
+mod attempts;
+mod cache;
+mod keys;
+mod limits;
+mod notifications;
+mod profiles;
+mod retention;
+mod schedules;
+mod signals;
+mod triggers;
+mod users;
+
+use std::{cell::RefCell, collections::BTreeSet, rc::Rc};
+
+use anyhow::{Context, Result, ensure};
+use futures::future::{FutureExt, LocalBoxFuture, try_join, try_join_all};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
+
+use self::users::{Shared, Users};
+use super::{
+    Report,
+    client::Client,
+    node::Release,
+    operator::Operator,
+    runs::{FAULTS, RECOVERY, settled_replicas, simulate_coordinators, wait_for_versions},
+    world::World,
+};
+use crate::{
+    check,
+    history::{End, History},
+};
+
+/// Returns a description of the work.
+type Story = fn(Users) -> LocalBoxFuture<'static, Result<String>>;
+
+/// The stories, each with the percentage of the seeds that have it.
+const STORIES: [(&str, u32, Story); 12] = [
+    ("queue", 50, |it| limits::queue(it).boxed_local()),
+    ("limit", 40, |it| limits::shared(it).boxed_local()),
+    ("triggers", 60, |it| triggers::story(it).boxed_local()),
+    ("signals", 40, |it| signals::story(it).boxed_local()),
+    ("schedules", 40, |it| schedules::story(it).boxed_local()),
+    ("notifications", 40, |it| {
+        notifications::story(it).boxed_local()
+    }),
+    ("attempts", 50, |it| attempts::story(it).boxed_local()),
+    ("cache", 40, |it| cache::story(it).boxed_local()),
+    ("keys", 50, |it| keys::story(it).boxed_local()),
+    ("profiles", 25, |it| profiles::story(it).boxed_local()),
+    ("deletion", 30, |it| retention::deletion(it).boxed_local()),
+    ("retention", 50, |it| retention::expiry(it).boxed_local()),
+];
+
+/// Runs a simulation.
+pub(super) fn run(seed: u64) -> Report {
+    simulate_coordinators(seed, |world, installed| {
+        // Half of the upgrades, and some of the other seeds.
+        world.clocks_jump = seed % 8 > 1;
+        let done = tell_stories(world, installed)?;
+        check_cluster(world)?;
+        Ok(done)
+    })
+}
+
+/// Runs the stories of a seed, and the work of the operator.
+async fn work(shared: Rc<Shared>, installed: Release, seed: u64) -> Result<String> {
+    let mut random = StdRng::seed_from_u64(seed);
+    wait_for_versions(&shared.client, installed).await;
+    let operator = Operator {
+        client: shared.client.clone(),
+        random: StdRng::seed_from_u64(random.random()),
+    };
+    let mut stories = Vec::new();
+    for (name, percentage, story) in STORIES {
+        let users = Users::new(name, &shared, random.random());
+        if random.random_ratio(percentage, 100) {
+            stories.push(story(users).map(move |done| done.context(name)));
+        }
+    }
+    let operator = Box::pin(operator.work(installed)).map(Ok);
+    let (mut done, ()) = try_join(try_join_all(stories), operator).await?;
+    done.retain(|text| !text.is_empty());
+    Ok(done.join(", "))
+}
+
+/// Injects the faults, and waits for the end of all stories.
+fn tell_stories(world: &mut World, installed: Release) -> Result<String> {
+    let cluster = world.mesos.clone().context("Mesos is missing")?;
+    let (clocks_jump, result) = (world.clocks_jump, Rc::new(RefCell::new(None)));
+    let mut shared = None;
+    world.add_clients(|wire, own, directory, seed| {
+        let client = Client {
+            wire,
+            own,
+            directory,
+        };
+        let shared = shared.insert(Rc::new(Shared::new(client, cluster, clocks_jump)));
+        let (work, result) = (work(Rc::clone(shared), installed, seed), Rc::clone(&result));
+        async move {
+            result.replace(Some(Box::pin(work).await));
+            std::future::pending().await
+        }
+    })?;
+    let shared = shared.context("the clients are missing")?;
+    world.trouble(FAULTS)?;
+    shared.faults_are_over.set(true);
+    let limit = world.now + RECOVERY;
+    loop {
+        if let Some(result) = result.take() {
+            return result;
+        }
+        ensure!(
+            world.now < limit,
+            "the users or the operator still wait: {:?}; last errors: {:?}",
+            shared.waits.borrow(),
+            shared.errors.borrow()
+        );
+        world.pass(500)?;
+    }
+}
+
+/// Checks that the replicas are equal, that no attempt was started twice, and that no task is left.
+fn check_cluster(world: &mut World) -> Result<()> {
+    let end = End {
+        replicas: settled_replicas(world)?,
+        ..End::default()
+    };
+    let history = History {
+        end,
+        ..History::default()
+    };
+    let violations = check::check(&history);
+    let texts: Vec<String> = violations.iter().map(ToString::to_string).collect();
+    ensure!(texts.is_empty(), "{}", texts.join("\n"));
+    let cluster = world.mesos.as_ref().context("Mesos is missing")?.lock();
+    let mut started = BTreeSet::new();
+    for task in cluster.mesos.executions.iter().map(|it| &it.spec.task) {
+        ensure!(started.insert(task), "{task} was started twice");
+    }
+    let left = cluster.mesos.tasks();
+    ensure!(left.is_empty(), "tasks are left: {left:?}");
+    Ok(())
+}
