@@ -147,6 +147,10 @@ pub struct LoadSettings {
     pub runs_per_fault: usize,
     /// Names of workflows in `src/load/workflows`. Empty: all.
     pub workflows: Vec<String>,
+    /// Whether two owners use limits, triggers, signals and cached steps.
+    pub automation: bool,
+    /// Their runs that wait under `max_runs` from before the first fault.
+    pub waiters: usize,
 }
 
 impl Default for LoadSettings {
@@ -156,6 +160,8 @@ impl Default for LoadSettings {
             most_open: 24,
             runs_per_fault: 6,
             workflows: Vec::new(),
+            automation: true,
+            waiters: 8,
         }
     }
 }

@@ -4,6 +4,7 @@
 //! workflow. `samples` makes small histories for the tests: a good one that each test breaks in one place.
 
 mod artifacts;
+mod automation;
 mod completion;
 mod durable;
 mod elsewhere;
@@ -52,10 +53,18 @@ pub enum Promise {
     Elsewhere,
     /// Each time of a schedule has one run.
     Schedule,
+    /// A limit is never exceeded, and each waiter gets its turn.
+    Limits,
+    /// Each event starts one run, and an ignored event none.
+    Events,
+    /// Artifacts, results and runs stay with their owners.
+    Owners,
+    /// Runs and cached results are kept until they are deleted or expire.
+    Kept,
 }
 
 impl Promise {
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 16] = [
         Self::Durable,
         Self::OneCompletion,
         Self::OneLeader,
@@ -68,6 +77,10 @@ impl Promise {
         Self::Recovery,
         Self::Elsewhere,
         Self::Schedule,
+        Self::Limits,
+        Self::Events,
+        Self::Owners,
+        Self::Kept,
     ];
 
     /// Returns the promise as text.
@@ -86,6 +99,10 @@ impl Promise {
             Self::Recovery => "the cluster recovers from each fault",
             Self::Elsewhere => "other regions continue when one is lost",
             Self::Schedule => "each time of a schedule has one run",
+            Self::Limits => "a limit holds, and each waiter gets its turn",
+            Self::Events => "one run for each event, none for an ignored one",
+            Self::Owners => "nothing crosses owners",
+            Self::Kept => "runs and results are kept until they expire",
         }
     }
 
@@ -103,6 +120,10 @@ impl Promise {
             Self::Order => history.end.runs.values().map(|run| run.events.len()).sum(),
             Self::SameState => history.end.replicas.len(),
             Self::Schedule => history.end.scheduled.len(),
+            Self::Limits => automation::limits::evidence(history),
+            Self::Events => history.end.automation.due().len(),
+            Self::Owners => history.end.automation.runs.len(),
+            Self::Kept => history.end.automation.started.len(),
             Self::Artifacts => history.end.artifacts.len(),
             Self::BadInput => seen(|what| {
                 matches!(
@@ -127,10 +148,10 @@ impl Promise {
     #[must_use]
     pub fn unit(self) -> &'static str {
         match self {
-            Self::Durable => "runs",
-            Self::OneCompletion | Self::NoOrphans => "executions",
+            Self::Durable | Self::Owners | Self::Kept => "runs",
+            Self::OneCompletion | Self::NoOrphans | Self::Limits => "executions",
             Self::OneLeader => "views",
-            Self::Order => "events",
+            Self::Order | Self::Events => "events",
             Self::SameState => "replicas",
             Self::Artifacts => "artifacts",
             Self::BadInput => "requests",
@@ -202,6 +223,10 @@ pub fn check(history: &History) -> Vec<Violation> {
         recovery::check,
         elsewhere::check,
         schedule::check,
+        automation::limits::check,
+        automation::events::check,
+        automation::owners::check,
+        automation::kept::check,
     ]
     .into_iter()
     .flat_map(|check| check(history).found)

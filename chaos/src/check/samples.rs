@@ -105,6 +105,7 @@ pub(super) fn good() -> History {
                 effect(Moment::Start, "second", 1_130),
                 effect(Moment::End, "second", 1_140),
             ],
+            automation: super::automation::sample::good(),
             tasks: Vec::new(),
             processes: Vec::new(),
             scheduled: (1..4)

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use meson_protocol::api::EventView;
 use serde::{Deserialize, Serialize};
 
-use super::Effect;
+use super::{Automation, Effect};
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct End {
@@ -25,6 +25,9 @@ pub struct End {
     pub scheduled: Vec<String>,
     /// Artifacts of successful steps, read back.
     pub artifacts: Vec<ArtifactAtEnd>,
+    /// The work of the owners who use limits, triggers and signals. Their runs are not in `runs`.
+    #[serde(default)]
+    pub automation: Automation,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -4,7 +4,9 @@
 //! * `record`: keeps them in memory and in a file, which survives a crash of the harness.
 //! * `effects`: lines that the steps' processes wrote.
 //! * `end`: the state of the cluster at the end.
+//! * `automation`: the work of the owners who use limits, triggers and signals.
 
+pub mod automation;
 mod effects;
 mod end;
 mod entry;
@@ -16,6 +18,7 @@ use meson_core::definition::Definition;
 use serde::{Deserialize, Serialize};
 
 pub use self::{
+    automation::Automation,
     effects::{Effect, Moment},
     end::{ArtifactAtEnd, End, Replica, RunAtEnd, TaskAtEnd},
     entry::{Entry, FaultKind, What},

@@ -4,8 +4,10 @@
 //! * `submit`: submits one run as a client with retries does.
 //! * `stream`: submits runs continuously.
 //! * `schedule`: a registered workflow that starts every second.
+//! * `automation`: two owners with limits, triggers, signals and cached steps.
 //! * `probe`: sends requests that must be refused.
 
+mod automation;
 mod probe;
 pub(crate) mod schedule;
 mod stream;
@@ -14,6 +16,7 @@ mod workload;
 
 pub use self::workload::Workload;
 pub(crate) use self::{
+    automation::{Automated, AutomationPlan, is_automated},
     probe::{BadInput, minority},
     schedule::SCHEDULED,
     stream::{Load, LoadPlan},

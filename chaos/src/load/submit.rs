@@ -9,7 +9,7 @@ use meson_protocol::api::{Page, RunSummary, SubmitRun};
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
-use super::Workload;
+use super::{Workload, is_automated};
 use crate::{
     cluster::{Directory, Http},
     history::{Recorder, What},
@@ -92,7 +92,9 @@ impl Submitter {
     /// Returns the shards of active runs, at most 100. `None`: no node answers.
     pub(crate) async fn busy_shards(&self) -> Option<Vec<u16>> {
         let page = self.running().await?;
-        Some(page.items.iter().map(|run| run.shard).collect())
+        // A run that waits for a signal is not interrupted by a fault.
+        let busy = page.items.iter().filter(|run| !is_automated(&run.workflow));
+        Some(busy.map(|run| run.shard).collect())
     }
 
     /// Returns the number of active runs, at most 100. `None`: no node answers.

@@ -12,7 +12,7 @@ use tokio::time::sleep;
 
 use crate::cluster::{Answer, Directory, Http, Leaders};
 use crate::history::{ArtifactAtEnd, Effect, End, Replica, RunAtEnd, TaskAtEnd};
-use crate::load::SCHEDULED;
+use crate::load::{SCHEDULED, is_automated};
 
 /// Items per page.
 const PAGE: usize = 200;
@@ -40,6 +40,9 @@ pub(crate) async fn fetch(
     for (summary, error) in asker.runs().await? {
         if summary.workflow == SCHEDULED {
             end.scheduled.extend(summary.scheduled_at);
+            continue;
+        }
+        if is_automated(&summary.workflow) {
             continue;
         }
         let id = summary.id.to_string();

@@ -225,6 +225,10 @@ impl Scenario {
             timing.election_max_ms = timing.election_max_ms.max(2_000);
             settings.recover_ms = settings.recover_ms.max(60_000);
         }
+        if self == Self::Upgrade {
+            // A hundred runs wait under a limit, and run one after the other at the end.
+            settings.end_ms = settings.end_ms.max(300_000);
+        }
         if self == Self::Kubernetes {
             // The programs of this machine, because the image has few.
             settings.kubernetes = Some(vec!["/usr".to_owned()]);
@@ -232,6 +236,7 @@ impl Scenario {
             // A Pod needs a second of processor time.
             settings.load.runs_per_second = settings.load.runs_per_second.min(0.3);
             settings.load.most_open = settings.load.most_open.min(6);
+            settings.load.automation = false;
             settings.load.runs_per_fault = settings.load.runs_per_fault.min(2);
             if settings.load.workflows.is_empty() {
                 let names = ["pair", "diamond", "flaky", "gang", "model"];

@@ -23,8 +23,8 @@ use super::{
 use crate::{
     check::{Violation, check},
     cluster::{Cluster, Http},
-    history::{End, History, Recorder, What},
-    load::{Load, LoadPlan, Submitter, Workload, schedule},
+    history::{Automation, End, History, Recorder, What},
+    load::{Automated, AutomationPlan, Load, LoadPlan, Submitter, Workload, schedule},
     observe,
     settings::Settings,
 };
@@ -34,6 +34,9 @@ const SETTLE: Duration = Duration::from_secs(60);
 
 /// Pause between two checks whether all runs have ended.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// More waiters than the stored queue of a limit has.
+const LONG_QUEUE: usize = 100;
 
 /// What to run.
 #[derive(Clone, Debug)]
@@ -100,6 +103,14 @@ pub async fn run(plan: &Plan) -> Result<Outcome> {
         recorder: recorder.clone(),
     };
     schedule::begin(&http, &directory).await?;
+    let mut automated = None;
+    if settings.load.automation {
+        let (outside, patience) = (
+            (&http, &directory, &recorder),
+            Duration::from_millis(settings.end_ms),
+        );
+        automated = Some(Automated::start(outside, automation(plan, &settings), patience).await?);
+    }
     let load = Load::start(
         &submitter,
         LoadPlan {
@@ -137,7 +148,7 @@ pub async fn run(plan: &Plan) -> Result<Outcome> {
         let text = format!("cannot pause the schedule: {error:#}");
         recorder.note(What::NotRecovered { text });
     }
-    let end = end(&mut stage, load, &http, &workload).await?;
+    let end = end(&mut stage, load, automated, &http, &workload).await?;
     drop(watching);
     let history = History {
         scenario: plan.scenario.name().to_owned(),
@@ -156,6 +167,17 @@ pub async fn run(plan: &Plan) -> Result<Outcome> {
         violations: check(&history),
         history,
     })
+}
+
+fn automation(plan: &Plan, settings: &Settings) -> AutomationPlan {
+    let is_upgrade = plan.scenario == Scenario::Upgrade;
+    let is_finished = is_upgrade && !plan.rounds.is_multiple_of(2);
+    // In release 0.2, a long queue stops after a restart. It must continue after the upgrade.
+    let least = if is_finished { LONG_QUEUE } else { 0 };
+    AutomationPlan {
+        waiters: settings.load.waiters.max(least),
+        is_current: [!is_upgrade, !is_upgrade || is_finished],
+    }
 }
 
 async fn one_round(scenario: Scenario, stage: &mut Stage) -> Result<()> {
@@ -218,11 +240,25 @@ async fn recovered(stage: &mut Stage) -> Result<bool> {
 }
 
 /// Waits until all runs have ended, then reads the final state.
-async fn end(stage: &mut Stage, load: Load, http: &Http, workload: &Workload) -> Result<End> {
+async fn end(
+    stage: &mut Stage,
+    load: Load,
+    automated: Option<Automated>,
+    http: &Http,
+    workload: &Workload,
+) -> Result<End> {
     let deadline = Instant::now() + Duration::from_millis(stage.settings.end_ms);
     let directory = stage.cluster.directory();
     let submitter = load.submitter().clone();
+    automated.iter().for_each(Automated::stop);
     load.stop().await;
+    let mut automation = Automation::default();
+    if let Some(automated) = automated {
+        while !automated.has_ended() && Instant::now() < deadline {
+            stage.pass(CHECK_INTERVAL).await?;
+        }
+        automation = automated.result().await?;
+    }
     // Includes runs that were not acknowledged, and child runs.
     while submitter.still_running().await != Some(0) && Instant::now() < deadline {
         stage.pass(CHECK_INTERVAL).await?;
@@ -235,7 +271,7 @@ async fn end(stage: &mut Stage, load: Load, http: &Http, workload: &Workload) ->
         end.tasks.extend(stage.cluster.pods());
         let quiet = end.tasks.is_empty() && end.processes.is_empty();
         if quiet || Instant::now() > deadline {
-            return Ok(end);
+            return Ok(End { automation, ..end });
         }
         stage.pass(CHECK_INTERVAL).await?;
     }

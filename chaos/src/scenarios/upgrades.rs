@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use rand::{RngExt, seq::SliceRandom};
 
-use super::stage::Stage;
+use super::{processes::leader_kill, stage::Stage};
 use crate::history::FaultKind;
 
 /// One of this many coordinators is killed once more while both releases are in the cluster.
@@ -47,6 +47,9 @@ pub(super) async fn upgrade(stage: &mut Stage) -> Result<()> {
     if stage.last && !previous {
         stage.cluster.finish_upgrade().await?;
         stage.healed("the upgrade is finished");
+        // The next leaders continue from data that both cluster versions have written.
+        stage.hold().await?;
+        leader_kill(stage).await?;
     }
     Ok(())
 }

@@ -111,6 +111,10 @@ async fn killed_leader_loses_nothing_and_others_continue() {
         Promise::Order,
         Promise::SameState,
         Promise::Recovery,
+        Promise::Limits,
+        Promise::Events,
+        Promise::Owners,
+        Promise::Kept,
     ] {
         assert!(seen(&outcome, promise) > 0, "{promise:?}: no evidence");
     }
