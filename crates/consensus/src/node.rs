@@ -415,6 +415,7 @@ impl NodeBuilder<'_> {
             .map_err(|error| error.to_string())?;
         let (info, inbox, applied_term) = (log.info(), state.inbox(), state.applied_term());
         let (appended, snapshots, changes) = (log.durable(), state.snapshots(), state.changes());
+        let live = state.live();
         let (rest, progress, raft) = raft::start(shard, options, &self.traffic, log, state).await?;
 
         let (leadership, leads) = watch::channel(Leadership::default());
@@ -463,6 +464,7 @@ impl NodeBuilder<'_> {
                 log: info,
                 store: self.store_ref.clone(),
                 changes,
+                live,
                 queue,
                 leadership: leads,
                 leader_changes,

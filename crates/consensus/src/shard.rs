@@ -56,6 +56,7 @@ pub(crate) struct ShardInner {
     pub(crate) log: LogInfo,
     pub(crate) store: StoreRef,
     pub(crate) changes: Arc<RecentChanges>,
+    pub(crate) live: Arc<crate::store::LiveKeys>,
     pub(crate) queue: mpsc::Sender<Proposal>,
     pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) leader_changes: Arc<AtomicU64>,
@@ -177,7 +178,10 @@ impl Shard {
                 })?;
         }
         let store = inner.store.get().ok_or(ReadError::Closed)?;
-        Ok(View::new(store.state_snapshot(inner.id)?))
+        Ok(View::new(
+            store.state_snapshot(inner.id)?,
+            Arc::clone(&inner.live),
+        ))
     }
 
     /// Returns the last changes of the state, as this replica has applied them.

@@ -1,13 +1,14 @@
 //! [`View`]: reads a consistent snapshot of a shard's applied state.
 
 use std::io::{self, Write};
+use std::sync::Arc;
 
 use bytes::Bytes;
 
 use crate::{
     errors::ReadError,
     ids::{LogIndex, ShardId},
-    store::StateSnapshot,
+    store::{LiveKeys, StateSnapshot},
 };
 
 /// The state of a shard at one moment. Later writes are not visible.
@@ -16,11 +17,12 @@ use crate::{
 /// and the data directory stays open while a view exists.
 pub struct View {
     pub(crate) snapshot: StateSnapshot,
+    live: Arc<LiveKeys>,
 }
 
 impl View {
-    pub(crate) fn new(snapshot: StateSnapshot) -> Self {
-        Self { snapshot }
+    pub(crate) fn new(snapshot: StateSnapshot, live: Arc<LiveKeys>) -> Self {
+        Self { snapshot, live }
     }
 
     #[must_use]
@@ -55,6 +57,30 @@ impl View {
         limit: usize,
     ) -> Result<Vec<(Bytes, Bytes)>, ReadError> {
         self.iter(prefix, from).take(limit).collect()
+    }
+
+    /// Like [`scan`](Self::scan), but the time for a [short-lived](crate::StateMachine::short_lived) prefix does not
+    /// depend on the number of its deleted keys. May leave out keys that were deleted after this view was made.
+    ///
+    /// # Errors
+    /// [`ReadError::Store`] if the database cannot be read.
+    pub fn scan_live(
+        &self,
+        prefix: &[u8],
+        from: Option<&[u8]>,
+        limit: usize,
+    ) -> Result<Vec<(Bytes, Bytes)>, ReadError> {
+        if !self.live.covers(prefix) {
+            return self.scan(prefix, from, limit);
+        }
+        let (mut found, mut from) = (Vec::new(), from.unwrap_or_default().to_vec());
+        while found.len() < limit
+            && let Some(key) = self.live.first(prefix, &from)
+        {
+            from = [&key[..], &[0]].concat();
+            found.extend(self.get(&key)?.map(|value| (key, value)));
+        }
+        Ok(found)
     }
 
     /// Like [`scan`](Self::scan), but lazy and without a limit.

@@ -38,6 +38,12 @@ pub trait StateMachine: Send + Sync + 'static {
         false
     }
 
+    /// Returns the prefixes of keys that are deleted soon after they were written. Each replica keeps these keys in
+    /// memory, for [`View::scan_live`](crate::View::scan_live).
+    fn short_lived(&self) -> &'static [&'static [u8]] {
+        &[]
+    }
+
     /// Checks that this release can use a state: when the node starts, and before a snapshot from
     /// another node replaces the state.
     ///

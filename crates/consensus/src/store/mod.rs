@@ -13,7 +13,7 @@
 //!
 //! `changes` has the last changes of a shard. `install` replaces a state by a received snapshot, and `backup` creates new data directories. `dir`
 //! locks and checks the data directory. `journal` repairs the journal after a crash. `garbage` removes the marks of deleted keys.
-//! `convert` translates a directory of an earlier format.
+//! `convert` translates a directory of an earlier format. `live` has the keys of some indexes in memory.
 //!
 //! # Crash safety
 //!
@@ -40,6 +40,7 @@ mod garbage;
 mod install;
 mod journal;
 mod keys;
+mod live;
 mod log;
 mod machine;
 mod snapshot;
@@ -68,6 +69,7 @@ use tokio::{sync::watch, time::Instant};
 pub use self::changes::{ChangedKeys, RecentChanges};
 pub use self::convert::{Conversion, Converted};
 use self::garbage::Garbage;
+pub(crate) use self::live::LiveKeys;
 pub use self::machine::{CannotApply, MAX_KEY_BYTES, StateMachine, Transaction};
 use self::tracker::SyncTracker;
 pub(crate) use self::{

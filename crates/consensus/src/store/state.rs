@@ -18,7 +18,7 @@ use openraft::{
 use tokio::sync::watch;
 
 use super::{
-    StateSnapshot, Store, StoreError, blocking,
+    LiveKeys, StateSnapshot, Store, StoreError, blocking,
     changes::RecentChanges,
     install::{check, delete_other_generations, install},
     keys::{self, AppliedMark},
@@ -45,6 +45,7 @@ pub(crate) struct StateStore {
     slot: Arc<SnapshotSlot>,
     applied_term: watch::Sender<u64>,
     changes: Arc<RecentChanges>,
+    live: Arc<LiveKeys>,
     /// The first index that is not on disk in the log yet. `None`: the state is used without a log
     /// (only in tests).
     durable: Option<watch::Receiver<u64>>,
@@ -94,8 +95,11 @@ impl StateStore {
             slot.clear()
                 .map_err(|error| StoreError::new("remove an outdated snapshot", error))?;
         }
+        let live = Arc::new(LiveKeys::new(machine.short_lived()));
+        live.load(&store.state_snapshot(shard)?)?;
         Ok(Self {
             shard,
+            live,
             durable,
             slot: Arc::new(slot),
             store: Arc::clone(store),
@@ -116,6 +120,10 @@ impl StateStore {
 
     pub(crate) fn changes(&self) -> Arc<RecentChanges> {
         Arc::clone(&self.changes)
+    }
+
+    pub(crate) fn live(&self) -> Arc<LiveKeys> {
+        Arc::clone(&self.live)
     }
 
     pub(crate) fn snapshots(&self) -> SnapshotInfo {
@@ -226,6 +234,7 @@ impl StateStore {
         let announced = group.writes.keys();
         let announced = announced.filter(|key| self.machine.announces(key));
         let is_news = self.changes.add(last.index, announced);
+        let ended = self.live.add(&group.writes);
         let mut batch = self.store.batch();
         let mut deleted = 0;
         for (key, value) in group.writes {
@@ -253,6 +262,7 @@ impl StateStore {
             );
         }
         self.store.commit(batch, "write the state").await?;
+        self.live.remove(&ended);
         self.store.state_garbage.add(&self.store.state, deleted);
         self.store
             .counters
@@ -356,14 +366,16 @@ impl RaftStateMachine<Types> for StateStore {
             Arc::clone(&self.slot),
             Arc::clone(&self.machine),
         );
-        let (shard, old) = (self.shard, self.mark);
+        let (shard, old, live) = (self.shard, self.mark, self.live());
         let meta = meta.clone();
         let membership = meta.last_membership.clone();
         let bytes = snapshot.len();
         self.changes
             .restart(meta.last_log_id.map_or(0, |last| last.index));
         let mark = blocking("install a snapshot", move || {
-            install(&store, &slot, &*machine, (shard, old), &meta, &snapshot)
+            let mark = install(&store, &slot, &*machine, (shard, old), &meta, &snapshot)?;
+            live.load(&store.state_snapshot(shard)?)?;
+            Ok(mark)
         })
         .await
         .map_err(|error| self.failed(error))?;

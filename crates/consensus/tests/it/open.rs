@@ -300,3 +300,35 @@ async fn an_unreadable_command_stops_the_node_at_each_start() {
         node.shutdown().await;
     }
 }
+
+#[tokio::test]
+async fn live_keys_equal_the_stored_ones_also_after_a_restart() {
+    let dir = TempDir::new().unwrap();
+    for round in 0..2 {
+        let node = open(dir.path(), options(1)).await;
+        let shard = &node.shards()[0];
+        let term = leads(shard).await;
+        for n in 0..10 {
+            propose(shard, term, format!("set key-{n}-{round} v")).await;
+            propose(shard, term, format!("del key-{}-{round}", n / 2)).await;
+        }
+        propose(shard, term, "set later v").await;
+        let view = shard.read(Consistency::Linearizable).await.unwrap();
+        propose(shard, term, format!("set key-7-{round}-unseen v")).await;
+        assert_eq!(view.scan(b"key-", None, 99).unwrap().len(), 5 + 6 * round);
+        for (prefix, from, limit) in [
+            ("key-", "", 99),
+            ("key-", "key-7", 2),
+            ("key-9", "", 99),
+            ("l", "", 99),
+        ] {
+            let (prefix, from) = (prefix.as_bytes(), Some(from.as_bytes()));
+            assert_eq!(
+                view.scan_live(prefix, from, limit).unwrap(),
+                view.scan(prefix, from, limit).unwrap()
+            );
+        }
+        drop(view);
+        node.shutdown().await;
+    }
+}

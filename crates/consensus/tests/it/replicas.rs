@@ -256,7 +256,7 @@ async fn a_node_that_is_behind_the_log_gets_a_snapshot() {
     tokio::time::timeout(DEADLINE, async {
         loop {
             let view = late.read(Consistency::Stale).await.unwrap();
-            if view.scan(b"key-", None, 1_000).unwrap().len() == 100 {
+            if view.scan_live(b"key-", None, 1_000).unwrap().len() == 100 {
                 break;
             }
             drop(view);

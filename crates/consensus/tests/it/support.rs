@@ -51,6 +51,10 @@ impl StateMachine for TextMachine {
         }
         Ok(b"ok".to_vec())
     }
+
+    fn short_lived(&self) -> &'static [&'static [u8]] {
+        &[b"key-"]
+    }
 }
 
 /// A deadline that only a hanging test reaches.
