@@ -62,6 +62,10 @@ impl StateMachine for Recorder {
     fn announces(&self, key: &[u8]) -> bool {
         ShardMachine.announces(key)
     }
+
+    fn short_lived(&self) -> &'static [&'static [u8]] {
+        ShardMachine.short_lived()
+    }
 }
 
 /// The commands of a finished run.

@@ -9,6 +9,7 @@
 //! * [`definition`]: a workflow as data. The workflow language compiles to it. [`validate`] checks
 //!   it.
 //! * [`run`]: the state machine of a run: `decide` turns an input into events, `apply` stores them.
+//! * [`automation`]: the state machine for schedules, triggers, signals, limits and notifications.
 //! * [`matching`]: places tasks on agents, and explains why a task waits.
 //!
 //! Supporting modules:
@@ -17,7 +18,6 @@
 //! * [`params`]: checks the parameters that a caller passes to a workflow. [`alone`]: reduces a
 //!   workflow to one step.
 //! * [`schedule`], [`trigger`]: when a registered workflow starts by itself.
-//! * [`slots`]: limits that attempts and runs share.
 //! * [`resources`], [`sizing`]: the amounts that a step requests, and how measured usage changes
 //!   them.
 //! * [`owner`]: owners, and what may pass between them.
@@ -25,10 +25,11 @@
 //! * [`json`]: stores JSON values in binary messages. [`clock`]: the interface to the wall clock.
 //! * [`version`]: the cluster version, which limits what may be written during an upgrade.
 //!
-//! Modules import each other in one direction only: `run` uses all others, `validate` uses
+//! Modules import each other in one direction only: `automation` uses `run`, `run` uses all others, `validate` uses
 //! `definition`, and `definition` uses `expression`, `matching` and `sizing`.
 
 pub mod alone;
+pub mod automation;
 pub mod clock;
 pub mod definition;
 pub mod expression;
@@ -41,7 +42,6 @@ pub mod resources;
 pub mod run;
 pub mod schedule;
 pub mod sizing;
-pub mod slots;
 mod suggest;
 pub mod trigger;
 pub mod units;

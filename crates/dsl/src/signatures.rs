@@ -44,8 +44,8 @@ pub(crate) const SECRET: &[&str] = &["name"];
 pub(crate) const WAIT_FOR: &[&str] = &["signal", "where", "outputs", "timeout", "name", "title"];
 pub(crate) const APPROVAL: &[&str] = &["message", "choices", "timeout", "name", "title"];
 pub(crate) const AFTER: &[&str] = &["workflow", "state"];
-/// `on_signal` and `on_artifact`.
-pub(crate) const ON_EVENT: &[&str] = &["name"];
+pub(crate) const ON_SIGNAL: &[&str] = &["name"];
+pub(crate) const ON_ARTIFACT: &[&str] = &["name", "owner"];
 pub(crate) const FOR_EACH: &[&str] = &["over", "do", "max_parallel", "max_failures"];
 pub(crate) const WHEN: &[&str] = &["cond", "then", "otherwise"];
 pub(crate) const REPEAT: &[&str] = &["do", "until", "max_rounds"];
@@ -75,8 +75,8 @@ const SIGNATURES: [(&str, &[&str]); 30] = [
     ("wait_for", WAIT_FOR),
     ("approval", APPROVAL),
     ("after", AFTER),
-    ("on_signal", ON_EVENT),
-    ("on_artifact", ON_EVENT),
+    ("on_signal", ON_SIGNAL),
+    ("on_artifact", ON_ARTIFACT),
     ("file", &["path", "argument"]),
     ("for_each", FOR_EACH),
     ("when", WHEN),

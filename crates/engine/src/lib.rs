@@ -5,7 +5,7 @@
 //! | layer | subject |
 //! |---|---|
 //! | `service` | [`Engine`], the interface for the HTTP API and for other coordinators |
-//! | `workflows` | registered workflows and their schedules |
+//! | `automation` | drives schedules, triggers, signals, limits and notifications |
 //! | `retention` | deletes expired and unused data |
 //! | `runs` | the actors of runs and attempts, and calls to the leader of a shard |
 //! | `pools` | the brokers of all pools, and the choice between pools |
@@ -21,6 +21,7 @@
 //!
 //! Each folder's `mod.rs` explains its parts and how data passes through them.
 
+mod automation;
 mod cluster;
 mod foundation;
 pub mod machine;
@@ -30,7 +31,6 @@ mod runs;
 mod service;
 #[cfg(test)]
 mod stored_tests;
-mod workflows;
 
 pub use cluster::bootstrap;
 pub use cluster::time::cluster_clock;

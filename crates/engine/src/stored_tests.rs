@@ -8,24 +8,24 @@ use std::sync::Arc;
 use bytes::Bytes;
 use fjall::{Database, KeyspaceCreateOptions, PersistMode};
 use meson_consensus::{ClusterId, ConsensusNode, Consistency, Converted, NodeId, Options};
+use meson_core::automation::limits::Limit;
+use meson_core::automation::news::News;
+use meson_core::automation::notifications::{Delivery, WatchedRun};
+use meson_core::automation::signals::{Signal, SignalId, SignalList};
+use meson_core::automation::triggers::{Position, Subscription};
+use meson_core::automation::workflows::{DefinitionEntry, VersionEntry, WorkflowEntry};
 use meson_core::definition::Definition;
 use meson_core::run::{Record, RunEvent, codec};
 use meson_core::sizing::Profile;
-use meson_core::slots::Limit;
-use meson_core::trigger::Subscription;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::machine::recorded::{folder, releases, unpack};
 use crate::machine::{
-    ArtifactEntry, BundleMeta, Entry, News, Positional, ShardMachine, TokenRecord, keys, to_bytes,
+    ArtifactEntry, BundleMeta, Entry, Positional, ShardMachine, TokenRecord, keys, to_bytes,
 };
-use crate::runs::notifications::{Delivery, WatchedRun};
 use crate::runs::results::StepResult;
 use crate::runs::secrets::{SealedEntry, SecretEntry};
-use crate::runs::signals::{SignalEntry, SignalId, SignalList};
-use crate::workflows::entries::{DefinitionEntry, VersionEntry, WorkflowEntry};
-use crate::workflows::triggers::Position;
 
 /// The values of all shards, by shard and key.
 type State = BTreeMap<(u16, Bytes), Bytes>;
@@ -55,7 +55,7 @@ fn tables() -> [(&'static str, Rewrite); 14] {
         table::<Subscription>(),
         table::<Position>(),
         table::<SignalList>(),
-        table::<SignalEntry>(),
+        table::<Signal>(),
         table::<SignalId>(),
         table::<Limit>(),
         table::<WatchedRun>(),

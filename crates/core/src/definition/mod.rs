@@ -32,6 +32,9 @@ use crate::version::ClusterVersion;
 /// Version of the format. A coordinator refuses definitions with a newer format.
 pub const FORMAT: u16 = 1;
 
+/// Maximum number of slots of a limit. One stored value contains all holders.
+pub const MAX_SLOTS: u32 = 1_000;
+
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Definition {
     pub format: u16,
@@ -82,6 +85,16 @@ pub struct Automation {
 }
 
 impl Automation {
+    /// Returns the cluster version that a deployment needs.
+    pub fn needs(&self) -> ClusterVersion {
+        let is_shared = |trigger: &Trigger| matches!(trigger, Trigger::SharedArtifact { .. });
+        match &self.schedule {
+            _ if self.triggers.iter().any(is_shared) => ClusterVersion::V3,
+            Some(schedule) => schedule.times.needs(),
+            None => ClusterVersion::V2,
+        }
+    }
+
     fn is_default(&self) -> bool {
         *self == Self::default()
     }

@@ -17,6 +17,7 @@ use super::state::header;
 use crate::definition::{NodeKind, SIGNAL, Step, StepKind};
 use crate::expression::{EvalError, Expression};
 use crate::ids::{Instance, is_name};
+use crate::owner::Owner;
 use crate::units::Timestamp;
 
 /// The output with the number and the sender of the received signal. It is not a valid name, so no
@@ -38,8 +39,12 @@ pub enum Gate {
 #[derive(Debug, Clone, PartialEq)]
 pub struct AwaitedSignal {
     pub name: String,
+    /// The owner of the step.
+    pub owner: Owner,
     /// Signals up to this number do not count. Numbers are times in milliseconds.
     pub after: u64,
+    /// Replaces `after` if it has the shard of the name. Unlike times, these numbers do not depend on clocks.
+    pub after_by_shard: BTreeMap<u16, u64>,
     /// Values that the signal must have.
     outputs: Vec<String>,
     condition: Option<Expression>,
@@ -68,16 +73,31 @@ pub fn gate(
             }))
         }
         StepKind::Signal { .. } => {
-            let after = last_received(plan, records, instance)
-                .or_else(|| Some(header(records)?.created_at.0.saturating_sub(1)));
-            let signal = awaited(&resolver, step, after.unwrap_or_default());
+            let header = header(records)?;
+            let (after, by_shard) = match last_received(plan, records, instance) {
+                Some(last) => (last, BTreeMap::new()),
+                None => (
+                    header.created_at.0.saturating_sub(1),
+                    header.signals_before.clone(),
+                ),
+            };
+            let signal = awaited(&resolver, step, &header.owner, after);
+            let signal = signal.map(|signal| AwaitedSignal {
+                after_by_shard: by_shard,
+                ..signal
+            });
             Some(signal.map(|signal| Gate::Signal(Box::new(signal))))
         }
         _ => None,
     }
 }
 
-fn awaited(resolver: &Resolver<'_>, step: &Step, after: u64) -> Result<AwaitedSignal, EvalError> {
+fn awaited(
+    resolver: &Resolver<'_>,
+    step: &Step,
+    owner: &Owner,
+    after: u64,
+) -> Result<AwaitedSignal, EvalError> {
     let StepKind::Signal { name, condition } = &step.kind else {
         return Err(EvalError::State("the step waits for no signal".to_owned()));
     };
@@ -97,7 +117,9 @@ fn awaited(resolver: &Resolver<'_>, step: &Step, after: u64) -> Result<AwaitedSi
     };
     Ok(AwaitedSignal {
         name,
+        owner: step.owner_or(owner).clone(),
         after,
+        after_by_shard: BTreeMap::new(),
         outputs: step.outputs.clone(),
         condition: condition.clone(),
         variables,

@@ -74,6 +74,7 @@ pub use key::{Family, RecordKey, Scan};
 pub use launch::{Allocation, allocation, launch_spec};
 pub use output_cache::OutputCache;
 pub use plan::Plan;
+pub use record::MAX_TAG_BYTES;
 pub use record::{
     AttemptPlacement, Pause, Record, RunHeader, RunState, RunStatus, StepState, TaskPlacement,
 };

@@ -41,6 +41,9 @@ pub enum Record {
     PartialRetries(Vec<PartialRetry>),
 }
 
+/// Maximum length of the name and the value of a tag, in bytes.
+pub const MAX_TAG_BYTES: usize = 256;
+
 /// The settings of a run.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct RunHeader {
@@ -94,6 +97,9 @@ pub struct RunHeader {
     /// a deleted run with the same id. Needs cluster version 3.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub dates_children: bool,
+    /// The newest signal before this run, by shard. For other shards, `created_at` counts. Needs cluster version 3.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub signals_before: BTreeMap<u16, u64>,
 }
 
 impl RunHeader {
@@ -125,10 +131,11 @@ impl RunHeader {
             max_runs: None,
             breakpoints: Vec::new(),
             dates_children: false,
+            signals_before: BTreeMap::new(),
         }
     }
 
-    /// Returns the [depth](crate::trigger::Source::depth) of the run. `None`: it is not of a registered workflow.
+    /// Returns the [depth](crate::trigger::depth) of the run. `None`: it is not of a registered workflow.
     pub fn depth(&self) -> Option<u32> {
         self.version.map(|_| crate::trigger::depth(&self.tags))
     }

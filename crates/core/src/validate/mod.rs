@@ -17,10 +17,10 @@ mod triggers;
 
 use serde::{Deserialize, Serialize};
 
+use crate::definition::MAX_SLOTS;
 use crate::definition::{Definition, FORMAT};
 use crate::ids::{NodeId, is_name};
 use crate::schedule::Timetable;
-use crate::slots::MAX_SLOTS;
 use crate::units::{Bytes, Duration};
 
 pub use self::nodes::is_reserved;

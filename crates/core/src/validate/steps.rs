@@ -6,10 +6,10 @@ use super::{
     MAX_CHOICES, MAX_GANG, MAX_LIMITS, MAX_PORTS, MAX_REGIONS, MAX_RETRIES, MAX_SECRETS, MAX_SIZE,
     Problems, validate_nested,
 };
+use crate::definition::MAX_SLOTS;
 use crate::definition::{APPROVAL_OUTPUTS, Command, Definition, ProducedArtifact, Step, StepKind};
 use crate::expression::Template;
 use crate::ids::{MAX_NAME_BYTES, NodeId};
-use crate::slots::MAX_SLOTS;
 use crate::suggest::hint;
 use crate::units::Duration;
 

@@ -17,7 +17,7 @@ pub(super) fn check(problems: &mut Problems<'_>) {
         let (what, name) = match trigger {
             Trigger::After { workflow, .. } => ("workflow", workflow),
             Trigger::Signal(name) => ("signal", name),
-            Trigger::Artifact(name) => ("artifact", name),
+            Trigger::Artifact(name) | Trigger::SharedArtifact { name, .. } => ("artifact", name),
         };
         problems.check_name(None, "triggers", what, name);
         if triggers[..index]

@@ -10,12 +10,14 @@
 )]
 
 mod alone;
+mod automation;
 mod chance;
 mod control;
 mod expressions;
 mod flow;
 mod flows;
 mod gates;
+mod limits;
 mod outputs;
 mod partial;
 mod pausing;
@@ -25,7 +27,6 @@ mod retries;
 mod reuse;
 mod schedule;
 mod sizing;
-mod slots;
 mod stored;
 mod sweeps;
 mod validation;

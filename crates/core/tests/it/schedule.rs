@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use jiff::civil::{DateTime, date};
 use jiff::tz::{AmbiguousOffset, TimeZone};
-use meson_core::schedule::{Decision, Omission, Overlap, Progress, Schedule, Times, Timetable};
+use meson_core::automation::schedules::{Due, Omission, Progress};
+use meson_core::schedule::{Overlap, Schedule, Times, Timetable};
 use meson_core::units::{Duration, Timestamp};
 use meson_core::version::ClusterVersion;
 use proptest::prelude::*;
@@ -224,7 +225,7 @@ fn catchup_limits_how_far_back_missed_times_start() {
     assert_eq!(decision.start, [after(5)]);
     let now = Timestamp(after(6).0 + 2 * MINUTE);
     let decision = schedule.decide(&timetable, &mut progress, now, 0, false);
-    assert_eq!(decision, Decision::default());
+    assert_eq!(decision, Due::default());
 }
 
 #[test]
@@ -235,7 +236,7 @@ fn overlap_decides_about_the_previous_run() {
         (decision, progress)
     };
     let (decision, progress) = start(Overlap::Skip);
-    assert_eq!(decision, Decision::default());
+    assert_eq!(decision, Due::default());
     assert_eq!(progress.omitted, Some((after(1), Omission::Overlap)));
     let (decision, _) = start(Overlap::Cancel);
     assert!(decision.cancel_previous);
@@ -246,7 +247,7 @@ fn overlap_decides_about_the_previous_run() {
     let (schedule, timetable, mut progress) = hourly(Overlap::Queue, None);
     for hour in 1..=3 {
         let decision = schedule.decide(&timetable, &mut progress, after(hour), 0, true);
-        assert_eq!(decision, Decision::default());
+        assert_eq!(decision, Due::default());
     }
     for hour in 1..=3 {
         let decision = schedule.decide(&timetable, &mut progress, after(3), 0, false);

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use meson_core::definition::MAX_SLOTS;
 use meson_core::definition::StepKind;
 use meson_core::ids::is_name;
-use meson_core::slots::MAX_SLOTS;
 use starlark::values::UnpackValue as _;
 
 use crate::arguments::Arguments;

@@ -9,7 +9,7 @@ use starlark::values::{Value, ValueLike as _};
 
 use crate::arguments::{Arguments, list};
 use crate::fault::Fault;
-use crate::signatures::{AFTER, ON_EVENT};
+use crate::signatures::{AFTER, ON_ARTIFACT, ON_SIGNAL};
 use crate::suggest;
 use crate::values::{TriggerValue, describe};
 
@@ -75,7 +75,7 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
         #[starlark(args)] positional: UnpackTuple<Value<'v>>,
         #[starlark(kwargs)] named: SmallMap<String, Value<'v>>,
     ) -> starlark::Result<TriggerValue> {
-        let args = Arguments::new("on_signal", ON_EVENT, &positional.items, named, 1)?;
+        let args = Arguments::new("on_signal", ON_SIGNAL, &positional.items, named, 1)?;
         Ok(TriggerValue(Trigger::Signal(name(&args, "name")?)))
     }
 
@@ -84,7 +84,11 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
         #[starlark(args)] positional: UnpackTuple<Value<'v>>,
         #[starlark(kwargs)] named: SmallMap<String, Value<'v>>,
     ) -> starlark::Result<TriggerValue> {
-        let args = Arguments::new("on_artifact", ON_EVENT, &positional.items, named, 1)?;
-        Ok(TriggerValue(Trigger::Artifact(name(&args, "name")?)))
+        let args = Arguments::new("on_artifact", ON_ARTIFACT, &positional.items, named, 1)?;
+        let name = name(&args, "name")?;
+        Ok(TriggerValue(match args.string("owner")?.map(Into::into) {
+            Some(owner) => Trigger::SharedArtifact { name, owner },
+            None => Trigger::Artifact(name),
+        }))
     }
 }

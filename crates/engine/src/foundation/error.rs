@@ -1,5 +1,6 @@
 //! Errors of the engine. Each has a code for programs, a message for people, and a remedy.
 
+use meson_core::automation;
 use meson_core::definition::Definition;
 use meson_core::ids::{RunId, is_name};
 use meson_core::version::ClusterVersion;
@@ -139,6 +140,29 @@ fn first(problems: &[String]) -> String {
         [] => "it is invalid".to_owned(),
         [one] => one.clone(),
         [one, rest @ ..] => format!("{one} (and {} more)", rest.len()),
+    }
+}
+
+impl From<automation::Error> for EngineError {
+    fn from(error: automation::Error) -> Self {
+        let action = "read or write a stored value";
+        match error {
+            automation::Error::Store(reason) => Self::Unavailable { action, reason },
+            automation::Error::Codec(error) => Self::Internal {
+                action,
+                reason: error.to_string(),
+            },
+            automation::Error::UnknownWorkflow(workflow) => Self::WorkflowNotFound { workflow },
+            automation::Error::Refused {
+                action,
+                reason,
+                remedy,
+            } => Self::BadInput {
+                action,
+                reason,
+                remedy: remedy.to_owned(),
+            },
+        }
     }
 }
 

@@ -47,7 +47,7 @@ pub struct ArtifactEntry {
     /// The owner of the run. `None`: it was stored before cluster version 3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owner: Option<Owner>,
-    /// The [depth](meson_core::trigger::Source::depth) of the run. `None`: it is not of a registered workflow.
+    /// The [depth](meson_core::trigger::depth) of the run. `None`: it is not of a registered workflow.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub depth: Option<u32>,
 }
@@ -230,7 +230,7 @@ impl Command {
     /// a command.
     pub(crate) fn needs(&self) -> ClusterVersion {
         match self {
-            Self::CreateRun { header, .. } if header.dates_children => ClusterVersion::V3,
+            Self::CreateRun { header, .. } if header.dates_children || !header.signals_before.is_empty() => ClusterVersion::V3,
             Self::PutArtifact(entry) if entry.owner.is_some() => ClusterVersion::V3,
             Self::AssignArtifacts { .. } => ClusterVersion::V3,
             Self::Delete { items, .. } if items.iter().any(Deletion::needs_version_3) => ClusterVersion::V3,

@@ -22,7 +22,7 @@
 //! | `entry/` table name | an [entry](super::tables): its revision (8 bytes) and its value |
 //! | `revision` | the revision of the newest entry, 8 bytes |
 //! | `news` | the number of the newest item of the [news](super::news), 8 bytes |
-//! | `news/` number | a [`News`](super::News) |
+//! | `news/` number | a [`News`](meson_core::automation::news::News) |
 //! | `flow/` workflow `\0` !created id | empty; the runs of a workflow, the newest first |
 //! | `usage/` workflow `\0` owner step | the [`Profile`](meson_core::sizing::Profile) of a step in this shard's runs |
 //! | `usage-day/` day key | empty; the keys of all profiles, by the day of their last use |
@@ -67,6 +67,18 @@ pub(crate) const PROFILE_USES: &[u8] = b"usage-day/";
 /// Keys that change when a run is created, ends, continues or gets stuck, and when a registered
 /// workflow changes. The event stream follows them. So a new state of runs must change one of them.
 const ANNOUNCED: [&[u8]; 3] = [ACTIVE, STUCK, b"entry/workflow/"];
+
+/// Indexes and queues that a new leader reads, and whose keys are deleted all the time.
+pub(super) const SHORT_LIVED: &[&[u8]] = &[
+    ACTIVE,
+    STUCK,
+    DELETED,
+    b"entry/cause/",
+    b"entry/delivery/",
+    b"entry/limit/",
+    b"entry/outbox/",
+    b"entry/watch/",
+];
 
 pub(super) fn is_announced(key: &[u8]) -> bool {
     ANNOUNCED.iter().any(|prefix| key.starts_with(prefix))

@@ -70,6 +70,7 @@ mod tokens;
 mod version;
 
 use meson_consensus::{CannotApply, ShardId, StateMachine, Transaction};
+pub(crate) use meson_core::automation::Entry;
 use meson_core::run::RunEvent;
 use meson_core::run::record::CodecError;
 use meson_core::version::ClusterVersion;
@@ -83,14 +84,13 @@ pub(crate) use self::definitions::to_bytes;
 pub use self::definitions::{Definitions, digest_of};
 pub(crate) use self::digests::{DigestPage, RESULTS};
 pub(crate) use self::keys::Announced;
-pub(crate) use self::news::{News, NewsEvent};
 pub use self::positional::Positional;
 #[cfg(test)]
 pub(crate) use self::read::LOADED;
 pub(crate) use self::read::{EndedRun, HistoryEntry, Reader};
 pub(crate) use self::runs::codec;
 pub use self::tables::Change;
-pub(crate) use self::tables::{Entry, Stored};
+pub(crate) use self::tables::Stored;
 pub use self::tokens::TokenRecord;
 pub use self::version::stored_version;
 pub(crate) use self::version::{RELEASE, begin, require, version_of};
@@ -163,6 +163,10 @@ impl StateMachine for ShardMachine {
 
     fn announces(&self, key: &[u8]) -> bool {
         keys::is_announced(key)
+    }
+
+    fn short_lived(&self) -> &'static [&'static [u8]] {
+        keys::SHORT_LIVED
     }
 
     fn check(&self, state: &Transaction<'_>) -> Result<(), CannotApply> {

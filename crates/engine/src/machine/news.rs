@@ -1,50 +1,19 @@
-//! The news of a shard: ended runs of registered workflows, new artifacts, and signals, in the order
-//! of their commits. Triggers and waiting steps read them, each from its own position.
+//! Stores the [news](meson_core::automation::news) of a shard.
 //!
 //! Release 0.1 has no news. So only commands and runs that need cluster version 2 add some.
 
 use bytes::Bytes;
 use meson_consensus::Transaction;
-use meson_core::ids::RunId;
+use meson_core::automation::news::{News, NewsEvent, Source};
 use meson_core::run::{RunHeader, RunStatus};
-use meson_core::units::Timestamp;
-use serde::{Deserialize, Serialize};
+use meson_core::version::ClusterVersion;
 
 use super::command::{ArtifactEntry, encode};
-use super::keys;
 use super::runs::read_number;
+use super::{keys, version};
 
 /// Number of news that a shard keeps. A reader that falls behind further misses some.
 const KEPT: u64 = 50_000;
-
-/// A change that can start runs or end the wait of a step. It contains no digest, because it must not
-/// keep unused data alive.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct News {
-    pub(crate) at: Timestamp,
-    pub(crate) event: NewsEvent,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum NewsEvent {
-    RunEnded {
-        run: RunId,
-        workflow: String,
-        /// The name of the final state.
-        state: String,
-    },
-    ArtifactStored {
-        name: String,
-        id: String,
-        /// The run that has stored it. `None`: before cluster version 3.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        run: Option<RunId>,
-    },
-    SignalSent {
-        name: String,
-        number: u64,
-    },
-}
 
 /// Adds the end of a run, if its workflow is registered. Other runs are tests, or steps of runs.
 pub(super) fn run_ended(tx: &mut Transaction<'_>, header: &RunHeader, status: &RunStatus) {
@@ -54,7 +23,11 @@ pub(super) fn run_ended(tx: &mut Transaction<'_>, header: &RunHeader, status: &R
             workflow: header.workflow.clone(),
             state: status.state.name().to_owned(),
         };
-        add(tx, &News { at, event });
+        let source = version::has(tx, ClusterVersion::V3).then(|| Source {
+            owner: header.owner.clone(),
+            depth: header.depth(),
+        });
+        add(tx, &News { at, event, source });
     }
 }
 
@@ -64,8 +37,9 @@ pub(super) fn artifact_stored(tx: &mut Transaction<'_>, entry: &ArtifactEntry) {
         id: entry.id.clone(),
         run: entry.owner.is_some().then(|| entry.run.clone()),
     };
-    let at = entry.created_at;
-    add(tx, &News { at, event });
+    let (at, depth) = (entry.created_at, entry.depth);
+    let source = entry.owner.clone().map(|owner| Source { owner, depth });
+    add(tx, &News { at, event, source });
 }
 
 fn add(tx: &mut Transaction<'_>, news: &News) {

@@ -6,6 +6,8 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use meson_consensus::{Consistency, LogIndex, NodeId, ReadError, Shard, ShardId, View};
+use meson_core::automation::Entry;
+use meson_core::automation::news::News;
 use meson_core::ids::RunId;
 use meson_core::owner::Owner;
 use meson_core::run::{
@@ -18,9 +20,8 @@ use super::command::{ArtifactEntry, BundleMeta, Stuck, decode};
 use super::definitions::Definitions;
 use super::digests::{self, DigestPage};
 use super::keys::{self, Announced, RunKeys};
-use super::news::News;
 use super::runs::{codec, read_event, read_number, read_retention};
-use super::tables::{self, Entry, Stored};
+use super::tables::{self, Stored};
 use super::tokens::{MAX_TOKENS, TokenRecord};
 use crate::foundation::error::EngineError;
 
@@ -130,10 +131,10 @@ impl Reader {
 
     /// Returns all stuck runs.
     pub(crate) fn all_stuck(&self) -> Result<Vec<(RunId, Stuck)>, EngineError> {
-        self.view
-            .iter(keys::STUCK, None)
-            .map(|entry| {
-                let (key, value) = entry.map_err(read_error)?;
+        let all = self.view.scan_live(keys::STUCK, None, usize::MAX);
+        all.map_err(read_error)?
+            .into_iter()
+            .map(|(key, value)| {
                 let run =
                     keys::read_run(&key).ok_or_else(|| codec("invalid key of a stuck run"))?;
                 let stuck = decode(&value).unwrap_or_else(|error| Stuck {
@@ -259,20 +260,11 @@ impl Reader {
 
     /// Returns all runs that have not ended, in no particular order. `None`: there are more than
     /// `limit`, or one of them cannot be read.
-    ///
-    /// Reads on a blocking thread: each ended run leaves a mark in this index until the database merges its tables. With
-    /// millions of runs, passing over these marks takes longer than an election timeout.
-    pub(crate) async fn active_runs(
+    pub(crate) fn active_runs(
         &self,
         limit: usize,
     ) -> Result<Option<Vec<(Timestamp, RunId)>>, EngineError> {
-        let reader = self.clone();
-        let runs = meson_consensus::blocking(move || reader.scan_active(limit));
-        runs.await.map_err(codec)?
-    }
-
-    fn scan_active(&self, limit: usize) -> Result<Option<Vec<(Timestamp, RunId)>>, EngineError> {
-        let page = self.view.scan(keys::ACTIVE, None, limit + 1);
+        let page = self.view.scan_live(keys::ACTIVE, None, limit + 1);
         let page = page.map_err(read_error)?;
         if page.len() > limit {
             return Ok(None);
@@ -325,6 +317,45 @@ impl Reader {
             .collect()
     }
 
+    /// Returns an entry without decoding it. `key` begins with its table.
+    pub(crate) fn encoded_entry(&self, key: &str) -> Result<Option<Stored<Vec<u8>>>, EngineError> {
+        let key = keys::entry(key);
+        let stored = self.view.get(&key).map_err(read_error)?;
+        Ok(stored.map(|stored| tables::split(&key, &stored)))
+    }
+
+    /// Returns the entries whose table and name begin with `prefix`, without decoding them.
+    pub(crate) fn encoded_entries(
+        &self,
+        prefix: &str,
+        limit: usize,
+    ) -> Result<Vec<Stored<Vec<u8>>>, EngineError> {
+        let page = self
+            .view
+            .scan_live(&keys::entry(prefix), None, limit)
+            .map_err(read_error)?;
+        Ok(page
+            .iter()
+            .map(|(key, stored)| tables::split(key, stored))
+            .collect())
+    }
+
+    /// Returns the names of all entries of a table. Reads on a blocking thread.
+    pub(crate) async fn entry_names(
+        &self,
+        table: &'static str,
+    ) -> Result<Vec<String>, EngineError> {
+        let reader = self.clone();
+        let names = meson_consensus::blocking(move || {
+            let prefix = keys::entry(table);
+            let name =
+                |(key, _): (Bytes, _)| String::from_utf8_lossy(&key[prefix.len()..]).into_owned();
+            let found = reader.view.scan_live(&prefix, None, usize::MAX);
+            Ok(found.map_err(read_error)?.into_iter().map(name).collect())
+        });
+        names.await.map_err(codec)?
+    }
+
     /// Returns the number of the newest item of the news. 0: there is none.
     pub(crate) fn newest_news(&self) -> Result<u64, EngineError> {
         let stored = self.view.get(keys::NEWEST_NEWS).map_err(read_error)?;
@@ -372,7 +403,7 @@ impl Reader {
     pub(crate) fn deleted(&self, limit: usize) -> Result<Vec<RunId>, EngineError> {
         let page = self
             .view
-            .scan(keys::DELETED, None, limit)
+            .scan_live(keys::DELETED, None, limit)
             .map_err(read_error)?;
         page.iter()
             .map(|(key, _)| {

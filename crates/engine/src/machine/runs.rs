@@ -105,6 +105,7 @@ fn same_request(stored: &RunHeader, again: &RunHeader) -> bool {
         started_by: _,
         max_runs: _,
         dates_children: _,
+        signals_before: _,
     } = stored;
     *id == again.id
         && *workflow == again.workflow

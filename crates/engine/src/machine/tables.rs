@@ -11,23 +11,18 @@
 
 use bytes::Bytes;
 use meson_consensus::Transaction;
+use meson_core::automation::Entry;
+use meson_core::automation::news::News;
 use meson_core::run::codec;
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::command::Response;
 use super::keys;
-use super::news::{self, News};
+use super::news;
 use crate::foundation::error::EngineError;
 
 /// The key of changes that add an item to the news. It is in no table.
 const NEWS: &str = "news";
-
-/// A type that is stored as entries.
-pub(crate) trait Entry: Serialize + DeserializeOwned {
-    /// The first part of the keys. Must end with a slash, and must never change.
-    const TABLE: &'static str;
-}
 
 /// A new value for one entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -104,6 +99,15 @@ fn revision(stored: Option<&[u8]>) -> u64 {
     stored
         .and_then(|bytes| bytes.first_chunk::<8>())
         .map_or(0, |bytes| u64::from_be_bytes(*bytes))
+}
+
+/// Splits a stored entry without decoding it. Its name begins with its table.
+pub(super) fn split(key: &[u8], stored: &[u8]) -> Stored<Vec<u8>> {
+    Stored {
+        name: String::from_utf8_lossy(&key[keys::ENTRIES.len()..]).into_owned(),
+        revision: revision(Some(stored)),
+        value: stored.get(8..).unwrap_or_default().to_vec(),
+    }
 }
 
 /// Decodes a stored entry. `key` is its key in the state.

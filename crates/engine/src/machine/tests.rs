@@ -50,6 +50,7 @@ pub(super) fn header(id: &str, at: u64) -> Box<RunHeader> {
         max_runs: None,
         breakpoints: Vec::new(),
         dates_children: false,
+        signals_before: BTreeMap::new(),
     })
 }
 

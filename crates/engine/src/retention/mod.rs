@@ -41,7 +41,7 @@ use crate::cluster::Cluster;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::{Deleted, Deletion, Reader, require};
-use crate::runs::{Leader, Node, ShardCall, results, signals};
+use crate::runs::{Leader, Node, ShardCall, results};
 
 /// The first search starts this long after this node became the leader. Before that, a step that
 /// ended while there was no leader may have uploaded blobs that the run does not refer to yet.
@@ -102,7 +102,7 @@ async fn run(node: Node) {
     }
 }
 
-/// Deletes old runs, and with `is_interval` old signals, results and profiles, if this node leads the shard.
+/// Deletes old runs, and with `is_interval` unused results and profiles, if this node leads the shard.
 async fn delete(node: Node, shard: Shard, is_interval: bool, last: &mut LastSweep) {
     // Release 0.1 has no deletions, so during an upgrade nothing is deleted.
     if !shard.leadership().borrow().local || require(&shard, ClusterVersion::V2).await.is_err() {
@@ -110,9 +110,6 @@ async fn delete(node: Node, shard: Shard, is_interval: bool, last: &mut LastSwee
     }
     if let Err(error) = runs::delete(&node, &shard, is_interval, last).await {
         tracing::warn!(shard = %shard.id(), %error, "cannot delete old runs, trying again later");
-    }
-    if is_interval && let Err(error) = signals::delete_expired(&node, &shard).await {
-        tracing::warn!(shard = %shard.id(), %error, "cannot delete old signals, trying again later");
     }
     if is_interval && let Err(error) = results::delete_unused(&node, &shard).await {
         tracing::warn!(shard = %shard.id(), %error, "cannot delete unused results, trying again later");

@@ -18,8 +18,8 @@
 //!   repeats iterations.
 //! * [`results`]: results of steps that later runs reuse.
 //! * [`attempts`], [`artifacts`], [`bundles`], [`owners`], [`profiles`], [`secrets`]: calls about these objects.
-//! * [`notifications`]: the events of runs that people and programs get notifications about.
-//! * [`slots`]: limits that steps take, and the number of active runs of a workflow.
+//! * [`inbox`]: passes requests to the automation of a shard.
+//! * [`limits`]: takes and releases the slots of attempts and runs.
 //! * [`signals`]: calls that send and read signals. [`news`]: wakes attempts that wait for them.
 //! * [`traces`]: reports runs to a collector of OpenTelemetry.
 //! * [`progress`], [`updates`], [`cleanup`]: data in memory that actors provide for the layers above.
@@ -34,9 +34,10 @@ pub(crate) mod call;
 pub(crate) mod cleanup;
 pub(crate) mod control;
 pub(crate) mod guardian;
+pub(crate) mod inbox;
+pub(crate) mod limits;
 pub(crate) mod news;
 pub(crate) mod node;
-pub(crate) mod notifications;
 pub(crate) mod owners;
 pub(crate) mod profiles;
 pub(crate) mod progress;
@@ -45,7 +46,6 @@ pub(crate) mod retry;
 pub(crate) mod run;
 pub(crate) mod secrets;
 pub(crate) mod signals;
-pub(crate) mod slots;
 pub(crate) mod step;
 pub(crate) mod stuck;
 pub(crate) mod submit;

@@ -9,6 +9,7 @@
 use std::time::Duration;
 
 use meson_consensus::Shard;
+use meson_core::automation::news::{NewsEvent, NewsPage};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use tracing::warn;
@@ -16,7 +17,7 @@ use tracing::warn;
 use super::call::{Leader, ShardCall};
 use super::node::Node;
 use crate::foundation::error::EngineError;
-use crate::machine::{News, NewsEvent, Reader};
+use crate::machine::Reader;
 
 /// How often the leader looks for news while a call waits.
 const CHECK: Duration = Duration::from_millis(250);
@@ -31,14 +32,6 @@ pub(crate) struct ReadNews {
     /// `None`: returns the newest position at once.
     pub(crate) after: Option<u64>,
     pub(crate) wait: Duration,
-}
-
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(crate) struct NewsPage {
-    /// With their numbers.
-    pub(crate) items: Vec<(u64, News)>,
-    /// The position for the next call.
-    pub(crate) position: u64,
 }
 
 impl ShardCall for ReadNews {

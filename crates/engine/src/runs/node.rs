@@ -17,8 +17,9 @@ use tokio::sync::{broadcast, watch};
 
 use super::cleanup::CleanupQueue;
 use super::guardian::Guardian;
+use super::inbox::Inboxes;
+use super::limits::Lines;
 use super::progress::ProgressTable;
-use super::slots::{Gates, Lines};
 use super::updates::{RunUpdates, Updates};
 use crate::cluster::Cluster;
 use crate::foundation::layout::ID_ALPHABET;
@@ -51,7 +52,7 @@ struct Inner {
     changes: broadcast::Sender<EntryChanges>,
     cleanup: CleanupQueue,
     untraced: DashMap<ShardId, BTreeSet<RunId>>,
-    gates: Gates,
+    inboxes: Inboxes,
     lines: Lines,
     guardians: DashMap<ShardId, ChildRef<Guardian>>,
     random: Mutex<StdRng>,
@@ -78,7 +79,7 @@ impl Node {
             changes: broadcast::Sender::new(CHANGES),
             cleanup: CleanupQueue::new(),
             untraced: DashMap::new(),
-            gates: Gates::default(),
+            inboxes: Inboxes::default(),
             lines: Lines::default(),
             guardians: DashMap::new(),
             random: Mutex::new(StdRng::seed_from_u64(options.seed)),
@@ -152,8 +153,8 @@ impl Node {
         &self.inner.untraced
     }
 
-    pub(super) fn gates(&self) -> &Gates {
-        &self.inner.gates
+    pub(crate) fn inboxes(&self) -> &Inboxes {
+        &self.inner.inboxes
     }
 
     pub(super) fn lines(&self) -> &Lines {

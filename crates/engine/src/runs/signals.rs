@@ -1,80 +1,53 @@
-//! Signals: named messages with values. Steps wait for them, and triggers start workflows.
-//!
-//! The shard of a name keeps its signals in a list. Their numbers increase: they are times in
-//! milliseconds, or one more than the last number. So a number is never used again, also after all
-//! signals of the name were deleted.
+//! Calls that send and read [signals](meson_core::automation::signals).
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use meson_consensus::Shard;
-use meson_core::units::{Duration, Timestamp};
+use futures::future::join_all;
+use meson_core::automation::signals::{PAGE, Signal, entry_name, number_of};
+use meson_core::automation::{Input, Reply};
+use meson_core::owner::{Audience, Owner};
+use meson_core::version::ClusterVersion;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::call::{Leader, ShardCall};
+use super::inbox::unexpected;
 use super::node::Node;
+use super::owners;
 use crate::foundation::error::EngineError;
-use crate::machine::{Change, Entry, News, NewsEvent, Reader, Stored};
+use crate::machine::{Stored, require};
 
-/// Signals are deleted after this time.
-const KEPT: Duration = Duration::from_secs(7 * 86_400);
-/// Maximum number of signals with the same name. A new one replaces the oldest.
-const MAX_SIGNALS: u32 = 1_000;
-/// Signals per call. A signal has at most 64 KiB.
-const PAGE: usize = 8;
-/// Lists that are read at a time.
-const LISTS: usize = 256;
+/// How long a new run waits for the newest signal of a shard. An election is shorter.
+const NEWEST_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The signals with one name. Each new signal changes this entry, so they are stored in the order of
-/// their numbers.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct SignalList {
-    newest: u64,
-    count: u32,
+/// Returns the number of the newest signal in each shard that is reachable and has cluster version 3.
+pub(super) async fn newest(node: &Node) -> BTreeMap<u16, u64> {
+    // Signals are in the first group of shards.
+    let shared = node.layout().groups().first().map_or(0, |it| it.shards);
+    let shards = node.consensus().shards().iter().take(shared.into());
+    let read = shards.map(|shard| async {
+        require(shard, ClusterVersion::V3).await.ok()?;
+        let newest = node.call_shard_within(shard, ReadNewestSignal {}, NEWEST_TIMEOUT);
+        Some((shard.id().get(), newest.await.ok()?))
+    });
+    join_all(read).await.into_iter().flatten().collect()
 }
 
-impl Entry for SignalList {
-    const TABLE: &'static str = "signals/";
-}
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct ReadNewestSignal {}
 
-/// A signal. Its name is that of its list and its number ([`entry_name`]).
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(crate) struct SignalEntry {
-    /// Chosen by the sender.
-    id: String,
-    by: String,
-    #[serde(with = "meson_core::json")]
-    values: BTreeMap<String, Value>,
-}
+impl ShardCall for ReadNewestSignal {
+    type Reply = u64;
+    const ACTION: &'static str = "read the number of the newest signal";
+    const NAMES: (&'static str, &'static str) = ("NewestSignal", "NewestSignal");
 
-impl Entry for SignalEntry {
-    const TABLE: &'static str = "signal/";
-}
-
-/// The number of the signal with an id. The name of the entry is that of the list and the id.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct SignalId(u64);
-
-impl Entry for SignalId {
-    const TABLE: &'static str = "signal-id/";
-}
-
-fn entry_name(name: &str, number: u64) -> String {
-    format!("{name}/{number:020}")
-}
-
-fn number_of(entry: &Stored<SignalEntry>) -> u64 {
-    let number = entry.name.rsplit('/').next();
-    number.and_then(|it| it.parse().ok()).unwrap_or_default()
-}
-
-/// Both entries of a signal have the same revision, because one command created them.
-fn delete(name: &str, signal: &Stored<SignalEntry>) -> [Change; 2] {
-    let id = format!("{name}/{}", signal.value.id);
-    [
-        Change::delete::<SignalEntry>(&signal.name, signal.revision),
-        Change::delete::<SignalId>(&id, signal.revision),
-    ]
+    async fn serve(self, leader: Leader) -> Result<u64, EngineError> {
+        match leader.decide(Input::NewestSignal).await? {
+            Reply::Signal(number) => Ok(number),
+            other => Err(unexpected(Self::ACTION, other)),
+        }
+    }
 }
 
 /// Sends a signal, and returns its number. A repeated call with the same id adds no second signal.
@@ -86,6 +59,8 @@ pub(crate) struct SendSignal {
     pub(crate) by: String,
     #[serde(with = "meson_core::json")]
     pub(crate) values: BTreeMap<String, Value>,
+    #[serde(default)]
+    pub(crate) owner: Owner,
 }
 
 impl ShardCall for SendSignal {
@@ -94,48 +69,16 @@ impl ShardCall for SendSignal {
     const NAMES: (&'static str, &'static str) = ("SendSignal", "SignalSent");
 
     async fn serve(self, leader: Leader) -> Result<u64, EngineError> {
-        let Self {
-            name,
-            id,
-            by,
-            values,
-        } = self;
-        let id_name = format!("{name}/{id}");
-        let value = SignalEntry { id, by, values };
-        // The time limit of the call ends this loop.
-        loop {
-            let reader = leader.read().await?;
-            if let Some(sent) = reader.entry::<SignalId>(&id_name)? {
-                return Ok(sent.value.0);
-            }
-            let list = reader.entry::<SignalList>(&name)?.unwrap_or_default();
-            let SignalList { newest, mut count } = list.value;
-            let at = leader.node.now();
-            let number = at.0.max(newest + 1);
-            let mut changes = Vec::new();
-            if count >= MAX_SIGNALS {
-                let oldest = reader.entries::<SignalEntry>(&format!("{name}/"), None, 1)?;
-                changes.extend(oldest.iter().flat_map(|signal| delete(&name, signal)));
-                count -= 1;
-            }
-            drop(reader);
-            let list_after = SignalList {
-                newest: number,
-                count: count + 1,
-            };
-            let event = NewsEvent::SignalSent {
-                name: name.clone(),
-                number,
-            };
-            changes.extend([
-                Change::put(&name, list.revision, &list_after)?,
-                Change::put(&entry_name(&name, number), 0, &value)?,
-                Change::put(&id_name, 0, &SignalId(number))?,
-                Change::announce(&News { at, event })?,
-            ]);
-            if leader.write(changes).await? {
-                return Ok(number);
-            }
+        let signal = Signal {
+            id: self.id,
+            by: self.by,
+            values: self.values,
+            audience: owners::read(&leader.node).await?.audience(&self.owner),
+            owner: Some(self.owner),
+        };
+        match leader.decide(Input::Signal(self.name, signal)).await? {
+            Reply::Signal(number) => Ok(number),
+            other => Err(unexpected(Self::ACTION, other)),
         }
     }
 }
@@ -146,6 +89,8 @@ pub(crate) struct SentSignal {
     pub(crate) by: String,
     #[serde(with = "meson_core::json")]
     pub(crate) values: BTreeMap<String, Value>,
+    #[serde(default)]
+    pub(crate) audience: Audience,
 }
 
 /// Reads signals after a number, the oldest first.
@@ -163,65 +108,13 @@ impl ShardCall for ReadSignals {
     async fn serve(self, leader: Leader) -> Result<Vec<SentSignal>, EngineError> {
         let reader = leader.read().await?;
         let after = entry_name(&self.name, self.after);
-        let prefix = format!("{}/", self.name);
-        let page = reader.entries::<SignalEntry>(&prefix, Some(&after), PAGE)?;
-        let sent = |signal: Stored<SignalEntry>| SentSignal {
-            number: number_of(&signal),
+        let page = reader.entries(&format!("{}/", self.name), Some(&after), PAGE)?;
+        let sent = |signal: Stored<Signal>| SentSignal {
+            number: number_of(&signal.name),
             by: signal.value.by,
             values: signal.value.values,
+            audience: signal.value.audience,
         };
         Ok(page.into_iter().map(sent).collect())
     }
-}
-
-/// Deletes old signals of a shard. Does nothing if this coordinator does not lead it.
-pub(crate) async fn delete_expired(node: &Node, shard: &Shard) -> Result<(), EngineError> {
-    let Some(leader) = Leader::here(node, shard) else {
-        return Ok(());
-    };
-    let limit = node.now().before(KEPT);
-    let mut after: Option<String> = None;
-    loop {
-        let reader = Reader::local(shard).await?;
-        let page = reader.entries::<SignalList>("", after.as_deref(), LISTS)?;
-        drop(reader);
-        for list in &page {
-            while delete_before(&leader, &list.name, limit).await? {}
-        }
-        if page.len() < LISTS {
-            return Ok(());
-        }
-        after = page.last().map(|list| list.name.clone());
-    }
-}
-
-/// Deletes some signals that are older than `limit`. Returns false if there are none.
-async fn delete_before(leader: &Leader, name: &str, limit: Timestamp) -> Result<bool, EngineError> {
-    let reader = leader.read().await?;
-    let mut oldest = reader.entries::<SignalEntry>(&format!("{name}/"), None, PAGE)?;
-    let Some(list) = reader.entry::<SignalList>(name)? else {
-        return Ok(false);
-    };
-    drop(reader);
-    oldest.retain(|signal| number_of(signal) < limit.0);
-    if oldest.is_empty() {
-        return Ok(false);
-    }
-    let deleted = u32::try_from(oldest.len()).unwrap_or(u32::MAX);
-    let mut changes: Vec<Change> = oldest.iter().flat_map(|it| delete(name, it)).collect();
-    let count = list.value.count.saturating_sub(deleted);
-    changes.push(match count {
-        0 => Change::delete::<SignalList>(name, list.revision),
-        _ => Change::put(
-            name,
-            list.revision,
-            &SignalList {
-                count,
-                ..list.value
-            },
-        )?,
-    });
-    // If a new signal has changed the list, the next call tries again.
-    leader.write(changes).await?;
-    Ok(true)
 }

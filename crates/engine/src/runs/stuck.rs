@@ -17,7 +17,6 @@ use meson_core::run::{RunState, abandon};
 
 use super::guardian::StuckCleared;
 use super::node::Node;
-use super::notifications;
 use super::traces;
 use crate::foundation::error::EngineError;
 use crate::machine::{self, Command, Reader, Response, Stuck};
@@ -40,7 +39,7 @@ pub(super) async fn mark(
     };
     let marked = set_mark(shard, term, run, Some(stuck)).await?;
     node.updates().publish(run);
-    notifications::wake(node, shard.id(), run);
+    node.inboxes().run_changed(shard.id(), run);
     Ok(marked)
 }
 
@@ -110,7 +109,7 @@ pub(super) async fn end(
             reader.status(run)?;
             let events = abandon(&reader.records(run), state, reason, node.now());
             if events.is_empty() {
-                notifications::wake(node, shard.id(), run);
+                node.inboxes().run_changed(shard.id(), run);
                 return Ok(());
             }
             let encoded = events.iter().map(|event| event.encode().map(Into::into));

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use meson_core::automation::schedules::BY_SCHEDULE;
 use meson_core::definition::{Automation, Definition, Replication, StepKind};
 use meson_core::ids::{IdError, NodeId, RunId, TaskId};
 use meson_core::owner::Owner;
@@ -18,18 +19,13 @@ use sha2::{Digest, Sha256};
 use super::call::{DONE, Leader, ShardCall};
 use super::guardian::ActorMissing;
 use super::node::Node;
-use super::{bundles, control, profiles, secrets};
+use super::{bundles, control, profiles, secrets, signals};
 use crate::foundation::error::{EngineError, similar};
 use crate::foundation::layout::{ID_ALPHABET, ShardKey};
 use crate::machine::{Command, Response, digest_of, require, to_bytes, version_of};
 
-/// The value of `started_by` for runs of a schedule.
-pub(crate) const BY_SCHEDULE: &str = "schedule";
 /// Attempts to create a run with a generated id. Two collisions of 60 random bits do not happen.
 const ID_ATTEMPTS: usize = 3;
-/// Maximum length of the name and the value of a tag, in bytes.
-pub(crate) const MAX_TAG_BYTES: usize = 256;
-
 /// A run to create.
 pub(crate) struct Submission {
     /// `None`: an id is generated.
@@ -114,6 +110,13 @@ pub(crate) async fn submit(node: &Node, submission: Submission) -> Result<RunId,
     let run_owner = owner.as_ref().unwrap_or(&definition.owner);
     secrets::check(node, definition, run_owner).await?;
     let learned = profiles::learned(node, definition, run_owner).await;
+    let waits = definition
+        .steps()
+        .any(|(_, it)| matches!(it.kind, StepKind::Signal { .. }));
+    let signals_before = match waits {
+        true => signals::newest(node).await,
+        false => BTreeMap::new(),
+    };
     let new_id = || {
         generate_id(
             node,
@@ -139,6 +142,7 @@ pub(crate) async fn submit(node: &Node, submission: Submission) -> Result<RunId,
         header.max_runs = version.and(definition.automation.max_runs);
         header.due_at = version.and_then(|_| deadline(&header, &definition.automation));
         header.breakpoints.clone_from(&breakpoints);
+        header.signals_before.clone_from(&signals_before);
         let mut steps = definition.steps();
         header.dates_children = steps.any(|(_, it)| matches!(it.kind, StepKind::Workflow { .. }));
         if let Some(owner) = &owner {
@@ -241,13 +245,14 @@ pub(crate) fn generate_id(
 /// last character selects the group of shards.
 pub(crate) fn scheduled_run_id(
     node: &Node,
-    definition: &Definition,
+    workflow: &str,
+    place: (&str, Replication),
     time: Timestamp,
 ) -> Result<RunId, EngineError> {
     let digits = |character: char| character.is_ascii_digit() || character == 'T';
     let time: String = time.to_rfc3339().chars().filter(|it| digits(*it)).collect();
     let time = time[..15].to_ascii_lowercase();
-    derived_id(node, definition, &time, |last| {
+    derived_id(node, workflow, place, &time, |last| {
         if last.contains(&b'z') { b'z' } else { last[0] }
     })
 }
@@ -267,9 +272,14 @@ pub(crate) fn keyed_run_id(
     key: &str,
 ) -> Result<RunId, EngineError> {
     let hash = Sha256::digest(key);
-    derived_id(node, definition, &id_characters(&hash), |last| {
-        last[usize::from(hash[25]) % last.len()]
-    })
+    let place = (definition.region.as_str(), definition.replication);
+    derived_id(
+        node,
+        &definition.name,
+        place,
+        &id_characters(&hash),
+        |last| last[usize::from(hash[25]) % last.len()],
+    )
 }
 
 /// Returns the id of the run that an owner starts with a key. Each owner has its own keys.
@@ -299,16 +309,16 @@ pub(crate) async fn run_id_for_key(
     Ok(if is_own { own } else { shared })
 }
 
-/// Returns the workflow whose schedule can derive this id.
-pub(crate) fn scheduled_workflow(run: &RunId) -> Option<&str> {
+/// Returns the workflow whose schedule, triggers or keys can derive this id.
+pub(crate) fn deriving_workflow(run: &RunId) -> Option<&str> {
     let (workflow, suffix) = run.as_str().rsplit_once('-')?;
-    let (day, time) = suffix.get(..15)?.split_once('t')?;
-    let is_time = day.len() == 8
-        && day
-            .bytes()
-            .chain(time.bytes())
-            .all(|it| it.is_ascii_digit());
-    (is_time && suffix.len() == 16).then_some(workflow)
+    let is_derived = match suffix.as_bytes() {
+        [day @ .., b't', a, b, c, d, e, f, _] if day.len() == 8 => {
+            day.iter().chain([a, b, c, d, e, f]).all(u8::is_ascii_digit)
+        }
+        hash => hash.len() == 26 && hash.iter().all(|it| ID_ALPHABET.contains(it)),
+    };
+    is_derived.then_some(workflow)
 }
 
 /// Returns the id of the run that an attempt starts: 125 bits of the hash of its task id and
@@ -329,15 +339,14 @@ pub(super) fn child_run_id(
 /// matter.
 fn derived_id(
     node: &Node,
-    definition: &Definition,
+    workflow: &str,
+    (region, replication): (&str, Replication),
     suffix: &str,
     choose: impl Fn(&[u8]) -> u8,
 ) -> Result<RunId, EngineError> {
-    let last = node
-        .layout()
-        .last_characters(&definition.region, definition.replication);
+    let last = node.layout().last_characters(region, replication);
     let suffix = format!("{suffix}{}", char::from(choose(&last)));
-    RunId::new(&definition.name, &suffix).map_err(|error| invalid_id(&definition.name, &error))
+    RunId::new(workflow, &suffix).map_err(|error| invalid_id(workflow, &error))
 }
 
 fn invalid_id(workflow: &str, error: &IdError) -> EngineError {
@@ -364,7 +373,10 @@ impl ShardCall for CreateRun {
         let run = self.header.id.clone();
         let version = version_of(&leader.shard).await?;
         // The user has not asked for these fields, so they must not prevent the run.
-        self.header.dates_children &= version >= ClusterVersion::V3;
+        if version < ClusterVersion::V3 {
+            self.header.dates_children = false;
+            self.header.signals_before.clear();
+        }
         if version < ClusterVersion::V2 {
             self.header.started_by = None;
         }

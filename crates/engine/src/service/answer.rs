@@ -20,6 +20,8 @@ use super::stream::{ReadChanges, ReadLastEvent};
 use super::sweeps::{FindIterations, ReadMatrix, ReadProgress};
 use super::tokens::{FindToken, ListTokens, PutToken, RemoveToken};
 use super::workflows::{ListRecentRuns, ListVersions, ListWorkflows, ShowVersion, ShowWorkflow};
+use crate::automation::notifications::PreviousEnd;
+use crate::automation::workflows::{ChangeWorkflow, Deploy, RemoveWorkflow};
 use crate::cluster::wire::{self, LeaderAnswer, PeerAnswer, PeerCall};
 use crate::foundation::error::EngineError;
 use crate::pools::broker_connection;
@@ -32,19 +34,16 @@ use crate::runs::attempts::{
 use crate::runs::bundles::{HasBundle, PutBundlePiece, ReadBundle};
 use crate::runs::call::NamedReply;
 use crate::runs::control::{AwaitEnd, ChangeRun, ReadSummary, ResumeRun};
+use crate::runs::limits::{ChangeLimit, ReadLimit};
 use crate::runs::news::ReadNews;
 use crate::runs::owners::{ChangeOwner, ReadOwners};
 use crate::runs::profiles::ReadProfiles;
 use crate::runs::results::{FindResult, PutResult};
 use crate::runs::retry::RetryIterations;
 use crate::runs::secrets::{ListSecrets, PutSecret, ReadSealed, RemoveSecret};
-use crate::runs::signals::{ReadSignals, SendSignal};
-use crate::runs::slots::{ChangeLimit, ReadLimit};
+use crate::runs::signals::{ReadNewestSignal, ReadSignals, SendSignal};
 use crate::runs::submit::CreateRun;
 use crate::runs::{Leader, ShardCall};
-use crate::workflows::control::ChangeWorkflow;
-use crate::workflows::deploy::{Deploy, RemoveWorkflow};
-use crate::workflows::notifier::PreviousEnd;
 
 /// Generates an enum of all calls to shard leaders. The name of a variant is the name of the call
 /// in messages.
@@ -152,6 +151,7 @@ shard_calls! {
     // Signals and approvals.
     Approvals: ListApprovals,
     Decide: Decide,
+    NewestSignal: ReadNewestSignal,
     News: ReadNews,
     SendSignal: SendSignal,
     Signals: ReadSignals,

@@ -49,7 +49,7 @@ impl Engine {
         by: &str,
         request: SignalRequest,
     ) -> Result<SignalSent, EngineError> {
-        let SignalRequest { id, values, .. } = request;
+        let SignalRequest { id, values, owner } = request;
         let refused = |reason: String, remedy: &str| EngineError::BadInput {
             action: SendSignal::ACTION,
             reason,
@@ -79,6 +79,7 @@ impl Engine {
             id,
             by: by.to_owned(),
             values,
+            owner: owner.unwrap_or_default(),
         };
         let number = self.node.call(&ShardKey::signal(name), call).await?;
         Ok(SignalSent {

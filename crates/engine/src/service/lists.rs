@@ -134,7 +134,7 @@ impl Engine {
                 let (name, id) = text
                     .split_once('/')
                     .ok_or_else(|| invalid_cursor(ListArtifacts::ACTION, text))?;
-                Ok((name.to_owned(), id.to_owned()))
+                Ok::<_, EngineError>((name.to_owned(), id.to_owned()))
             })
             .transpose()?;
         let call = ListArtifacts {
@@ -254,7 +254,7 @@ impl ShardCall for ListRuns {
             searched_to: self.after,
         };
         let filter = self.filter.parse(Self::ACTION)?;
-        let index = Index::choose(&reader, &filter).await?;
+        let index = Index::choose(&reader, &filter)?;
         let now = leader.node.now();
         let (mut read, mut spent) = (0, 0);
         loop {
@@ -304,9 +304,9 @@ enum Index {
 
 impl Index {
     /// Chooses the smallest index that contains all matching runs.
-    async fn choose(reader: &Reader, filter: &ParsedFilter) -> Result<Self, EngineError> {
+    fn choose(reader: &Reader, filter: &ParsedFilter) -> Result<Self, EngineError> {
         if filter.wants_active()
-            && let Some(mut runs) = reader.active_runs(MAX_ACTIVE).await?
+            && let Some(mut runs) = reader.active_runs(MAX_ACTIVE)?
         {
             runs.sort_by(order);
             return Ok(Self::Active(runs));

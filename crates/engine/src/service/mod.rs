@@ -120,8 +120,7 @@ impl Engine {
         retention::start(&node);
         news::start(&node);
         traces::start(&node);
-        crate::workflows::start(&node);
-        crate::runs::slots::check::start(&node);
+        crate::automation::start(&node);
         Self {
             node,
             supervisors: Arc::new(Mutex::new(supervisors)),

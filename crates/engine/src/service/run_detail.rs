@@ -1,5 +1,6 @@
 //! A run as the API returns it: its stored state, and the current progress of its live attempts.
 
+use meson_core::automation::notifications::Delivery;
 use meson_core::ids::{Attempt, Instance, RunId, TaskId};
 use meson_core::run::view;
 use meson_core::run::{Family, Record, RecordKey, Records, Scan, gate, step_record};
@@ -8,7 +9,6 @@ use meson_protocol::api::{LiveAttempt, RunDetail, UndeliveredNotification};
 
 use crate::foundation::error::EngineError;
 use crate::machine::{Reader, Stuck};
-use crate::runs::notifications::Delivery;
 use crate::runs::progress::Progress;
 use crate::runs::{Node, stuck};
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use meson_core::definition::{Definition, Replication};
 use meson_core::ids::{IterPath, NodeId, RunId};
 use meson_core::owner::Owner;
+use meson_core::run::MAX_TAG_BYTES;
 use meson_core::run::view::{self, IterationPage};
 use meson_core::run::{Input, RunState, RunStatus};
 use meson_protocol::api::{EventView, RunAccepted, RunDetail, RunSummary, SubmitRun};
@@ -21,7 +22,7 @@ use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::retention::{self, DeleteRun};
 use crate::runs::control::{self, ChangeRun, ReadSummary, ResumeRun};
-use crate::runs::submit::{self, CreateRun, MAX_TAG_BYTES, Submission};
+use crate::runs::submit::{self, CreateRun, Submission};
 use crate::runs::{Json, Leader, ShardCall, stuck};
 
 /// The caller of a request that starts runs.
@@ -113,16 +114,16 @@ impl Engine {
         Ok(RunAccepted { id })
     }
 
-    /// Refuses an id that the schedule of another owner needs.
+    /// Refuses an id that a registered workflow of another owner may need.
     async fn check_chosen_id(&self, id: RunId, owner: &Owner) -> Result<RunId, EngineError> {
-        let Some(workflow) = submit::scheduled_workflow(&id) else {
+        let Some(workflow) = submit::deriving_workflow(&id) else {
             return Ok(id);
         };
         match self.owner_if_registered(workflow).await? {
             Some(other) if other != *owner => Err(EngineError::BadInput {
                 action: CreateRun::ACTION,
                 reason: format!(
-                    "the id {id} is reserved for the schedule of workflow {workflow}, which has another owner"
+                    "the id {id} is reserved for the schedule, triggers and keys of workflow {workflow}, which has another owner"
                 ),
                 remedy: "choose another id, or use a key".to_owned(),
             }),

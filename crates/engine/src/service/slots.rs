@@ -1,6 +1,7 @@
 //! Limits that steps and runs share: list, create, change, delete.
 
-use meson_core::slots::{Limit, MAX_SLOTS, Request};
+use meson_core::automation::limits::{Limit, LimitChange, Request};
+use meson_core::definition::MAX_SLOTS;
 use meson_protocol::api::{LimitView, Page, SlotHolder};
 use serde::{Deserialize, Serialize};
 
@@ -8,7 +9,7 @@ use super::Engine;
 use super::lists::Coverage;
 use crate::foundation::error::{EngineError, check_name};
 use crate::foundation::layout::ShardKey;
-use crate::runs::slots::{ChangeLimit, Holder, LimitChange, ReadLimit};
+use crate::runs::limits::{ChangeLimit, Holder, ReadLimit};
 use crate::runs::{Leader, ShardCall};
 
 impl Engine {

@@ -2,10 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use meson_core::automation::schedules::{MAX_BACKFILL, Omission, timetable_of};
+use meson_core::automation::workflows::{VersionEntry, WorkflowChange, WorkflowEntry};
 use meson_core::definition::Definition;
 use meson_core::ids::RunId;
 use meson_core::owner::Owner;
-use meson_core::schedule::{Omission, Overlap, Schedule, Times, Timetable};
+use meson_core::schedule::{Overlap, Schedule, Times, Timetable};
 use meson_core::trigger::Trigger;
 use meson_core::units::Timestamp;
 use meson_protocol::api::{
@@ -18,15 +20,13 @@ use serde::{Deserialize, Serialize};
 use super::Engine;
 use super::lists::Coverage;
 use super::runs::{Submitter, check_tags};
+use crate::automation::workflows::{ChangeWorkflow, Deploy, RemoveWorkflow, read_version};
 use crate::foundation::error::{EngineError, similar};
 use crate::foundation::layout::ShardKey;
 use crate::machine::{Reader, Stored, require};
 use crate::runs::control::summary;
 use crate::runs::submit::{self, Submission};
 use crate::runs::{Json, Leader, ShardCall, secrets};
-use crate::workflows::control::{ChangeWorkflow, MAX_BACKFILL, WorkflowChange, timetable_of};
-use crate::workflows::deploy::{Deploy, RemoveWorkflow};
-use crate::workflows::entries::{VersionEntry, WorkflowEntry, read_version};
 
 /// Number of runs that a list of workflows shows for each.
 const RECENT: usize = 10;
@@ -57,9 +57,8 @@ impl Engine {
         let (bytes, _, plan) = submit::validate(&self.node, definition)?;
         let definition = plan.definition();
         let schedule = definition.automation.schedule.as_ref();
-        if let (Some(schedule), Some(shard)) = (schedule, self.node.shard_at(&ShardKey::cluster()))
-        {
-            require(&shard, schedule.times.needs()).await?;
+        if let Some(shard) = self.node.shard_at(&ShardKey::cluster()) {
+            require(&shard, definition.automation.needs()).await?;
         }
         // Only the file can give a registered workflow another owner.
         let owner = match definition.owner.as_str() {
@@ -72,7 +71,11 @@ impl Engine {
         secrets::check(&self.node, definition, &owner.clone().unwrap_or_default()).await?;
         submit::check_bundle(&self.node, bundle.as_deref()).await?;
         let triggers = &definition.automation.triggers;
-        let warnings = self.check_triggers(&workflow, triggers).await?;
+        let mut warnings = self.check_triggers(&workflow, triggers).await?;
+        warnings.extend(
+            self.blocked_triggers(triggers, &owner.clone().unwrap_or_default())
+                .await?,
+        );
         let call = Deploy {
             definition: String::from_utf8(bytes.into()).map_err(crate::machine::codec)?,
             bundle,
@@ -153,6 +156,32 @@ impl Engine {
                     Err(error) => return Err(error),
                 }
             }
+        }
+        Ok(warnings)
+    }
+
+    /// Returns warnings about triggers that start no runs because of the settings of owners.
+    async fn blocked_triggers(
+        &self,
+        triggers: &[Trigger],
+        own: &Owner,
+    ) -> Result<Vec<String>, EngineError> {
+        if triggers.is_empty() {
+            return Ok(Vec::new());
+        }
+        let (owners, mut warnings) = (self.owners().await?, Vec::new());
+        for trigger in triggers {
+            let is_blocked = match trigger {
+                Trigger::SharedArtifact { owner, .. } => !owners.shares(owner, own),
+                Trigger::After { workflow, .. } => {
+                    let other = self.owner_if_registered(workflow).await?;
+                    other.is_some_and(|other| !owners.audience(&other).includes(own))
+                }
+                Trigger::Signal(_) | Trigger::Artifact(_) => false,
+            };
+            warnings.extend(is_blocked.then(|| {
+                format!("the trigger `{trigger}` starts no runs until its owner and {own:?} share; see `mesonctl owner list`")
+            }));
         }
         Ok(warnings)
     }
@@ -486,6 +515,7 @@ pub(super) fn workflow_view(stored: Stored<WorkflowEntry>) -> WorkflowView {
         paused,
         backfills,
         problem,
+        former_places: _,
     } = stored.value;
     let schedule = automation.schedule.map(|schedule| {
         let next = Timetable::new(&schedule.times)

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use meson_core::definition::Definition;
-use meson_core::expression::ArtifactRef;
+use meson_core::definition::{Definition, Param, ParamType, Replication, Step, StepKind};
+use meson_core::expression::{ArtifactRef, Template};
 use meson_core::ids::RunId;
 use meson_core::schedule::{Overlap, Schedule, Times};
 use meson_core::trigger::{EndState, Trigger};
 use meson_core::units::{self, Bytes, Timestamp};
-use meson_engine::{Coverage, EngineError, Submitter};
+use meson_engine::{Coverage, EngineError, Group, Layout, OwnerChange, Submitter};
 use meson_protocol::api::{
     DeployWorkflow, RunSummary, SendSignal, StartBackfill, StartRun, SubmitRun,
 };
@@ -30,11 +30,17 @@ struct Site {
     cluster: Arc<Cluster>,
     time: Arc<AtomicU64>,
     dir: tempfile::TempDir,
+    regions: bool,
 }
 
 impl Site {
     /// Steps with the name `hang` never end. All others succeed, with an artifact that has their name.
     async fn open() -> Self {
+        Self::open_in(false).await
+    }
+
+    /// With `regions`, the shards have the homes `eu` and `us`.
+    async fn open_in(regions: bool) -> Self {
         let cluster = Cluster::new(Duration::ZERO, |task, _| {
             let blob = ArtifactRef {
                 name: task.step.clone(),
@@ -48,19 +54,31 @@ impl Site {
             }
         });
         let time = Arc::new(AtomicU64::new(START));
-        Self::start(cluster, time, tempfile::tempdir().unwrap()).await
+        Self::start(cluster, time, tempfile::tempdir().unwrap(), regions).await
     }
 
-    async fn start(cluster: Arc<Cluster>, time: Arc<AtomicU64>, dir: tempfile::TempDir) -> Self {
+    async fn start(
+        cluster: Arc<Cluster>,
+        time: Arc<AtomicU64>,
+        dir: tempfile::TempDir,
+        regions: bool,
+    ) -> Self {
         let clock = Arc::clone(&time);
         let world = World::open_with(dir.path(), &cluster, 2, |options| {
             options.clock = Arc::new(move || Timestamp(clock.fetch_add(1, Ordering::SeqCst)));
+            let group = |home: &str| Group {
+                home: home.to_owned(),
+                reach: Replication::Regional,
+                shards: 1,
+            };
+            options.layout = regions.then(|| Layout::new(vec![group("eu"), group("us")]).unwrap());
         });
         Self {
             world: world.await,
             cluster,
             time,
             dir,
+            regions,
         }
     }
 
@@ -68,7 +86,7 @@ impl Site {
     async fn restart_after(self, minutes: u64) -> Self {
         self.world.close().await;
         self.time.fetch_add(minutes * 60_000, Ordering::SeqCst);
-        Self::start(self.cluster, self.time, self.dir).await
+        Self::start(self.cluster, self.time, self.dir, self.regions).await
     }
 
     async fn deploy(&self, owner: &str, definition: &Definition) {
@@ -91,8 +109,12 @@ impl Site {
     }
 
     async fn signal(&self, name: &str) -> String {
+        self.signal_of("", name).await
+    }
+
+    async fn signal_of(&self, owner: &str, name: &str) -> String {
         let request = SendSignal {
-            owner: None,
+            owner: Some(owner.into()),
             id: None,
             values: BTreeMap::new(),
         };
@@ -115,7 +137,9 @@ impl Site {
         };
         until(last, async || causes().await.iter().any(|it| it == last)).await;
         until("no stored causes", async || {
-            keys(&self.world, &["entry/cause/"]).await.is_empty()
+            keys(&self.world, &["entry/cause/", "entry/outbox/"])
+                .await
+                .is_empty()
         })
         .await;
         causes().await
@@ -299,6 +323,8 @@ async fn other_owner_cannot_take_the_id_of_a_scheduled_run() {
     let late = request("report-20261123t180000z", &foreign);
     let error = site.submit("ads", late).await.unwrap_err();
     assert!(error.to_string().contains("schedule"), "{error}");
+    let hashed = request(&format!("report-{}", "7".repeat(26)), &foreign);
+    site.submit("ads", hashed).await.unwrap_err();
 
     let site = site.restart_after(60).await;
     let problem = site.problem("report").await;
@@ -371,5 +397,173 @@ async fn dates_of_a_backfill_are_days_in_the_schedules_zone() {
         serde_json::json!(started)["times"][0],
         "2025-11-30T23:00:00.000Z"
     );
+    site.world.close().await;
+}
+
+#[actix::test]
+async fn shared_artifact_starts_a_run_with_the_file_of_its_owner() {
+    let site = Site::open().await;
+    let engine = &site.world.engine;
+    let shared = Trigger::SharedArtifact {
+        name: "model".to_owned(),
+        owner: "ml".into(),
+    };
+    let mut serve = triggered(workflow("serve", noop("a")), shared);
+    serve.params = vec![Param {
+        name: "model".to_owned(),
+        kind: ParamType::Any,
+        default: Some("none".into()),
+        doc: String::new(),
+    }];
+    let request = DeployWorkflow {
+        definition: serve,
+        bundle: None,
+        note: String::new(),
+    };
+    let deployed = engine.deploy(request, by("ads")).await.unwrap();
+    assert!(
+        deployed.warnings[0].contains("starts no runs"),
+        "{deployed:?}"
+    );
+    let change = OwnerChange {
+        shares_with: Some(["ads".into()].into()),
+        ..OwnerChange::default()
+    };
+    engine.change_owner(&"ml".into(), change).await.unwrap();
+    let mut runs = Vec::new();
+    for owner in ["ads", "etl", "ml"] {
+        site.deploy(owner, &workflow(owner, producer("model", "model", "v1")))
+            .await;
+        let run = site.run(owner).await;
+        site.world.ended(&run).await;
+        runs.insert(0, run);
+    }
+    assert_eq!(site.causes_up_to("serve", "model/v1").await.len(), 1);
+    let served = engine
+        .run(&site.runs("serve").await[0].id)
+        .await
+        .unwrap()
+        .run;
+    assert!(ArtifactRef::from_value(&served.params["model"]).is_some());
+    let stored = engine.artifacts_with("model", "v1").await.unwrap();
+    assert_eq!(Vec::from_iter(stored.into_iter().map(|it| it.run)), runs);
+    site.world.close().await;
+}
+
+#[actix::test]
+async fn step_of_a_closed_owner_never_gets_a_foreign_signal() {
+    let site = Site::open().await;
+    let set_closed = async |site: &Site, closed| {
+        let change = OwnerChange {
+            closed: Some(closed),
+            ..OwnerChange::default()
+        };
+        site.world
+            .engine
+            .change_owner(&"ml".into(), change)
+            .await
+            .unwrap();
+    };
+    set_closed(&site, true).await;
+    let kind = StepKind::Signal {
+        name: Template("go".to_owned()),
+        condition: None,
+    };
+    let wait = Step::new("wait", kind);
+    let run = site
+        .submit("ml", SubmitRun::new(workflow("w", wait)))
+        .await
+        .unwrap();
+    site.signal_of("ads", "go").await;
+    set_closed(&site, false).await;
+    let site = site.restart_after(0).await;
+    let wanted = site.signal_of("ads", "go").await;
+    assert_eq!(site.world.ended(&run).await.state, "succeeded");
+    let step = site
+        .world
+        .engine
+        .run(&run)
+        .await
+        .unwrap()
+        .run
+        .steps
+        .remove(0);
+    assert_eq!(format!("go/{}", step.outputs["$signal"]["number"]), wanted);
+    site.world.close().await;
+}
+
+#[actix::test]
+async fn change_of_region_repeats_no_scheduled_time() {
+    let site = Site::open_in(true).await;
+    let engine = &site.world.engine;
+    let mut report = scheduled(workflow("report", noop("a")), "0 6 * * *", Overlap::Skip);
+    for (region, from) in [("eu", "2026-11-21"), ("us", "2026-11-20")] {
+        report.region = region.to_owned();
+        site.deploy("", &report).await;
+        let request = StartBackfill {
+            from: from.to_owned(),
+            to: "2026-11-22".to_owned(),
+            max_parallel: 3,
+        };
+        engine
+            .start_backfill("report", "ci", &request)
+            .await
+            .unwrap();
+        until("the end of the backfill", async || {
+            engine
+                .workflow("report")
+                .await
+                .unwrap()
+                .backfills
+                .is_empty()
+        })
+        .await;
+    }
+    let mut runs: Vec<_> = site
+        .runs("report")
+        .await
+        .into_iter()
+        .map(|it| (it.scheduled_at, it.shard))
+        .collect();
+    runs.sort();
+    assert_eq!(
+        Vec::from_iter(runs.iter().map(|it| it.1)),
+        [1, 0, 0],
+        "{runs:?}"
+    );
+    site.world.close().await;
+}
+
+#[actix::test]
+async fn step_gets_the_signals_after_its_run_with_any_clock() {
+    let site = Site::open().await;
+    let kind = StepKind::Signal {
+        name: Template("go".to_owned()),
+        condition: None,
+    };
+    let waiting = workflow("w", Step::new("wait", kind));
+    let jump = |minutes: u64| site.time.store(START + minutes * 60_000, Ordering::SeqCst);
+    for (earlier, started, later) in [(0, 10, 5), (20, 15, 15)] {
+        jump(earlier);
+        site.signal("go").await;
+        jump(started);
+        let run = site
+            .submit("", SubmitRun::new(waiting.clone()))
+            .await
+            .unwrap();
+        jump(later);
+        let wanted = site.signal("go").await;
+        site.world.ended(&run).await;
+        let step = site
+            .world
+            .engine
+            .run(&run)
+            .await
+            .unwrap()
+            .run
+            .steps
+            .remove(0);
+        assert_eq!(format!("go/{}", step.outputs["$signal"]["number"]), wanted);
+    }
     site.world.close().await;
 }

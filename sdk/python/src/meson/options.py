@@ -351,6 +351,8 @@ def on_signal(name: str) -> Setting:
     return Setting("trigger", {"signal": _text("name", name)})
 
 
-def on_artifact(name: str) -> Setting:
-    """Starts a run for each new artifact with this name."""
+def on_artifact(name: str, *, owner: str | None = None) -> Setting:
+    """Starts a run for each new artifact with this name. `owner` is another owner that shares its artifacts."""
+    if owner is not None:
+        return Setting("trigger", {"shared_artifact": {"name": _text("name", name), "owner": _text("owner", owner)}})
     return Setting("trigger", {"artifact": _text("name", name)})

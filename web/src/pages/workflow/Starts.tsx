@@ -56,6 +56,14 @@ export function Starts({
 
 function Event({ trigger }: { trigger: Trigger }) {
   if ("signal" in trigger) return <>the signal {trigger.signal}</>;
+  if ("shared_artifact" in trigger) {
+    const { name, owner } = trigger.shared_artifact;
+    return (
+      <>
+        <Event trigger={{ artifact: name }} /> of {owner || "the default owner"}
+      </>
+    );
+  }
   if ("artifact" in trigger) {
     return (
       <>

@@ -54,6 +54,7 @@ pub(super) fn samples() -> Vec<Command> {
             max_runs: None,
             breakpoints: Vec::new(),
             dates_children: false,
+            signals_before: BTreeMap::new(),
         })
     };
     let create = |id: &str| Command::CreateRun {
@@ -110,6 +111,7 @@ pub(super) fn samples() -> Vec<Command> {
             max_runs: Some(1),
             breakpoints: vec![ids::NodeId(3)],
             dates_children: true,
+            signals_before: BTreeMap::from([(0, 900)]),
             ..*header(id)
         }),
         definition: Bytes::from_static(b"{}"),
@@ -223,13 +225,16 @@ fn upkeep() -> Vec<Command> {
                     run: "recommend-5".parse().unwrap(),
                 },
                 Deletion::Artifact {
-                    owner: None,
+                    owner: Some("ranking".into()),
                     name: "model".to_owned(),
                     id: "expired".to_owned(),
                     created_at: Timestamp(4_000),
                 },
                 Deletion::Idle {
                     digest: idle[2].clone(),
+                },
+                Deletion::Profiles {
+                    before: Timestamp(0),
                 },
             ],
             keys: 1_000,

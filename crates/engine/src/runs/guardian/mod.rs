@@ -257,7 +257,7 @@ impl Guardian {
         let page = async move {
             // This replica is up to date: a leader has applied all entries of earlier terms.
             let view = shard.read(Consistency::Stale).await?;
-            view.scan(keys::ACTIVE, from.as_deref(), INDEX_PAGE)
+            view.scan_live(keys::ACTIVE, from.as_deref(), INDEX_PAGE)
         };
         ctx.spawn(page.into_actor(self).map(move |page, guardian, ctx| {
             if guardian.team(term).is_none() {

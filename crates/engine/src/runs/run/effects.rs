@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use meson_actors::StartError;
+use meson_core::automation::{self, notifications};
 use meson_core::ids::{Attempt, Instance, TaskId};
 use meson_core::run::{AttemptPlacement, Effect, Failure, FailureClass, Gate, Input, Outcome};
 use tokio::time::Instant;
@@ -13,7 +14,6 @@ use tracing::{error, warn};
 
 use super::RunActor;
 use super::loaded::AttemptWork;
-use crate::runs::notifications::{self, Event};
 use crate::runs::step::{self, ChildRunActor, KillStep, SignalActor, StepActor, StepSeed};
 
 /// Pause before the actors of waiting attempts are started.
@@ -77,7 +77,10 @@ impl RunActor {
                 Effect::RunEnded => {
                     self.seed.node.metrics().runs_ended.inc();
                     if self.run.is_watched() {
-                        notifications::wake(&self.seed.node, self.seed.shard.id(), &self.seed.run);
+                        self.seed
+                            .node
+                            .inboxes()
+                            .run_changed(self.seed.shard.id(), &self.seed.run);
                     }
                     self.run_ended(ctx);
                 }
@@ -159,9 +162,10 @@ impl RunActor {
             return;
         }
         let (leader, run) = (self.seed.leader(), self.seed.run.clone());
-        let event = Event::approval(task, question, leader.node.now());
+        let request = notifications::Request::Approval(task.clone(), question);
+        let input = automation::Input::Run(run.clone(), request);
         let announced = async move {
-            while let Err(error) = notifications::announce(&leader, &run, &event).await {
+            while let Err(error) = leader.decide(input.clone()).await {
                 warn!(%run, %error, "cannot announce an approval, trying again");
                 tokio::time::sleep(ANNOUNCE_AGAIN).await;
             }

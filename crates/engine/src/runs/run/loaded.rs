@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use meson_consensus::Shard;
+use meson_core::automation::{self, notifications};
 use meson_core::definition::StepKind;
 use meson_core::expression::EvalError;
 use meson_core::ids::{Attempt, Instance, RunId, TaskId};
@@ -24,9 +25,8 @@ use meson_core::version::ClusterVersion;
 use crate::foundation::error::EngineError;
 use crate::machine::{self, Reader};
 use crate::runs::call::Leader;
+use crate::runs::limits::Claim;
 use crate::runs::node::Node;
-use crate::runs::notifications;
-use crate::runs::slots::Claim;
 use crate::runs::step::AttemptDetails;
 
 pub(super) struct LoadedRun {
@@ -152,15 +152,16 @@ impl LoadedRun {
         &self,
         leader: Leader,
     ) -> impl Future<Output = Result<(), EngineError>> + use<> {
-        let definition = Arc::clone(self.plan.definition());
-        let header = self.is_watched().then(|| self.header.clone());
-        let generation = self.generation();
+        let input = self.is_watched().then(|| {
+            let request = notifications::Request::Watch {
+                notify: self.plan.definition().automation.notify.clone(),
+                generation: self.generation(),
+            };
+            automation::Input::Run(self.header.id.clone(), request)
+        });
         async move {
-            match header {
-                Some(header) => {
-                    let automation = &definition.automation;
-                    notifications::watch(&leader, &header, automation, generation).await
-                }
+            match input {
+                Some(input) => leader.decide(input).await.map(drop),
                 None => Ok(()),
             }
         }

@@ -6,7 +6,7 @@
 use actix::prelude::*;
 
 use super::RunActor;
-use crate::runs::slots::Hold;
+use crate::runs::limits::Hold;
 
 impl RunActor {
     /// Takes a slot if the run is active, and releases it if the run has ended. Must be called before

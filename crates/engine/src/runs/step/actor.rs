@@ -15,10 +15,10 @@ use tokio_stream::wrappers::WatchStream;
 use super::events::{Action, Event};
 use super::state::StepState;
 use crate::pools::{Decision, Reachability, Route};
+use crate::runs::limits::{Claim, Hold};
 use crate::runs::node::Node;
 use crate::runs::progress::Progress;
 use crate::runs::run::{DescribeAttempt, Report, ReportError, RunActor};
-use crate::runs::slots::{Claim, Hold};
 
 /// The data to create the actor of an attempt.
 #[derive(Clone)]

@@ -17,8 +17,8 @@ use super::actor::{KillStep, StepSeed};
 use crate::foundation::error::ErrorKind;
 use crate::foundation::layout::ShardKey;
 use crate::runs::control::{self, AwaitEnd, RunEnd};
+use crate::runs::limits::{Claim, Hold};
 use crate::runs::run::{DescribeAttempt, Report, ReportError};
-use crate::runs::slots::{Claim, Hold};
 use crate::runs::submit::{Submission, child_run_id, submit};
 
 /// Pause before a failed call is repeated.

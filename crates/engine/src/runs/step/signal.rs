@@ -92,6 +92,8 @@ async fn wait(seed: StepSeed, mut signal: AwaitedSignal, restarted: bool) {
     };
     report(&seed, running).await;
     let key = ShardKey::signal(&signal.name);
+    let shard = seed.node.layout().shard_of(&key).get();
+    signal.after = *signal.after_by_shard.get(&shard).unwrap_or(&signal.after);
     // Subscribes before the first read, so that no signal is missed.
     let mut updates = seed.node.signals().subscribe(&signal.name);
     loop {
@@ -113,6 +115,9 @@ async fn wait(seed: StepSeed, mut signal: AwaitedSignal, restarted: bool) {
         }
         for sent in page {
             signal.after = sent.number;
+            if !sent.audience.includes(&signal.owner) {
+                continue;
+            }
             match signal.accept(sent.number, &sent.by, &sent.values) {
                 Ok(Some(outputs)) => {
                     return report_end(&seed, Outcome::Succeeded { outputs }).await;

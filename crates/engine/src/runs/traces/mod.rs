@@ -121,7 +121,7 @@ impl Follower<'_> {
     /// Returns the runs with spans that the previous leader may not have reported.
     async fn unreported(&self) -> Result<BTreeSet<RunId>, EngineError> {
         let reader = Reader::local(&self.leader.shard).await?;
-        let active = reader.active_runs(MAX_RUNS).await?.unwrap_or_default();
+        let active = reader.active_runs(MAX_RUNS)?.unwrap_or_default();
         let since = self.since();
         let ended = reader.ended(None, MAX_RUNS)?.into_iter();
         let ended = ended.take_while(|run| run.ended_at >= since);

@@ -1,15 +1,15 @@
 //! Explains which holders a step or a run waits for.
 
+use meson_core::automation::limits::{Limit, Request};
 use meson_core::definition::Step;
 use meson_core::ids::TaskId;
 use meson_core::run::record::{StepPhase, StepRecord};
 use meson_core::run::{Records, RunHeader, StepState, status};
-use meson_core::slots::{Limit, Request};
 use meson_core::units::Timestamp;
 use meson_protocol::api::Reason;
 
 use super::Engine;
-use crate::runs::slots::{Claim, Holder};
+use crate::runs::limits::{Claim, Holder};
 
 /// Holders that an explanation names.
 const NAMED: usize = 10;

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use meson_consensus::{Shard, ShardId};
+use meson_core::automation::workflows::WorkflowEntry;
 use meson_protocol::api::{RunSummary, WorkflowView};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -18,7 +19,6 @@ use crate::machine::{Announced, Entry, Reader};
 use crate::runs::control::summary;
 use crate::runs::{Leader, Node, ShardCall};
 use crate::service::workflows::workflow_view;
-use crate::workflows::entries::WorkflowEntry;
 
 /// Maximum number of changes that are read at a time.
 const PAGE: usize = 256;

@@ -1,0 +1,85 @@
+//! Everything that a cluster does by itself, as one state machine for each shard.
+//!
+//! ```text
+//!   request, timer or answer ──► decide(state, input) ──► changed entries, news, timers, a question, a reply
+//!             ▲                                                                   │
+//!             └──────── the engine commits them, waits, and asks other shards ◄───┘
+//! ```
+//!
+//! | folder | state | does |
+//! |---|---|---|
+//! | [`workflows`] | registered workflows and their versions | deploys, pauses and deletes |
+//! | [`schedules`] | the progress of a schedule, and backfills | starts runs at their times |
+//! | [`triggers`] | subscriptions, positions in the [`news`], and causes | starts runs for events |
+//! | [`signals`] | the signals of each name | stores them, and deletes old ones |
+//! | [`limits`] | holders and queue | gives slots in order |
+//! | [`notifications`] | watched runs, and undelivered notifications | announces each event once |
+//! | [`outbox`] | runs to start | keeps them until their shards have committed them |
+//!
+//! # Nothing depends on memory
+//!
+//! Timers and questions are not stored. Each belongs to a [`Subject`], which is a stored entry. A new leader wakes
+//! all subjects, and each of them asks its question or sets its timer again. So a question must be safe to repeat, and
+//! its answer may arrive after the entry has changed.
+
+pub mod limits;
+pub mod news;
+pub mod notifications;
+pub mod outbox;
+pub mod schedules;
+pub mod signals;
+mod state;
+pub mod triggers;
+pub mod workflows;
+
+mod vocabulary;
+
+use self::state::Draft;
+pub use self::state::{Changes, Entry, RunFacts, State, Store, Timing};
+pub use self::vocabulary::{Answer, Decision, Error, Input, Kind, Question, Reply, Subject};
+use crate::version::ClusterVersion;
+
+/// Decides about one input. An error changes nothing.
+pub fn decide(state: &State<'_>, input: Input) -> Result<Decision, Error> {
+    let mut draft = Draft::new(state);
+    let d = &mut draft;
+    let reply = match input {
+        Input::Wake(subject) => wake(d, &subject).map(|()| Reply::Done),
+        Input::Answer(subject, found) => answer(d, subject, found).map(|()| Reply::Done),
+        Input::Workflow(name, request) => workflows::decide(d, &name, request),
+        Input::Signal(name, signal) => signals::send(d, &name, signal).map(Reply::Signal),
+        Input::NewestSignal => signals::newest(d).map(Reply::Signal),
+        Input::Limit(name, change) => limits::change(d, &name, change).map(Reply::HasSlots),
+        Input::Run(run, request) => notifications::decide(d, &run, request).map(|()| Reply::Done),
+    }?;
+    if state.version < ClusterVersion::V3 {
+        outbox::deliver_first(d)?;
+    }
+    Ok(draft.finish(reply))
+}
+
+fn wake(d: &mut Draft<'_>, Subject { kind, name }: &Subject) -> Result<(), Error> {
+    match kind {
+        Kind::Schedule => schedules::advance(d, name, None),
+        Kind::News => triggers::follow(d, name),
+        Kind::Cause => triggers::examine(d, name),
+        Kind::Signals => signals::expire(d, name),
+        Kind::Limit => limits::check(d, name),
+        Kind::Watch => notifications::review(d, name, None),
+        Kind::Delivery => notifications::deliver(d, name),
+        Kind::Outbox => outbox::deliver(d, name),
+    }
+}
+
+fn answer(d: &mut Draft<'_>, subject: Subject, answer: Answer) -> Result<(), Error> {
+    let name = &subject.name;
+    match answer {
+        Answer::ActiveRuns(active) => schedules::advance(d, name, Some(&active)),
+        Answer::News(shard, page) => triggers::receive(d, shard, page),
+        Answer::Event(facts) => triggers::conclude(d, name, *facts),
+        Answer::GoneHolders(gone) => limits::release(d, name, gone),
+        Answer::PreviousEnd(end) => notifications::review(d, name, Some(end)),
+        Answer::Notified(result) => notifications::delivered(d, name, result),
+        Answer::Started(receipt, problem) => outbox::delivered(d, subject, receipt, problem),
+    }
+}

@@ -1,0 +1,101 @@
+//! Starts the runs of a workflow for the times of its schedule, and for its backfills.
+//!
+//! ```text
+//!   timer ──► are the earlier runs active? ──► new progress, and the runs in the outbox ──► next timer
+//! ```
+
+mod backfill;
+mod progress;
+
+use std::collections::BTreeMap;
+
+pub use self::backfill::{Backfill, MAX_BACKFILL, timetable_of};
+pub use self::progress::{Due, Omission, Progress};
+use super::outbox::{self, Occasion, Start, Starts};
+use super::state::Draft;
+use super::workflows::WorkflowEntry;
+use super::{Error, Kind, Question};
+use crate::schedule::{Overlap, Timetable};
+use crate::units::{Duration, Timestamp};
+use crate::version::ClusterVersion;
+
+/// The value of `started_by` for runs of a schedule.
+pub const BY_SCHEDULE: &str = "schedule";
+/// How often a workflow checks whether the runs that it waits for have ended.
+const CHECK_RUNS: Duration = Duration::from_secs(1);
+
+/// Starts the due runs. `active` has the runs of earlier times, if they were asked for.
+pub(super) fn advance(
+    d: &mut Draft<'_>,
+    name: &str,
+    active: Option<&BTreeMap<Timestamp, bool>>,
+) -> Result<(), Error> {
+    let Some(mut workflow) = d.get::<WorkflowEntry>(name)? else {
+        return Ok(());
+    };
+    // A run in the outbox is not active yet, and has not ended.
+    let unsent = format!("{name}/schedule");
+    if workflow.paused.is_some() || d.get::<Starts>(&unsent)?.is_some() {
+        return Ok(());
+    }
+    let schedule = workflow.automation.schedule.clone();
+    let timetable = schedule
+        .as_ref()
+        .and_then(|it| Timetable::new(&it.times).ok());
+    let (schedule, seed) = (schedule.as_ref().zip(timetable.as_ref()), seed(name));
+    let (progress, backfills) = (&mut workflow.progress, &mut workflow.backfills);
+    if let Some(timetable) = &timetable {
+        progress.pass_moved_time(timetable);
+    }
+    let next = |progress: &Progress| schedule.and_then(|(it, times)| it.due(times, progress, seed));
+    let is_due = !progress.queue.is_empty() || next(progress).is_some_and(|due| due <= d.now);
+    let due = schedule.filter(|_| is_due);
+    let previous = progress
+        .last
+        .filter(|_| due.is_some_and(|(it, _)| it.overlap != Overlap::Allow));
+    let running = backfills.iter().flat_map(|it| &it.running).copied();
+    let needed: Vec<Timestamp> = running.chain(previous).collect();
+    if !needed
+        .iter()
+        .all(|time| active.is_some_and(|it| it.contains_key(time)))
+    {
+        d.ask(Question::ActiveRuns(needed));
+        return Ok(());
+    }
+    let is_active = |time: &Timestamp| active.and_then(|it| it.get(time)) == Some(&true);
+
+    let mut runs = Vec::new();
+    if let Some((schedule, timetable)) = due {
+        let is_running = previous.as_ref().is_some_and(is_active);
+        let due = schedule.decide(timetable, progress, d.now, seed, is_running);
+        let replaces = previous.filter(|_| due.cancel_previous);
+        runs.extend(due.start.into_iter().map(|time| Start {
+            by: BY_SCHEDULE.to_owned(),
+            occasion: Occasion::Schedule { time, replaces },
+        }));
+        if d.state.version < ClusterVersion::V3 {
+            progress.cover_moved_time(timetable);
+        }
+    }
+    for backfill in backfills.iter_mut() {
+        backfill.running.retain(is_active);
+        runs.extend(backfill.advance(timetable.as_ref()));
+    }
+    backfills.retain(|backfill| !backfill.is_done());
+
+    let waits = !backfills.is_empty() || !progress.queue.is_empty();
+    let check = waits.then(|| d.now.after(CHECK_RUNS));
+    if let Some(at) = check.into_iter().chain(next(progress)).min() {
+        d.wake_at(Kind::Schedule, name, at);
+    }
+    if !runs.is_empty() {
+        outbox::send(d, &unsent, &workflow, runs)?;
+    }
+    d.put(name, &workflow)
+}
+
+/// Spreads the jitter of workflows with the same schedule.
+fn seed(name: &str) -> u64 {
+    let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
+    name.bytes().fold(0xcbf2_9ce4_8422_2325, step)
+}

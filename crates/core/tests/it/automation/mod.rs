@@ -1,0 +1,7 @@
+//! Tests of the automation of a shard, with plain values.
+
+mod notifications;
+mod schedules;
+mod shard;
+mod signals;
+mod triggers;

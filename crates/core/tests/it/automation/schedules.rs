@@ -1,0 +1,120 @@
+use meson_core::automation::schedules::Progress;
+use meson_core::automation::workflows::WorkflowChange;
+use meson_core::definition::Automation;
+use meson_core::schedule::{Overlap, Schedule, Times, Timetable};
+use meson_core::units::{Duration, Timestamp};
+use meson_core::version::ClusterVersion;
+use proptest::prelude::*;
+
+use super::shard::{START, Shard};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+fn schedule(times: Times, overlap: Overlap) -> Schedule {
+    Schedule {
+        times,
+        overlap,
+        catchup: None,
+        jitter: None,
+    }
+}
+
+fn every(seconds: u64, overlap: Overlap) -> Automation {
+    Automation {
+        schedule: Some(schedule(
+            Times::Every(Duration::from_secs(seconds)),
+            overlap,
+        )),
+        ..Automation::default()
+    }
+}
+
+#[test]
+fn deployment_remembers_where_earlier_runs_are() {
+    let mut shard = Shard::new(ClusterVersion::V3);
+    for region in ["eu", "us", "eu", "us"] {
+        shard.now = shard.now.after(SECOND);
+        shard.decide(shard.deployment("w", "", every(60, Overlap::Skip), region));
+    }
+    let places = shard.workflow("w").former_places;
+    let places: Vec<_> = places
+        .iter()
+        .map(|it| (it.region.as_str(), it.until.since(START).0))
+        .collect();
+    assert_eq!(places, [("us", 3_000), ("eu", 4_000)]);
+}
+
+/// Two zones stand for the old and the new rules of one zone.
+#[test]
+fn releases_with_other_zone_rules_start_one_run_a_day() {
+    let at_six = |zone: &str| Times::Cron {
+        line: "0 6 * * *".to_owned(),
+        timezone: zone.to_owned(),
+    };
+    let (early, late) = (at_six("Etc/GMT+7"), at_six("Etc/GMT+8"));
+    // Whether the first and the second leader are of release 0.2.
+    for is_old in [[false, false], [false, true], [true, false]] {
+        let mut progress = Progress {
+            until: START,
+            ..Progress::default()
+        };
+        let mut started = Vec::new();
+        for (times, hour, is_old) in [
+            (&early, 13, is_old[0]),
+            (&late, 14, is_old[1]),
+            (&late, 38, false),
+        ] {
+            let (timetable, now) = (
+                Timetable::new(times).unwrap(),
+                START.after(Duration::from_secs(hour * 3_600)),
+            );
+            if !is_old {
+                progress.pass_moved_time(&timetable);
+            }
+            let due = schedule(times.clone(), Overlap::Allow).decide(
+                &timetable,
+                &mut progress,
+                now,
+                0,
+                false,
+            );
+            started.extend(due.start.iter().map(|time| time.since(START).0 / 3_600_000));
+            if !is_old && times == &early {
+                progress.cover_moved_time(&timetable);
+            }
+        }
+        assert_eq!(started, [13, 38], "{is_old:?}");
+    }
+}
+
+proptest! {
+    #[test]
+    fn queue_and_backfill_keep_their_limits_across_restarts(
+        version in 2..=3_u32,
+        actions in prop::collection::vec(0..12_u8, 0..200),
+    ) {
+        let mut shard = Shard::new(ClusterVersion(version));
+        shard.deploy("w", "", every(5, Overlap::Queue));
+        let from = START.before(Duration::from_secs(45));
+        shard.change("w", WorkflowChange::Backfill { from, to: START, max_parallel: 2 });
+        for action in actions {
+            match action {
+                0 | 1 => shard.restart(action == 0),
+                2 | 3 => shard.now = shard.now.after(SECOND),
+                4 => shard.started.values_mut().for_each(|is_active| *is_active = false),
+                _ => drop(shard.step()),
+            }
+            let active = shard.started.iter().filter(|it| *it.1).map(|((_, time), _)| time.parse::<Timestamp>().unwrap());
+            let (backfilled, scheduled): (Vec<_>, Vec<_>) = active.partition(|time| *time <= START);
+            prop_assert!(backfilled.len() <= 2 && scheduled.len() <= 1, "{:?}", shard.started);
+        }
+        let end = shard.now;
+        for _ in 0..60 {
+            shard.started.values_mut().for_each(|is_active| *is_active = false);
+            shard.wait(SECOND);
+        }
+        let times = (from.0..=end.0).step_by(5_000).map(|ms| Timestamp(ms).to_rfc3339());
+        let expected: Vec<String> = times.collect();
+        prop_assert_eq!(&shard.runs("w")[..expected.len()], expected);
+    }
+}

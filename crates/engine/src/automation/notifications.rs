@@ -1,0 +1,100 @@
+//! Sends notifications, and finds the previous result of a workflow.
+
+use futures::future::join_all;
+use meson_core::automation::notifications::{self, Delivery};
+use meson_core::ids::RunId;
+use meson_core::run::RunState;
+use meson_core::units::Timestamp;
+use serde::{Deserialize, Serialize};
+use tracing::{info, warn};
+
+use crate::foundation::error::EngineError;
+use crate::runs::{Leader, Node, ShardCall};
+
+/// Number of recent runs in each shard that are searched for the previous result of a workflow.
+const RECENT: usize = 50;
+
+/// Returns the answer of the target.
+pub(super) async fn send(
+    leader: &Leader,
+    name: &str,
+    delivery: &Delivery,
+) -> Result<Result<(), String>, EngineError> {
+    // A coordinator without contact to the majority must not send: another one leads by now.
+    leader.read().await?;
+    let (notifier, metrics) = (&leader.node.options().notifier, leader.node.metrics());
+    let sent = notifier
+        .send(&delivery.target, &delivery.notification)
+        .await;
+    match &sent {
+        Ok(()) => {
+            info!(notification = name, "notification sent");
+            metrics.notifications_sent.inc();
+        }
+        Err(error) if delivery.is_last_attempt() => {
+            warn!(
+                notification = name,
+                error, "notification given up after a day"
+            );
+            metrics.notifications_given_up.inc();
+        }
+        Err(error) => info!(
+            notification = name,
+            error, "cannot send a notification, trying again"
+        ),
+    }
+    Ok(sent)
+}
+
+pub(super) async fn previous_end(
+    node: &Node,
+    workflow: String,
+    run: RunId,
+    before: Timestamp,
+) -> notifications::PreviousEnd {
+    let call = PreviousEnd {
+        workflow,
+        run,
+        before,
+    };
+    let shards = node.consensus().shards().iter();
+    let ends = join_all(shards.map(|shard| node.call_shard(shard, call.clone()))).await;
+    // Runs in an unreachable shard are left out. The notification must not wait for them.
+    let ends = ends.into_iter().filter_map(Result::ok).flatten();
+    let end = ends.max_by_key(|(at, _)| *at);
+    notifications::PreviousEnd { before, end }
+}
+
+/// Returns when and how the last run of a registered workflow in one shard ended. Ignores cancelled
+/// runs.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct PreviousEnd {
+    workflow: String,
+    /// This run is ignored.
+    run: RunId,
+    before: Timestamp,
+}
+
+impl ShardCall for PreviousEnd {
+    type Reply = Option<(Timestamp, RunState)>;
+    const ACTION: &'static str = "read the previous result of the workflow";
+    const NAMES: (&'static str, &'static str) = ("PreviousEnd", "PreviousEnd");
+
+    async fn serve(self, leader: Leader) -> Result<Self::Reply, EngineError> {
+        let reader = leader.read().await?;
+        let mut last = None;
+        for (_, run) in reader.runs_of(&self.workflow, None, RECENT)? {
+            let status = reader.status(&run)?.unwrap_or_default();
+            let has_result = matches!(status.state, RunState::Succeeded | RunState::Failed);
+            let end = status.finished_at.map(|at| (at, status.state));
+            let Some(end) = end.filter(|(at, _)| has_result && *at < self.before) else {
+                continue;
+            };
+            let is_later = last.is_none_or(|(at, _)| at < end.0);
+            if is_later && run != self.run && reader.existing_header(&run)?.version.is_some() {
+                last = Some(end);
+            }
+        }
+        Ok(last)
+    }
+}
