@@ -14,7 +14,7 @@ import { useUrlValue } from "../../parts/url";
 import { ContentView } from "./ContentView";
 import { Lineage } from "./Lineage";
 import { Trend } from "./Trend";
-import { contentUrl, useVersions } from "./versions";
+import { choiceOf, contentUrl, useVersions } from "./versions";
 import "./artifacts.css";
 
 /** One artifact: its content, where it comes from, and its versions. */
@@ -66,7 +66,7 @@ export default function Artifact() {
 }
 
 function Origin({ artifact }: { artifact: ArtifactView }) {
-  const { run, step, created_at, digest } = artifact;
+  const { run, step, owner, created_at, digest } = artifact;
   return (
     <dl className="facts content">
       <Fact name="Produced by">
@@ -74,6 +74,7 @@ function Origin({ artifact }: { artifact: ArtifactView }) {
           {step} of {workflowOf(run)}
         </Link>
       </Fact>
+      {owner && <Fact name="Owner">{owner}</Fact>}
       <Fact name="Created">
         <Time at={created_at} />
       </Fact>
@@ -95,13 +96,13 @@ function Versions({ versions, selected, onSelect }: VersionsProps) {
   const columns: Column<ArtifactView>[] = [
     {
       head: "Version",
-      cell: ({ id }) => (
+      cell: ({ id, digest, owner }) => (
         <button
           type="button"
           className="cover link"
-          aria-current={id === selected.id || undefined}
+          aria-current={(id === selected.id && owner === selected.owner) || undefined}
           title={id}
-          onClick={() => onSelect(id)}
+          onClick={() => onSelect(choiceOf(versions, { id, digest }))}
         >
           {id}
         </button>
@@ -112,7 +113,13 @@ function Versions({ versions, selected, onSelect }: VersionsProps) {
   ];
   return (
     <Card title="Versions" actions={<span className="muted num">{formatCount(versions.length)}</span>}>
-      <Table label="Versions" columns={columns} rows={versions} rowKey={({ id }) => id} rowHeight={34} />
+      <Table
+        label="Versions"
+        columns={columns}
+        rows={versions}
+        rowKey={({ id, task }) => `${task} ${id}`}
+        rowHeight={34}
+      />
     </Card>
   );
 }

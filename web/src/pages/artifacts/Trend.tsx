@@ -3,6 +3,7 @@ import type { ArtifactView } from "../../api/schema";
 import { Card } from "../../parts/Card";
 import { Plot } from "../../parts/plot/Plot";
 import { contentOf } from "./content";
+import { choiceOf } from "./versions";
 
 const VERSIONS = 30;
 /** Longer artifacts are no numbers. */
@@ -17,14 +18,16 @@ interface Props {
 /** A number over the last versions. Other artifacts have no plot. */
 export function Trend({ versions, selected, onSelect }: Props) {
   const short = versions
+    .filter(({ owner }) => owner === selected.owner)
     .slice(0, VERSIONS)
     .filter(({ bytes, directory }) => bytes <= MAX_BYTES && !directory)
     .reverse();
   const contents = useQueries({ queries: short.map(contentOf) });
-  const points = short.flatMap(({ id, created_at }, i) => {
+  const points = short.flatMap(({ id, digest, created_at }, i) => {
     const content = contents[i]?.data;
     if (content?.kind !== "number") return [];
-    return [{ at: created_at, value: content.value, isMarked: id === selected.id, onOpen: () => onSelect(id) }];
+    const choice = choiceOf(versions, { id, digest });
+    return [{ at: created_at, value: content.value, isMarked: id === selected.id, onOpen: () => onSelect(choice) }];
   });
   if (points.length < 2) return null;
   return (

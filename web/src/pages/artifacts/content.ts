@@ -27,9 +27,9 @@ export function contentOf(artifact: ArtifactView) {
 
 async function readContent(artifact: ArtifactView, signal: AbortSignal): Promise<Content> {
   if (artifact.directory && artifact.bytes > MAX_FOLDER) return { kind: "unknown" };
-  const { name, id } = artifact;
+  const { name, id, owner } = artifact;
   const { data, error } = await client.GET("/v1/artifacts/{name}/{id}/content", {
-    params: { path: { name, id } },
+    params: { path: { name, id }, query: { owner } },
     parseAs: "stream",
     signal,
   });

@@ -18,5 +18,9 @@ async function findVersions(name: string): Promise<ArtifactView[]> {
   return found.sort((a, b) => b.created_at.localeCompare(a.created_at));
 }
 
-export const contentUrl = ({ name, id }: ArtifactView) =>
-  `/v1/artifacts/${encodeURIComponent(name)}/${encodeURIComponent(id)}/content`;
+export const contentUrl = ({ name, id, owner = "" }: ArtifactView) =>
+  `/v1/artifacts/${encodeURIComponent(name)}/${encodeURIComponent(id)}/content?owner=${encodeURIComponent(owner)}`;
+
+/** Returns what selects a version in the address: its id, or its digest if another owner uses the same id. */
+export const choiceOf = (versions: ArtifactView[], { id, digest }: Pick<ArtifactView, "id" | "digest">) =>
+  versions.filter((version) => version.id === id).length > 1 ? digest : id;

@@ -122,6 +122,7 @@ function NextRun({ workflow: { schedule, triggers = [], paused } }: { workflow: 
   const [trigger] = triggers;
   if (!trigger) return "–";
   if ("after" in trigger) return <>after {trigger.after.workflow}</>;
+  if ("shared_artifact" in trigger) return <>on artifact {trigger.shared_artifact.name}</>;
   return "signal" in trigger ? <>on signal {trigger.signal}</> : <>on artifact {trigger.artifact}</>;
 }
 
