@@ -70,7 +70,7 @@ async fn run(node: Node) {
         let is_interval = tokio::select! {
             () = node.closed() => return,
             _ = interval.tick() => true,
-            () = node.cleanup().next_deleted_run() => false,
+            () = node.cleanup().next_work() => false,
         };
         if let Some(problem) = is_interval.then(|| node.disk().problem()).flatten() {
             tracing::warn!("{problem}");
@@ -114,10 +114,10 @@ async fn delete(node: Node, shard: Shard, is_interval: bool, last: &mut LastSwee
     if is_interval && let Err(error) = results::delete_unused(&node, &shard).await {
         tracing::warn!(shard = %shard.id(), %error, "cannot delete unused results, trying again later");
     }
-    let Some(leader) = Leader::here(&node, &shard).filter(|_| is_interval) else {
+    let Some(leader) = Leader::here(&node, &shard) else {
         return;
     };
-    if let Err(error) = delete_profiles(&leader).await {
+    if is_interval && let Err(error) = delete_profiles(&leader).await {
         tracing::warn!(shard = %shard.id(), %error, "cannot delete unused profiles, trying again later");
     }
     if let Err(error) = owners::assign(&leader).await {

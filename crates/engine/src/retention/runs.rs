@@ -63,7 +63,7 @@ impl ShardCall for DeleteRun {
         }];
         match Delete(items).serve(leader.clone()).await?[..] {
             [Deleted::All | Deleted::Part] => {
-                leader.node.cleanup().run_deleted();
+                leader.node.cleanup().report_work();
                 Ok(())
             }
             _ => Err(is_active(run)),

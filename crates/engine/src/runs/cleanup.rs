@@ -14,7 +14,7 @@ pub(crate) type EndedAttempts = mpsc::Receiver<(TaskId, Instant)>;
 
 /// Notifies the retention tasks of deleted runs and ended attempts.
 pub(crate) struct CleanupQueue {
-    run_deleted: Notify,
+    work: Notify,
     ended: mpsc::Sender<(TaskId, Instant)>,
     receiver: Mutex<Option<EndedAttempts>>,
 }
@@ -23,20 +23,20 @@ impl CleanupQueue {
     pub(super) fn new() -> Self {
         let (ended, receiver) = mpsc::channel(MAX_LOGS);
         Self {
-            run_deleted: Notify::new(),
+            work: Notify::new(),
             ended,
             receiver: Mutex::new(Some(receiver)),
         }
     }
 
-    /// Reports that a run was deleted. Its remaining records and logs can be removed.
-    pub(crate) fn run_deleted(&self) {
-        self.run_deleted.notify_one();
+    /// Reports work that must not wait for the next round: a run was deleted, or the cluster version was raised.
+    pub(crate) fn report_work(&self) {
+        self.work.notify_one();
     }
 
-    /// Waits until a run is deleted.
-    pub(crate) async fn next_deleted_run(&self) {
-        self.run_deleted.notified().await;
+    /// Waits until work is reported.
+    pub(crate) async fn next_work(&self) {
+        self.work.notified().await;
     }
 
     /// Reports that an attempt has ended. The pieces of its log can be merged.

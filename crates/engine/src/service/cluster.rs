@@ -242,7 +242,9 @@ impl ShardCall for RaiseVersion {
     async fn serve(self, leader: Leader) -> Result<(), EngineError> {
         upgrade::check(&leader.node, self.to).await?;
         let command = Command::RaiseVersion { to: self.to };
-        leader.commit(&command, Self::ACTION).await
+        leader.commit(&command, Self::ACTION).await?;
+        leader.node.cleanup().report_work();
+        Ok(())
     }
 }
 

@@ -23,4 +23,5 @@ mod steering;
 mod stream;
 mod time_left;
 mod traces;
+mod upgrade;
 mod world;

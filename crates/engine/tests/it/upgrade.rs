@@ -1,0 +1,52 @@
+//! Tests of the conversions after the cluster version is raised.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use meson_core::expression::ArtifactRef;
+use meson_core::units::Bytes;
+use meson_core::version::ClusterVersion;
+
+use crate::flows::{producer, workflow};
+use crate::scripted::{Cluster, Fate};
+use crate::world::{World, until};
+
+#[actix::test]
+async fn artifact_gets_the_owner_of_its_run() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = Cluster::new(Duration::ZERO, |_, _| {
+        let blob = ArtifactRef {
+            name: "model".to_owned(),
+            digest: format!("sha256:{}", "0".repeat(64)),
+            bytes: Bytes(1),
+            directory: false,
+        };
+        Fate::Succeed(BTreeMap::from([("model".to_owned(), blob.to_value())]))
+    });
+    let owners = async |world: &World| {
+        let found = world.engine.artifacts_with("model", "v1").await.unwrap();
+        Vec::from_iter(found.into_iter().map(|it| it.owner))
+    };
+    let train = async |world: &World, owner: &str| {
+        let mut definition = workflow("train", producer("fit", "model", "v1"));
+        definition.owner = owner.into();
+        let run = world.submit(&format!("train-{owner}"), &definition).await;
+        assert_eq!(world.ended(&run).await.state, "succeeded");
+    };
+    let old = World::open_with(dir.path(), &cluster, 1, |options| {
+        options.newest_version = ClusterVersion::V2;
+    });
+    let old = old.await;
+    train(&old, "ml").await;
+    assert_eq!(owners(&old).await, [""]);
+    old.close().await;
+
+    let new = World::open_with(dir.path(), &cluster, 1, |_| {}).await;
+    new.engine.upgrade().await.unwrap();
+    until("the owner", async || owners(&new).await == ["ml"]).await;
+    train(&new, "ads").await;
+    let mut both = owners(&new).await;
+    both.sort();
+    assert_eq!(both, ["ads", "ml"]);
+    new.close().await;
+}
