@@ -66,7 +66,24 @@ pub(crate) struct EntryWriter {
 
 impl Proposer {
     /// Runs until the node closes, or until all handles to the shard are dropped.
-    pub(crate) async fn run(mut self) {
+    ///
+    /// An entry that no majority receives is never answered. So a node that closes waits for its
+    /// entries only as long as for a majority. Then their proposers get [`ProposeError::Closed`].
+    pub(crate) async fn run(self) {
+        let (mut closing, patience) = (self.closing.clone(), self.writer.quorum_timeout);
+        let give_up = async {
+            // After an error, the node is gone.
+            let _ = closing.wait_for(|closing| *closing).await;
+            sleep(patience).await;
+        };
+        tokio::select! {
+            biased;
+            () = self.write_entries() => {}
+            () = give_up => {}
+        }
+    }
+
+    async fn write_entries(mut self) {
         let mut held_over = None;
         let writer = self.writer.clone();
         let mut writes = FuturesUnordered::new();

@@ -224,6 +224,26 @@ async fn a_leader_that_is_cut_off_is_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leader_without_a_majority_shuts_down_during_a_write() {
+    let dir = TempDir::new().unwrap();
+    let (network, nodes) = cluster(dir.path(), SnapshotPolicy::default()).await;
+    let (first, term) = leader(&nodes, |_| true).await;
+    propose(&first.shards()[0], term, "set key 1").await;
+
+    network.cut_off.lock().unwrap().insert(first.node_id());
+    let shard = first.shards()[0].clone();
+    let stuck = tokio::spawn(async move { shard.propose(term, Bytes::from("set key 2")).await });
+    leader(&nodes, |id| id != first.node_id()).await;
+    tokio::time::timeout(DEADLINE, first.shutdown())
+        .await
+        .expect("the shutdown ends");
+    assert!(stuck.await.unwrap().is_err());
+    for node in nodes.values() {
+        node.shutdown().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_is_behind_the_log_gets_a_snapshot() {
     let dir = TempDir::new().unwrap();
     let snapshots = SnapshotPolicy {
