@@ -9,6 +9,7 @@ mod cache;
 mod keys;
 mod limits;
 mod notifications;
+mod owners;
 mod profiles;
 mod retention;
 mod schedules;
@@ -40,20 +41,21 @@ use crate::{
 type Story = fn(Users) -> LocalBoxFuture<'static, Result<String>>;
 
 /// The stories, each with the percentage of the seeds that have it.
-const STORIES: [(&str, u32, Story); 12] = [
-    ("queue", 50, |it| limits::queue(it).boxed_local()),
-    ("limit", 40, |it| limits::shared(it).boxed_local()),
-    ("triggers", 60, |it| triggers::story(it).boxed_local()),
-    ("signals", 40, |it| signals::story(it).boxed_local()),
-    ("schedules", 40, |it| schedules::story(it).boxed_local()),
-    ("notifications", 40, |it| {
+const STORIES: [(&str, u32, Story); 13] = [
+    ("queue", 40, |it| limits::queue(it).boxed_local()),
+    ("limit", 30, |it| limits::shared(it).boxed_local()),
+    ("triggers", 45, |it| triggers::story(it).boxed_local()),
+    ("signals", 30, |it| signals::story(it).boxed_local()),
+    ("schedules", 30, |it| schedules::story(it).boxed_local()),
+    ("notifications", 30, |it| {
         notifications::story(it).boxed_local()
     }),
-    ("attempts", 50, |it| attempts::story(it).boxed_local()),
-    ("cache", 40, |it| cache::story(it).boxed_local()),
-    ("keys", 50, |it| keys::story(it).boxed_local()),
-    ("profiles", 25, |it| profiles::story(it).boxed_local()),
-    ("deletion", 30, |it| retention::deletion(it).boxed_local()),
+    ("attempts", 35, |it| attempts::story(it).boxed_local()),
+    ("cache", 25, |it| cache::story(it).boxed_local()),
+    ("keys", 40, |it| keys::story(it).boxed_local()),
+    ("owners", 30, |it| owners::story(it).boxed_local()),
+    ("profiles", 20, |it| profiles::story(it).boxed_local()),
+    ("deletion", 25, |it| retention::deletion(it).boxed_local()),
     ("retention", 50, |it| retention::expiry(it).boxed_local()),
 ];
 
