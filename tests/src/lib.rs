@@ -4,6 +4,7 @@
 pub mod kubernetes;
 pub mod needs;
 pub mod pool;
+pub mod provider;
 pub mod s3;
 pub mod slurm;
 pub mod zookeeper;

@@ -8,11 +8,13 @@ use meson_tests::pool::Pool;
 use meson_tests::{Dev, available, path, root, text};
 
 const PLAYWRIGHT: &str = "node_modules/.bin/playwright";
-/// The only file with stories that need a cluster with tokens.
+/// The stories that need a cluster with tokens.
 const SIGN_IN: &str = "sign-in.story.ts";
+/// The stories that need a provider of OpenID Connect.
+pub(crate) const SIGN_ON: &str = "sign-on.story.ts";
 
 /// Returns whether this machine has a browser and the built interface.
-fn has_browser() -> bool {
+pub(crate) fn has_browser() -> bool {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let has_chromium = std::env::split_paths(&path).any(|it| it.join("chromium").is_file());
     let web = root().join("web");
@@ -23,7 +25,7 @@ fn has_browser() -> bool {
 }
 
 /// Runs the stories in these files.
-fn run_stories(names: impl IntoIterator<Item = String>, variables: &[(&str, &str)]) {
+pub(crate) fn run_stories(names: impl IntoIterator<Item = String>, variables: &[(&str, &str)]) {
     let web = root().join("web");
     let tested = Command::new(web.join(PLAYWRIGHT))
         .current_dir(web)
@@ -45,7 +47,8 @@ fn people_can_use_the_web_interface() {
     let dev = Dev::start(&["--resources", "cpus:8;mem:4096;disk:20000"]);
     let files = std::fs::read_dir(root().join("web/stories")).unwrap();
     let names = files.map(|file| file.unwrap().file_name().into_string().unwrap());
-    let names = names.filter(|name| name.ends_with(".story.ts") && name != SIGN_IN);
+    let names =
+        names.filter(|name| name.ends_with(".story.ts") && name != SIGN_IN && name != SIGN_ON);
     run_stories(names, &[("MESON_URL", dev.url())]);
 }
 

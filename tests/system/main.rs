@@ -24,6 +24,7 @@ mod released;
 mod runs;
 mod secrets;
 mod secure;
+mod sign_on;
 mod sizing;
 mod slurm;
 mod step;

@@ -17,7 +17,7 @@ export const test = base.extend({
     });
     context.on("request", (request) => {
       const { protocol, origin } = new URL(request.url());
-      if (protocol.startsWith("http") && origin !== new URL(baseURL!).origin)
+      if (protocol.startsWith("http") && ![new URL(baseURL!).origin, process.env.MESON_PROVIDER].includes(origin))
         problems.push(`request to ${request.url()}`);
     });
     context.on("weberror", (error) => problems.push(String(error.error())));

@@ -23,6 +23,8 @@ pub enum ApiError {
         path: PathBuf,
         reason: std::io::Error,
     },
+    #[error("cannot set up sign-on: {0}")]
+    SignOn(String),
 }
 
 impl ApiError {

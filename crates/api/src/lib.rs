@@ -13,7 +13,7 @@
 //!   [`bundles`] (files of workflows), [`logs`], [`log_search`], [`reports`],
 //!   [`transfers`] (inputs and outputs of steps), [`tasks`] (progress, gangs), [`secrets`],
 //!   [`slots`] (limits of steps), [`stream`] (changes as they happen), [`pools`], [`cluster`] (nodes, health,
-//!   metrics), [`tokens`], [`sign_in`].
+//!   metrics), [`tokens`], [`sign_in`] (cookies), [`sign_on`] (OpenID Connect).
 //! * [`headers`]: headers for browsers, compression. [`interface`]: files of the web interface.
 //! * [`openapi`]: describes all routes in the OpenAPI format.
 //! * [`access`]: tokens, permissions, audit log. [`requests`]: metrics of requests. [`extractors`]: errors of
@@ -47,6 +47,7 @@ mod runs;
 mod secrets;
 mod server;
 mod sign_in;
+mod sign_on;
 mod slots;
 mod starting;
 mod stream;

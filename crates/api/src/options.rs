@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use meson_artifacts::{BlobStore, LogStore};
 use meson_engine::Engine;
+use meson_sign_on::ProviderOptions;
 
 /// Components that handlers use, and access control.
 #[derive(Clone)]
@@ -43,4 +44,6 @@ pub struct AccessOptions {
     pub names: Vec<String>,
     /// Path of the audit log. `None`: no audit log.
     pub audit: Option<PathBuf>,
+    /// Providers of OpenID Connect.
+    pub providers: Vec<ProviderOptions>,
 }

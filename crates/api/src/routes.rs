@@ -21,8 +21,8 @@ use crate::error::Refusal;
 use crate::openapi::{BYTES, Body, JSON, Shape};
 use crate::{
     artifacts, bundles, cluster, gates, interface, log_search, logs, openapi, pause, pools,
-    reports, runs, secrets, sign_in, slots, stream, sweeps, tasks, tokens, transfers, whose,
-    workflows,
+    reports, runs, secrets, sign_in, sign_on, slots, stream, sweeps, tasks, tokens, transfers,
+    whose, workflows,
 };
 
 const PUBLIC: Permission = Permission::Public;
@@ -128,6 +128,12 @@ pub(crate) fn table() -> Vec<Endpoint> {
         get("/v1/session", VIEWER, "Show the caller with its permissions", to(sign_in::show)).returns::<SessionView>(),
         post("/v1/session", PUBLIC, "Sign in: set a cookie with a token, for the web interface", to(sign_in::sign_in)).takes::<SignIn>().returns::<SessionView>(),
         delete("/v1/session", PUBLIC, "Sign out: delete the cookie", to(sign_in::sign_out)).returns::<Empty>(),
+        get("/v1/sign-on", PUBLIC, "List the providers with which people can sign on", to(sign_on::providers)).lists::<ProviderView>(),
+        post("/v1/sign-on/start", PUBLIC, "Start the sign-on of a person", to(sign_on::start)).takes::<StartSignOn>().returns::<SignOnStarted>(),
+        post("/v1/sign-on/finish", PUBLIC, "Finish the sign-on of a person, and get a token", to(sign_on::finish)).takes::<FinishSignOn>().returns::<SignedOn>(),
+        post("/v1/sign-on/session", PUBLIC, "Finish the sign-on of a person, and set a cookie for the web interface", to(sign_on::session)).takes::<FinishSignOn>().returns::<Empty>(),
+        post("/v1/sign-on/job", PUBLIC, "Exchange the ID token of a job for a token", to(sign_on::job)).takes::<SignOnJob>().returns::<SignedOn>(),
+        get("/v1/sign-on/tokens", ADMIN, "List the tokens from sign-ons by name", to(sign_on::tokens)).query::<runs::PageQuery>().returns::<Page<TokenView>>(),
         get("/v1/openapi.json", VIEWER, "Get this API as an OpenAPI document", to(openapi::serve)).returns_media(JSON),
         get("/livez", PUBLIC, "Status 200 while the process runs", to(HttpResponse::Ok)).returns_nothing(200),
         get("/readyz", PUBLIC, "Status 200 while the coordinator can answer all requests, else 503", to(cluster::ready)).returns_nothing(200).also(&[503]),

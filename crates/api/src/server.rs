@@ -6,6 +6,7 @@ use std::time::Duration;
 use actix_web::dev::ServerHandle;
 use actix_web::middleware::from_fn;
 use actix_web::{App, HttpServer, web};
+use meson_sign_on::Providers;
 use rustls::ServerConfig;
 use socket2::SockRef;
 
@@ -53,6 +54,8 @@ impl Api {
         let addr = listener.local_addr().map_err(failed)?;
         let state = web::Data::new(options);
         let access = web::Data::new(Access::new(&state.access)?);
+        let providers = Providers::new(&state.access.providers, state.engine.sign_on_key());
+        let providers = web::Data::new(providers.map_err(ApiError::SignOn)?);
         let requests = web::Data::new(Requests::new(state.engine.metrics()));
         let uploads = web::Data::new(Uploads::default());
         let streams = web::Data::new(Streams::new(state.streams));
@@ -62,6 +65,7 @@ impl Api {
             App::new()
                 .app_data(state.clone())
                 .app_data(access.clone())
+                .app_data(providers.clone())
                 .app_data(requests.clone())
                 .app_data(uploads.clone())
                 .app_data(open_streams.clone())

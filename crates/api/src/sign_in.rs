@@ -57,6 +57,7 @@ fn view(token: &TokenRecord) -> SessionView {
         role: token.role,
         owners: token.owners.clone(),
         tokens: true,
+        identity: token.identity.clone(),
     }
 }
 
@@ -67,5 +68,6 @@ fn everyone() -> SessionView {
         role: Role::Admin,
         owners: Vec::new(),
         tokens: false,
+        identity: None,
     }
 }

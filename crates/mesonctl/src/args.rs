@@ -317,6 +317,8 @@ pub(crate) enum Command {
         #[command(subcommand)]
         command: LocalCommand,
     },
+    /// Sign on with OpenID Connect, and save the token in the context.
+    Login(Login),
     /// Save the addresses of clusters, and switch between them.
     Context {
         #[command(subcommand)]
@@ -619,12 +621,29 @@ pub(crate) enum TokenCommand {
     /// Create a token and print it. It cannot be shown again.
     Create(NewToken),
     /// List tokens.
-    List,
+    List {
+        /// List the tokens that people and jobs got with a sign-on, instead of those that admins created.
+        #[arg(long)]
+        sign_on: bool,
+    },
     /// Revoke a token immediately.
     Revoke {
         /// Token name.
         name: String,
     },
+}
+
+#[derive(Args)]
+pub(crate) struct Login {
+    /// Name of the provider, if the cluster has several for people.
+    #[arg(long, value_name = "NAME", conflicts_with = "id_token_file")]
+    pub(crate) provider: Option<String>,
+    /// Sign on as a job, with the ID token in this file. `-` is the standard input.
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
+    pub(crate) id_token_file: Option<PathBuf>,
+    /// Print the token instead of saving it.
+    #[arg(long)]
+    pub(crate) print: bool,
 }
 
 #[derive(Args)]

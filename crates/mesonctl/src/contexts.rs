@@ -106,11 +106,38 @@ impl Contexts {
     }
 
     /// Returns the context with this name, or the current one. `None`: no context is current.
-    pub(crate) fn find(&self, name: Option<String>) -> Result<Option<Target>, Failure> {
+    pub(crate) fn find(&self, name: Option<String>) -> Result<Option<(String, Target)>, Failure> {
         match name.as_ref().or(self.current.as_ref()) {
-            Some(name) => self.get(name).cloned().map(Some),
+            Some(name) => Ok(Some((name.clone(), self.get(name)?.clone()))),
             None => Ok(None),
         }
+    }
+
+    pub(crate) fn is_current(&self, name: &str) -> bool {
+        self.current.as_deref() == Some(name)
+    }
+
+    /// Returns the name of the context with the URLs of `target`, or else an unused name that starts with its host.
+    pub(crate) fn name_for(&self, target: &Target) -> String {
+        if let Some((name, _)) = self.all.iter().find(|(_, it)| it.urls == target.urls) {
+            return name.clone();
+        }
+        let url = target
+            .urls
+            .first()
+            .and_then(|url| reqwest::Url::parse(url).ok());
+        let host = url
+            .as_ref()
+            .and_then(|url| valid_name(url.host_str()?).ok());
+        let host = host.unwrap_or("cluster");
+        let mut name = host.to_owned();
+        for number in 2.. {
+            if !self.all.contains_key(&name) {
+                break;
+            }
+            name = format!("{host}-{number}");
+        }
+        name
     }
 
     /// Adds or replaces a context. The first one becomes the current one.
@@ -206,11 +233,16 @@ mod tests {
         let mut again = Contexts::read(&path).unwrap();
         assert_eq!(
             again.find(None).unwrap(),
-            Some(target("https://a")),
+            Some(("prod".to_owned(), target("https://a"))),
             "the first one is current"
         );
         again.select("test".to_owned()).unwrap();
-        assert_eq!(again.find(None).unwrap(), Some(target("https://b")));
+        assert_eq!(
+            again.find(None).unwrap(),
+            Some(("test".to_owned(), target("https://b")))
+        );
+        assert_eq!(again.name_for(&target("https://a")), "prod");
+        assert_eq!(again.name_for(&target("https://test:1")), "test-2");
         let text = table(&again.rows());
         assert!(
             text.contains("https://b") && !text.contains("hush"),

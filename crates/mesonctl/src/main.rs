@@ -8,6 +8,7 @@
 //!   [`artifacts`], [`explain`].
 //! * [`limits`], [`secrets`]: objects that workflows share. [`gates`]: signals and approvals.
 //! * [`cluster`], [`pool`], [`tokens`], [`backup`], [`certs`]: commands for operators.
+//! * [`login`]: gets a token through OpenID Connect.
 //! * [`target`]: finds the cluster that a command addresses. [`local`]: a coordinator on this machine.
 //!   [`contexts`]: saved clusters.
 //! * [`show`]: output as tables or JSON. [`usage`]: resource usage as text.
@@ -34,6 +35,7 @@ mod failures;
 mod gates;
 mod limits;
 mod local;
+mod login;
 mod logs;
 mod paths;
 mod pause;
@@ -268,6 +270,7 @@ async fn run(cli: Cli) -> Result<(), Failure> {
         Command::Backup { dir } => backup::run(&client()?, &dir, json).await,
         Command::Cluster { command } => cluster::run(command, &client()?, json).await,
         Command::Token { command } => tokens::run(command, client, json).await,
+        Command::Login(login) => login::run(login, &cli.connection, &contexts, timeout, json).await,
         Command::Secret { command } => secrets::run(command, &client()?, json).await,
         Command::Local { command } => local::run(command, timeout).await,
         Command::Context { command } => contexts::run(command, &contexts, target, json),

@@ -17,6 +17,15 @@ pub(crate) fn find(
     get: impl Fn(&str) -> Option<String>,
     contexts: &Path,
 ) -> Result<Target, Failure> {
+    find_named(flags, get, contexts).map(|(_, target)| target)
+}
+
+/// Does the same as [`find`], and also returns the name of the context. `None`: no context is used.
+pub(crate) fn find_named(
+    flags: &Connection,
+    get: impl Fn(&str) -> Option<String>,
+    contexts: &Path,
+) -> Result<(Option<String>, Target), Failure> {
     let get = |name: &str| get(name).filter(|value| !value.is_empty());
     if !flags.url.is_empty() && flags.context.is_some() {
         return Err(Failure::input(
@@ -29,11 +38,11 @@ pub(crate) fn find(
         let urls = get("MESON_URL").filter(|_| context.is_none())?;
         Some(urls.split(',').map(str::to_owned).collect())
     });
-    let mut target = match urls {
-        Some(urls) => from_environment(urls, &get)?,
+    let (name, mut target) = match urls {
+        Some(urls) => (None, from_environment(urls, &get)?),
         None => match Contexts::read(contexts)?.find(context.or_else(|| get("MESON_CONTEXT")))? {
-            Some(context) => context,
-            None => from_environment(vec![LOCAL.to_owned()], &get)?,
+            Some((name, context)) => (Some(name), context),
+            None => (None, from_environment(vec![LOCAL.to_owned()], &get)?),
         },
     };
     if let Some(ca) = &flags.ca {
@@ -41,7 +50,7 @@ pub(crate) fn find(
     }
     let token = flags.token.clone().or(target.token);
     target.token = token.map(|token| token.trim().to_owned());
-    Ok(target)
+    Ok((name, target))
 }
 
 fn from_environment(

@@ -49,7 +49,13 @@ pub(crate) async fn run(
             }
             show::print(json, &created, |created| created.token.clone())
         }
-        TokenCommand::List => {
+        TokenCommand::List { sign_on: true } => {
+            let page = client()?
+                .list("/v1/sign-on/tokens", &[], 1_000, usize::MAX)
+                .await?;
+            show::print(json, &page.items, |tokens| table(tokens))
+        }
+        TokenCommand::List { sign_on: false } => {
             let tokens: Vec<TokenView> = client()?.get("/v1/tokens", &[]).await?;
             show::print(json, &tokens, |tokens| table(tokens))
         }
@@ -116,17 +122,28 @@ fn seconds_from_now(seconds: u64) -> Timestamp {
 }
 
 fn table(tokens: &[TokenView]) -> String {
-    let mut rows = show::table(&["NAME", "ROLE", "OWNERS", "STATE", "CREATED", "EXPIRES"]);
+    let mut header = vec!["NAME", "ROLE", "OWNERS", "STATE", "CREATED", "EXPIRES"];
+    if tokens.iter().any(|token| token.identity.is_some()) {
+        header.extend(["PERSON", "PROVIDER"]);
+    }
+    let mut rows = show::table(&header);
     for token in tokens {
         let expires = token.expires_at.clone();
-        rows.add_row([
+        let mut row = vec![
             token.name.clone(),
             token.role.to_string(),
             token.owners.join(", "),
             token.state.clone(),
             token.created_at.clone(),
             expires.unwrap_or_else(|| "never".to_owned()),
-        ]);
+        ];
+        row.extend(
+            token
+                .identity
+                .iter()
+                .flat_map(|it| [it.person.clone(), it.provider.clone()]),
+        );
+        rows.add_row(row);
     }
     rows.to_string()
 }

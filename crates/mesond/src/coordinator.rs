@@ -159,7 +159,7 @@ impl Coordinator {
                 engine: engine.clone(),
                 blobs,
                 logs,
-                access: config.access(),
+                access: config.access()?,
                 streams: config.http.streams,
                 interface: interface::FILES,
             },

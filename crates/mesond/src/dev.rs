@@ -325,6 +325,7 @@ fn config(options: &Options, data: &Path, master: &MasterHandle) -> anyhow::Resu
         runs: Runs { attempts: 200 },
         failover: Failover::default(),
         notify: None,
+        sign_on: [].into(),
         traces: Traces::default(),
     })
 }

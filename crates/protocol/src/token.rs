@@ -3,6 +3,7 @@
 //! | token | text | valid while |
 //! |---|---|---|
 //! | of a user or program | `meson_NAME_SECRET` | the cluster stores its digest |
+//! | from a sign-on | `meson_PERSON.ID_SECRET` | the cluster stores its digest |
 //! | created offline from the cluster's secret | `meson_offline-EXPIRY-NONCE_HMAC` | it has not expired |
 //! | of an attempt | an HMAC of the task id | the attempt is active |
 //!
@@ -21,6 +22,8 @@ use sha2::{Digest, Sha256};
 const PREFIX: &str = "meson_";
 /// The prefix of the names of tokens that were created offline.
 const OFFLINE: &str = "offline-";
+/// Only the names of tokens from sign-ons contain this.
+const SIGN_ON: char = '.';
 /// Maximum length of a token's name, in bytes.
 const MAX_NAME: usize = 64;
 
@@ -115,6 +118,12 @@ impl ClusterSecret {
         mac.finalize().into_bytes().into()
     }
 
+    /// Derives a secret for a component that derives its own keys.
+    #[must_use]
+    pub fn child(&self, purpose: &str) -> Self {
+        Self(self.derive(purpose).to_vec())
+    }
+
     fn input(&self, task: &TaskId, digest: &str) -> Hmac<Sha256> {
         let name = format!("{} {digest}", task.first());
         self.mac(b"meson input 1\0", name.as_bytes())
@@ -142,8 +151,14 @@ impl std::fmt::Debug for ClusterSecret {
 /// Returns when an offline token with this name expires. `None`: it is not the name of an offline
 /// token.
 pub fn offline_expiry(name: &str) -> Option<Timestamp> {
-    let (seconds, _) = name.strip_prefix(OFFLINE)?.split_once('-')?;
+    let rest = name.strip_prefix(OFFLINE).filter(|_| !is_sign_on(name))?;
+    let (seconds, _) = rest.split_once('-')?;
     Some(Timestamp(seconds.parse::<u64>().ok()?.checked_mul(1000)?))
+}
+
+/// Returns whether this is the name of a token from a sign-on.
+pub fn is_sign_on(name: &str) -> bool {
+    name.contains(SIGN_ON)
 }
 
 /// The token of a user or program.
@@ -164,6 +179,19 @@ impl NamedToken {
             name: name.to_owned(),
             secret: hex::encode(random),
         })
+    }
+
+    /// Creates the token of a sign-on. Its name starts like `person`, because runs and approvals show it.
+    pub fn signed_on(person: &str, id: [u8; 32], secret: [u8; 32]) -> Self {
+        let words = person.split(|sign: char| !sign.is_ascii_alphanumeric());
+        let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();
+        let mut start = words.join("-").to_ascii_lowercase();
+        let id = hex::encode(&id[..8]);
+        start.truncate(MAX_NAME - id.len() - 1);
+        Self {
+            name: format!("{start}{SIGN_ON}{id}"),
+            secret: hex::encode(secret),
+        }
     }
 
     /// Parses the text of a token. This does not check whether the token is valid.
@@ -280,6 +308,16 @@ mod tests {
         let later = token.text().replace("1795449600", "1895449600");
         let later = NamedToken::parse(&later).unwrap();
         assert_eq!(secret().verify_offline(&later), None);
+    }
+
+    #[test]
+    fn name_of_a_sign_on_is_like_no_other_name() {
+        for person in ["A_b@example.com", "", "offline-1-2", &"aä".repeat(99)] {
+            let token = NamedToken::signed_on(person, [1; 32], [2; 32]);
+            assert_eq!(NamedToken::parse(&token.text()), Some(token.clone()));
+            assert!(is_sign_on(token.name()) && check_name(token.name()).is_err());
+            assert_eq!(offline_expiry(token.name()), None);
+        }
     }
 
     #[test]

@@ -45,7 +45,7 @@ function Person() {
   };
   return (
     <p>
-      signed in as {session.name} ({session.role}){" "}
+      signed in as {session.identity?.person ?? session.name} ({session.role}){" "}
       <Button look="quiet" onClick={() => void signOut()}>
         Sign out
       </Button>

@@ -2,6 +2,7 @@ import { Suspense, lazy, useState } from "react";
 import { Redirect, Route, Switch, useLocation } from "wouter";
 import { problemOf } from "../api/client";
 import { useSession } from "../api/session";
+import { RETURN_PATH } from "../api/signOn";
 import { useConnected } from "../live/live";
 import { Page } from "../parts/Page";
 import { Toasts } from "../parts/Toast";
@@ -11,6 +12,7 @@ import { ErrorBoundary } from "./ErrorBoundary";
 import { Foot } from "./Foot";
 import { Nav } from "./Nav";
 import { SignIn } from "./SignIn";
+import { SignOnResponse } from "./SignOnResponse";
 import { theme } from "./theme";
 
 const KeyList = lazy(() => import("./KeyList"));
@@ -26,6 +28,7 @@ export function Shell() {
   );
   useKeys([...toPages, { keys: "?", label: "List the keys", run: () => setShowsKeys(true) }]);
 
+  if (location.startsWith(RETURN_PATH)) return <SignOnResponse />;
   if (error && problemOf(error).code === "unauthorized") return <SignIn />;
   return (
     <div className="shell">

@@ -1,19 +1,18 @@
 //! The audit log of a coordinator: one line of JSON for each request that changes something.
 //!
 //! The response is sent after its line is written. The log does not contain uploads of attempts, nor requests
-//! without a valid token, because anyone could fill the log with them.
+//! without a valid token or ID token, because anyone could fill the log with them.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use actix_web::dev::ServiceRequest;
+use actix_web::HttpRequest;
 use meson_core::units::Timestamp;
+use meson_protocol::api::Identity;
 use serde::Serialize;
 use tokio::sync::{mpsc, oneshot};
-
-use super::Caller;
 
 /// The log is rotated at this size.
 const FILE_BYTES: u64 = 64 << 20;
@@ -47,6 +46,9 @@ struct Entry {
     time: String,
     /// Name of the token. `None` if the coordinator needs no tokens.
     token: Option<String>,
+    /// Only for tokens from sign-ons, and for sign-ons themselves.
+    #[serde(flatten)]
+    identity: Option<Identity>,
     from: Option<String>,
     action: String,
     object: String,
@@ -67,8 +69,9 @@ impl AuditLog {
     pub(crate) fn begin(
         &self,
         at: Timestamp,
-        request: &ServiceRequest,
-        caller: &Caller,
+        request: &HttpRequest,
+        token: Option<&str>,
+        identity: Option<&Identity>,
     ) -> Pending {
         let pattern = request.match_pattern().unwrap_or_default();
         let object: Vec<&str> = request
@@ -80,7 +83,8 @@ impl AuditLog {
             log: self.clone(),
             entry: Some(Entry {
                 time: at.to_rfc3339(),
-                token: caller.token_name().map(str::to_owned),
+                token: token.map(str::to_owned),
+                identity: identity.cloned(),
                 from: request.peer_addr().map(|addr| addr.ip().to_string()),
                 action: format!("{} {pattern}", request.method()),
                 object: object.join("/"),

@@ -33,7 +33,7 @@ use meson_core::ids::TaskId;
 use meson_core::owner::Owner;
 use meson_engine::machine::TokenRecord;
 use meson_engine::{AttemptAccess, Engine, Submitter, TokenError};
-use meson_protocol::api::Role;
+use meson_protocol::api::{Identity, Role};
 use meson_protocol::token::NamedToken;
 use tokio::sync::Semaphore;
 
@@ -77,7 +77,7 @@ pub(crate) enum Caller {
 pub(crate) struct Access {
     lookups: Semaphore,
     attempts: Attempts,
-    audit: Option<AuditLog>,
+    pub(crate) audit: Option<AuditLog>,
     pub(crate) bodies: Bodies,
 }
 
@@ -174,7 +174,14 @@ pub(crate) async fn authorize(
     let is_audited = !matches!(permission, Permission::Task | Permission::Public);
     let changes = !request.method().is_safe() && is_audited;
     let pending = access.audit.as_ref().filter(|_| changes);
-    let pending = pending.map(|log| log.begin(options.engine.now(), &request, &caller));
+    let pending = pending.map(|log| {
+        log.begin(
+            options.engine.now(),
+            request.request(),
+            caller.token_name(),
+            caller.identity(),
+        )
+    });
     let authorized = caller.check(permission).and_then(|()| match streams {
         true => Ok(None),
         false => access.bodies.limit(&mut request).map(Some),
@@ -230,8 +237,8 @@ pub(crate) fn unauthorized(message: impl Into<String>) -> Refusal {
         StatusCode::UNAUTHORIZED,
         "unauthorized",
         message,
-        "set MESON_TOKEN, or send `Authorization: Bearer TOKEN`; an admin creates tokens with \
-         `mesonctl token create`",
+        "set MESON_TOKEN, or send `Authorization: Bearer TOKEN`; get a token with `mesonctl login`, or \
+         from an admin with `mesonctl token create`",
     )
 }
 
@@ -259,6 +266,13 @@ impl Caller {
     pub(crate) fn token_name(&self) -> Option<&str> {
         match self {
             Self::Token(token) => Some(&token.name),
+            Self::Anyone | Self::Task(_) => None,
+        }
+    }
+
+    fn identity(&self) -> Option<&Identity> {
+        match self {
+            Self::Token(token) => token.identity.as_ref(),
             Self::Anyone | Self::Task(_) => None,
         }
     }

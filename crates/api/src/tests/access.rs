@@ -93,8 +93,9 @@ async fn viewers_can_only_read() {
             endpoint.permission,
             Permission::Public | Permission::Role(Role::Viewer) | Permission::TaskOr(Role::Viewer)
         );
-        // Sign-in and sign-out only change the cookie.
-        let is_session = endpoint.path == "/v1/session";
+        // These routes only change the cookie, or create the token of the caller.
+        let is_session =
+            endpoint.path == "/v1/session" || endpoint.path.starts_with("/v1/sign-on/");
         assert!(
             !reads || is_session || endpoint.method == Method::GET,
             "{}",

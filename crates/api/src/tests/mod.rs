@@ -13,5 +13,6 @@ mod reports;
 mod secrets;
 mod server;
 mod sign_in;
+mod sign_on;
 mod stream;
 mod sweeps;

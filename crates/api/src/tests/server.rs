@@ -71,6 +71,7 @@ impl Server {
             access: AccessOptions {
                 tokens,
                 names: Vec::new(),
+                providers: Vec::new(),
                 audit: Some(folder.path().join("audit.log")),
             },
             streams: 3,

@@ -3,7 +3,7 @@
 use meson_consensus::Transaction;
 use meson_core::owner::Owner;
 use meson_core::units::{Duration, Timestamp};
-use meson_protocol::api::Role;
+use meson_protocol::api::{Identity, Role, TokenView};
 use serde::{Deserialize, Serialize};
 
 use super::Fault;
@@ -22,12 +22,38 @@ pub struct TokenRecord {
     pub role: Role,
     /// The token may submit and change runs of these owners.
     pub owners: Vec<Owner>,
-    /// SHA-256 of the token. `None`: the token was created offline and is revoked.
+    /// SHA-256 of the token. `None`: the token is revoked, and was created offline or by a sign-on.
     pub digest: Option<String>,
     /// When it was created or revoked.
     pub created_at: Timestamp,
     /// `None`: never.
     pub expires_at: Option<Timestamp>,
+    /// Only tokens from sign-ons have this. They are stored as entries, since cluster version 3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub identity: Option<Identity>,
+    /// The token may also read the data of these private owners. Only tokens from sign-ons have some.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub reads: Vec<Owner>,
+}
+
+impl TokenRecord {
+    pub(crate) fn view(self, now: Timestamp) -> TokenView {
+        let state = match (&self.digest, self.expires_at) {
+            (None, _) => "revoked",
+            (_, Some(at)) if at <= now => "expired",
+            _ => "valid",
+        };
+        TokenView {
+            name: self.name,
+            role: self.role,
+            owners: self.owners,
+            created_at: self.created_at.to_rfc3339(),
+            expires_at: self.expires_at.map(Timestamp::to_rfc3339),
+            state: state.to_owned(),
+            identity: self.identity,
+            reads: self.reads,
+        }
+    }
 }
 
 /// Stores a token. Replaces a record with the same digest. Another digest is a conflict.

@@ -15,6 +15,7 @@ use super::lists::ListRuns;
 use super::membership::{AddVoter, KnowsNode, RegisterNode, RemoveMember};
 use super::pools::{ResetPool, ShowPool};
 use super::runs::{ListIterations, ReadDefinition, ReadEvents, ShowRun};
+use super::sign_on::{ListSignOns, PutSignOn};
 use super::slots::ListLimits;
 use super::stream::{ReadChanges, ReadLastEvent};
 use super::sweeps::{FindIterations, ReadMatrix, ReadProgress};
@@ -110,6 +111,7 @@ shard_calls! {
     PutArtifact: PutArtifact,
     PutBundlePiece: PutBundlePiece,
     PutSecret: PutSecret,
+    PutSignOn: PutSignOn,
     PutToken: PutToken,
     ReadSealed: ReadSealed,
     RaiseVersion: RaiseVersion,
@@ -125,6 +127,7 @@ shard_calls! {
     Run: ShowRun,
     Runs: ListRuns,
     Secrets: ListSecrets,
+    SignOns: ListSignOns,
     States: ReadStates,
     Step: ShowStep,
     Summary: ReadSummary,

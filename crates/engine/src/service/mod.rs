@@ -16,7 +16,8 @@
 //!   [`slots`]: limits that steps and runs share.
 //! * [`gates`]: signals, and steps that wait for a decision.
 //! * [`explain`]: why a step is not running. [`profile`]: the resource usage of steps.
-//! * [`pools`]: the state of pools. [`tokens`]: tokens of the HTTP API. [`owners`]: the settings of owners.
+//! * [`pools`]: the state of pools. [`tokens`]: tokens of the HTTP API; [`sign_on`]: those from sign-ons.
+//! * [`owners`]: the settings of owners.
 //! * [`cluster`]: nodes, shards and leaders; [`membership`]: adds and removes nodes; [`replicas`]:
 //!   the replicas of this node; [`backup`]: copies of shards; [`health`]: whether this node is
 //!   ready.
@@ -48,6 +49,7 @@ mod run_detail;
 mod run_filter;
 mod runs;
 mod secrets;
+mod sign_on;
 mod slots;
 mod stream;
 mod sweeps;

@@ -5,10 +5,10 @@ use std::time::Duration;
 use meson_core::ids::TaskId;
 use meson_core::units::Timestamp;
 use meson_protocol::api::{CreateToken, Role, TokenView};
-use meson_protocol::token::{NamedToken, check_name, offline_expiry};
+use meson_protocol::token::{NamedToken, check_name, is_sign_on, offline_expiry};
 use serde::{Deserialize, Serialize};
 
-use super::Engine;
+use super::{Engine, sign_on};
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::{Command, Reader, Response, TokenRecord};
@@ -71,18 +71,20 @@ impl Engine {
             digest: Some(sha256.to_ascii_lowercase()),
             created_at: now,
             expires_at: expires_in_s.map(|seconds| now.after(duration(seconds))),
+            identity: None,
+            reads: Vec::new(),
         };
         self.call_cluster(PutToken(Box::new(record))).await
     }
 
-    /// Lists all tokens by name.
+    /// Lists the tokens by name, except those from sign-ons.
     ///
     /// # Errors
     /// The shard is unavailable.
     pub async fn tokens(&self) -> Result<Vec<TokenView>, EngineError> {
         let records = self.call_cluster(ListTokens {}).await?;
         let now = self.node.now();
-        Ok(records.into_iter().map(|it| view(it, now)).collect())
+        Ok(records.into_iter().map(|it| it.view(now)).collect())
     }
 
     /// Revokes a token. Coordinators that are connected to the cluster refuse it at once.
@@ -99,6 +101,8 @@ impl Engine {
                 digest: None,
                 created_at: self.node.now(),
                 expires_at: Some(expires_at),
+                identity: None,
+                reads: Vec::new(),
             };
             return self.call_cluster(PutToken(Box::new(record))).await;
         }
@@ -174,7 +178,7 @@ impl Engine {
             action: FindToken::ACTION,
             reason: "this coordinator has no shards".to_owned(),
         })?;
-        Reader::local(&shard).await?.token(name)
+        find(&Reader::local(&shard).await?, name)
     }
 }
 
@@ -209,22 +213,16 @@ fn offline_record(name: &str, expires_at: Timestamp) -> TokenRecord {
         digest: None,
         created_at: Timestamp(0),
         expires_at: Some(expires_at),
+        identity: None,
+        reads: Vec::new(),
     }
 }
 
-fn view(record: TokenRecord, now: Timestamp) -> TokenView {
-    let state = match (&record.digest, record.expires_at) {
-        (None, _) => "revoked",
-        (_, Some(at)) if at <= now => "expired",
-        _ => "valid",
-    };
-    TokenView {
-        name: record.name,
-        role: record.role,
-        owners: record.owners,
-        created_at: record.created_at.to_rfc3339(),
-        expires_at: record.expires_at.map(Timestamp::to_rfc3339),
-        state: state.to_owned(),
+/// Returns the record of a token that an admin or a sign-on has created.
+fn find(reader: &Reader, name: &str) -> Result<Option<TokenRecord>, EngineError> {
+    match is_sign_on(name) {
+        true => sign_on::find(reader, name),
+        false => reader.token(name),
     }
 }
 
@@ -258,6 +256,9 @@ impl ShardCall for RemoveToken {
     const NAMES: (&'static str, &'static str) = ("RemoveToken", DONE);
 
     async fn serve(self, leader: Leader) -> Result<(), EngineError> {
+        if is_sign_on(&self.name) {
+            return sign_on::revoke(&leader, &self.name).await;
+        }
         let command = Command::RemoveToken { name: self.name };
         leader.commit(&command, Self::ACTION).await
     }
@@ -274,7 +275,7 @@ impl ShardCall for FindToken {
     const NAMES: (&'static str, &'static str) = ("Token", "Token");
 
     async fn serve(self, leader: Leader) -> Result<Option<TokenRecord>, EngineError> {
-        leader.read().await?.token(&self.name)
+        find(&leader.read().await?, &self.name)
     }
 }
 

@@ -1,17 +1,31 @@
-//! Access control of the HTTP API, from `[http]`. Refuses configurations that would give strangers access.
+//! Access control of the HTTP API, from `[http]` and `[sign_on]`. Refuses configurations that would give strangers access.
 
 use std::net::SocketAddr;
 
 use meson_api::AccessOptions;
+use meson_sign_on::ProviderOptions;
 
-use super::{Config, Http, Tls};
+use super::{Config, ConfigError, Http, Tls};
 
 impl Config {
-    pub(crate) fn access(&self) -> AccessOptions {
-        AccessOptions {
+    pub(crate) fn access(&self) -> Result<AccessOptions, ConfigError> {
+        let providers = self.providers();
+        Ok(AccessOptions {
+            providers: providers
+                .map_err(|(key, problem)| ConfigError::Argument(format!("{key}: {problem}")))?,
             audit: Some(self.node.data.join("audit.log")),
             ..self.http.access()
+        })
+    }
+
+    /// Reads the providers of `[sign_on]` with their files.
+    pub(super) fn providers(&self) -> Result<Vec<ProviderOptions>, (&'static str, String)> {
+        if !self.sign_on.is_empty() && !self.http.access().tokens {
+            let problem = "requests need no token, so a sign-on has no effect: write `tokens = true` in [http]";
+            return Err(("sign_on", problem.to_owned()));
         }
+        let all = self.sign_on.iter();
+        all.map(|(name, provider)| provider.options(name)).collect()
     }
 }
 
@@ -21,6 +35,7 @@ impl Http {
             tokens: self.tokens.unwrap_or(self.is_public()),
             names: self.names(),
             audit: None,
+            providers: Vec::new(),
         }
     }
 

@@ -21,6 +21,7 @@ mod reference;
 mod renamed;
 mod retention;
 mod runs;
+mod sign_on;
 mod slurm;
 mod snapshots;
 #[cfg(test)]
@@ -48,6 +49,7 @@ pub(crate) use self::pools::AnyPool;
 use self::renamed::OldKey;
 pub(crate) use self::retention::Retention;
 pub(crate) use self::runs::Runs;
+use self::sign_on::SignOnProvider;
 pub(crate) use self::slurm::SlurmPool;
 pub(crate) use self::snapshots::Snapshots;
 pub(crate) use self::traces::{Collector, Traces};
@@ -92,6 +94,8 @@ pub(crate) enum ConfigError {
 pub(crate) struct Config {
     pub(crate) node: Node,
     pub(crate) http: Http,
+    #[serde(default)]
+    pub(crate) sign_on: BTreeMap<String, SignOnProvider>,
     pub(crate) cluster: Option<Cluster>,
     #[serde(default)]
     pub(crate) snapshots: Snapshots,
@@ -223,6 +227,9 @@ impl Config {
         for target in self.notify.iter_mut().flat_map(BTreeMap::values_mut) {
             target.resolve_paths(resolve);
         }
+        for provider in self.sign_on.values_mut() {
+            provider.resolve_paths(resolve);
+        }
         self.traces.resolve_paths(resolve);
         if let Some(cluster) = &mut self.cluster {
             cluster.certificates = resolve(&cluster.certificates);
@@ -266,6 +273,7 @@ impl Config {
         }
         self.http.check(self.cluster.as_ref())?;
         self.http.check_access()?;
+        self.providers()?;
         if self.pools.is_empty() {
             return Err(("pool", "it is missing: add a [[pool]] section".to_owned()));
         }

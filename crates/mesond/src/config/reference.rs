@@ -96,6 +96,7 @@ fn add_section(page: &mut String, heading: &str, path: &str, outer: &str, schema
     let required = schema["required"].as_array().cloned().unwrap_or_default();
     let below = |key: &str| match path {
         "" => key.to_owned(),
+        path if heading.ends_with(".NAME]") => format!("{path}.NAME.{key}"),
         path => format!("{path}.{key}"),
     };
     let mut rows = String::new();

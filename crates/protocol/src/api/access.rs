@@ -82,6 +82,23 @@ pub struct TokenView {
     pub expires_at: Option<String>,
     /// `valid`, `expired` or `revoked`.
     pub state: String,
+    /// `None`: the token does not come from a sign-on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub identity: Option<Identity>,
+    /// The token may also read the data of these private owners.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub reads: Vec<Owner>,
+}
+
+/// The person or job that has signed on.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Identity {
+    /// The name of the person or job, like an email address.
+    pub person: String,
+    /// The name of the provider in the configuration.
+    pub provider: String,
+    /// The permanent id at the provider: the claim `sub`.
+    pub subject: String,
 }
 
 /// `POST /v1/session`. The response sets a cookie with the token, for the web interface.
@@ -102,4 +119,7 @@ pub struct SessionView {
     pub owners: Vec<Owner>,
     /// Whether requests need a token.
     pub tokens: bool,
+    /// `None`: the token does not come from a sign-on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub identity: Option<Identity>,
 }

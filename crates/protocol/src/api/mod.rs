@@ -14,6 +14,7 @@ mod pools;
 mod profile;
 mod runs;
 mod secrets;
+mod sign_on;
 mod stream;
 mod workflows;
 
@@ -27,7 +28,7 @@ use utoipa::openapi::RefOr;
 use utoipa::openapi::schema::{ArrayBuilder, ObjectBuilder, Ref, Schema, SchemaType, Type};
 use utoipa::{PartialSchema, ToSchema};
 
-pub use self::access::{CreateToken, Role, SessionView, SignIn, TokenView};
+pub use self::access::{CreateToken, Identity, Role, SessionView, SignIn, TokenView};
 pub use self::changes::{RunChanges, StepHistory};
 pub use self::cluster::{
     ClusterView, DrainNode, HealthView, JoinNode, NodeView, ReplicaState, ReplicasView, ShardView,
@@ -47,6 +48,9 @@ pub use self::runs::{
     RunDetail, RunRetried, RunSummary, SkipStep, SubmitRun, UndeliveredNotification,
 };
 pub use self::secrets::{SecretView, SetSecret};
+pub use self::sign_on::{
+    FinishSignOn, ProviderView, SignOnJob, SignOnStarted, SignedOn, StartSignOn,
+};
 pub use self::stream::StepEvent;
 pub use self::workflows::{
     BackfillStarted, BackfillView, DeployWorkflow, OmittedRun, PauseWorkflow, RecentRun,

@@ -167,6 +167,8 @@ fn upkeep() -> Vec<Command> {
             digest: Some(digest_of(name.as_bytes())),
             created_at: Timestamp(5_000),
             expires_at: Some(Timestamp(9_000)),
+            identity: None,
+            reads: Vec::new(),
         }))
     };
     let change = |key: &str, revision: u64, value: Option<&'static [u8]>| Change {
