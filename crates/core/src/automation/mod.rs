@@ -30,9 +30,8 @@ pub mod schedules;
 pub mod signals;
 mod state;
 pub mod triggers;
-pub mod workflows;
-
 mod vocabulary;
+pub mod workflows;
 
 use self::state::Draft;
 pub use self::state::{Changes, Entry, RunFacts, State, Store, Timing};

@@ -72,8 +72,7 @@ pub enum Input {
     Run(RunId, notifications::Request),
 }
 
-/// A message to another shard or to the outside. The engine repeats it until it has the [`Answer`] with the same
-/// position in this list.
+/// A message to another shard or to the outside. The engine repeats it until it has the matching [`Answer`].
 #[derive(Debug, Clone, PartialEq)]
 pub enum Question {
     /// Are the runs of the workflow for these nominal times active?

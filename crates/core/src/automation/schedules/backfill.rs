@@ -3,7 +3,6 @@
 use serde::{Deserialize, Serialize};
 
 use crate::automation::Error;
-use crate::automation::outbox::{Occasion, Start};
 use crate::definition::Automation;
 use crate::schedule::Timetable;
 use crate::units::Timestamp;
@@ -67,9 +66,9 @@ impl Backfill {
         }
     }
 
-    /// Returns the next runs, up to `max_parallel` running ones. Without a timetable, the backfill ends.
-    pub(super) fn advance(&mut self, timetable: Option<&Timetable>) -> Vec<Start> {
-        let mut runs = Vec::new();
+    /// Returns the times of the next runs, up to `max_parallel` running ones. Without a timetable, the backfill ends.
+    pub(super) fn advance(&mut self, timetable: Option<&Timetable>) -> Vec<Timestamp> {
+        let known = self.running.len();
         while self.running.len() < self.max_parallel as usize {
             let next = timetable.and_then(|timetable| timetable.next(self.until));
             let Some(time) = next.filter(|next| *next <= self.to) else {
@@ -79,12 +78,8 @@ impl Backfill {
             self.until = time;
             self.started += 1;
             self.running.push(time);
-            runs.push(Start {
-                by: self.by.clone(),
-                occasion: Occasion::Backfill { time },
-            });
         }
-        runs
+        self.running[known..].to_vec()
     }
 
     pub(super) fn is_done(&self) -> bool {

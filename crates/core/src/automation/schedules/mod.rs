@@ -79,7 +79,11 @@ pub(super) fn advance(
     }
     for backfill in backfills.iter_mut() {
         backfill.running.retain(is_active);
-        runs.extend(backfill.advance(timetable.as_ref()));
+        let times = backfill.advance(timetable.as_ref()).into_iter();
+        runs.extend(times.map(|time| Start {
+            by: backfill.by.clone(),
+            occasion: Occasion::Backfill { time },
+        }));
     }
     backfills.retain(|backfill| !backfill.is_done());
 

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{DefinitionEntry, FormerPlace, VersionEntry, WorkflowEntry, version_name};
+use super::entries::{DefinitionEntry, FormerPlace, VersionEntry, WorkflowEntry, version_name};
 use crate::automation::Error;
 use crate::automation::state::Draft;
 use crate::automation::triggers::{self, Positions};
