@@ -17,6 +17,10 @@ use super::{
 };
 
 impl StateMachine for Release {
+    fn short_lived(&self) -> &'static [&'static [u8]] {
+        ShardMachine.short_lived()
+    }
+
     fn apply(
         &self,
         shard: ShardId,
