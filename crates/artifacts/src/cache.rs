@@ -16,7 +16,7 @@ use std::time::{Duration, SystemTime};
 
 use crate::archive;
 use crate::blob::{BlobKind, BlobRef};
-use crate::download::{BlobSource, copy_hashed, download, fetch, verify};
+use crate::download::{BlobSource, cached_name, copy_hashed, download, fetch, verify};
 use crate::error::{Error, blocking};
 use crate::hashing::Hasher;
 use crate::locks::DigestLocks;
@@ -48,9 +48,9 @@ impl Cache {
         })
     }
 
-    fn entry(&self, blob: &BlobRef) -> PathBuf {
-        let hex = blob.digest.to_hex();
-        self.folder.join("sha256").join(&hex[..2]).join(&hex[2..])
+    fn entry(&self, source: &impl BlobSource, blob: &BlobRef) -> PathBuf {
+        let name = cached_name(source, blob);
+        self.folder.join("sha256").join(&name[..2]).join(&name[2..])
     }
 
     /// Copies a blob to `path`, as [`fetch`] does. Downloads the blob if the cache does not contain it. `now`
@@ -65,7 +65,7 @@ impl Cache {
         path: &Path,
         now: SystemTime,
     ) -> Result<(), Error> {
-        let entry = self.entry(blob);
+        let entry = self.entry(source, blob);
         // The entry can be damaged, or another process can delete it before it is copied. After the second
         // failure, the blob is downloaded without the cache.
         for _ in 0..2 {

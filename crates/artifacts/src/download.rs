@@ -22,6 +22,20 @@ pub trait BlobSource: Sync {
 
     /// Returns where the blob is, for error messages.
     fn location(&self, blob: &BlobRef) -> String;
+
+    /// Returns a name for the rights of this source, in letters and digits. Caches do not pass a blob to a source with
+    /// another scope, which may not be allowed to read it.
+    fn scope(&self) -> &str {
+        ""
+    }
+}
+
+/// Returns the name of a blob in a cache: its 64 digits, and the scope of its source.
+pub(crate) fn cached_name(source: &impl BlobSource, blob: &BlobRef) -> String {
+    match source.scope() {
+        "" => blob.digest.to_hex(),
+        scope => format!("{}-{scope}", blob.digest.to_hex()),
+    }
 }
 
 /// Downloads a blob to `path`. A file replaces an existing file. The path of a directory must be free, or an

@@ -18,7 +18,7 @@ use std::time::{Duration, SystemTime};
 
 use crate::archive::walk;
 use crate::blob::BlobRef;
-use crate::download::{BlobSource, fetch};
+use crate::download::{BlobSource, cached_name, fetch};
 use crate::error::{Error, blocking};
 use crate::locks::DigestLocks;
 
@@ -85,7 +85,7 @@ impl SharedFolders {
         blob: &BlobRef,
         now: SystemTime,
     ) -> Result<SharedFolder, Error> {
-        let path = self.folder.join(blob.digest.to_hex());
+        let path = self.folder.join(cached_name(source, blob));
         let _alone = self.locks.lock(blob.digest).await;
         let (target, bytes) = (path.clone(), blob.bytes);
         let lock = blocking("lock a shared folder", move || lock(&target, bytes, now)).await?;

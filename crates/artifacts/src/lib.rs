@@ -15,10 +15,11 @@
 //!
 //! No type of the `object_store` crate is public.
 //!
-//! Imports point down this list: `reports`; `logs`, `signing`, `cache`, `folders`; `store`; `upload`, `download`, `bundle`; `backend`,
+//! Imports point down this list: `reports`; `logs`, `areas`, `signing`, `cache`, `folders`; `store`; `upload`, `download`, `bundle`; `backend`,
 //! `archive`; `blob`, `temporary`, `hashing`, `locks`, `proxy`; `error`, `config`; `digest`.
 
 mod archive;
+mod areas;
 mod backend;
 mod blob;
 pub mod bundle;
@@ -38,6 +39,7 @@ mod store;
 mod temporary;
 mod upload;
 
+pub use areas::Located;
 pub use blob::{BlobInfo, BlobKind, BlobRef};
 pub use cache::Cache;
 pub use config::StoreConfig;

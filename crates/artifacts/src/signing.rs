@@ -79,7 +79,7 @@ impl BlobStore {
         let Some(signer) = &self.backend.signer else {
             return Ok(None);
         };
-        let object = Self::object(digest);
+        let object = self.object(digest);
         let path = self.backend.path(&object);
         let url = signer.signed_url_opts(method, &path, SIGNED_FOR, &options);
         let url = url

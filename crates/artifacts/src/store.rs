@@ -17,6 +17,7 @@ use crate::error::Error;
 use crate::upload::{self, PendingUpload};
 
 const FOLDER: &str = "blobs/sha256";
+const AREAS: &str = ".areas";
 /// The size of the requests that [`BlobStore::stream`] sends to the store.
 const STREAM_BLOCK_BYTES: u64 = 4 << 20;
 
@@ -24,6 +25,8 @@ const STREAM_BLOCK_BYTES: u64 = 4 << 20;
 #[derive(Clone)]
 pub struct BlobStore {
     pub(crate) backend: Arc<Backend>,
+    /// The [area](crate::areas) to read and write. Empty: the common area.
+    pub(crate) area: String,
 }
 
 impl BlobStore {
@@ -34,6 +37,7 @@ impl BlobStore {
     pub fn open(config: &StoreConfig) -> Result<Self, Error> {
         Ok(Self {
             backend: Arc::new(Backend::open(config)?),
+area: String::new(),
         })
     }
 
@@ -57,7 +61,28 @@ impl BlobStore {
         })
     }
 
-    pub(crate) fn object(digest: &Digest) -> String {
+    /// Returns the same store for another [area](crate::areas). `key` has only letters and digits. Empty: the common area.
+    #[must_use]
+    pub fn in_area(&self, key: &str) -> Self {
+        Self {
+            backend: self.backend.clone(),
+            area: key.to_owned(),
+        }
+    }
+
+    pub(crate) fn object(&self, digest: &Digest) -> String {
+        match self.area.as_str() {
+            "" => Self::common(digest),
+            area => format!("{}/{area}", Self::areas_of(digest)),
+        }
+    }
+
+    /// Returns the folder with the copies of a blob outside of the common area.
+    pub(crate) fn areas_of(digest: &Digest) -> String {
+        Self::common(digest) + AREAS
+    }
+
+    fn common(digest: &Digest) -> String {
         let hex = digest.to_hex();
         format!("{FOLDER}/{}/{}", &hex[..2], &hex[2..])
     }
@@ -69,7 +94,7 @@ impl BlobStore {
     pub async fn put_bytes(&self, bytes: Bytes) -> Result<BlobRef, Error> {
         let digest = Digest::of(&bytes);
         let size = bytes.len() as u64;
-        self.backend.put(&Self::object(&digest), bytes).await?;
+        self.backend.put(&self.object(&digest), bytes).await?;
         Ok(BlobRef {
             digest,
             bytes: size,
@@ -102,7 +127,7 @@ impl BlobStore {
         bytes: u64,
         content: impl Stream<Item = Result<Bytes, Error>> + Unpin,
     ) -> Result<(), Error> {
-        let object = Self::object(digest);
+        let object = self.object(digest);
         upload::store(&self.backend, &object, content, *digest, bytes).await
     }
 
@@ -114,7 +139,7 @@ impl BlobStore {
         digest: &Digest,
         range: Range<u64>,
     ) -> BoxStream<'static, Result<Bytes, Error>> {
-        let (backend, object) = (self.backend.clone(), Self::object(digest));
+        let (backend, object) = (self.backend.clone(), self.object(digest));
         let start = (backend, object, range, false);
         futures::stream::try_unfold(start, |(backend, object, mut range, known)| async move {
             if !known {
@@ -139,11 +164,11 @@ impl BlobStore {
     /// # Errors
     /// An error of the store.
     pub async fn size(&self, digest: &Digest) -> Result<Option<u64>, Error> {
-        self.backend.size(&Self::object(digest)).await
+        self.backend.size(&self.object(digest)).await
     }
 
-    /// Deletes a blob unless it was uploaded after `since`, by the clock of the store. Returns whether it
-    /// was deleted.
+    /// Deletes a blob in all areas, except where it was uploaded after `since`, by the clock of the store. Returns
+    /// whether a copy was deleted.
     ///
     /// # Errors
     /// An error of the store.
@@ -152,17 +177,20 @@ impl BlobStore {
         digest: &Digest,
         since: SystemTime,
     ) -> Result<bool, Error> {
-        let object = Self::object(digest);
-        match self.backend.modified(&object).await? {
-            Some(modified) if modified <= since => {
+        let copies = self.backend.list(&Self::areas_of(digest), None);
+        let mut objects: Vec<String> = copies.map_ok(|copy| copy.path).try_collect().await?;
+        objects.push(Self::common(digest));
+        let mut deleted = false;
+        for object in objects {
+            if self.backend.modified(&object).await?.is_some_and(|at| at <= since) {
                 self.backend.delete(&object).await?;
-                Ok(true)
+                deleted = true;
             }
-            _ => Ok(false),
         }
+        Ok(deleted)
     }
 
-    /// Lists the blobs in no order. The 64 digits of each start with `prefix`.
+    /// Lists the blobs of all areas in no order. The 64 digits of each start with `prefix`.
     #[must_use]
     pub fn list(&self, prefix: &str) -> BoxStream<'static, Result<BlobInfo, Error>> {
         let folder = match prefix.get(..2) {
@@ -173,11 +201,9 @@ impl BlobStore {
         self.backend
             .list(&folder, None)
             .try_filter_map(move |object| {
-                let digits = object
-                    .path
-                    .strip_prefix(FOLDER)
-                    .unwrap_or("")
-                    .replace('/', "");
+                let name = object.path.strip_prefix(FOLDER).unwrap_or("");
+                let name = name.split_once(AREAS).map_or(name, |(name, _)| name);
+                let digits = name.replace('/', "");
                 // Other files are skipped, for example incomplete uploads.
                 let blob = Digest::from_hex(&digits)
                     .filter(|_| digits.starts_with(&prefix))
@@ -198,6 +224,6 @@ impl BlobSource for BlobStore {
     }
 
     fn location(&self, blob: &BlobRef) -> String {
-        self.backend.location(&Self::object(&blob.digest))
+        self.backend.location(&self.object(&blob.digest))
     }
 }

@@ -17,6 +17,7 @@ use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
 use meson_artifacts::{BlobRef, BlobSource, Error, PendingUpload};
+use meson_core::owner::Owner;
 use meson_protocol::task::UploadPlace;
 use meson_protocol::token::Secret;
 use reqwest::header::{CONTENT_LENGTH, RANGE};
@@ -74,14 +75,16 @@ impl TransferRetry {
 pub struct Inputs<'a> {
     coordinators: &'a Coordinators,
     grants: &'a BTreeMap<String, Secret>,
+    scope: String,
 }
 
 impl<'a> Inputs<'a> {
     /// `grants` are the permissions from the task description, by digest.
-    pub fn new(coordinators: &'a Coordinators, grants: &'a BTreeMap<String, Secret>) -> Self {
+    pub fn new(coordinators: &'a Coordinators, grants: &'a BTreeMap<String, Secret>, owner: &Owner) -> Self {
         Self {
             coordinators,
             grants,
+scope: if owner.is_default() { String::new() } else { owner.key() },
         }
     }
 }
@@ -112,6 +115,11 @@ impl BlobSource for Inputs<'_> {
 
     fn location(&self, _: &BlobRef) -> String {
         STORE.to_owned()
+    }
+
+    /// A step must not get the file of a private owner from the cache, if it only knows the digest.
+    fn scope(&self) -> &str {
+        &self.scope
     }
 }
 

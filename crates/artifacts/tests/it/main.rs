@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
 mod archives;
+mod areas;
 mod blobs;
 mod bundles;
 mod cache;

@@ -179,7 +179,7 @@ async fn download_artifacts(
     layout: &Layout,
     coordinators: &Coordinators,
 ) -> Result<(LocalArtifacts, Option<SharedFolder>), TaskFailure> {
-    let inputs = Inputs::new(coordinators, &payload.grants);
+    let inputs = Inputs::new(coordinators, &payload.grants, &payload.spec.owner);
     let store = open_directly(&payload.store)?;
     let mut local = LocalArtifacts::default();
     #[expect(
