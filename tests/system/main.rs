@@ -20,6 +20,7 @@ mod metaflow;
 mod notifications;
 mod openapi;
 mod ports;
+mod private_owners;
 mod released;
 mod runs;
 mod secrets;

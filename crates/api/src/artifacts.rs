@@ -3,12 +3,14 @@
 use actix_web::HttpResponse;
 use actix_web::http::StatusCode;
 use actix_web::web::{Data, Path, Query};
+use meson_artifacts::{Digest, Located};
+use meson_core::owner::Owner;
 use meson_engine::EngineError;
 use meson_protocol::api::ArtifactView;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use crate::access::Caller;
+use crate::access::{Caller, Sight};
 use crate::error::Refusal;
 use crate::options::ApiOptions;
 use crate::runs::coverage;
@@ -30,29 +32,32 @@ pub(crate) struct ListQuery {
 }
 
 pub(crate) async fn list(
-    state: Data<ApiOptions>,
+    Sight { engine, .. }: Sight,
     query: Query<ListQuery>,
 ) -> Result<HttpResponse, Refusal> {
-    let page = state
-        .engine
-        .artifacts(
-            query.name.as_deref(),
-            query.after.as_deref(),
-            query.limit.unwrap_or(100),
-            coverage(query.partial),
-        )
+    let (name, limit) = (query.name.as_deref(), query.limit.unwrap_or(100));
+    let read = async |after: Option<&str>, limit| {
+        engine
+            .artifacts(name, after, limit, coverage(query.partial))
+            .await
+    };
+    let page = engine
+        .visible_page(query.after.as_deref(), limit, read, |it| {
+            engine.shows(&it.owner)
+        })
         .await?;
     Ok(HttpResponse::Ok().json(page))
 }
 
 /// Returns the artifact that the caller means. Refuses to guess between owners.
 async fn find(
-    state: &ApiOptions,
+    sight: &Sight,
     caller: &Caller,
     (name, id): (String, String),
     query: &OwnerQuery,
 ) -> Result<ArtifactView, Refusal> {
-    let mut found = state.engine.artifacts_with(&name, &id).await?;
+    let mut found = sight.engine.artifacts_with(&name, &id).await?;
+    found.retain(|it| sight.engine.shows(&it.owner));
     query.narrow(caller, &mut found, |it| &it.owner);
     if found.iter().any(|it| it.owner != found[0].owner) {
         let owners: Vec<_> = found.iter().map(|it| &it.owner).collect();
@@ -68,30 +73,34 @@ async fn find(
 }
 
 pub(crate) async fn show(
-    state: Data<ApiOptions>,
+    sight: Sight,
     caller: Caller,
     path: Path<(String, String)>,
     query: Query<OwnerQuery>,
 ) -> Result<HttpResponse, Refusal> {
-    Ok(HttpResponse::Ok().json(find(&state, &caller, path.into_inner(), &query).await?))
+    Ok(HttpResponse::Ok().json(find(&sight, &caller, path.into_inner(), &query).await?))
 }
 
 /// Returns the stored content: a file, or a tar archive of a folder. The header `Meson-Kind` is `file` or
 /// `directory`. The client must check the digest in the header `Meson-Digest`.
 pub(crate) async fn content(
     state: Data<ApiOptions>,
+    sight: Sight,
     caller: Caller,
     path: Path<(String, String)>,
     query: Query<OwnerQuery>,
 ) -> Result<HttpResponse, Refusal> {
-    let artifact = find(&state, &caller, path.into_inner(), &query).await?;
+    let artifact = find(&sight, &caller, path.into_inner(), &query).await?;
     let digest = artifact
         .digest
         .parse()
         .map_err(|error: meson_artifacts::ParseDigestError| {
             Refusal::store("read an artifact", &error)
         })?;
-    let stream = state.blobs.stream(&digest, 0..u64::MAX);
+    // A step can name any digest as its artifact.
+    let found = sight.locate(&state.blobs, &digest, &artifact.owner).await?;
+    let Located { store, bytes } = found.ok_or_else(|| no_such_file(&digest))?;
+    let stream = store.stream(&digest, 0..bytes);
     Ok(HttpResponse::Ok()
         .content_type("application/octet-stream")
         .insert_header(("Meson-Digest", artifact.digest))
@@ -109,20 +118,26 @@ pub(crate) async fn content(
 /// Returns a stored file, or the tar archive of a folder. Outputs of steps contain the digests of their files.
 pub(crate) async fn file(
     state: Data<ApiOptions>,
+    sight: Sight,
     digest: Path<String>,
 ) -> Result<HttpResponse, Refusal> {
     let digest = parse_digest(&digest)?;
-    let size = state.blobs.size(&digest).await;
-    let Some(size) = size.map_err(|error| Refusal::store("read a file", &error))? else {
-        return Err(Refusal::new(
-            StatusCode::NOT_FOUND,
-            "no_such_file",
-            format!("the store does not contain {digest}"),
-            "run the step that created it again",
-        ));
-    };
+    let found = sight
+        .locate(&state.blobs, &digest, &Owner::default())
+        .await?;
+    let Located { store, bytes } = found.ok_or_else(|| no_such_file(&digest))?;
     Ok(HttpResponse::Ok()
         .content_type("application/octet-stream")
-        .no_chunking(size)
-        .streaming(state.blobs.stream(&digest, 0..size)))
+        .no_chunking(bytes)
+        .streaming(store.stream(&digest, 0..bytes)))
+}
+
+/// The error is the same for the file of a private owner, so it does not show that this owner has some content.
+fn no_such_file(digest: &Digest) -> Refusal {
+    Refusal::new(
+        StatusCode::NOT_FOUND,
+        "no_such_file",
+        format!("the store does not contain {digest}"),
+        "run the step that created it again; for the file of a private owner, use a token of this owner",
+    )
 }

@@ -1,21 +1,42 @@
 //! Bundles: the packed files of workflows, by digest.
+//!
+//! A bundle has no owner. So if any owner is hidden from a caller, the digest is not enough to read or use a bundle. The
+//! caller must have uploaded it, or must be able to read a registered workflow that has it.
 
 use actix_web::HttpResponse;
 use actix_web::error::PayloadError;
-use actix_web::web::{Data, Path, Payload};
+use actix_web::http::StatusCode;
+use actix_web::web::{Data, Path, Payload, Query};
+use bytes::Bytes;
+use meson_artifacts::Digest;
+use serde::Deserialize;
+use utoipa::IntoParams;
 
-use crate::access::{Access, Caller};
+use crate::access::{Access, Caller, Sight};
 use crate::error::Refusal;
 use crate::limits::{self, MAX_BUNDLE_BYTES};
 use crate::options::ApiOptions;
 
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct BundleQuery {
+    /// A registered workflow that has the bundle. Needed if other owners are private.
+    workflow: Option<String>,
+}
+
 pub(crate) async fn put(
     state: Data<ApiOptions>,
+    caller: Caller,
+    sight: Sight,
     digest: Path<String>,
     body: Payload,
 ) -> Result<HttpResponse, Refusal> {
     let bytes = read(body, MAX_BUNDLE_BYTES, "a bundle").await?;
     state.engine.put_bundle(&digest, bytes).await?;
+    if let Some(receipt) = receipt(&caller, &sight, &digest) {
+        let stored = state.blobs.put_bytes(receipt).await;
+        stored.map_err(|error| Refusal::store("record the upload of a bundle", &error))?;
+    }
     Ok(HttpResponse::NoContent().finish())
 }
 
@@ -23,14 +44,69 @@ pub(crate) async fn get(
     state: Data<ApiOptions>,
     access: Data<Access>,
     caller: Caller,
+    sight: Sight,
     digest: Path<String>,
+    query: Query<BundleQuery>,
 ) -> Result<HttpResponse, Refusal> {
     caller.check_bundle(&digest)?;
+    check(&state, &caller, &sight, &digest, query.workflow.as_deref()).await?;
     access.bodies.respond(state.engine.bundle(&digest)).await
 }
 
+/// Returns the content of a blob that records an upload by a token with these owners. Callers cannot compute it, and the
+/// retention deletes it like each unused blob. `None`: the caller needs no receipt.
+fn receipt(caller: &Caller, sight: &Sight, digest: &str) -> Option<Bytes> {
+    match caller {
+        Caller::Token(token) if !sight.is_whole() => {
+            Some(sight.engine.bundle_receipt(digest, &token.owners))
+        }
+        Caller::Token(_) | Caller::Anyone | Caller::Task(_) => None,
+    }
+}
+
+/// Refuses a caller that has only the digest of a bundle, if any owner is hidden from it.
+pub(crate) async fn check(
+    state: &ApiOptions,
+    caller: &Caller,
+    sight: &Sight,
+    digest: &str,
+    workflow: Option<&str>,
+) -> Result<(), Refusal> {
+    let Some(receipt) = receipt(caller, sight, digest) else {
+        return Ok(());
+    };
+    let stored = state.blobs.size(&Digest::of(&receipt)).await;
+    let stored = stored.map_err(|error| Refusal::store("check the upload of a bundle", &error))?;
+    if stored.is_some() {
+        return Ok(());
+    }
+    match is_used(sight, digest, workflow).await {
+        Ok(true) => Ok(()),
+        Err(refusal) if refusal.code() != "workflow_not_found" => Err(refusal),
+        _ => Err(Refusal::new(
+            StatusCode::FORBIDDEN,
+            "private_owner",
+            format!(
+                "cannot access bundle {digest}: the cluster has private owners, so a digest is not enough"
+            ),
+            "upload the bundle first; to read it, name its workflow with `?workflow=NAME`",
+        )),
+    }
+}
+
+async fn is_used(sight: &Sight, digest: &str, workflow: Option<&str>) -> Result<bool, Refusal> {
+    let Some(workflow) = workflow else {
+        return Ok(false);
+    };
+    sight.check_workflow(workflow).await?;
+    let versions = sight.engine.versions(workflow).await?;
+    Ok(versions
+        .iter()
+        .any(|it| it.bundle.as_deref() == Some(digest)))
+}
+
 /// Reads a body of at most `limit` bytes.
-pub(crate) async fn read(body: Payload, limit: usize, what: &str) -> Result<bytes::Bytes, Refusal> {
+pub(crate) async fn read(body: Payload, limit: usize, what: &str) -> Result<Bytes, Refusal> {
     match body.to_bytes_limited(limit).await {
         Ok(Ok(bytes)) => Ok(bytes),
         Ok(Err(error)) => Err(match error.as_error::<PayloadError>() {

@@ -65,6 +65,11 @@ impl Refusal {
         &self.detail.code
     }
 
+    pub(crate) fn with_remedy(mut self, remedy: &str) -> Self {
+        remedy.clone_into(&mut self.detail.remedy);
+        self
+    }
+
     pub(crate) fn bad_request(message: impl Into<String>, remedy: &str) -> Self {
         Self::new(StatusCode::BAD_REQUEST, "bad_request", message, remedy)
     }

@@ -6,7 +6,7 @@ use meson_protocol::api::{DecideApproval, SendSignal};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use crate::access::Caller;
+use crate::access::{Caller, Sight};
 use crate::error::Refusal;
 use crate::options::ApiOptions;
 use crate::runs::{check_owner, coverage, empty};
@@ -34,8 +34,12 @@ pub(crate) struct ApprovalsQuery {
     partial: bool,
 }
 
-pub(crate) async fn approvals(state: Data<ApiOptions>, query: Query<ApprovalsQuery>) -> Response {
-    let page = state.engine.approvals(coverage(query.partial)).await?;
+pub(crate) async fn approvals(
+    Sight { engine, .. }: Sight,
+    query: Query<ApprovalsQuery>,
+) -> Response {
+    let mut page = engine.approvals(coverage(query.partial)).await?;
+    page.items.retain(|it| engine.shows(&it.owner));
     Ok(HttpResponse::Ok().json(page))
 }
 

@@ -11,12 +11,12 @@
 //! * [`routes`].
 //! * Handlers: [`runs`], [`sweeps`] (iterations of loops), [`pause`], [`workflows`], [`gates`] (signals and approvals), [`artifacts`],
 //!   [`bundles`] (files of workflows), [`logs`], [`log_search`], [`reports`],
-//!   [`transfers`] (inputs and outputs of steps), [`tasks`] (progress, gangs), [`secrets`],
+//!   [`transfers`] (inputs and outputs of steps), [`tasks`] (progress, gangs), [`secrets`], [`owners`],
 //!   [`slots`] (limits of steps), [`stream`] (changes as they happen), [`pools`], [`cluster`] (nodes, health,
 //!   metrics), [`tokens`], [`sign_in`] (cookies), [`sign_on`] (OpenID Connect).
 //! * [`headers`]: headers for browsers, compression. [`interface`]: files of the web interface.
 //! * [`openapi`]: describes all routes in the OpenAPI format.
-//! * [`access`]: tokens, permissions, audit log. [`requests`]: metrics of requests. [`extractors`]: errors of
+//! * [`access`]: tokens, permissions, private owners, audit log. [`requests`]: metrics of requests. [`extractors`]: errors of
 //!   invalid requests.
 //! * [`limits`]: time and memory for request bodies.
 //! * [`options`], [`error`].
@@ -35,6 +35,7 @@ mod log_search;
 mod logs;
 mod openapi;
 mod options;
+mod owners;
 mod pause;
 mod pools;
 #[cfg(test)]

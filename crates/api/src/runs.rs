@@ -10,8 +10,9 @@ use meson_protocol::api::{CancelRun, DrawRunId, RetryRun, RunAccepted, RunRetrie
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use crate::access::Caller;
 use crate::access::audit::Created;
+use crate::access::{Caller, Sight};
+use crate::bundles;
 use crate::error::Refusal;
 use crate::options::ApiOptions;
 use crate::whose::OwnerQuery;
@@ -30,12 +31,25 @@ pub(crate) fn run_id(text: &str) -> Result<RunId, Refusal> {
 pub(crate) async fn submit(
     state: Data<ApiOptions>,
     caller: Caller,
+    sight: Sight,
     body: Json<SubmitRun>,
 ) -> Response {
     let request = body.into_inner();
     let submitter = caller.submitter(&request.definition)?;
-    let accepted = state.engine.submit_for(request, submitter).await?;
-    Ok(accepted_response(&accepted))
+    if let Some(bundle) = &request.bundle {
+        bundles::check(
+            &state,
+            &caller,
+            &sight,
+            bundle,
+            Some(&request.definition.name),
+        )
+        .await?;
+    }
+    let accepted = state.engine.submit_for(request, submitter).await;
+    Ok(accepted_response(
+        &accepted.map_err(|error| sight.without_hints(error))?,
+    ))
 }
 
 /// Returns the response to a request that has no result.
@@ -89,7 +103,7 @@ pub(crate) fn coverage(partial: bool) -> Coverage {
     }
 }
 
-pub(crate) async fn list(state: Data<ApiOptions>, query: Query<ListQuery>) -> Response {
+pub(crate) async fn list(Sight { engine, .. }: Sight, query: Query<ListQuery>) -> Response {
     let limit = query.limit.unwrap_or(DEFAULT_LIMIT);
     let ListQuery {
         after,
@@ -104,9 +118,13 @@ pub(crate) async fn list(state: Data<ApiOptions>, query: Query<ListQuery>) -> Re
         state: states,
         condition,
     };
-    let page = state
-        .engine
-        .find_runs(filter, after.as_deref(), limit, coverage(partial))
+    let read = async |after: Option<&str>, limit| {
+        engine
+            .find_runs(filter.clone(), after, limit, coverage(partial))
+            .await
+    };
+    let page = engine
+        .visible_page(after.as_deref(), limit, read, |it| engine.shows(&it.owner))
         .await?;
     Ok(HttpResponse::Ok().json(page))
 }
@@ -168,12 +186,13 @@ pub(crate) async fn delete(state: Data<ApiOptions>, caller: Caller, run: Path<St
 }
 
 pub(crate) async fn profile(
-    state: Data<ApiOptions>,
+    Sight { engine, .. }: Sight,
     caller: Caller,
     workflow: Path<String>,
     query: Query<OwnerQuery>,
 ) -> Response {
-    let mut found = state.engine.profiles(&workflow).await?;
+    let mut found = engine.profiles(&workflow).await?;
+    found.retain(|it| engine.shows(&it.owner));
     query.narrow(&caller, &mut found, |it| &it.owner);
     let newest = found
         .into_iter()
@@ -258,23 +277,23 @@ pub(crate) struct ExplainQuery {
 }
 
 pub(crate) async fn explain(
-    state: Data<ApiOptions>,
+    sight: Sight,
     path: Path<(String, String)>,
     query: Query<ExplainQuery>,
 ) -> Response {
     let (run, step) = path.into_inner();
-    let explanation = state
+    let explanation = sight
         .engine
         .explain(&run_id(&run)?, &step, query.iteration.as_deref())
         .await?;
     Ok(HttpResponse::Ok().json(explanation))
 }
 
-pub(crate) async fn explain_run(state: Data<ApiOptions>, run: Path<String>) -> Response {
-    let explanation = state.engine.explain_run(&run_id(&run)?).await?;
+pub(crate) async fn explain_run(sight: Sight, run: Path<String>) -> Response {
+    let explanation = sight.engine.explain_run(&run_id(&run)?).await?;
     Ok(HttpResponse::Ok().json(explanation))
 }
 
-pub(crate) async fn changes(state: Data<ApiOptions>, run: Path<String>) -> Response {
-    Ok(HttpResponse::Ok().json(state.engine.changes(&run_id(&run)?).await?))
+pub(crate) async fn changes(sight: Sight, run: Path<String>) -> Response {
+    Ok(HttpResponse::Ok().json(sight.engine.changes(&run_id(&run)?).await?))
 }

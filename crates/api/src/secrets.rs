@@ -7,7 +7,7 @@ use actix_web::web::{Data, Json, Path};
 use meson_core::ids::{IdError, TaskId};
 use meson_protocol::api::SetSecret;
 
-use crate::access::{Caller, forbidden};
+use crate::access::{Caller, Sight, forbidden};
 use crate::error::Refusal;
 use crate::options::ApiOptions;
 use crate::runs::empty;
@@ -24,8 +24,10 @@ async fn check_owner(state: &ApiOptions, caller: &Caller, name: &str) -> Result<
     known.map_or(Ok(()), |secret| caller.check_owner(&secret.owner))
 }
 
-pub(crate) async fn list(state: Data<ApiOptions>) -> Response {
-    Ok(HttpResponse::Ok().json(state.engine.secrets().await?))
+pub(crate) async fn list(Sight { engine, .. }: Sight) -> Response {
+    let mut secrets = engine.secrets().await?;
+    secrets.retain(|it| engine.shows(&it.owner));
+    Ok(HttpResponse::Ok().json(secrets))
 }
 
 pub(crate) async fn set(
@@ -45,10 +47,12 @@ pub(crate) async fn set(
 pub(crate) async fn remove(
     state: Data<ApiOptions>,
     caller: Caller,
+    sight: Sight,
     name: Path<String>,
 ) -> Response {
     check_owner(&state, &caller, &name).await?;
-    state.engine.remove_secret(&name).await?;
+    let removed = state.engine.remove_secret(&name).await;
+    removed.map_err(|error| sight.without_hints(error))?;
     empty()
 }
 

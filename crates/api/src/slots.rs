@@ -4,15 +4,20 @@ use actix_web::HttpResponse;
 use actix_web::web::{Data, Json, Path, Query};
 use meson_protocol::api::SetLimit;
 
+use crate::access::Sight;
 use crate::error::Refusal;
 use crate::options::ApiOptions;
 use crate::runs::{DEFAULT_LIMIT, PageQuery, empty};
 
 type Response = Result<HttpResponse, Refusal>;
 
-pub(crate) async fn list(state: Data<ApiOptions>, query: Query<PageQuery>) -> Response {
+pub(crate) async fn list(Sight { engine, .. }: Sight, query: Query<PageQuery>) -> Response {
     let limit = query.limit.unwrap_or(DEFAULT_LIMIT);
-    let page = state.engine.limits(query.after.as_deref(), limit).await?;
+    let read = async |after: Option<&str>, limit| engine.limits(after, limit).await;
+    // The engine leaves out hidden holders.
+    let page = engine
+        .visible_page(query.after.as_deref(), limit, read, |_| true)
+        .await?;
     Ok(HttpResponse::Ok().json(page))
 }
 

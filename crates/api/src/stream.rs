@@ -23,7 +23,7 @@ use tokio::time::{Instant, sleep_until};
 use utoipa::IntoParams;
 
 use crate::access::session::Session;
-use crate::access::{Access, Caller};
+use crate::access::{Access, Caller, Sight};
 use crate::error::Refusal;
 use crate::options::ApiOptions;
 use crate::runs::run_id;
@@ -97,9 +97,10 @@ pub(crate) async fn open(
     streams: Data<Streams>,
     request: HttpRequest,
     caller: Caller,
+    sight: Sight,
     query: Query<StreamQuery>,
 ) -> Result<HttpResponse, Refusal> {
-    let watched = Watched {
+    let mut watched = Watched {
         runs: list(&query.runs, run_id)?,
         workflows: list(&query.workflows, |name| Ok(name.to_owned()))?,
         all: query.all,
@@ -108,8 +109,20 @@ pub(crate) async fn open(
     let last = last.and_then(|last| last.to_str().ok());
     let after = last.or(query.after.as_deref());
     let slot = streams.open()?;
-    let events = state.engine.watch(watched, after).await?;
-    let session = Session::new(state, access, &request, &caller);
+    // The engine refuses more runs.
+    if watched.runs.len() <= Watched::MAX_RUNS {
+        for run in watched.runs.clone() {
+            match sight.check_run(&run).await {
+                // The run was deleted since the last event. A hidden owner could create another one with its id.
+                Err(refusal) if after.is_some() && refusal.code() == "run_not_found" => {
+                    watched.runs.remove(&run);
+                }
+                checked => checked?,
+            }
+        }
+    }
+    let events = sight.engine.watch(watched, after).await?;
+    let session = Session::new(state, access, &request, &caller, &sight);
     let body = Body {
         events,
         position: String::new(),
@@ -140,7 +153,7 @@ struct Body {
 }
 
 impl Body {
-    /// Returns the next part. `None`: the token has expired, or the coordinator stops.
+    /// Returns the next part. `None`: the token has expired, other owners are private, or the coordinator stops.
     async fn next(mut self) -> Option<(Result<Bytes, Infallible>, Self)> {
         loop {
             let batch = tokio::select! {
@@ -164,6 +177,12 @@ impl Body {
             let is_first = self.position.is_empty();
             self.position = batch.position;
             if is_first || !batch.events.is_empty() {
+                // The client connects again, and gets the events that it may see now.
+                if let Some(session) = &self.session
+                    && !session.has_same_sight().await
+                {
+                    return None;
+                }
                 let text = text(&batch.events, &self.position);
                 return Some((Ok(text.into()), self));
             }

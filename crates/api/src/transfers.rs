@@ -12,14 +12,16 @@ use actix_web::http::header::{LOCATION, RANGE};
 use actix_web::web::{Data, Path, Payload, Query};
 use actix_web::{HttpRequest, HttpResponse};
 use futures::{Stream, StreamExt};
-use meson_artifacts::{Digest, Error, ParseDigestError};
+use meson_artifacts::{BlobStore, Digest, Error, Located, ParseDigestError};
 use meson_core::ids::{IdError, TaskId};
+use meson_core::owner::Owner;
 use meson_protocol::task::UploadPlace;
 use serde::Deserialize;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 use utoipa::IntoParams;
 
+use crate::access::{Caller, Sight};
 use crate::error::Refusal;
 use crate::options::ApiOptions;
 
@@ -77,9 +79,25 @@ pub(crate) fn digest(text: &str) -> Result<Digest, Refusal> {
         .map_err(|error: ParseDigestError| Refusal::bad_request(error.to_string(), ""))
 }
 
+/// Returns the owner of the attempt's run. It is only unknown while no owner is private.
+fn owner_of(caller: Caller) -> Owner {
+    match caller {
+        Caller::Task(Some(attempt)) => attempt.owner,
+        Caller::Task(None) | Caller::Token(_) | Caller::Anyone => Owner::default(),
+    }
+}
+
+/// Returns the area of the store for the outputs of an attempt.
+async fn area(state: &ApiOptions, caller: Caller, sight: &Sight) -> Result<BlobStore, Refusal> {
+    let area = sight.engine.area_of(&owner_of(caller)).await?;
+    Ok(state.blobs.in_area(&area))
+}
+
 /// Returns a part of an input, or redirects to a signed URL for it.
 pub(crate) async fn input(
     state: Data<ApiOptions>,
+    caller: Caller,
+    sight: Sight,
     request: HttpRequest,
     path: Path<(String, String)>,
     query: Query<InputQuery>,
@@ -100,22 +118,26 @@ pub(crate) async fn input(
             "add it to the inputs of the step",
         ));
     }
+    // The grant only shows that the run names the digest, for example in a parameter.
+    let found = sight
+        .locate(&state.blobs, &digest, &owner_of(caller))
+        .await?;
+    let Some(Located { store, bytes: size }) = found else {
+        return Err(Refusal::new(
+            StatusCode::GONE,
+            "no_such_artifact",
+            format!("the store does not contain {digest}"),
+            "run the step that created it again; a private owner must share its files with the owner of this run",
+        ));
+    };
     let failed = |error: Error| Refusal::store("read an artifact", &error);
     if query.direct
-        && let Some(signed) = state.blobs.signed_get(&digest).await.map_err(failed)?
+        && let Some(signed) = store.signed_get(&digest).await.map_err(failed)?
     {
         return Ok(HttpResponse::TemporaryRedirect()
             .insert_header((LOCATION, signed.url))
             .finish());
     }
-    let Some(size) = state.blobs.size(&digest).await.map_err(failed)? else {
-        return Err(Refusal::new(
-            StatusCode::GONE,
-            "no_such_artifact",
-            format!("the store does not contain {digest}"),
-            "run the step that created it again",
-        ));
-    };
     let range = request.headers().get(RANGE).and_then(|it| it.to_str().ok());
     let range = range.map_or(Some(0..size), |text| parse_range(text, size));
     let Some(range) = range else {
@@ -137,7 +159,7 @@ pub(crate) async fn input(
             ),
         ))
         .no_chunking(range.end - range.start)
-        .streaming(state.blobs.stream(&digest, range)))
+        .streaming(store.stream(&digest, range)))
 }
 
 /// Parses `bytes=FIRST-LAST`, the only form that executors use. Returns `None` for other text.
@@ -150,12 +172,14 @@ fn parse_range(text: &str, size: u64) -> Option<Range<u64>> {
 /// Returns a signed URL for an upload, or no URL if the executor must use [`output`].
 pub(crate) async fn upload_target(
     state: Data<ApiOptions>,
+    caller: Caller,
+    sight: Sight,
     path: Path<(String, String)>,
     query: Query<OutputQuery>,
 ) -> Result<HttpResponse, Refusal> {
     let digest = digest(&path.1)?;
-    let signed = state
-        .blobs
+    let signed = area(&state, caller, &sight)
+        .await?
         .signed_put(&digest, query.bytes)
         .await
         .map_err(|error| Refusal::store("store an artifact", &error))?;
@@ -169,6 +193,8 @@ pub(crate) async fn upload_target(
 /// Stores an output after checking its digest.
 pub(crate) async fn output(
     state: Data<ApiOptions>,
+    caller: Caller,
+    sight: Sight,
     uploads: Data<Uploads>,
     path: Path<(String, String)>,
     query: Query<OutputQuery>,
@@ -177,7 +203,8 @@ pub(crate) async fn output(
     let digest = digest(&path.1)?;
     let _permit = uploads.acquire().await?;
     let content = Box::pin(chunks(body));
-    match state.blobs.receive(&digest, query.bytes, content).await {
+    let store = area(&state, caller, &sight).await?;
+    match store.receive(&digest, query.bytes, content).await {
         Ok(()) => Ok(HttpResponse::NoContent().finish()),
         Err(error @ (Error::Mismatch { .. } | Error::TooLarge { .. })) => Err(Refusal::new(
             StatusCode::UNPROCESSABLE_ENTITY,

@@ -6,7 +6,8 @@ use meson_protocol::api::{DeployWorkflow, PauseWorkflow, StartBackfill, StartRun
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use crate::access::Caller;
+use crate::access::{Caller, Sight};
+use crate::bundles;
 use crate::error::Refusal;
 use crate::options::ApiOptions;
 use crate::runs::{DEFAULT_LIMIT, PageQuery, accepted_response, empty};
@@ -24,6 +25,7 @@ async fn check_owner(state: &ApiOptions, caller: &Caller, workflow: &str) -> Res
 pub(crate) async fn deploy(
     state: Data<ApiOptions>,
     caller: Caller,
+    sight: Sight,
     workflow: Path<String>,
     body: Json<DeployWorkflow>,
 ) -> Response {
@@ -37,26 +39,36 @@ pub(crate) async fn deploy(
             "use the name of the definition in the path",
         ));
     }
-    match check_owner(&state, &caller, &workflow).await {
+    let checked = async {
+        sight.check_workflow(&workflow).await?;
+        check_owner(&state, &caller, &workflow).await
+    };
+    match checked.await {
         // A new workflow has no owner yet.
         Err(refusal) if refusal.code() != "workflow_not_found" => return Err(refusal),
         _ => {}
     }
     let submitter = caller.submitter(&request.definition)?;
-    Ok(HttpResponse::Ok().json(state.engine.deploy(request, submitter).await?))
+    if let Some(bundle) = &request.bundle {
+        bundles::check(&state, &caller, &sight, bundle, Some(&workflow)).await?;
+    }
+    let deployed = sight.engine.deploy(request, submitter).await;
+    Ok(HttpResponse::Ok().json(deployed.map_err(|error| sight.without_hints(error))?))
 }
 
-pub(crate) async fn list(state: Data<ApiOptions>, query: Query<PageQuery>) -> Response {
+pub(crate) async fn list(Sight { engine, .. }: Sight, query: Query<PageQuery>) -> Response {
     let limit = query.limit.unwrap_or(DEFAULT_LIMIT);
-    let page = state
-        .engine
-        .workflows(query.after.as_deref(), limit)
+    let read = async |after: Option<&str>, limit| engine.workflows(after, limit).await;
+    let page = engine
+        .visible_page(query.after.as_deref(), limit, read, |it| {
+            engine.shows(&it.owner)
+        })
         .await?;
     Ok(HttpResponse::Ok().json(page))
 }
 
-pub(crate) async fn show(state: Data<ApiOptions>, workflow: Path<String>) -> Response {
-    Ok(HttpResponse::Ok().json(state.engine.workflow(&workflow).await?))
+pub(crate) async fn show(sight: Sight, workflow: Path<String>) -> Response {
+    Ok(HttpResponse::Ok().json(sight.engine.workflow(&workflow).await?))
 }
 
 pub(crate) async fn delete(

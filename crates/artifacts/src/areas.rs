@@ -26,7 +26,11 @@ impl BlobStore {
     ///
     /// # Errors
     /// An error of the store.
-    pub async fn locate(&self, digest: &Digest, allows: impl Fn(&str) -> bool) -> Result<Option<Located>, Error> {
+    pub async fn locate(
+        &self,
+        digest: &Digest,
+        allows: impl Fn(&str) -> bool,
+    ) -> Result<Option<Located>, Error> {
         let common = Some(self.in_area("")).filter(|_| !self.area.is_empty());
         for store in std::iter::once(self.clone()).chain(common) {
             if let Some(bytes) = store.size(digest).await? {
@@ -38,7 +42,10 @@ impl BlobStore {
             let (_, area) = copy.path.rsplit_once('/').unwrap_or_default();
             if allows(area) {
                 let store = self.in_area(area);
-                return Ok(Some(Located { store, bytes: copy.bytes }));
+                return Ok(Some(Located {
+                    store,
+                    bytes: copy.bytes,
+                }));
             }
         }
         Ok(None)

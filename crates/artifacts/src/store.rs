@@ -37,7 +37,7 @@ impl BlobStore {
     pub fn open(config: &StoreConfig) -> Result<Self, Error> {
         Ok(Self {
             backend: Arc::new(Backend::open(config)?),
-area: String::new(),
+            area: String::new(),
         })
     }
 
@@ -182,7 +182,12 @@ area: String::new(),
         objects.push(Self::common(digest));
         let mut deleted = false;
         for object in objects {
-            if self.backend.modified(&object).await?.is_some_and(|at| at <= since) {
+            if self
+                .backend
+                .modified(&object)
+                .await?
+                .is_some_and(|at| at <= since)
+            {
                 self.backend.delete(&object).await?;
                 deleted = true;
             }

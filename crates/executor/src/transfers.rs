@@ -80,11 +80,19 @@ pub struct Inputs<'a> {
 
 impl<'a> Inputs<'a> {
     /// `grants` are the permissions from the task description, by digest.
-    pub fn new(coordinators: &'a Coordinators, grants: &'a BTreeMap<String, Secret>, owner: &Owner) -> Self {
+    pub fn new(
+        coordinators: &'a Coordinators,
+        grants: &'a BTreeMap<String, Secret>,
+        owner: &Owner,
+    ) -> Self {
         Self {
             coordinators,
             grants,
-scope: if owner.is_default() { String::new() } else { owner.key() },
+            scope: if owner.is_default() {
+                String::new()
+            } else {
+                owner.key()
+            },
         }
     }
 }

@@ -329,6 +329,11 @@ pub(crate) enum Command {
         #[command(subcommand)]
         command: CertsCommand,
     },
+    /// Separate owners from each other: make them private or closed, and share their artifacts.
+    Owner {
+        #[command(subcommand)]
+        command: OwnerCommand,
+    },
     /// Create, list and revoke access tokens.
     Token {
         #[command(subcommand)]
@@ -617,6 +622,27 @@ pub(crate) enum ClusterCommand {
 }
 
 #[derive(Subcommand)]
+pub(crate) enum OwnerCommand {
+    /// List the owners that have other settings than the default ones.
+    List,
+    /// Change the settings of an owner. Those that you leave out stay as they are.
+    #[command(group = clap::ArgGroup::new("settings").required(true).multiple(true))]
+    Set {
+        /// Owner name.
+        name: String,
+        /// Keep its data from the viewers and authors of other owners. Needs the role operator.
+        #[arg(long, group = "settings", value_name = "true|false", num_args = 0..=1, default_missing_value = "true")]
+        private: Option<bool>,
+        /// Exchange signals and ends of runs only with the owners that it shares with.
+        #[arg(long, group = "settings", value_name = "true|false", num_args = 0..=1, default_missing_value = "true")]
+        closed: Option<bool>,
+        /// Owners whose triggers can ask for its artifacts. Replaces the list; without a value, empties it.
+        #[arg(long, group = "settings", value_name = "OWNER,OWNER…", num_args = 0..=1, value_delimiter = ',')]
+        shares_with: Option<Vec<meson_core::owner::Owner>>,
+    },
+}
+
+#[derive(Subcommand)]
 pub(crate) enum TokenCommand {
     /// Create a token and print it. It cannot be shown again.
     Create(NewToken),
@@ -651,8 +677,8 @@ pub(crate) struct NewToken {
     /// Permissions: viewer, author, operator or admin. Each role includes the ones before it.
     #[arg(long)]
     pub(crate) role: Role,
-    /// Owner whose runs an author may submit, cancel and retry. Can be repeated. Runs without an owner get the
-    /// first one.
+    /// Owner whose runs an author may submit, cancel and retry. If it is private, a viewer needs it too. Can be
+    /// repeated. Runs without an owner get the first one.
     #[arg(long = "owner", value_name = "OWNER")]
     pub(crate) owners: Vec<Owner>,
     /// Lifetime: like `12h` or `90d`, or `never` [default: 90d; 1d with --secret].

@@ -6,7 +6,7 @@
 //!   run. [`profile`]: resource usage of recent runs. [`runs`]: lists runs, and changes many at once.
 //!   [`pause`]: pauses runs and skips steps. [`failures`]: failed iterations by cause. [`logs`],
 //!   [`artifacts`], [`explain`].
-//! * [`limits`], [`secrets`]: objects that workflows share. [`gates`]: signals and approvals.
+//! * [`limits`], [`secrets`]: objects that workflows share. [`owners`]: their settings. [`gates`]: signals and approvals.
 //! * [`cluster`], [`pool`], [`tokens`], [`backup`], [`certs`]: commands for operators.
 //! * [`login`]: gets a token through OpenID Connect.
 //! * [`target`]: finds the cluster that a command addresses. [`local`]: a coordinator on this machine.
@@ -37,6 +37,7 @@ mod limits;
 mod local;
 mod login;
 mod logs;
+mod owners;
 mod paths;
 mod pause;
 mod pool;
@@ -271,6 +272,7 @@ async fn run(cli: Cli) -> Result<(), Failure> {
         Command::Cluster { command } => cluster::run(command, &client()?, json).await,
         Command::Token { command } => tokens::run(command, client, json).await,
         Command::Login(login) => login::run(login, &cli.connection, &contexts, timeout, json).await,
+        Command::Owner { command } => owners::run(command, &client()?, json).await,
         Command::Secret { command } => secrets::run(command, &client()?, json).await,
         Command::Local { command } => local::run(command, timeout).await,
         Command::Context { command } => contexts::run(command, &contexts, target, json),

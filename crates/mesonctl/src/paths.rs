@@ -4,6 +4,8 @@
 use meson_core::owner::Owner;
 use std::path::PathBuf;
 
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+
 use crate::failure::Failure;
 
 /// Returns `text` if it is a valid name of a run, step, workflow, artifact, token or context.
@@ -15,6 +17,16 @@ pub(crate) fn valid_name(text: &str) -> Result<&str, Failure> {
     Err(Failure::input(format!(
         "invalid name {text:?}: use letters, digits, `_`, `-` and `.`"
     )))
+}
+
+/// Returns any name, like that of an owner, as one part of a path.
+pub(crate) fn segment(text: &str) -> Result<String, Failure> {
+    if matches!(text, "" | "." | "..") {
+        return Err(Failure::input(format!(
+            "invalid name {text:?}: it needs a letter or a digit"
+        )));
+    }
+    Ok(utf8_percent_encode(text, NON_ALPHANUMERIC).to_string())
 }
 
 pub(crate) fn workflow_path(workflow: &str) -> Result<String, Failure> {

@@ -15,7 +15,8 @@ use similar::TextDiff;
 use crate::args::{BackfillArgs, ScheduleCommand, WorkflowCommand};
 use crate::client::Client;
 use crate::failure::Failure;
-use crate::paths::workflow_path;
+
+use crate::paths::{segment, workflow_path};
 use crate::{show, workflow};
 
 /// Workflows per request.
@@ -246,7 +247,9 @@ impl Texts {
         let failed = |error: String| Failure::input(format!("cannot compare the files: {error}"));
         let files = tempfile::tempdir().map_err(|error| failed(error.to_string()))?;
         if let Some(digest) = &version.version.bundle {
-            let bytes = client.read(&format!("/v1/bundles/{digest}")).await?;
+            let workflow = segment(&version.definition.name)?;
+            let path = format!("/v1/bundles/{digest}?workflow={workflow}");
+            let bytes = client.read(&path).await?;
             bundle::unpack(&bytes, files.path()).map_err(|error| failed(error.to_string()))?;
         }
         let definition = serde_json::to_string_pretty(&version.definition);

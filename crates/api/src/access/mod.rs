@@ -4,6 +4,7 @@
 //! request before its body is read. Handlers also get the caller, for rules that depend on the owner of a
 //! run.
 //!
+//! * [`privacy`]: the data of private owners.
 //! * [`attempts`]: tokens of attempts.
 //! * [`cookie`]: the token of a user of the web interface.
 //! * [`browser`]: refuses requests of foreign web pages.
@@ -16,6 +17,7 @@ mod attempts;
 pub(crate) mod audit;
 pub(crate) mod browser;
 pub(crate) mod cookie;
+pub(crate) mod privacy;
 pub(crate) mod session;
 
 use std::future::{Ready, ready};
@@ -39,6 +41,7 @@ use tokio::sync::Semaphore;
 
 use self::attempts::Attempts;
 use self::audit::{AuditLog, Created};
+pub(crate) use self::privacy::{Reads, Sight};
 use crate::error::{ApiError, Refusal};
 use crate::limits::Bodies;
 use crate::options::{AccessOptions, ApiOptions};
@@ -154,10 +157,11 @@ impl Access {
     }
 }
 
-/// Passes a request to its handler if the caller has the permission. `streams`: the handler reads the body as
+/// Passes a request to its handler if the caller has the permission, and may see what the route reads. `streams`: the handler reads the body as
 /// a stream and limits it itself.
 pub(crate) async fn authorize(
     permission: Permission,
+    reads: Reads,
     streams: bool,
     mut request: ServiceRequest,
     next: Next<BoxBody>,
@@ -182,17 +186,26 @@ pub(crate) async fn authorize(
             caller.identity(),
         )
     });
-    let authorized = caller.check(permission).and_then(|()| match streams {
-        true => Ok(None),
-        false => access.bodies.limit(&mut request).map(Some),
-    });
-    let outcome = match authorized {
-        Ok(_memory) => {
-            request.extensions_mut().insert(caller);
-            next.call(request).await
+    let outcome = async {
+        caller.check(permission)?;
+        let sight = Sight::check(&options.engine, &caller, reads, request.request()).await?;
+        let _memory = match streams {
+            true => None,
+            false => Some(access.bodies.limit(&mut request)?),
+        };
+        request.extensions_mut().insert(caller);
+        if let Some(sight) = &sight {
+            request.extensions_mut().insert(sight.clone());
         }
-        Err(refusal) => Err(refusal.into()),
+        let response = next.call(request).await?;
+        if response.status().is_success() && sight.is_some_and(|sight| sight.was_ignored()) {
+            return Err(
+                Refusal::internal("check the owner", "the route ignores private owners").into(),
+            );
+        }
+        Ok::<_, actix_web::Error>(response)
     };
+    let outcome = outcome.await;
     if let Some(pending) = pending {
         let (status, created) = match &outcome {
             Ok(response) => {

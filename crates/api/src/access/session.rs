@@ -1,20 +1,26 @@
 //! Checks from time to time whether the sender of a long request still has its permission.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use actix_web::HttpRequest;
 use actix_web::web::Data;
+use meson_core::owner::Owner;
 use meson_core::units::Timestamp;
 use meson_engine::TokenError;
 use meson_protocol::token::NamedToken;
 
-use super::{Access, Caller, credential};
+use super::privacy::hidden_from;
+use super::{Access, Caller, Sight, credential};
 use crate::options::ApiOptions;
 
 /// The sender of a request that may take hours.
 pub(crate) struct Session {
     options: Data<ApiOptions>,
     access: Data<Access>,
+    caller: Caller,
+    /// The owners that were hidden at the start of the request.
+    hidden: BTreeSet<Owner>,
     /// `None`: this coordinator needs no tokens.
     token: Option<(NamedToken, Option<Timestamp>)>,
 }
@@ -25,6 +31,7 @@ impl Session {
         access: Data<Access>,
         request: &HttpRequest,
         caller: &Caller,
+        sight: &Sight,
     ) -> Self {
         let token = match caller {
             Caller::Token(record) => credential(request)
@@ -35,6 +42,8 @@ impl Session {
         Self {
             options,
             access,
+            caller: caller.clone(),
+            hidden: sight.engine.hidden().clone(),
             token,
         }
     }
@@ -43,6 +52,12 @@ impl Session {
     pub(crate) fn time_left(&self) -> Option<Duration> {
         let (_, expires_at) = self.token.as_ref()?;
         Some((*expires_at)?.since(self.options.engine.now()).to_std())
+    }
+
+    /// Returns whether the same owners are hidden as at the start of the request.
+    pub(crate) async fn has_same_sight(&self) -> bool {
+        let hidden = hidden_from(&self.options.engine, &self.caller).await;
+        hidden.is_ok_and(|hidden| hidden == self.hidden)
     }
 
     /// Returns whether the token has not expired and was not revoked. If its shard cannot be reached, the token

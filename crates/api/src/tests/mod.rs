@@ -8,6 +8,7 @@ mod interface;
 mod log_search;
 mod metrics;
 mod openapi;
+mod privacy;
 mod reference;
 mod reports;
 mod secrets;

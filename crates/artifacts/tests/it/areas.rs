@@ -3,7 +3,7 @@
 use futures::TryStreamExt;
 use meson_artifacts::{BlobStore, StoreConfig};
 
-/// Checks a store that is empty.
+/// Stores a blob in several areas, and deletes it.
 pub(crate) async fn check(store: &BlobStore) {
     let mut digest = None;
     for area in ["a", "b"] {
@@ -16,7 +16,12 @@ pub(crate) async fn check(store: &BlobStore) {
         let Some(found) = found.unwrap() else {
             return false;
         };
-        let content: Vec<_> = found.store.stream(&digest, 0..found.bytes).try_collect().await.unwrap();
+        let content: Vec<_> = found
+            .store
+            .stream(&digest, 0..found.bytes)
+            .try_collect()
+            .await
+            .unwrap();
         assert_eq!(content.concat(), b"weights");
         true
     };

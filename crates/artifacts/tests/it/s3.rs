@@ -39,6 +39,7 @@ async fn blobs_in_s3_are_restored() {
         assert!(fs::read(&back).unwrap() == content, "{bytes} bytes");
     }
     signed_requests_need_no_credentials(&store).await;
+    crate::areas::check(&store).await;
     let small = store.put_bytes(noise(100, 1)).await.unwrap();
     assert_eq!(read(&store, &small.digest).await.unwrap(), noise(100, 1));
 

@@ -53,6 +53,9 @@ impl ShardCall for IsWanted {
 pub struct AttemptAccess {
     /// Digest of the run's bundle.
     pub bundle: Option<String>,
+    /// The owner of the run.
+    #[serde(default)]
+    pub owner: Owner,
 }
 
 /// Reads the access rights of an attempt. The reply is `None` if the attempt ended more than a
@@ -85,6 +88,7 @@ impl ShardCall for ReadAccess {
         };
         Ok(is_live.then_some(AttemptAccess {
             bundle: header.bundle,
+            owner: header.owner,
         }))
     }
 }

@@ -1,7 +1,10 @@
 //! Answers what changed since a workflow last succeeded.
 
+use std::collections::BTreeSet;
+
 use meson_artifacts::bundle;
 use meson_core::ids::RunId;
+use meson_core::owner::Owner;
 use meson_core::run::RunState;
 use meson_core::run::compare::{
     Fact, FactKind, StepAt, compare, facts, failed_steps, step_succeeded,
@@ -44,6 +47,7 @@ impl Engine {
             workflow: after.workflow.clone(),
             before: (after.created_at, run.clone()),
             steps: after.steps.iter().map(|at| at.step.clone()).collect(),
+            hidden: self.hidden().clone(),
         };
         let (found, missing) = self.call_all_shards(&call, Coverage::Reachable).await?;
         let mut results = Vec::new();
@@ -180,6 +184,9 @@ pub(super) struct FindEarlier {
     before: (Timestamp, RunId),
     /// The results of these steps are returned too.
     steps: Vec<String>,
+    /// The runs of these owners are ignored.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    hidden: BTreeSet<Owner>,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -232,7 +239,10 @@ impl FindEarlier {
     ) -> Result<(), EngineError> {
         let header = reader.existing_header(run)?;
         let state = reader.status(run)?.unwrap_or_default().state;
-        if header.workflow != self.workflow || state == RunState::Running {
+        if header.workflow != self.workflow
+            || state == RunState::Running
+            || self.hidden.contains(&header.owner)
+        {
             return Ok(());
         }
         if state == RunState::Succeeded && found.succeeded.is_none() {

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use meson_core::ids::TaskId;
+use meson_core::owner::Owner;
 use meson_protocol::api::ArtifactView;
 
 use super::Engine;
@@ -52,6 +53,14 @@ impl Engine {
     /// The bundle is too large or has another digest, or its shard is unavailable.
     pub async fn put_bundle(&self, digest: &str, bytes: Bytes) -> Result<(), EngineError> {
         bundles::put(&self.node, digest, bytes).await
+    }
+
+    /// Returns a secret for a bundle and the owners of a token. It is the same on all coordinators.
+    #[must_use]
+    pub fn bundle_receipt(&self, digest: &str, owners: &[Owner]) -> Bytes {
+        let owners: Vec<String> = owners.iter().map(Owner::key).collect();
+        let purpose = format!("receipt {} {digest}", owners.join(","));
+        Bytes::copy_from_slice(&self.node.secret().derive(&purpose))
     }
 
     /// Returns the bytes of a bundle.

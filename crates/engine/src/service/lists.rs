@@ -1,11 +1,12 @@
 //! Lists of runs and artifacts, merged from all shards.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::{join_all, try_join_all};
 use meson_core::expression::{EvalError, limits};
 use meson_core::ids::RunId;
+use meson_core::owner::Owner;
 use meson_core::units::Timestamp;
 use meson_core::version::ClusterVersion;
 use meson_protocol::api::{ArtifactView, MissingShard, Page, RunSummary};
@@ -87,6 +88,7 @@ impl Engine {
             after,
             limit,
             filter,
+            hidden: self.hidden().clone(),
         };
         let (pages, missing) = self.call_all_shards(&call, coverage).await?;
         // If a shard stopped its search early, it may have more runs after this position. So older
@@ -205,7 +207,7 @@ impl Engine {
     }
 }
 
-fn invalid_cursor(action: &'static str, text: &str) -> EngineError {
+pub(super) fn invalid_cursor(action: &'static str, text: &str) -> EngineError {
     EngineError::BadInput {
         action,
         reason: format!("invalid position {text:?}"),
@@ -232,6 +234,9 @@ pub(super) struct ListRuns {
     after: Option<Position>,
     limit: usize,
     filter: RunFilter,
+    /// The condition is not evaluated for the runs of these owners, because its errors could show their values.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    hidden: BTreeSet<Owner>,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -266,12 +271,13 @@ impl ShardCall for ListRuns {
                 }
                 read += 1;
                 let item = match RunInfo::read(&reader, &run) {
+                    Ok(info) if self.hidden.contains(&info.header.owner) => None,
                     Ok(info) => {
                         let matches = filter.matches(&info, now, &mut spent);
                         matches.map_err(cannot_evaluate)?.then(|| info.summary())
                     }
                     Err(error) => Some(unreadable_run(&reader, &run, at, error)?)
-                        .filter(|_| filter.matches_unreadable()),
+                        .filter(|_| filter.matches_unreadable() && self.hidden.is_empty()),
                 };
                 page.items.extend(item.map(|item| (at, item)));
                 page.searched_to = Some((at, run));

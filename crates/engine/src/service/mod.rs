@@ -18,6 +18,7 @@
 //! * [`explain`]: why a step is not running. [`profile`]: the resource usage of steps.
 //! * [`pools`]: the state of pools. [`tokens`]: tokens of the HTTP API; [`sign_on`]: those from sign-ons.
 //! * [`owners`]: the settings of owners.
+//! * [`privacy`]: leaves out the data of private owners.
 //! * [`cluster`]: nodes, shards and leaders; [`membership`]: adds and removes nodes; [`replicas`]:
 //!   the replicas of this node; [`backup`]: copies of shards; [`health`]: whether this node is
 //!   ready.
@@ -43,6 +44,7 @@ mod membership;
 mod owners;
 mod pause;
 mod pools;
+mod privacy;
 mod profile;
 mod replicas;
 mod run_detail;
@@ -86,6 +88,8 @@ pub struct Engine {
     pub(crate) node: Node,
     supervisors: Arc<Mutex<Vec<Supervisor>>>,
     feed: stream::Feed,
+    /// See [`privacy`].
+    hidden: Arc<std::collections::BTreeSet<meson_core::owner::Owner>>,
     durations: time_left::KnownDurations,
 }
 
@@ -127,6 +131,7 @@ impl Engine {
             node,
             supervisors: Arc::new(Mutex::new(supervisors)),
             feed: stream::Feed::default(),
+            hidden: Arc::default(),
             durations: time_left::KnownDurations::default(),
         }
     }

@@ -34,11 +34,31 @@ impl Engine {
         items.truncate(limit);
         let next = items.last().filter(|_| more).map(|(name, _)| name.clone());
         let items = items.into_iter().map(|(name, limit)| view(name, &limit));
+        let mut items: Vec<LimitView> = items.collect();
+        self.hide_holders(&mut items).await;
         Ok(Page {
-            items: items.collect(),
+            items,
             next,
             missing,
         })
+    }
+
+    /// Leaves out hidden holders, and the limits that only exist for them. `used` still counts their slots.
+    async fn hide_holders(&self, limits: &mut Vec<LimitView>) {
+        let all = limits
+            .iter()
+            .flat_map(|it| it.holders.iter().chain(&it.waiting));
+        let runs: Vec<String> = all.map(|it| it.run.clone()).collect();
+        let hidden = self.hidden_runs(runs.into_iter()).await;
+        if hidden.is_empty() {
+            return;
+        }
+        limits.retain_mut(|limit| {
+            limit.holders.retain(|it| !hidden.contains(&it.run));
+            limit.waiting.retain(|it| !hidden.contains(&it.run));
+            let is_created = limit.slots.is_some() && !limit.name.starts_with("workflow/");
+            is_created || !limit.holders.is_empty() || !limit.waiting.is_empty()
+        });
     }
 
     /// Creates a limit, or changes its number of slots. Holders keep their slots if there are fewer

@@ -146,6 +146,8 @@ impl Engine {
                     continue;
                 }
                 match self.registered(&next).await {
+                    // Errors and warnings would show its triggers.
+                    Ok(view) if !self.shows(&view.owner) => {}
                     Ok(view) => open.push((path, view.triggers)),
                     Err(error) if error.code() == "workflow_not_found" => {
                         let user = &path[path.len() - 2];
@@ -250,6 +252,7 @@ impl Engine {
             }
         }
         for workflow in workflows {
+            workflow.recent.retain(|run| self.shows(&run.owner));
             workflow
                 .recent
                 .sort_by(|a, b| b.created_at.cmp(&a.created_at));
@@ -638,6 +641,7 @@ pub(super) fn recent_run(reader: &Reader, run: &RunId) -> Result<RecentRun, Engi
     let run = summary(reader, run)?;
     Ok(RecentRun {
         id: run.id,
+        owner: run.owner,
         state: run.state,
         created_at: run.created_at,
         started_at: run.started_at,

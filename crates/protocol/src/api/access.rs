@@ -12,7 +12,7 @@ use crate::token::Secret;
 )]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
-    /// Read everything.
+    /// Read everything, except the data of other owners that are private.
     Viewer,
     /// Submit, cancel and retry runs of certain owners.
     Author,
@@ -58,7 +58,7 @@ impl std::str::FromStr for Role {
 #[serde(deny_unknown_fields)]
 pub struct CreateToken {
     pub role: Role,
-    /// An author may manage the runs of these owners. Runs without an owner get the first one.
+    /// An author may manage the runs of these owners, and a viewer may read them if they are private. Runs without an owner get the first one.
     #[serde(default)]
     pub owners: Vec<Owner>,
     /// `None`: the token does not expire.

@@ -10,6 +10,7 @@ mod explain;
 mod gates;
 mod limits;
 mod logs;
+mod owners;
 mod pools;
 mod profile;
 mod runs;
@@ -41,6 +42,7 @@ pub use self::explain::{
 pub use self::gates::{ApprovalView, DecideApproval, SendSignal, SignalSent, Verdict};
 pub use self::limits::{LimitView, SetLimit, SlotHolder};
 pub use self::logs::{LogMatch, LogMatches};
+pub use self::owners::{OwnerSettingsView, SetOwner};
 pub use self::pools::{BreakerView, PoolView};
 pub use self::profile::{Amounts, Quantiles, StepProfile, WorkflowProfile};
 pub use self::runs::{

@@ -133,6 +133,9 @@ pub struct BackfillView {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RecentRun {
     pub id: RunId,
+    /// It can differ from the owner of the registered workflow with this name.
+    #[serde(default, skip_serializing_if = "Owner::is_default")]
+    pub owner: Owner,
     pub state: String,
     /// RFC 3339. When the run was accepted.
     #[serde(default)]

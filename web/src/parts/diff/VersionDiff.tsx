@@ -39,7 +39,7 @@ async function readTexts(workflow: string, version: number): Promise<Map<string,
   const texts = new Map([["definition", JSON.stringify(data.definition, null, 2)]]);
   if (!data.bundle) return texts;
   const bundle = await client.GET("/v1/bundles/{digest}", {
-    params: { path: { digest: data.bundle } },
+    params: { path: { digest: data.bundle }, query: { workflow } },
     parseAs: "blob",
   });
   if (bundle.error) throw bundle.error;

@@ -1,5 +1,7 @@
 //! Explains which holders a step or a run waits for.
 
+use std::collections::BTreeSet;
+
 use meson_core::automation::limits::{Limit, Request};
 use meson_core::definition::Step;
 use meson_core::ids::TaskId;
@@ -22,7 +24,10 @@ impl Engine {
             match self.read_limit(&claim.limit).await {
                 Ok(limit) => {
                     if let Some(summary) = describe(claim, &limit) {
-                        return Some((summary, holders(&limit)));
+                        let runs: Vec<String> =
+                            limit.holders.iter().take(NAMED).map(run_of).collect();
+                        let hidden = self.hidden_runs(runs.into_iter()).await;
+                        return Some((summary, holders(&limit, &hidden)));
                     }
                 }
                 Err(error) => return Some((error.to_string(), Vec::new())),
@@ -99,8 +104,28 @@ fn describe(claim: &Claim, limit: &Limit) -> Option<String> {
     Some(text)
 }
 
-fn holders(limit: &Limit) -> Vec<Reason> {
-    let named = limit.holders.iter().take(NAMED).map(describe_holder);
+fn run_of(request: &Request) -> String {
+    match Holder::read(&request.holder) {
+        Some(Holder::Run(run, _)) => run.to_string(),
+        Some(Holder::Attempt(task)) => task.run.to_string(),
+        None => request.holder.clone(),
+    }
+}
+
+/// Describes the first holders. The runs in `hidden` are not named.
+fn holders(limit: &Limit, hidden: &BTreeSet<String>) -> Vec<Reason> {
+    let named =
+        limit
+            .holders
+            .iter()
+            .take(NAMED)
+            .map(|request| match hidden.contains(&run_of(request)) {
+                true => format!(
+                    "a run of another owner holds {} of the slots",
+                    request.slots
+                ),
+                false => describe_holder(request),
+            });
     let more = limit.holders.len().saturating_sub(NAMED);
     let more = (more > 0).then(|| format!("{more} others hold slots"));
     let texts = named.chain(more);
@@ -164,7 +189,7 @@ mod tests {
             "{third}"
         );
         assert_eq!(
-            holders(&limit)[0].text,
+            holders(&limit, &BTreeSet::new())[0].text,
             "run w-1 step load iteration 3 holds 1 slot since 1970-01-01T00:00:00.000Z"
         );
     }

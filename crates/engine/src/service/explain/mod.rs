@@ -11,7 +11,7 @@ use meson_core::ids::{IterPath, RunId, TaskId};
 use meson_core::run::record::StepRecord;
 use meson_core::run::view::PauseView;
 use meson_core::run::{Plan, RunState, RunStatus, StepState};
-use meson_protocol::api::{Explanation, Reason, RunExplanation};
+use meson_protocol::api::{Explanation, Reason, RunExplanation, WaitingView};
 use serde::{Deserialize, Serialize};
 
 use self::step::{
@@ -123,6 +123,19 @@ impl Engine {
         ))
     }
 
+    /// Leaves out hidden owners and their tasks.
+    async fn hide_others(&self, view: &mut WaitingView) {
+        view.owner
+            .others
+            .retain(|other| self.shows(&other.name.as_str().into()));
+        if let Some(next) = &mut view.next {
+            // A holder names the owner of its step, which can differ from that of its run.
+            let runs: Vec<String> = next.holders.iter().map(|it| it.run.clone()).collect();
+            let hidden = self.hidden_runs(runs.into_iter()).await;
+            next.holders.retain(|it| !hidden.contains(&it.run));
+        }
+    }
+
     /// Adds what the broker knows about a queued attempt.
     async fn with_broker(&self, status: StepStatus) -> Explanation {
         let mut explanation = Explanation {
@@ -161,7 +174,10 @@ impl Engine {
             // The summary already explains the outage of the pool.
             Ok(Some(waiting)) if lost => explanation.reasons = waiting.reasons,
             _ if lost => {}
-            Ok(Some(waiting)) => describe_waiting(&pool, *waiting, &mut explanation),
+            Ok(Some(mut waiting)) => {
+                self.hide_others(&mut waiting.view).await;
+                describe_waiting(&pool, *waiting, &mut explanation);
+            }
             Ok(None) if self.node.brokers().current(&pool).is_none() => {
                 explanation.summary = format!("pool {pool} has no broker at the moment");
                 explanation.reasons = vec![Reason::new("no_broker", &explanation.summary)];

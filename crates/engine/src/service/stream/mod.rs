@@ -37,8 +37,6 @@ use crate::foundation::error::{EngineError, ErrorKind};
 use crate::foundation::layout::ShardKey;
 use crate::runs::{Leader, ShardCall};
 
-/// Maximum number of runs whose steps a client can follow in one stream. Each needs a long poll.
-const MAX_RUNS: usize = 50;
 /// Maximum number of workflows that a client can name.
 const MAX_WORKFLOWS: usize = 1_000;
 /// Maximum number of events of a run that are read at a time.
@@ -214,7 +212,7 @@ impl Engine {
 
 fn check(watched: &Watched) -> Result<(), EngineError> {
     let limits = [
-        ("runs", watched.runs.len(), MAX_RUNS),
+        ("runs", watched.runs.len(), Watched::MAX_RUNS),
         ("workflows", watched.workflows.len(), MAX_WORKFLOWS),
     ];
     if let Some((what, count, limit)) = limits.iter().find(|(_, count, limit)| count > limit) {
@@ -241,6 +239,9 @@ fn refused(reason: String, remedy: &str) -> EngineError {
 }
 
 impl Watched {
+    /// Maximum number of runs whose steps a client can follow in one stream. Each needs a long poll.
+    pub const MAX_RUNS: usize = 50;
+
     /// Returns the event for a client. `None`: the client does not watch the object.
     fn event(&self, changed: &Changed) -> Option<StreamEvent> {
         let watches = |workflow: &String| self.all || self.workflows.contains(workflow);
@@ -306,13 +307,30 @@ impl ShardSource {
         }
     }
 
+    /// Returns the event without the data of hidden owners.
+    fn visible(&self, event: StreamEvent) -> Option<StreamEvent> {
+        let engine = &self.engine;
+        match &event {
+            StreamEvent::Run(run) => engine.shows(&run.owner).then_some(event),
+            StreamEvent::Workflow(workflow) => engine.shows(&workflow.owner).then_some(event),
+            // The owner of a deleted workflow is unknown.
+            StreamEvent::WorkflowDeleted(_) if !engine.hidden().is_empty() => {
+                Some(StreamEvent::Reset)
+            }
+            StreamEvent::WorkflowDeleted(_) | StreamEvent::Step(_) | StreamEvent::Reset => {
+                Some(event)
+            }
+        }
+    }
+
     fn part(mut self, changes: &Changes) -> ((Part, Vec<StreamEvent>), Self) {
         self.position = changes.position;
         let events = match changes.incomplete {
             true => vec![StreamEvent::Reset],
             false => {
                 let objects = changes.objects.iter();
-                objects.filter_map(|it| self.watched.event(it)).collect()
+                let events = objects.filter_map(|it| self.watched.event(it));
+                events.filter_map(|it| self.visible(it)).collect()
             }
         };
         ((Part::Shard(self.index, self.position), events), self)

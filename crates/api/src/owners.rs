@@ -1,0 +1,62 @@
+//! The settings of owners: list, change.
+
+use actix_web::HttpResponse;
+use actix_web::web::{Data, Json, Path};
+use meson_core::owner::Owner;
+use meson_engine::OwnerChange;
+use meson_protocol::api::{OwnerSettingsView, SetOwner};
+
+use crate::access::{Caller, Sight, forbidden};
+use crate::error::Refusal;
+use crate::options::ApiOptions;
+use crate::runs::empty;
+
+type Response = Result<HttpResponse, Refusal>;
+
+pub(crate) async fn list(Sight { engine, .. }: Sight) -> Response {
+    let all = engine.owners().await?.0.into_iter();
+    let views = all
+        .filter(|(name, _)| engine.shows(name))
+        .map(|(name, settings)| OwnerSettingsView {
+            name,
+            private: settings.private,
+            closed: settings.closed,
+            shares_with: settings.shares_with,
+        });
+    Ok(HttpResponse::Ok().json(views.collect::<Vec<_>>()))
+}
+
+pub(crate) async fn set(
+    state: Data<ApiOptions>,
+    caller: Caller,
+    owner: Path<Owner>,
+    body: Json<SetOwner>,
+) -> Response {
+    let SetOwner {
+        private,
+        closed,
+        shares_with,
+    } = body.into_inner();
+    caller.check_owner(&owner)?;
+    if private.is_some() && !caller.manages_all_owners() {
+        return Err(forbidden(
+            "cannot change whether an owner is private: this needs the role operator",
+        ));
+    }
+    if private == Some(true) && !state.access.tokens {
+        return Err(Refusal::bad_request(
+            format!(
+                "cannot make owner {:?} private: this coordinator needs no tokens, so all callers can read everything",
+                *owner
+            ),
+            "write `tokens = true` in [http] of all coordinators",
+        ));
+    }
+    let change = OwnerChange {
+        private,
+        closed,
+        shares_with,
+    };
+    state.engine.change_owner(&owner, change).await?;
+    empty()
+}
