@@ -173,8 +173,6 @@ pub(crate) fn tools() -> anyhow::Result<Tools> {
         tools.packages.join(&plugin),
     )
     .with_context(|| format!("cannot copy {plugin}"))?;
-    // The provider of OpenID Connect.
-    crate::web::install(&root().join("tests/provider"))?;
     // The S3 server.
     let seaweedfs = conda("seaweedfs-4.18", &["seaweedfs=4.18"], "weed")?;
     tools.conda = vec![

@@ -50,7 +50,11 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
 /// Builds all programs and tests. Installs programs and runs the quick checks at the same time.
 fn prepare(options: &Options, phases: &Phases) -> anyhow::Result<Tools> {
     std::thread::scope(|scope| {
-        let installing = scope.spawn(|| phases.run("installation", setup::tools));
+        let installing = scope.spawn(|| {
+            phases.run("installation", || {
+                web::install_provider().and_then(|()| setup::tools())
+            })
+        });
         phases.run("build of the web interface", web::build)?;
         // The system tests start the programs of other packages, which cargo does not build for them.
         let mut build = cargo();

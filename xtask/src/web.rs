@@ -43,6 +43,11 @@ pub(crate) fn test() -> anyhow::Result<()> {
     run(npm(&root().join("web")).args(["run", "--silent", "test"]))
 }
 
+/// Installs the provider of OpenID Connect that the system tests start.
+pub(crate) fn install_provider() -> anyhow::Result<()> {
+    install(&root().join("tests/provider"))
+}
+
 /// Installs Node.js if it is missing, and the packages of a folder if their list has changed.
 pub(crate) fn install(folder: &Path) -> anyhow::Result<()> {
     setup::debian(&NEEDS)?;
