@@ -98,6 +98,38 @@ def test_functions_of_a_notebook_become_a_file(tmp_path: Path) -> None:
     assert run(other, "-c", "import notebook; print(notebook.fit(4))") == "35.5\n"
 
 
+_SHADOWS = '''
+import xml.dom.minidom
+from math import pow
+from meson import step, workflow
+
+input = object()
+
+@step
+def fit(input: str) -> list:
+    with open(input) as file:
+        return [pow(2, 3), xml.dom.minidom.parse(file).documentElement.tagName]
+
+@workflow
+def train():
+    fit("a.xml")
+'''
+
+
+def test_notebook_keeps_imports_that_hide_builtins(tmp_path: Path) -> None:
+    (tmp_path / "cells.py").write_text(
+        "from IPython.core.interactiveshell import InteractiveShell\n"
+        "shell = InteractiveShell.instance()\n"
+        f"for cell in {[_SHADOWS, _SHOW]!r}:\n    shell.run_cell(cell, store_history=True).raise_error()\n"
+    )
+    run(tmp_path, "cells.py")
+    other = tmp_path / "agent"
+    other.mkdir()
+    packed(tmp_path).extractall(other)
+    (other / "a.xml").write_text("<model/>")
+    assert run(other, "-c", "import notebook; print(notebook.fit('a.xml'))") == "[8.0, 'model']\n"
+
+
 def test_function_inside_of_another_one_is_refused() -> None:
     @step
     def inner() -> None: ...

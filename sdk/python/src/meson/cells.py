@@ -9,6 +9,8 @@ from __future__ import annotations
 import ast
 import builtins
 import inspect
+import symtable
+import sys
 import textwrap
 from types import FunctionType, ModuleType
 
@@ -51,9 +53,11 @@ class Cells:
         name = function.__name__
         # Functions can call each other in a circle.
         self._parts[name] = ""
-        for used in sorted({node.id for node in ast.walk(ast.parse(text)) if isinstance(node, ast.Name)}):
+        for used in sorted(_global_names(symtable.symtable(text, name, "exec"))):
             if used in function.__globals__ and used not in self._parts:
                 self._add_global(name, used, function.__globals__[used])
+        for module in _submodules(text, function.__globals__):
+            self._parts[f"import {module}"] = f"__import__({module!r})\n"
         # What a function uses comes before it, because decorators and defaults are evaluated at once.
         del self._parts[name]
         self._parts[name] = text
@@ -68,15 +72,34 @@ class Cells:
             self.add(value)
         elif isinstance(value, FunctionType) and module == "__main__":
             self._add_function(value, textwrap.dedent(_source(value)))
-        elif module not in (None, "__main__") and getattr(value, "__name__", None) and not hasattr(builtins, name):
+        elif module not in (None, "__main__") and getattr(value, "__name__", None):
             self._parts[name] = f"from {module} import {value.__name__} as {name}\n"
         elif _is_constant(value):
             self._parts[name] = f"{name} = {value!r}\n"
-        elif not hasattr(builtins, name):
+        # IPython has its own `exit` and `quit`.
+        elif not (hasattr(builtins, name) and type(value).__module__.startswith("IPython.")):
             raise MesonError(
                 f"cannot run {user}() as a step: it uses `{name}` of the notebook, a value of type {type(value).__name__}; pass "
                 f"it as an argument, or {_REMEDY}"
             )
+
+
+def _global_names(scope: symtable.SymbolTable) -> set[str]:
+    """Returns the global names that a scope reads, also in its functions and classes."""
+    own = {symbol.get_name() for symbol in scope.get_symbols() if symbol.is_global() and symbol.is_referenced()}
+    return own.union(*map(_global_names, scope.get_children()))
+
+
+def _submodules(text: str, known: dict[str, object]) -> list[str]:
+    """Returns the modules in names like `xml.dom.minidom.parse`. The import of a package does not import them."""
+    found = set()
+    for node in ast.walk(ast.parse(text)):
+        if isinstance(node, ast.Attribute):
+            first, _, rest = ast.unparse(node).partition(".")
+            package = known.get(first)
+            if isinstance(package, ModuleType) and f"{package.__name__}.{rest}" in sys.modules:
+                found.add(f"{package.__name__}.{rest}")
+    return sorted(found)
 
 
 def _source(function: Any) -> str:
