@@ -79,6 +79,7 @@ fn eslint() -> anyhow::Result<Command> {
     web::install(&folder)?;
     // Some rules need the types of the packages that the web interface imports.
     web::install(&root().join("web"))?;
+    web::generate_types()?;
     let mut eslint = program(folder.join("node_modules/.bin/eslint"));
     eslint
         .args(["--max-warnings", "0", "--config"])

@@ -37,6 +37,11 @@ pub(crate) fn build() -> anyhow::Result<()> {
     std::fs::write(&mark, sources).with_context(|| format!("cannot write {}", mark.display()))
 }
 
+/// Derives the types of the HTTP API from `openapi.json`. The packages must be installed.
+pub(crate) fn generate_types() -> anyhow::Result<()> {
+    run_quietly(npm(&root().join("web")).args(["run", "--silent", "api"]))
+}
+
 /// Checks the types of the web interface, which must be built, and runs its unit tests.
 pub(crate) fn test() -> anyhow::Result<()> {
     say("tests of the web interface");
