@@ -73,6 +73,27 @@ pub fn depth(tags: &BTreeMap<String, String>) -> u32 {
 }
 
 impl Trigger {
+    /// Returns the name of this trigger in a workflow: its topic, the workflow, and the key of a named owner. Two
+    /// triggers of a workflow must not have the same name.
+    #[must_use]
+    pub fn name_in(&self, workflow: &str) -> String {
+        match self {
+            Self::SharedArtifact { owner, .. } => {
+                format!("{}/{workflow}/{}", self.topic(), owner.key())
+            }
+            _ => format!("{}/{workflow}", self.topic()),
+        }
+    }
+
+    /// Returns the owner whose artifacts count for a workflow of `own`.
+    #[must_use]
+    pub fn producer<'o>(&'o self, own: &'o Owner) -> &'o Owner {
+        match self {
+            Self::SharedArtifact { owner, .. } => owner,
+            _ => own,
+        }
+    }
+
     /// Returns a text that is equal for triggers with the same kind of event.
     #[must_use]
     pub fn topic(&self) -> String {

@@ -22,7 +22,7 @@ pub(super) fn check(problems: &mut Problems<'_>) {
         problems.check_name(None, "triggers", what, name);
         if triggers[..index]
             .iter()
-            .any(|it| it.topic() == trigger.topic())
+            .any(|it| it.name_in("") == trigger.name_in(""))
         {
             let message = format!("the trigger `{trigger}` is listed twice");
             problems.add(

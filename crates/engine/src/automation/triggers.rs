@@ -57,7 +57,7 @@ pub(super) async fn facts(
         NewsEvent::ArtifactStored { name, id, .. } => {
             let (key, owner) = (
                 ShardKey::artifact(&name, &id),
-                Some(cause.producer(&owner).clone()),
+                Some(cause.trigger.producer(&owner).clone()),
             );
             let found = node.call(&key, FindArtifact { name, id, owner }).await?;
             let parts = found.map(|it| {

@@ -42,14 +42,6 @@ pub struct EventFacts {
 }
 
 impl Cause {
-    /// Returns the owner whose artifacts count for a workflow of `own`.
-    pub fn producer<'o>(&'o self, own: &'o Owner) -> &'o Owner {
-        match &self.trigger {
-            Trigger::SharedArtifact { owner, .. } => owner,
-            _ => own,
-        }
-    }
-
     /// Returns whether the event may start a run.
     ///
     /// A step reads an artifact with the secrets of its workflow, and may unpickle it. So an artifact counts only if a
@@ -69,7 +61,7 @@ impl Cause {
             (NewsEvent::RunEnded { .. }, None) => true,
             (NewsEvent::ArtifactStored { .. }, source) => source.as_ref().is_some_and(|it| {
                 it.depth.is_some()
-                    && it.owner == *self.producer(owner)
+                    && it.owner == *self.trigger.producer(owner)
                     && owners.shares(&it.owner, owner)
             }),
         }

@@ -32,8 +32,8 @@ const CAUSES: usize = 256;
 /// The number of the newest item of the news, by shard.
 pub type Positions = BTreeMap<u16, u64>;
 
-/// A trigger of a registered workflow, from its deployment or the end of a pause on. The name is the topic of the
-/// trigger and the workflow.
+/// A trigger of a registered workflow, from its deployment or the end of a pause on. Its name is
+/// [`Trigger::name_in`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Subscription {
     pub trigger: Trigger,
@@ -75,9 +75,8 @@ pub(super) fn replace(
     after: &[Trigger],
     positions: &Positions,
 ) -> Result<(), Error> {
-    let name = |trigger: &Trigger| format!("{}/{workflow}", trigger.topic());
     for trigger in before.iter().filter(|it| !after.contains(it)) {
-        d.delete::<Subscription>(&name(trigger))?;
+        d.delete::<Subscription>(&trigger.name_in(workflow))?;
     }
     for trigger in after.iter().filter(|it| !before.contains(it)) {
         let subscription = Subscription {
@@ -85,7 +84,7 @@ pub(super) fn replace(
             since: d.now,
             positions: positions.clone(),
         };
-        d.put(&name(trigger), &subscription)?;
+        d.put(&trigger.name_in(workflow), &subscription)?;
     }
     for shard in (0..d.state.shards).filter(|_| !after.is_empty()) {
         let shard = shard.to_string();
@@ -138,7 +137,7 @@ fn store_causes(d: &mut Draft<'_>, shard: u16, number: u64, news: &News) -> Resu
     };
     let mut causes = 0;
     for (name, subscription) in d.list::<Subscription>(&topic, MAX_WORKFLOWS)? {
-        let workflow = &name[topic.len()..];
+        let workflow = name[topic.len()..].split('/').next().unwrap_or_default();
         if !subscription.covers(shard, number, news.at) {
             continue;
         }
@@ -153,7 +152,11 @@ fn store_causes(d: &mut Draft<'_>, shard: u16, number: u64, news: &News) -> Resu
                 wanted.includes(state)
             }
             (_, NewsEvent::SignalSent { audience, .. }) => audience.includes(&known.owner),
-            _ => true,
+            // A workflow can have a trigger for each owner, and an event must have one cause.
+            (trigger, _) => {
+                let source = news.source.as_ref().map_or(&known.owner, |it| &it.owner);
+                source == trigger.producer(&known.owner)
+            }
         };
         if fits {
             let name = format!("{workflow}/{shard}-{number}");

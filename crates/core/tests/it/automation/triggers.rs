@@ -74,6 +74,25 @@ fn artifact_crosses_owners_only_if_both_name_the_other() {
 }
 
 #[test]
+fn workflow_can_watch_one_name_of_several_owners() {
+    let mut shard = Shard::new(ClusterVersion::V3);
+    let of = |owner: &str| Trigger::SharedArtifact {
+        name: "model".to_owned(),
+        owner: owner.into(),
+    };
+    let mut definition = crate::flow::step("a").define();
+    definition.automation.triggers =
+        vec![Trigger::Artifact("model".to_owned()), of("ml"), of("etl")];
+    assert!(meson_core::validate::validate(&definition).is_ok());
+    shard.deploy("serve", "ads", definition.automation);
+    for owner in ["ads", "ml", "etl", "other"] {
+        set(&mut shard, owner, false, &["ads"]);
+        shard.announce(model(), owner, Some(0));
+    }
+    assert_eq!(shard.runs("serve"), ["serve/0-1", "serve/0-2", "serve/0-3"]);
+}
+
+#[test]
 fn closed_owner_neither_gives_nor_gets_events() {
     for closed in ["ml", "ads"] {
         let mut shard = Shard::new(ClusterVersion::V3);
