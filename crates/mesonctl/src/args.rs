@@ -633,10 +633,10 @@ pub(crate) enum OwnerCommand {
         /// Keep its data from the viewers and authors of other owners. Needs the role operator.
         #[arg(long, group = "settings", value_name = "true|false", num_args = 0..=1, default_missing_value = "true")]
         private: Option<bool>,
-        /// Exchange signals and ends of runs only with the owners that it shares with.
+        /// Exchange signals and ends of runs only with the owners that it shares with. A private owner is always closed.
         #[arg(long, group = "settings", value_name = "true|false", num_args = 0..=1, default_missing_value = "true")]
         closed: Option<bool>,
-        /// Owners whose triggers can ask for its artifacts. Replaces the list; without a value, empties it.
+        /// Owners that get its artifacts and files, and exchange events with it even if it is closed. Replaces the list; without a value, empties it.
         #[arg(long, group = "settings", value_name = "OWNER,OWNER…", num_args = 0..=1, value_delimiter = ',')]
         shares_with: Option<Vec<meson_core::owner::Owner>>,
     },

@@ -112,14 +112,13 @@ fn recent(workflow: &WorkflowView) -> String {
 
 /// Returns what a user should know first about a workflow.
 fn remark(workflow: &WorkflowView) -> String {
-    if let Some(problem) = &workflow.problem {
-        return format!("cannot start: {problem}");
-    }
-    match &workflow.paused {
-        Some(pause) if pause.note.is_empty() => "paused".to_owned(),
-        Some(pause) => format!("paused: {}", pause.note),
-        None => String::new(),
-    }
+    let pause = workflow.paused.as_ref().map(|it| match it.note.as_str() {
+        "" => "paused".to_owned(),
+        note => format!("paused: {note}"),
+    });
+    let problem = workflow.problem.as_ref();
+    let problem = problem.map(|problem| format!("cannot start: {problem}"));
+    Vec::from_iter(pause.into_iter().chain(problem)).join("; ")
 }
 
 pub(crate) async fn run(
