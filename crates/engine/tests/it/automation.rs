@@ -510,6 +510,8 @@ async fn change_of_region_repeats_no_scheduled_time() {
             .await
             .unwrap();
         until("the end of the backfill", async || {
+            // The backfill checks its runs once a second.
+            site.time.fetch_add(100, Ordering::SeqCst);
             engine
                 .workflow("report")
                 .await

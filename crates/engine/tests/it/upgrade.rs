@@ -6,6 +6,7 @@ use std::time::Duration;
 use meson_core::expression::ArtifactRef;
 use meson_core::units::Bytes;
 use meson_core::version::ClusterVersion;
+use meson_engine::machine::stored_version;
 
 use crate::flows::{producer, workflow};
 use crate::scripted::{Cluster, Fate};
@@ -37,6 +38,13 @@ async fn artifact_gets_the_owner_of_its_run() {
         options.newest_version = ClusterVersion::V2;
     });
     let old = old.await;
+    until("the cluster version", async || {
+        stored_version(&old.node.shards()[0])
+            .await
+            .unwrap()
+            .is_some()
+    })
+    .await;
     train(&old, "ml").await;
     assert_eq!(owners(&old).await, [""]);
     old.close().await;
