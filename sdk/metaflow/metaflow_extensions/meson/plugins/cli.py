@@ -9,6 +9,7 @@ from metaflow.package import MetaflowPackage
 from metaflow.tagging_util import validate_tags
 
 from .client import MesonClient, MesonException
+from .decorator import attach
 from .definition import Deployment, workflow_name
 from .package import upload
 
@@ -41,6 +42,9 @@ deployer_file = click.option("--deployer-attribute-file", default=None, hidden=T
 @click.pass_obj
 def create(obj, tags=(), user_namespace=None, max_workers=None, only_json=False, deployer_attribute_file=None):
     validate_tags(tags)
+    # With a local datastore, the agents use the environments of this machine.
+    if obj.flow_datastore.TYPE != "local":
+        attach(obj.flow)
     deployment = Deployment(obj, obj.deployment_name, tags, user_namespace, max_workers)
     # This also creates the Python environments of the steps.
     package = MetaflowPackage(obj.flow, obj.environment, obj.echo, suffixes=obj.package_suffixes)

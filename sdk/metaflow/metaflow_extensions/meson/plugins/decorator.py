@@ -2,10 +2,11 @@
 
 import os
 import sys
+from typing import Any, Iterable
 
 from metaflow.decorators import StepDecorator
 from metaflow.metadata_provider.util import sync_local_metadata_to_datastore
-from metaflow.metaflow_config import DATASTORE_LOCAL_DIR
+from metaflow.metaflow_config import DATASTORE_LOCAL_DIR, from_conf
 
 from .client import MesonClient, MesonException
 from .package import upload
@@ -31,6 +32,10 @@ class MesonDecorator(StepDecorator):
 
     name = "meson"
     defaults = {"cpu": None, "memory": None, "gpu": None, "disk": None, "pool": None}
+
+    # Metaflow resolves `@conda` and `@pypi` for this platform, instead of that of the user.
+    supports_conda_environment = True
+    target_platform = from_conf("MESON_PLATFORM", "linux-64")
 
     # The digest of the uploaded code. All steps of a run use the same.
     bundle = None
@@ -86,3 +91,10 @@ class MesonDecorator(StepDecorator):
         # Without a metadata service, the datastore brings the metadata to the machine that runs the flow.
         if "MESON_RUN" in os.environ and self.metadata.TYPE == "local" and self.task_datastore.TYPE != "local":
             sync_local_metadata_to_datastore(DATASTORE_LOCAL_DIR, self.task_datastore)
+
+
+def attach(flow: Iterable[Any]) -> None:
+    """Adds `@meson` to the steps without it, so that Metaflow resolves their packages for the agents."""
+    for step in flow:
+        if not any(isinstance(decorator, MesonDecorator) for decorator in step.decorators):
+            step.decorators.append(MesonDecorator())
