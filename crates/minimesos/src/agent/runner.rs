@@ -173,7 +173,9 @@ impl Runner {
     }
 
     fn send_hello(&mut self) {
+        // The master would offer the resources of a leaving agent again, and lose the tasks on them.
         if self.connections.ready
+            && !self.state.is_leaving()
             && let Some(ask) = self.connections.hello.take()
         {
             let _ = ask.send(hello(&self.state));

@@ -108,8 +108,12 @@ impl AgentState {
         self.remove_if_empty(framework_id, out);
     }
 
+    pub(crate) fn is_leaving(&self) -> bool {
+        self.lifecycle == Lifecycle::Leaving
+    }
+
     pub(super) fn leave(&mut self, now: Moment, out: &mut Out) {
-        if self.lifecycle == Lifecycle::Leaving {
+        if self.is_leaving() {
             return;
         }
         self.lifecycle = Lifecycle::Leaving;
