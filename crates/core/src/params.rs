@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use crate::definition::{Definition, Param, ParamType};
+use crate::expression::long;
 use crate::suggest::hint;
 
 /// Maximum size of all parameter values together, as JSON, in bytes.
@@ -100,6 +101,9 @@ fn convert(param: &Param, value: Value) -> Result<Value, ParamError> {
                 .ok()
                 .filter(|number| number.is_finite())
                 .map(Value::from),
+            ParamType::List if !text.trim_start().starts_with(['[', '{']) => {
+                Some(separated(param, text))
+            }
             ParamType::Int | ParamType::List => serde_json::from_str(text.trim()).ok(),
             _ => None,
         },
@@ -108,9 +112,25 @@ fn convert(param: &Param, value: Value) -> Result<Value, ParamError> {
     read.filter(|read| param.kind.holds(read))
         .ok_or_else(|| ParamError::Type {
             name: param.name.clone(),
-            wanted: param.kind.describe(),
+            wanted: match param.kind {
+                ParamType::List if value.is_string() => {
+                    r#"a list like a,b or, in JSON with double quotes, ["a", "b"]"#
+                }
+                kind => kind.describe(),
+            },
             got: value.to_string().chars().take(60).collect(),
         })
+}
+
+/// Reads a list like `a,b`. Its items are numbers if all of them are, unless the default has texts.
+fn separated(param: &Param, text: &str) -> Value {
+    let items = text.split(',').map(str::trim);
+    let items: Vec<&str> = items.filter(|item| !item.is_empty()).collect();
+    let first = param.default.as_ref().and_then(|default| default.get(0));
+    let number = |item: &&str| serde_json::from_str(item).ok().filter(Value::is_number);
+    let numbers: Option<Value> = items.iter().map(number).collect();
+    let numbers = numbers.filter(|_| !first.is_some_and(Value::is_string));
+    numbers.unwrap_or_else(|| items.into())
 }
 
 impl ParamType {
@@ -121,7 +141,7 @@ impl ParamType {
             Self::Int => value.is_i64() || value.is_u64(),
             Self::Float => value.is_number(),
             Self::Bool => value.is_boolean(),
-            Self::List => value.is_array(),
+            Self::List => value.is_array() || long::is_list(value),
             Self::Any => true,
         }
     }
@@ -186,6 +206,11 @@ mod tests {
             ("rate", "1e-3", json!(0.001)),
             ("dry", "TRUE", json!(true)),
             ("regions", "[\"de\", 1]", json!(["de", 1])),
+            ("regions", "de, fr", json!(["de", "fr"])),
+            ("regions", "de", json!(["de"])),
+            ("regions", "1,0.5", json!([1, 0.5])),
+            ("regions", "01,2", json!(["01", "2"])),
+            ("regions", "", json!([])),
         ] {
             assert_eq!(bind(&w, given(name, json!(text))).unwrap()[name], value);
         }
@@ -208,6 +233,15 @@ mod tests {
             let error = bind(&w, given("cohort", bad)).unwrap_err();
             assert!(matches!(error, ParamError::Type { .. }), "{error}");
         }
+    }
+
+    #[test]
+    fn list_follows_its_default_and_refuses_broken_json() {
+        let w = workflow(&[("versions", ParamType::List, Some(json!(["3.9"])))]);
+        let bound = bind(&w, given("versions", json!("3.10,3.11"))).unwrap();
+        assert_eq!(bound["versions"], json!(["3.10", "3.11"]));
+        let error = bind(&w, given("versions", json!("['a']"))).unwrap_err();
+        assert!(error.to_string().contains("double quotes"), "{error}");
     }
 
     #[test]

@@ -123,41 +123,75 @@ impl Bytes {
 
 /// A text that is not a duration or size.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("invalid {what} {text:?}: use an integer with a unit, such as {example}")]
+#[error("invalid {what} {text:?}: {cause}use a number with a unit, such as {example}")]
 pub struct UnitError {
     text: String,
     what: &'static str,
+    /// Why the text is ambiguous, or empty.
+    cause: &'static str,
     example: &'static str,
 }
 
-fn split(text: &str) -> Option<(u64, &str)> {
-    let text = text.trim();
-    let end = text.find(|c: char| !c.is_ascii_digit())?;
-    let (number, unit) = text.split_at(end);
-    Some((number.parse().ok()?, unit.trim()))
+/// Returns the numbers of a text with their units: `1h30m` has two.
+fn amounts(text: &str) -> Vec<(&str, &str)> {
+    let is_number = |c: char| c.is_ascii_digit() || c == '.';
+    let (mut found, mut rest) = (Vec::new(), text.trim());
+    while !rest.is_empty() {
+        let (number, unit) = rest.split_at(rest.find(|c| !is_number(c)).unwrap_or(rest.len()));
+        let (unit, next) = unit.split_at(unit.find(is_number).unwrap_or(unit.len()));
+        found.push((number, unit.trim()));
+        rest = next;
+    }
+    found
+}
+
+/// Multiplies a number like `1.5`, and rounds up.
+fn times(number: &str, factor: u64) -> Option<u64> {
+    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+    let digits: u128 = format!("{whole}{fraction}").parse().ok()?;
+    let divisor = 10u128.checked_pow(u32::try_from(fraction.len()).ok()?)?;
+    u64::try_from(digits.checked_mul(factor.into())?.div_ceil(divisor)).ok()
+}
+
+/// Returns why one of these units has several meanings.
+fn ambiguity(amounts: &[(&str, &str)]) -> &'static str {
+    let cause = |(_, unit): &(&str, &str)| match *unit {
+        "," => Some("a comma can separate thousands or decimals; "),
+        "" => Some("a number has no unit; "),
+        "M" => Some("M can mean minutes or months; "),
+        "mo" | "month" | "months" | "y" | "year" | "years" => {
+            Some("months and years differ in length; ")
+        }
+        _ => None,
+    };
+    amounts.iter().find_map(cause).unwrap_or_default()
 }
 
 impl FromStr for Duration {
     type Err = UnitError;
 
     fn from_str(text: &str) -> Result<Self, UnitError> {
-        split(text)
-            .and_then(|(n, unit)| {
-                let factor = match unit {
-                    "ms" => 1,
-                    "s" => 1_000,
-                    "m" | "min" => 60_000,
-                    "h" => 3_600_000,
-                    "d" => 86_400_000,
-                    _ => return None,
-                };
-                n.checked_mul(factor).map(Self)
-            })
-            .ok_or_else(|| UnitError {
-                text: text.to_owned(),
-                what: "duration",
-                example: r#""90s", "15m" or "2h""#,
-            })
+        let add = |sum: u64, (number, unit): &(&str, &str)| {
+            let factor = match unit.to_ascii_lowercase().as_str() {
+                "ms" => 1,
+                "s" | "sec" | "secs" | "second" | "seconds" => 1_000,
+                "m" | "min" | "mins" | "minute" | "minutes" if *unit != "M" => 60_000,
+                "h" | "hr" | "hrs" | "hour" | "hours" => 3_600_000,
+                "d" | "day" | "days" => 86_400_000,
+                "w" | "week" | "weeks" => 604_800_000,
+                _ => return None,
+            };
+            sum.checked_add(times(number, factor)?)
+        };
+        let amounts = amounts(text);
+        let sum = amounts.iter().try_fold(0, add);
+        let sum = sum.filter(|_| !amounts.is_empty());
+        sum.map(Self).ok_or_else(|| UnitError {
+            text: text.to_owned(),
+            what: "duration",
+            cause: ambiguity(&amounts),
+            example: r#""90s", "15m" or "2h""#,
+        })
     }
 }
 
@@ -165,23 +199,27 @@ impl FromStr for Bytes {
     type Err = UnitError;
 
     fn from_str(text: &str) -> Result<Self, UnitError> {
-        split(text)
-            .and_then(|(n, unit)| {
-                let shift = match unit.to_ascii_lowercase().as_str() {
-                    "b" => 0,
-                    "k" | "kb" | "kib" => 10,
-                    "m" | "mb" | "mib" => 20,
-                    "g" | "gb" | "gib" => 30,
-                    "t" | "tb" | "tib" => 40,
-                    _ => return None,
-                };
-                n.checked_mul(1 << shift).map(Self)
-            })
-            .ok_or_else(|| UnitError {
-                text: text.to_owned(),
-                what: "size",
-                example: r#""512m" or "1g""#,
-            })
+        let amounts = amounts(text);
+        let bytes = || {
+            let [(number, unit)] = amounts[..] else {
+                return None;
+            };
+            let shift = match unit.to_ascii_lowercase().as_str() {
+                "b" => 0,
+                "k" | "kb" | "ki" | "kib" => 10,
+                "m" | "mb" | "mi" | "mib" => 20,
+                "g" | "gb" | "gi" | "gib" => 30,
+                "t" | "tb" | "ti" | "tib" => 40,
+                _ => return None,
+            };
+            times(number, 1 << shift)
+        };
+        bytes().map(Self).ok_or_else(|| UnitError {
+            text: text.to_owned(),
+            what: "size",
+            cause: ambiguity(&amounts[..amounts.len().min(1)]),
+            example: r#""512m" or "1g""#,
+        })
     }
 }
 
@@ -248,7 +286,40 @@ mod tests {
     fn number_without_a_unit_is_rejected_with_an_example() {
         let error = "90".parse::<Duration>().unwrap_err().to_string();
         assert!(error.contains("\"90\"") && error.contains("90s"), "{error}");
-        assert!("1.5g".parse::<Bytes>().is_err());
         assert!("99999999999999t".parse::<Bytes>().is_err());
+    }
+
+    #[test]
+    fn common_spellings_are_accepted() {
+        for (text, same) in [("1Gi", "1g"), ("1.5g", "1536m"), ("0.5 GB", "512M")] {
+            assert_eq!(text.parse::<Bytes>(), same.parse(), "{text}");
+        }
+        for (text, same) in [
+            ("1h30m", "90m"),
+            ("1h 30min", "90m"),
+            ("1.5H", "90m"),
+            ("1w", "7d"),
+            ("2 days", "48h"),
+        ] {
+            assert_eq!(text.parse::<Duration>(), same.parse(), "{text}");
+        }
+    }
+
+    #[test]
+    fn ambiguous_spellings_name_their_cause() {
+        for (text, cause) in [
+            ("1,5h", "comma"),
+            ("1h30", "no unit"),
+            ("1M", "minutes or months"),
+            ("1y", "differ in length"),
+            ("", "with a unit"),
+            ("1.2.3s", "with a unit"),
+            ("-1s", "with a unit"),
+        ] {
+            let error = text.parse::<Duration>().unwrap_err().to_string();
+            assert!(error.contains(cause), "{error}");
+        }
+        let error = "1,5g".parse::<Bytes>().unwrap_err().to_string();
+        assert!(error.contains("comma"), "{error}");
     }
 }
