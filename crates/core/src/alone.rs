@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value};
 
-use crate::definition::{Automation, Definition, Items, Node, NodeKind, Step};
+use crate::definition::{Automation, Definition, Items, Node, NodeKind, PYTHON_VERSION, Step};
 use crate::expression::{Reference, Template};
 use crate::ids::NodeId;
 use crate::suggest::hint;
@@ -49,6 +49,10 @@ pub fn needs(definition: &Definition, step: &str) -> Result<BTreeSet<String>, Al
     while let Some(node) = around.map(|around| definition.node(around)) {
         if let NodeKind::ForEach { over, .. } = &node.kind {
             needs.extend(over.iter().map(|(name, _)| name.clone()));
+        }
+        if let NodeKind::Repeat { carry, .. } = &node.kind {
+            let used = references(step).into_iter().map(|it| it.root);
+            needs.extend(used.filter(|name| carry.iter().any(|it| it.name == *name)));
         }
         around = node.parent;
     }
@@ -100,11 +104,12 @@ pub fn alone(
         });
     }
     missing.retain(|name| !values.contains_key(name));
-    let sources: BTreeSet<&str> = missing
+    let sources: BTreeSet<NodeId> = missing
         .iter()
-        .filter_map(|name| source_of(definition, name))
+        .filter_map(|name| sources_of(definition, name))
+        .flatten()
         .collect();
-    missing.retain(|name| source_of(definition, name).is_none());
+    missing.retain(|name| sources_of(definition, name).is_none());
     if !missing.is_empty() {
         return Err(AloneError::Missing {
             step: step.to_owned(),
@@ -114,12 +119,13 @@ pub fn alone(
     let copy = |name: &str| definition.step_named(name).map(|(_, step)| step.clone());
     let mut flow: Vec<NodeKind> = sources
         .into_iter()
-        .filter_map(copy)
+        .filter_map(|id| definition.step(id).cloned())
         .map(|step| NodeKind::Step(Box::new(step)))
         .collect();
     flow.extend(copy(step).map(|mut step| {
         step.retries = 0;
         step.cache = None;
+        step.cleanup = false;
         for artifact in &mut step.produces {
             artifact.id = Template("${{ run.id }}".to_owned());
         }
@@ -135,13 +141,18 @@ pub fn alone(
     })
 }
 
-/// Returns the step that produces an artifact and reads nothing from the rest of the workflow.
-fn source_of<'a>(definition: &'a Definition, name: &str) -> Option<&'a str> {
+/// Returns the step that produces an artifact and reads nothing from the rest of the workflow. An installer of packages
+/// comes with the step that finds its interpreter.
+fn sources_of(definition: &Definition, name: &str) -> Option<Vec<NodeId>> {
     let (step, output) = name.split_once('.')?;
-    let (_, step) = definition.step_named(step)?;
-    let is_artifact = step.produces.iter().any(|artifact| artifact.name == output);
-    let is_free = || needs(definition, &step.name).is_ok_and(|needs| needs.is_empty());
-    (is_artifact && is_free()).then_some(step.name.as_str())
+    let (id, step) = definition.step_named(step)?;
+    step.produces.iter().find(|it| it.name == output)?;
+    let probe = |need: String| {
+        let (id, step) = definition.step_named(need.split_once('.')?.0)?;
+        (step.name.starts_with(PYTHON_VERSION) && references(step).is_empty()).then_some(id)
+    };
+    let needs = needs(definition, &step.name).ok()?.into_iter();
+    needs.map(probe).chain([Some(id)]).collect()
 }
 
 /// Returns the loop variables. The outputs of a step are the fields of one variable.

@@ -22,6 +22,8 @@ pub struct Compiled {
     pub definition: Definition,
     /// Files that the steps need, sorted. Paths are relative to the folder of the workflow file.
     pub files: Vec<PathBuf>,
+    /// Those of them that are in an argument `files`. A step may read them as data, even if they are Python modules.
+    pub listed: Vec<PathBuf>,
     pub warnings: Vec<Warning>,
 }
 
@@ -104,6 +106,7 @@ fn compile_here(
     Ok(Compiled {
         definition: lowered.definition,
         files: session.bundle.borrow().iter().cloned().collect(),
+        listed: session.listed.borrow().iter().cloned().collect(),
         warnings,
     })
 }

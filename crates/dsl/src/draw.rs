@@ -167,9 +167,14 @@ impl Canvas {
                 body,
                 until,
                 max_rounds,
+                carry,
             } => {
+                let carry = carry
+                    .iter()
+                    .map(|it| format!(", {} = {} and then {}", it.name, it.first.0, it.next.0));
+                let carry: String = carry.collect();
                 self.lines.push(Line::Text(format!(
-                    "{lead}repeat until {}, at most {max_rounds} rounds",
+                    "{lead}repeat until {}, at most {max_rounds} rounds{carry}",
                     until.0
                 )));
                 self.children(definition, *body, &below);
@@ -187,7 +192,8 @@ impl Canvas {
         let outputs = (!made.is_empty()).then(|| format!("→ {}", made.join(", ")));
         let regions =
             (!step.regions.is_empty()).then(|| format!("in {}", step.regions.join(", else ")));
-        let note: Vec<String> = outputs.into_iter().chain(regions).collect();
+        let cleanup = step.cleanup.then(|| "cleanup".to_owned());
+        let note: Vec<String> = [outputs, regions, cleanup].into_iter().flatten().collect();
         self.lines.push(Line::Step {
             lead,
             name: step.name.clone(),

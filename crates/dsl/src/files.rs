@@ -1,6 +1,7 @@
 //! Reads source files from a folder or from memory, and checks the paths in workflow files.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsString;
 use std::io::{self, Read};
 use std::path::{Component, Path, PathBuf};
 
@@ -10,12 +11,27 @@ pub trait Files: Sync {
     fn size(&self, path: &Path) -> io::Result<u64>;
     /// Fails if the file is larger than `limit` bytes.
     fn bytes(&self, path: &Path, limit: u64) -> io::Result<Vec<u8>>;
-    /// Fails if the file is larger than `limit` bytes or not UTF-8.
+    /// Fails if the file is larger than `limit` bytes, or neither UTF-8 nor UTF-16 with a byte order mark.
     fn read(&self, path: &Path, limit: u64) -> io::Result<String> {
-        String::from_utf8(self.bytes(path, limit)?)
-            .map_err(|_| io::Error::new(io::ErrorKind::InvalidData, "it is not UTF-8 text"))
+        decode(&self.bytes(path, limit)?)
+            .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "it is not UTF-8 text"))
     }
     fn exists(&self, path: &Path) -> bool;
+    /// Returns the names in a folder. `None`: the path is not a folder.
+    fn list(&self, path: &Path) -> Option<Vec<OsString>>;
+}
+
+/// Returns a text without its byte order mark. Editors and PowerShell on Windows write one.
+pub(crate) fn decode(bytes: &[u8]) -> Option<String> {
+    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
+        let units: Vec<u16> = bytes.as_chunks().0.iter().copied().map(unit).collect();
+        String::from_utf16(&units).ok()
+    };
+    match bytes {
+        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
+        [0xef, 0xbb, 0xbf, rest @ ..] | rest => String::from_utf8(rest.to_vec()).ok(),
+    }
 }
 
 /// A folder on disk. Symbolic links that point outside of it are refused.
@@ -88,6 +104,11 @@ impl Files for Folder {
     fn exists(&self, path: &Path) -> bool {
         self.locate(path).is_ok_and(|full| full.is_file())
     }
+
+    fn list(&self, path: &Path) -> Option<Vec<OsString>> {
+        let entries = self.locate(path).ok()?.read_dir().ok()?;
+        Some(entries.flatten().map(|entry| entry.file_name()).collect())
+    }
 }
 
 /// Files in memory, for tests and generated workflows.
@@ -132,6 +153,12 @@ impl Files for Memory {
 
     fn exists(&self, path: &Path) -> bool {
         self.files.contains_key(path)
+    }
+
+    fn list(&self, path: &Path) -> Option<Vec<OsString>> {
+        let name = |file: &PathBuf| Some(file.strip_prefix(path).ok()?.iter().next()?.to_owned());
+        let names: BTreeSet<OsString> = self.files.keys().filter_map(name).collect();
+        (!names.is_empty()).then(|| names.into_iter().collect())
     }
 }
 

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use meson_core::definition::{Automation, Items, Join, Replication};
+use meson_core::definition::{Automation, Carried, Items, Join, Replication};
 use meson_core::owner::Owner;
 use meson_core::units::Duration;
 use starlark::codemap::FileSpan;
@@ -51,6 +51,7 @@ pub(crate) enum FlowKind {
         body: Child,
         until: String,
         max_rounds: u32,
+        carry: Vec<Carried>,
         site: CallSite,
     },
 }

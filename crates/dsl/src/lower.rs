@@ -75,11 +75,11 @@ pub(crate) fn lower(
     let mut root = order(session, workflow)?;
     let mut steps = Vec::new();
     collect_steps(&root, &mut steps);
-    let installers = installers(&steps);
-    if !installers.is_empty() {
-        root.flow = Flow::after(installers, &root.flow);
-        steps.clear();
-        collect_steps(&root, &mut steps);
+    let mut first = installers(&steps);
+    while !first.is_empty() {
+        root.flow = Flow::after(first.clone(), &root.flow);
+        steps.splice(..0, first.clone());
+        first = installers(&first);
     }
     lowering.declare(&steps);
     let root = lowering.visit(&root, None);
@@ -337,12 +337,22 @@ impl Lowering<'_, '_> {
                 body,
                 until,
                 max_rounds,
+                carry,
                 site,
             } => {
                 let id = self.push(parent, NodeKind::Sequence(Vec::new()));
+                let mut carry = carry.clone();
+                for carried in &mut carry {
+                    carried.first = self.expression(&carried.first.0, site, "carry");
+                }
                 self.scope.enter_repeat();
+                self.scope.enter_loop(carry.iter().map(|it| &it.name));
                 let body = self.visit(body, Some(id));
                 let until = self.expression(until, site, "until");
+                for carried in &mut carry {
+                    carried.next = self.expression(&carried.next.0, site, "carry");
+                }
+                self.scope.leave_loop(carry.len());
                 self.scope.leave_repeat();
                 self.set(
                     id,
@@ -350,6 +360,7 @@ impl Lowering<'_, '_> {
                         body,
                         until,
                         max_rounds: *max_rounds,
+                        carry,
                     },
                 );
                 id

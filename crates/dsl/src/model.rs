@@ -30,7 +30,7 @@ pub(crate) struct StepDef {
 pub(crate) struct Extras {
     /// The files that a step with `cache = True` names. `None`: its result is not reused.
     pub(crate) cached: Option<BTreeSet<PathBuf>>,
-    /// The step that installs its packages. It runs before the flow.
+    /// The step that installs its packages, or for such a step the one that finds the interpreter. It runs before the flow.
     pub(crate) environment: Option<Arc<StepDef>>,
 }
 

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::Path;
 use std::sync::Arc;
 
-use meson_core::definition::{Items, Join};
+use meson_core::definition::{Carried, Items, Join};
 use meson_core::expression::{Expression, Reference};
 
 use crate::arrange::{Order, Tree};
@@ -41,7 +41,7 @@ struct Block {
 enum Repeated {
     No,
     ForEach(Vec<String>),
-    Repeat,
+    Repeat(Vec<String>),
 }
 
 /// A step, or a flow function with its blocks.
@@ -179,7 +179,12 @@ impl Ordering<'_, '_> {
                 self.read(own_reads(&flow.kind), block, Some(item), None, site);
                 vec![self.block(body, around, Repeated::by(&flow.kind))]
             }
-            FlowKind::Repeat { body, site, .. } => {
+            FlowKind::Repeat {
+                body, site, carry, ..
+            } => {
+                let names = carry.iter().map(|it| it.name.clone());
+                self.loop_variables.extend(names);
+                self.read(first_reads(&flow.kind), block, Some(item), None, site);
                 let body = self.block(body, around, Repeated::by(&flow.kind));
                 self.read(own_reads(&flow.kind), body, None, None, site);
                 vec![body]
@@ -519,7 +524,9 @@ impl Repeated {
             FlowKind::ForEach { over, .. } => {
                 Self::ForEach(over.iter().map(|(name, _)| name.clone()).collect())
             }
-            FlowKind::Repeat { .. } => Self::Repeat,
+            FlowKind::Repeat { carry, .. } => {
+                Self::Repeat(carry.iter().map(|it| it.name.clone()).collect())
+            }
             _ => Self::No,
         }
     }
@@ -529,7 +536,10 @@ impl Repeated {
         match self {
             Self::No => false,
             Self::ForEach(names) => names.contains(&reference.root),
-            Self::Repeat => reference.root == "round" && reference.path.is_empty(),
+            Self::Repeat(names) => {
+                names.contains(&reference.root)
+                    || (reference.root == "round" && reference.path.is_empty())
+            }
         }
     }
 }
@@ -552,7 +562,10 @@ fn own_reads(kind: &FlowKind) -> Vec<Reference> {
     let read = |text: &str| Expression(text.to_owned()).references().unwrap_or_default();
     match kind {
         FlowKind::When { cond, .. } => read(cond),
-        FlowKind::Repeat { until, .. } => read(until),
+        FlowKind::Repeat { until, carry, .. } => {
+            let texts = carry.iter().map(|it| &it.next.0).chain([until]);
+            texts.flat_map(|text| read(text)).collect()
+        }
         FlowKind::ForEach { over, .. } => over
             .iter()
             .flat_map(|(_, items)| match items {
@@ -564,9 +577,19 @@ fn own_reads(kind: &FlowKind) -> Vec<Reference> {
     }
 }
 
+/// Returns what a `repeat` reads before its first round.
+fn first_reads(kind: &FlowKind) -> Vec<Reference> {
+    let FlowKind::Repeat { carry, .. } = kind else {
+        return Vec::new();
+    };
+    let read = |carried: &Carried| carried.first.references().unwrap_or_default();
+    carry.iter().flat_map(read).collect()
+}
+
 /// Adds what all expressions of a flow read, except for the variables of its own loops.
 fn all_reads(child: &Child, found: &mut Vec<Reference>) {
     found.extend(own_reads(&child.flow.kind));
+    found.extend(first_reads(&child.flow.kind));
     match &child.flow.kind {
         FlowKind::Empty => {}
         FlowKind::Step(step) => found.extend(step.step.references()),

@@ -37,7 +37,9 @@ pub(crate) struct Session<'a> {
     pub(crate) bundle: RefCell<BTreeSet<PathBuf>>,
     /// Files that were added since the last step was created. They belong to the next one.
     pub(crate) named: RefCell<BTreeSet<PathBuf>>,
-    /// Steps that install the packages of other steps, by the id of their artifact.
+    /// The files in the arguments `files`.
+    pub(crate) listed: RefCell<BTreeSet<PathBuf>>,
+    /// Steps that prepare the packages of other steps, by a digest of what they do.
     pub(crate) environments: RefCell<BTreeMap<String, Arc<StepDef>>>,
     pub(crate) steps: RefCell<Vec<Arc<StepDef>>>,
     /// The loops and conditions that are not inside of others.
@@ -66,6 +68,7 @@ impl<'a> Session<'a> {
             open: RefCell::default(),
             bundle: RefCell::default(),
             named: RefCell::default(),
+            listed: RefCell::default(),
             environments: RefCell::default(),
             steps: RefCell::default(),
             flows: RefCell::default(),

@@ -6,7 +6,7 @@ macro_rules! with_common {
         &[
             $($own,)* "name", "title", "env", "inputs", "outputs", "produces", "resources", "where", "prefer",
             "preemptible", "spread", "gang", "retries", "timeout", "unreachable", "deadline", "region", "pool",
-            "owner", "files", "kind", "limits", "cache", "requirements", "lock",
+            "owner", "files", "kind", "limits", "cache", "requirements", "lock", "cleanup",
         ]
     };
 }
@@ -48,7 +48,7 @@ pub(crate) const ON_SIGNAL: &[&str] = &["name"];
 pub(crate) const ON_ARTIFACT: &[&str] = &["name", "owner"];
 pub(crate) const FOR_EACH: &[&str] = &["over", "do", "max_parallel", "max_failures"];
 pub(crate) const WHEN: &[&str] = &["cond", "then", "otherwise"];
-pub(crate) const REPEAT: &[&str] = &["do", "until", "max_rounds"];
+pub(crate) const REPEAT: &[&str] = &["do", "until", "max_rounds", "carry"];
 
 /// Arguments that can be given by position come first.
 const SIGNATURES: [(&str, &[&str]); 30] = [

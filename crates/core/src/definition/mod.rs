@@ -182,7 +182,19 @@ pub enum NodeKind {
         until: Expression,
         /// The loop fails if the condition is still false after this many rounds.
         max_rounds: u32,
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        carry: Vec<Carried>,
     },
+}
+
+/// A variable that a `repeat` passes from round to round.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct Carried {
+    pub name: String,
+    /// The value in the first round. Evaluated before the loop.
+    pub first: Expression,
+    /// The value in the following round. Evaluated after the body, without the variables of this loop.
+    pub next: Expression,
 }
 
 /// When a parallel node succeeds.
@@ -252,6 +264,10 @@ pub struct Step {
     /// use a retry. Only such steps use revocable resources.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub preemptible: bool,
+    /// Whether the step also runs if the earlier nodes of its sequence fail or are cancelled. Its own failure does not
+    /// fail the sequence.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub cleanup: bool,
     /// How to distribute the iterations of the step, if there is a choice.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub spread: Option<Spread>,
@@ -296,6 +312,20 @@ impl Step {
         }
     }
 
+    fn needs(&self) -> ClusterVersion {
+        let of_kind = match &self.kind {
+            _ if self.cleanup => ClusterVersion::V3,
+            StepKind::Workflow { .. } if !self.outputs.is_empty() => ClusterVersion::V3,
+            StepKind::Workflow { definition, .. } => definition.needs(),
+            StepKind::Signal { .. } | StepKind::Approval { .. } => ClusterVersion::V2,
+            _ => ClusterVersion::V1,
+        };
+        match self.limits.is_empty() {
+            true => of_kind,
+            false => of_kind.max(ClusterVersion::V2),
+        }
+    }
+
     /// Creates a step with default settings.
     #[must_use]
     pub fn new(name: impl Into<String>, kind: StepKind) -> Self {
@@ -315,6 +345,7 @@ impl Step {
             require: None,
             prefer: None,
             preemptible: false,
+            cleanup: false,
             spread: None,
             gang: Gang::default(),
             limits: BTreeMap::new(),
@@ -431,7 +462,7 @@ pub enum StepKind {
         /// `--conf` options.
         conf: BTreeMap<String, Template>,
     },
-    /// A run of another workflow. The definition contains that workflow.
+    /// A run of another workflow. The definition contains that workflow. The outputs are those of its last step.
     Workflow {
         #[schema(no_recursion)]
         definition: Box<Definition>,
@@ -455,6 +486,8 @@ pub enum StepKind {
 
 /// The input with the packages of a Python step. The executor adds them to the environment of the step.
 pub const PYTHON_ENVIRONMENT: &str = "python_environment";
+/// The step that reports the interpreter for these packages. For further packages, a number follows.
+pub const PYTHON_VERSION: &str = "python_version";
 /// The variable with the values of a signal.
 pub const SIGNAL: &str = "signal";
 /// The outputs of an approval: the answer, the name of the token, a note, and the time.
@@ -480,6 +513,15 @@ impl NodeKind {
             Self::When {
                 then, otherwise, ..
             } => std::iter::once(*then).chain(*otherwise).collect(),
+        }
+    }
+
+    /// Returns the variables that a loop defines for its body.
+    pub fn variables(&self) -> Vec<&str> {
+        match self {
+            Self::ForEach { over, .. } => over.iter().map(|(name, _)| name.as_str()).collect(),
+            Self::Repeat { carry, .. } => carry.iter().map(|it| it.name.as_str()).collect(),
+            _ => Vec::new(),
         }
     }
 
@@ -513,6 +555,21 @@ impl Definition {
             })
     }
 
+    /// Returns the step with which each successful run ends, apart from cleanup steps. `None`: the flow ends with a loop, a
+    /// condition or parallel branches.
+    pub fn last_step(&self) -> Option<(NodeId, &Step)> {
+        let mut node = self.root;
+        while let NodeKind::Sequence(children) = &self.nodes.get(node.0 as usize)?.kind {
+            let last = children.iter().rfind(|child| !self.is_cleanup(**child));
+            node = *last.filter(|last| **last > node)?;
+        }
+        Some((node, self.step(node)?))
+    }
+
+    pub fn is_cleanup(&self, id: NodeId) -> bool {
+        self.step(id).is_some_and(|step| step.cleanup)
+    }
+
     /// Returns whether a step of this workflow, or of a workflow inside it, takes slots of a limit.
     pub fn uses_limits(&self) -> bool {
         self.steps().any(|(_, step)| {
@@ -534,21 +591,18 @@ impl Definition {
             })
     }
 
-    /// Returns the cluster version that runs of this definition need. Release 0.1 cannot read steps that
-    /// wait and loops over pairs, and would start steps without their limits.
+    /// Returns the cluster version that runs of this definition need. Earlier releases cannot read these nodes, or would
+    /// ignore a part of them.
     #[must_use]
     pub fn needs(&self) -> ClusterVersion {
-        let is_zip = |node: &Node| matches!(node.kind, NodeKind::ForEach { zip: true, .. });
-        if self.nodes.iter().any(is_zip) {
-            return ClusterVersion::V2;
-        }
-        let needs = |(_, step): (_, &Step)| match &step.kind {
-            StepKind::Signal { .. } | StepKind::Approval { .. } => ClusterVersion::V2,
-            _ if !step.limits.is_empty() => ClusterVersion::V2,
-            StepKind::Workflow { definition, .. } => definition.needs(),
+        let needs = |node: &Node| match &node.kind {
+            NodeKind::Step(step) => step.needs(),
+            NodeKind::ForEach { zip: true, .. } => ClusterVersion::V2,
+            NodeKind::Repeat { carry, .. } if !carry.is_empty() => ClusterVersion::V3,
             _ => ClusterVersion::V1,
         };
-        self.steps().map(needs).max().unwrap_or(ClusterVersion::V1)
+        let all = self.nodes.iter().map(needs);
+        all.max().unwrap_or(ClusterVersion::V1)
     }
 }
 

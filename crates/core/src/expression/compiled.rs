@@ -4,7 +4,7 @@ use cel::common::ast::{EntryExpr, Expr, IdedExpr, LiteralValue, operators};
 use serde_json::Value;
 
 use super::error::{EvalError, ExpressionError};
-use super::{eval, instrument, scan};
+use super::{data, eval, instrument, long, scan};
 
 /// A parsed expression, for repeated evaluation.
 #[derive(Debug, Clone)]
@@ -57,7 +57,10 @@ impl Compiled {
 
     /// Evaluates the expression. `context` is an object with the variables.
     pub fn evaluate(&self, context: &Value) -> Result<Value, EvalError> {
-        eval::evaluate(self, context)
+        match data::evaluate(&self.expr, context) {
+            Some(value) => Ok(value),
+            None => eval::evaluate(self, &long::opened(context, &self.references)),
+        }
     }
 
     /// Evaluates a condition. A result that is not a bool is an error.
@@ -72,7 +75,7 @@ impl Compiled {
     pub fn list(&self, context: &Value) -> Result<Vec<Value>, EvalError> {
         match self.evaluate(context)? {
             Value::Array(items) => Ok(items),
-            other => Err(self.wrong_type(&other, "a list")),
+            other => long::items(&other).ok_or_else(|| self.wrong_type(&other, "a list")),
         }
     }
 
@@ -83,7 +86,7 @@ impl Compiled {
             Value::Number(_) => "a number",
             Value::String(_) => "a string",
             Value::Array(_) => "a list",
-            Value::Object(_) => "a map",
+            Value::Object(_) => long::describe(value).unwrap_or("a map"),
         };
         EvalError::WrongType {
             expression: self.source.to_string(),

@@ -2,6 +2,7 @@
 //! result back to JSON.
 
 use std::any::Any;
+use std::cell::LazyCell;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};
@@ -15,7 +16,7 @@ use cel::{Context, Env, ExecutionError};
 use serde_json::{Map, Number, Value};
 
 use super::error::EvalError;
-use super::{Compiled, instrument, limits};
+use super::{Compiled, instrument, limits, long};
 
 /// Marks the error for an evaluation without fuel among the errors of CEL.
 const EXHAUSTED: &str = "@exhausted";
@@ -121,7 +122,7 @@ fn evaluate_with(
         }
         other => EvalError::Failed {
             expression: expression(),
-            reason: cut(&reason(&other)),
+            reason: cut(&reason(&other)) + long::hint(context),
         },
     })?;
     // `||` and `&&` ignore an error on one side, so the fuel is checked again here.
@@ -132,7 +133,8 @@ fn evaluate_with(
         });
     }
     let mut bytes_left = limits::RESULT_BYTES;
-    to_json(result.as_ref(), &mut bytes_left).map_err(|error| match error {
+    let origin = LazyCell::new(|| Origin::of(context));
+    to_json(result.as_ref(), &mut bytes_left, &|| &*origin).map_err(|error| match error {
         ConversionError::TooLarge => EvalError::TooLarge {
             expression: expression(),
         },
@@ -377,6 +379,9 @@ fn to_cel<'v>(value: &'v Value) -> Box<dyn Val + 'v> {
         Value::Array(items) => {
             Box::new(CelList::from(items.iter().map(to_cel).collect::<Vec<_>>()))
         }
+        Value::Object(_) if let Some(number) = special_float(value) => {
+            Box::new(CelDouble::from(number))
+        }
         Value::Object(fields) => {
             let fields: HashMap<CelMapKey<'v>, Box<dyn Val + 'v>> = fields
                 .iter()
@@ -387,12 +392,57 @@ fn to_cel<'v>(value: &'v Value) -> Box<dyn Val + 'v> {
     }
 }
 
+/// The only key of an object that stands for `nan`, `inf` or `-inf`, which JSON does not have.
+const FLOAT: &str = "$float";
+
+fn special_float(value: &Value) -> Option<f64> {
+    let fields = value.as_object().filter(|fields| fields.len() == 1)?;
+    let number: f64 = fields.get(FLOAT)?.as_str()?.parse().ok()?;
+    (!number.is_finite()).then_some(number)
+}
+
+/// What CEL's values do not keep of the context.
+#[derive(Default)]
+struct Origin {
+    /// The position of each key in its object, by the address of its text. Maps of CEL have no order, but they borrow
+    /// their keys.
+    positions: HashMap<*const u8, usize>,
+    has_special_floats: bool,
+}
+
+impl Origin {
+    fn of(context: &Value) -> Self {
+        let (mut origin, mut left) = (Self::default(), vec![context]);
+        while let Some(value) = left.pop() {
+            origin.has_special_floats |= special_float(value).is_some();
+            left.extend(value.as_array().into_iter().flatten());
+            for (position, (key, field)) in value.as_object().into_iter().flatten().enumerate() {
+                origin.positions.insert(key.as_ptr(), position);
+                left.push(field);
+            }
+        }
+        origin
+    }
+
+    /// Returns `None` for a key that the expression has created.
+    fn position(&self, key: &CelMapKey<'_>) -> Option<usize> {
+        let CelMapKey::String(text) = key else {
+            return None;
+        };
+        self.positions.get(&text.as_borrowed()?.as_ptr()).copied()
+    }
+}
+
 enum ConversionError {
     TooLarge,
     NotJson(&'static str),
 }
 
-fn to_json(value: &dyn Val, bytes_left: &mut usize) -> Result<Value, ConversionError> {
+fn to_json<'o>(
+    value: &dyn Val,
+    bytes_left: &mut usize,
+    origin: &dyn Fn() -> &'o Origin,
+) -> Result<Value, ConversionError> {
     let mut take = |bytes: usize| {
         *bytes_left = bytes_left
             .checked_sub(bytes)
@@ -410,37 +460,42 @@ fn to_json(value: &dyn Val, bytes_left: &mut usize) -> Result<Value, ConversionE
     } else if let Some(uint) = value.downcast_ref::<CelUInt>() {
         Ok(Value::Number((*uint.inner()).into()))
     } else if let Some(double) = value.downcast_ref::<CelDouble>() {
-        let number = Number::from_f64(*double.inner());
-        number.map(Value::Number).ok_or(ConversionError::NotJson(
-            "the result is not a finite number",
-        ))
+        match Number::from_f64(*double.inner()) {
+            Some(number) => Ok(Value::Number(number)),
+            None if origin().has_special_floats => {
+                Ok(serde_json::json!({ FLOAT: double.inner().to_string().to_lowercase() }))
+            }
+            None => Err(ConversionError::NotJson(
+                "the result is not a finite number",
+            )),
+        }
     } else if value.downcast_ref::<CelNull>().is_some() {
         Ok(Value::Null)
     } else if let Some(list) = value.downcast_ref::<CelList>() {
         list.inner()
             .iter()
-            .map(|item| to_json(item.as_ref(), bytes_left))
+            .map(|item| to_json(item.as_ref(), bytes_left, origin))
             .collect::<Result<_, _>>()
             .map(Value::Array)
     } else if let Some(map) = value.downcast_ref::<CelMap>() {
-        let mut entries: Vec<(String, &dyn Val)> = map
+        let mut entries: Vec<(_, &dyn Val)> = map
             .inner()
             .iter()
-            .map(|(key, value)| (key_text(key), value.as_ref()))
+            .map(|(key, value)| ((origin().position(key), key_text(key)), value.as_ref()))
             .collect();
         entries.sort_by(|a, b| a.0.cmp(&b.0));
         let mut fields = Map::new();
-        for (key, value) in entries {
+        for ((_, key), value) in entries {
             *bytes_left = bytes_left
                 .checked_sub(key.len())
                 .ok_or(ConversionError::TooLarge)?;
-            fields.insert(key, to_json(value, bytes_left)?);
+            fields.insert(key, to_json(value, bytes_left, origin)?);
         }
         Ok(Value::Object(fields))
     } else if let Some(optional) = value.downcast_ref::<CelOptional>() {
         optional
             .option()
-            .map_or(Ok(Value::Null), |value| to_json(value, bytes_left))
+            .map_or(Ok(Value::Null), |value| to_json(value, bytes_left, origin))
     } else {
         Err(ConversionError::NotJson("the result is not a JSON value"))
     }

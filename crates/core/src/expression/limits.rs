@@ -22,6 +22,9 @@ pub const BRACKET_DEPTH: usize = 6;
 /// Maximum size of the result of an expression or template, in bytes of JSON (estimated).
 pub const RESULT_BYTES: usize = 1 << 20;
 
+/// The same for an expression that only passes values on, like `fit.result`.
+pub const PASSED_BYTES: usize = 4 << 20;
+
 /// Maximum number of steps of one evaluation. A step is one node of the expression, one scalar or
 /// 64 bytes of text.
 pub const FUEL: u64 = 1_000_000;

@@ -3,7 +3,7 @@
 //! ```text
 //!   source ──► scan: limits ──► CEL parser ──► instrument: cost, number types ──► Compiled
 //!                                  └──► references: which variables and fields it reads
-//!   Compiled + JSON context ──► eval ──► JSON
+//!   Compiled + JSON context ──► data, if it only selects and combines values; otherwise eval ──► JSON
 //! ```
 //!
 //! The cost of an evaluation is limited by a number of steps, not by time. Each iteration of a
@@ -15,11 +15,13 @@
 
 mod agent_tests;
 mod compiled;
+mod data;
 mod error;
 mod eval;
 mod filter;
 mod instrument;
 pub mod limits;
+pub mod long;
 mod scan;
 mod shell;
 mod template;
@@ -67,7 +69,7 @@ pub struct Template(pub String);
 /// A reference to a blob in the artifact store. In outputs it is `{"$artifact": {…}}`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ArtifactRef {
-    /// The name of the file that a step gets, without folders.
+    /// The name of the file that a step gets, without folders. For a part of a [long value](long), a pointer follows.
     pub name: String,
     /// `sha256:` and 64 hexadecimal digits.
     pub digest: String,
@@ -84,7 +86,7 @@ impl ArtifactRef {
     /// Reads a reference from an output value. `None`: the value is not an artifact.
     pub fn from_value(value: &Value) -> Option<Self> {
         let object = value.as_object().filter(|o| o.len() == 1)?;
-        serde_json::from_value(object.get(Self::KEY)?.clone()).ok()
+        Self::deserialize(object.get(Self::KEY)?).ok()
     }
 
     pub fn to_value(&self) -> Value {

@@ -87,7 +87,9 @@ pub fn effects(plan: &Plan, records: &dyn Records, events: &[RunEvent]) -> Vec<E
             RunEvent::TodoSet { .. } | RunEvent::TodoDone { .. } | RunEvent::Retried { .. } => {
                 left_over = true
             }
-            RunEvent::Resumed { .. } => {
+            // A cancellation ends a pause, which may have held cleanup steps.
+            RunEvent::CancelRequested { .. } if !plan.has_cleanups() => {}
+            RunEvent::Resumed { .. } | RunEvent::CancelRequested { .. } => {
                 left_over = true;
                 for_each_live(records, |instance, record| {
                     if record.phase == StepPhase::BackOff {

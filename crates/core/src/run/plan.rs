@@ -18,6 +18,7 @@ pub struct Plan {
     steps: HashMap<String, NodeId>,
     expressions: HashMap<String, Compiled>,
     templates: HashMap<String, CompiledTemplate>,
+    has_cleanups: bool,
 }
 
 /// The position of a node in the tree, and values derived from it.
@@ -58,6 +59,7 @@ impl Plan {
                 .collect(),
             expressions: HashMap::new(),
             templates: HashMap::new(),
+            has_cleanups: definition.steps().any(|(_, step)| step.cleanup),
             definition: Arc::clone(&definition),
         };
         let unreadable = |error: &dyn std::fmt::Display| {
@@ -129,6 +131,14 @@ impl Plan {
         } else {
             std::slice::from_ref(home)
         }
+    }
+
+    pub(super) fn has_cleanups(&self) -> bool {
+        self.has_cleanups
+    }
+
+    pub(super) fn is_cleanup(&self, node: NodeId) -> bool {
+        self.definition.is_cleanup(node)
     }
 
     pub fn step_named(&self, name: &str) -> Option<NodeId> {
@@ -252,7 +262,10 @@ impl Plan {
 fn expressions(node: &Node) -> Vec<&Expression> {
     match &node.kind {
         NodeKind::When { cond, .. } => vec![cond],
-        NodeKind::Repeat { until, .. } => vec![until],
+        NodeKind::Repeat { until, carry, .. } => {
+            let carried = carry.iter().flat_map(|it| [&it.first, &it.next]);
+            carried.chain([until]).collect()
+        }
         NodeKind::ForEach { over, .. } => over
             .iter()
             .filter_map(|(_, items)| match items {

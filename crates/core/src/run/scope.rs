@@ -12,7 +12,7 @@ use super::plan::Plan;
 use super::record::{GroupProgress, ItemsList, Record, RunHeader, StepState};
 use super::records::Records;
 use super::state::{State, header};
-use crate::definition::{Items, NodeKind, Step};
+use crate::definition::{Carried, Items, NodeKind, Step};
 use crate::expression::{EvalError, Reference};
 use crate::ids::{Instance, IterPath, NodeId};
 
@@ -308,11 +308,44 @@ impl<'a> Scope<'a> {
                 };
                 return item(&self.state, &instance, over, variable, index).map(Some);
             }
+            if let NodeKind::Repeat { carry, body, .. } = self.state.plan.kind(*around)
+                && let Some(carried) = carry.iter().find(|carried| carried.name == name)
+            {
+                return self.carried(carried, level, *around, *body).map(Some);
+            }
         }
         Ok(None)
     }
 
-    /// Returns all loop variables in scope, with their values.
+    /// Returns the value of a variable of the `repeat` at this level.
+    fn carried(
+        &self,
+        carried: &Carried,
+        level: usize,
+        repeat: NodeId,
+        body: NodeId,
+    ) -> Result<Value, EvalError> {
+        let State { plan, records, .. } = self.state;
+        let path = self.at.path.prefix(level);
+        let round = self.at.path.0.get(level).copied().unwrap_or(0);
+        let (expression, at, state) = match round.checked_sub(1) {
+            None => {
+                let at = Instance { node: repeat, path };
+                (&carried.first, at, State::new(plan, records))
+            }
+            Some(previous) => {
+                let path = path.child(previous);
+                let at = Instance { node: body, path };
+                let state = State::after_round(plan, records, &at);
+                (&carried.next, at, state)
+            }
+        };
+        let compiled = plan.expression(expression)?;
+        let scope = Scope { state, at: &at };
+        scope.evaluate(compiled.references(), |context| compiled.evaluate(context))
+    }
+
+    /// Returns the variables of all enclosing `for_each`, with their values.
     pub(super) fn items(&self) -> Result<Vec<(String, Value)>, EvalError> {
         let mut items = Vec::new();
         for (level, around) in self.state.plan.loops(self.at.node).iter().enumerate() {
@@ -353,7 +386,7 @@ pub(super) fn depth(plan: &Plan, node: NodeId, reference: &Reference) -> usize {
             Some(root).filter(|_| !is_round(reference))
         }
     };
-    // The only other variable is the round of a `repeat`.
+    // The only other variables are those of a `repeat`.
     named
         .and_then(|name| plan.step_named(name))
         .map_or(around.len(), |step| common_loops(plan, step, node))

@@ -132,6 +132,27 @@ impl<'a> State<'a> {
         }
     }
 
+    /// Returns the state in which a round of a `repeat` has ended. A later retry invalidates the records of all rounds, but
+    /// does not repeat the earlier ones.
+    pub(super) fn after_round(plan: &'a Plan, records: &'a dyn Records, body: &Instance) -> Self {
+        let state = Self::new(plan, records);
+        match state.is_current(body) {
+            true => state,
+            false => Self {
+                resets: None,
+                partial_retries: None,
+                ..state
+            },
+        }
+    }
+
+    /// Returns whether the instance was entered since the last retry.
+    pub(super) fn is_current(&self, instance: &Instance) -> bool {
+        let step = step_record(self.records, instance);
+        step.is_some_and(|step| step.generation == self.generation)
+            || self.current_group(instance).is_some()
+    }
+
     pub(super) fn generation(&self) -> u32 {
         self.generation
     }
@@ -256,9 +277,13 @@ impl<'a> State<'a> {
         status(self.records).is_some_and(|status| status.state == RunState::Running)
     }
 
-    /// Returns whether the result of the instance is still needed: the run is not ending, and all
-    /// enclosing nodes are active.
+    /// Returns whether the instance should run: the flow waits for it, or it is a cleanup step.
     pub(super) fn is_needed(&self, instance: &Instance) -> bool {
+        (self.plan.is_cleanup(instance.node) && self.is_running()) || self.is_awaited(instance)
+    }
+
+    /// Returns whether the flow waits for the instance: the run is not ending, and all enclosing nodes are active.
+    pub(super) fn is_awaited(&self, instance: &Instance) -> bool {
         if status(self.records).is_none_or(|status| status.is_ending()) {
             return false;
         }

@@ -53,6 +53,7 @@ pub(super) fn check(problems: &mut Problems<'_>, level: usize) {
         steps::check(problems, id, step, level);
     }
     for (id, node) in (0u32..).map(NodeId).zip(&definition.nodes) {
+        variables(problems, id, &names);
         match &node.kind {
             NodeKind::ForEach {
                 over,
@@ -61,7 +62,7 @@ pub(super) fn check(problems: &mut Problems<'_>, level: usize) {
                 max_failures,
                 ..
             } => {
-                for_each(problems, id, over, *zip, &names);
+                for_each(problems, over, *zip);
                 if *max_parallel == Some(0) {
                     let message = "max_parallel is 0, so nothing would run";
                     let remedy = "use 1 or more, or leave it out";
@@ -121,37 +122,43 @@ fn params(problems: &mut Problems<'_>) {
     }
 }
 
-fn for_each(
-    problems: &mut Problems<'_>,
-    id: NodeId,
-    over: &[(String, Items)],
-    zip: bool,
-    steps: &BTreeSet<&str>,
-) {
-    if over.is_empty() {
-        let message = "the for_each has no loop variable";
-        let remedy = "write over = {\"name\": list}";
-        problems.add(None, "over", "empty", message, remedy);
-    }
-    let outer = references::loop_variables(problems.definition, id);
-    let mut total = 1u64;
-    let mut lengths = BTreeSet::new();
-    for (index, (variable, items)) in over.iter().enumerate() {
-        let field = format!("over.{variable}");
+/// Checks the names of the variables of a loop.
+fn variables(problems: &mut Problems<'_>, id: NodeId, steps: &BTreeSet<&str>) {
+    let kind = &problems.definition.node(id).kind;
+    let argument = match kind {
+        NodeKind::ForEach { .. } => "over",
+        NodeKind::Repeat { .. } => "carry",
+        _ => return,
+    };
+    let mut taken = references::loop_variables(problems.definition, id);
+    for variable in kind.variables() {
+        let field = format!("{argument}.{variable}");
         variable_name(problems, None, &field, "variable", variable);
         if variable.contains('-') {
             let message = format!("expressions would read {variable:?} as a subtraction");
             problems.add(None, &field, "bad_name", message, "use `_`");
         }
-        if steps.contains(variable.as_str()) {
+        if steps.contains(variable) {
             let message = format!("{variable:?} is the name of a loop variable and a step");
             problems.duplicate_name(None, &field, message);
         }
-        let mut earlier = over[..index].iter().map(|(name, _)| name.as_str());
-        if outer.contains(&variable.as_str()) || earlier.any(|name| name == variable) {
+        if taken.contains(&variable) {
             let message = format!("{variable:?} is a variable of two nested loops");
             problems.duplicate_name(None, &field, message);
         }
+        taken.push(variable);
+    }
+}
+
+fn for_each(problems: &mut Problems<'_>, over: &[(String, Items)], zip: bool) {
+    if over.is_empty() {
+        let message = "the for_each has no loop variable";
+        let remedy = "write over = {\"name\": list}";
+        problems.add(None, "over", "empty", message, remedy);
+    }
+    let mut total = 1u64;
+    let mut lengths = BTreeSet::new();
+    for (_, items) in over {
         if let Items::Literal(values) = items {
             total = total.saturating_mul(values.len() as u64);
             lengths.insert(values.len() as u64);

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::Problems;
-use crate::definition::{Command, Definition, Items, NodeKind, SIGNAL, Step, StepKind};
+use crate::definition::{Carried, Command, Definition, Items, NodeKind, SIGNAL, Step, StepKind};
 use crate::expression::{BUILT_IN, Expression, ExpressionError, Reference};
 use crate::ids::NodeId;
 use crate::suggest::hint;
@@ -57,8 +57,9 @@ pub(super) fn check(problems: &mut Problems<'_>) {
             NodeKind::When { cond, .. } => {
                 checker.expression(EvaluatedAt::Before(id), "cond", cond)
             }
-            NodeKind::Repeat { until, .. } => {
-                checker.expression(EvaluatedAt::After(id), "until", until)
+            NodeKind::Repeat { until, carry, .. } => {
+                checker.expression(EvaluatedAt::After(id), "until", until);
+                checker.carry(id, carry);
             }
             NodeKind::Sequence(_) | NodeKind::Parallel { .. } => {}
         }
@@ -119,6 +120,37 @@ impl<'a> Checker<'_, 'a> {
 
     fn expression(&mut self, at: EvaluatedAt, field: &str, expression: &Expression) {
         self.references(at, None, field, expression.references());
+    }
+
+    fn carry(&mut self, id: NodeId, carry: &[Carried]) {
+        let around = self.path_to(id).into_iter();
+        let outer: Vec<&str> = around
+            .map(|node| &self.definition.node(node).kind)
+            .filter(|kind| matches!(kind, NodeKind::Repeat { .. }))
+            .flat_map(NodeKind::variables)
+            .collect();
+        for Carried { name, first, next } in carry {
+            let field = format!("carry.{name}");
+            self.expression(EvaluatedAt::Before(id), &field, first);
+            self.expression(EvaluatedAt::After(id), &field, next);
+            // Otherwise, a value would depend on all earlier rounds.
+            let mut used = next.references().unwrap_or_default().into_iter();
+            if let Some(own) = used.find(|it| carry.iter().any(|own| own.name == it.root)) {
+                let message = format!("the next value of {name} uses {}", own.root);
+                let remedy = "pass it through a step, and use the output of that step";
+                self.problems
+                    .add(None, &field, "contradiction", message, remedy);
+            }
+            // Otherwise, each level of nested loops could double the work.
+            for expression in [first, next] {
+                let used = expression.references().unwrap_or_default();
+                if used.iter().filter(|it| outer.contains(&&*it.root)).count() > 1 {
+                    let message = format!("{name} uses several values that outer loops carry");
+                    let remedy = "combine them in a step";
+                    self.problems.add(None, &field, "too_many", message, remedy);
+                }
+            }
+        }
     }
 
     fn unreadable(&mut self, step: Option<NodeId>, field: &str, error: &ExpressionError) {
@@ -222,7 +254,11 @@ impl<'a> Checker<'_, 'a> {
 
     fn variables(&self, at: EvaluatedAt) -> Vec<&'a str> {
         let (EvaluatedAt::Before(node) | EvaluatedAt::After(node)) = at;
-        loop_variables(self.definition, node)
+        let mut names = loop_variables(self.definition, node);
+        if at == EvaluatedAt::After(node) {
+            names.extend(self.definition.node(node).kind.variables());
+        }
+        names
     }
 
     /// Returns whether the expression is inside a `repeat`, where `round` is defined.
@@ -332,9 +368,7 @@ pub(super) fn loop_variables(definition: &Definition, node: NodeId) -> Vec<&str>
     let mut names = Vec::new();
     let mut above = definition.node(node).parent;
     while let Some(node) = above.map(|above| definition.node(above)) {
-        if let NodeKind::ForEach { over, .. } = &node.kind {
-            names.extend(over.iter().map(|(name, _)| name.as_str()));
-        }
+        names.extend(node.kind.variables());
         above = node.parent;
     }
     names

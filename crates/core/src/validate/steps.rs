@@ -7,7 +7,9 @@ use super::{
     Problems, validate_nested,
 };
 use crate::definition::MAX_SLOTS;
-use crate::definition::{APPROVAL_OUTPUTS, Command, Definition, ProducedArtifact, Step, StepKind};
+use crate::definition::{
+    APPROVAL_OUTPUTS, Command, Definition, NodeKind, ProducedArtifact, Step, StepKind,
+};
 use crate::expression::Template;
 use crate::ids::{MAX_NAME_BYTES, NodeId};
 use crate::suggest::hint;
@@ -28,6 +30,7 @@ pub(super) fn check<'a>(problems: &mut Problems<'a>, id: NodeId, step: &'a Step,
     checker.gang();
     checker.limits();
     checker.reuse();
+    checker.cleanup();
     if step.kind.has_task() {
         checker.resources();
     }
@@ -241,6 +244,17 @@ impl Checker<'_, '_> {
         }
     }
 
+    fn cleanup(&mut self) {
+        let definition = self.problems.definition;
+        let parent = definition.node(self.id).parent;
+        let follows = |parent: NodeId| matches!(&definition.node(parent).kind, NodeKind::Sequence(all) if all.first() != Some(&self.id));
+        if self.step.cleanup && !parent.is_some_and(follows) {
+            let message = "a cleanup step must directly follow other steps";
+            let remedy = "put it behind them in a sequence, outside of their parallel branches, loops and conditions";
+            self.add("cleanup", "contradiction", message, remedy);
+        }
+    }
+
     fn kind(&mut self, level: usize) {
         let step = self.step;
         let blank = |template: &Template| template.0.trim().is_empty();
@@ -264,9 +278,12 @@ impl Checker<'_, '_> {
                 self.add("app", "empty", "the application is missing", "");
             }
             StepKind::Workflow { definition, params } => {
-                if writes {
-                    let message = "a workflow step has no outputs";
-                    let remedy = "pass results as artifacts";
+                let last = definition.last_step().map(|(_, last)| last);
+                let has = |name: &String| last.is_some_and(|it| it.outputs.contains(name));
+                if !step.produces.is_empty() || !step.outputs.iter().all(has) {
+                    let message =
+                        "a workflow step has only the outputs of its workflow's last step";
+                    let remedy = "end that workflow with a single step that has these `outputs`";
                     self.add("outputs", "impossible_output", message, remedy);
                 }
                 let given = params.keys().map(String::as_str).collect();

@@ -103,6 +103,10 @@ impl Flow {
         self
     }
 
+    pub(crate) fn cleanup(self) -> Self {
+        self.with(|step| step.cleanup = true)
+    }
+
     pub(crate) fn retries(self, retries: u32) -> Self {
         self.with(|step| step.retries = retries)
     }
@@ -228,6 +232,7 @@ fn lower(flow: Flow, parent: Option<NodeId>, nodes: &mut Vec<Node>) -> NodeId {
             body: below(*body),
             until: Expression(until),
             max_rounds,
+            carry: Vec::new(),
         },
     };
     nodes[id.0 as usize].kind = kind;

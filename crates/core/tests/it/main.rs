@@ -11,13 +11,16 @@
 
 mod alone;
 mod automation;
+mod carry;
 mod chance;
+mod cleanup;
 mod control;
 mod expressions;
 mod flow;
 mod flows;
 mod gates;
 mod limits;
+mod long;
 mod outputs;
 mod partial;
 mod pausing;

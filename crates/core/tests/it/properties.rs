@@ -27,6 +27,8 @@ enum Shape {
     },
     Noop,
     Sequence(Vec<Shape>),
+    /// A flow with a cleanup step behind it.
+    Cleaned(Box<Shape>),
     Parallel(bool, Vec<Shape>),
     ForEach {
         lists: Vec<Option<usize>>,
@@ -49,6 +51,7 @@ fn shapes() -> impl Strategy<Value = Shape> {
         let several = prop::collection::vec(inner.clone(), 1..4);
         prop_oneof![
             3 => several.clone().prop_map(Shape::Sequence),
+            1 => inner.clone().prop_map(|work| Shape::Cleaned(Box::new(work))),
             2 => (any::<bool>(), several).prop_map(|(any, flows)| Shape::Parallel(any, flows)),
             2 => (
                 prop::collection::vec(prop::option::of(0usize..5), 1..3),
@@ -115,6 +118,11 @@ impl Namer {
             }
             Shape::Sequence(flows) => {
                 Flow::Sequence(flows.iter().map(|flow| self.finish(flow, before)).collect())
+            }
+            Shape::Cleaned(work) => {
+                let work = self.finish(work, before);
+                self.steps += 1;
+                Flow::Sequence(vec![work, step(&format!("s{}", self.steps)).cleanup()])
             }
             Shape::Parallel(any, flows) => {
                 let outer = before.clone();

@@ -1,4 +1,4 @@
-//! The arguments that every step function takes, and the files of the bundle.
+//! The arguments that every step function takes.
 
 use std::sync::OnceLock;
 
@@ -11,6 +11,7 @@ use meson_core::units::Duration;
 use starlark::eval::Evaluator;
 use starlark::values::ValueLike as _;
 
+use super::bundle::bundle_file;
 use super::environments::environment;
 use super::gang::gang;
 use super::limits::limits;
@@ -19,58 +20,11 @@ use super::secrets;
 use super::site;
 use crate::arguments::{Arguments, list, strip_braces};
 use crate::fault::{Fault, Focus};
-use crate::files;
 use crate::model::{Extras, StepDef};
 use crate::names::check_name;
-use crate::scripts;
 use crate::session::context;
 use crate::suggest;
 use crate::values::{ArtifactValue, StepValue, describe};
-
-/// Adds the file `path` to the bundle, with the modules that it imports from its folder, and returns its path there. `argument` is the one that named the file.
-pub(super) fn bundle_file(
-    eval: &Evaluator<'_, '_, '_>,
-    path: &str,
-    argument: &str,
-) -> Result<String, Fault> {
-    let context = context(eval)?;
-    if path.contains("${{") {
-        return Err(Fault::new("value", format!("`{argument}` must be a path without `${{{{ }}}}`, because Meson copies the file when you submit the workflow"))
-            .help("choose between scripts with when(...), or pass the choice to one script in args")
-            .arg(argument));
-    }
-    let full = files::resolve(context.folder(), path).map_err(|problem| {
-        let (message, help) = problem.explain();
-        Fault::new("path", message).help(help).arg(argument)
-    })?;
-    if !context.session.files.exists(&full) {
-        let folder = context.folder();
-        let place = if folder.as_os_str().is_empty() {
-            "the workflow's folder".to_owned()
-        } else {
-            format!("{}/", folder.display())
-        };
-        return Err(Fault::new(
-            "missing-file",
-            format!("cannot find the file `{path}` in {place}"),
-        )
-        .help("create the file, or correct the path; it is relative to the workflow file")
-        .arg(argument));
-    }
-    let text = full
-        .iter()
-        .map(|part| part.to_string_lossy())
-        .collect::<Vec<_>>()
-        .join("/");
-    let is_python = full.extension().is_some_and(|end| end == "py");
-    let files = match is_python {
-        true => scripts::local_modules(context.session.files, &full),
-        false => [full].into(),
-    };
-    context.session.named.borrow_mut().extend(files.clone());
-    context.session.bundle.borrow_mut().extend(files);
-    Ok(text)
-}
 
 /// Creates a step from the common arguments.
 pub(super) fn step(
@@ -156,6 +110,7 @@ pub(super) fn step(
         require,
         prefer,
         preemptible: args.boolean("preemptible")?,
+        cleanup: args.boolean("cleanup")?,
         spread,
         gang,
         limits,

@@ -2,12 +2,15 @@
 //!
 //! For each distinct file, the compiler adds a step that installs the packages before the flow. Its artifact is an input
 //! of the steps that use the packages. The id of the artifact is derived from everything that decides its content, so
-//! that all workflows of an owner install the packages only once.
+//! that all workflows of an owner install the packages only once. This includes the interpreter, which an earlier step
+//! reports. `mesonctl` adds the local packages.
 
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
-use meson_core::definition::{Command, PYTHON_ENVIRONMENT, ProducedArtifact, Step, StepKind};
+use meson_core::definition::{
+    Command, PYTHON_ENVIRONMENT, PYTHON_VERSION, ProducedArtifact, Step, StepKind,
+};
 use meson_core::expression::Template;
 use meson_core::resources::{MilliCpus, Resources};
 use meson_core::sizing::Auto;
@@ -16,10 +19,11 @@ use serde_json::json;
 use sha2::{Digest, Sha256};
 use starlark::eval::Evaluator;
 
-use super::common::bundle_file;
+use super::bundle::bundle_file;
 use super::site;
 use crate::arguments::Arguments;
 use crate::fault::Fault;
+use crate::files::decode;
 use crate::model::{Extras, StepDef};
 use crate::session::context;
 
@@ -27,6 +31,8 @@ use crate::session::context;
 const PROGRAM: &str = include_str!("../../../../sdk/python/src/meson/environment.py");
 /// The artifact with the packages. The program uses the name.
 const ARTIFACT: &str = "environment";
+/// The output with the interpreter of the agents.
+const VERSION: &str = "version";
 const MAX_FILE_BYTES: u64 = 16 << 20;
 /// Files of requirements that include each other.
 const MAX_FILES: usize = 100;
@@ -75,33 +81,38 @@ pub(super) fn environment(
     let session = context(eval)?.session;
     // The step itself does not read these files.
     session.named.take();
-    let places = (&step.require, &step.regions, &step.pool, &step.owner);
-    let places = json!(places);
+    let places = json!((&step.require, &step.regions, &step.pool, &step.owner));
     let all = format!("{PROGRAM}\n{argument} {file}\n{places}\n{content}");
-    let digest = hex::encode(Sha256::digest(all));
-    let id = format!("python-{}", &digest[..32]);
+    let id = format!("python-{}", &hex::encode(Sha256::digest(all))[..32]);
     let mut environments = session.environments.borrow_mut();
-    let number = environments.len() + 1;
-    let installer = environments.entry(id.clone()).or_insert_with(|| {
-        let name = match number {
-            1 => PYTHON_ENVIRONMENT.to_owned(),
-            more => format!("{PYTHON_ENVIRONMENT}_{more}"),
+    if !environments.contains_key(&id) {
+        let suffix = match environments.len() / 2 {
+            0 => String::new(),
+            earlier => format!("_{}", earlier + 1),
         };
-        Arc::new(StepDef {
-            id: session.next_id(),
-            step: installer(argument, &file, id, step),
-            site: site(eval),
-            name: OnceLock::from(name),
-            extras: Extras::default(),
-        })
-    });
-    let name = installer
-        .name
-        .get()
-        .map_or(PYTHON_ENVIRONMENT, String::as_str);
+        let define = |name: &str, step: Step, before: Option<Arc<StepDef>>| {
+            Arc::new(StepDef {
+                id: session.next_id(),
+                step,
+                site: site(eval),
+                name: OnceLock::from(format!("{name}{suffix}")),
+                extras: Extras {
+                    environment: before,
+                    cached: None,
+                },
+            })
+        };
+        let probe = define(PYTHON_VERSION, probe(&file, step), None);
+        let full_id = format!("{id}-${{{{ {PYTHON_VERSION}{suffix}.{VERSION} }}}}");
+        let installer = installer(argument, &file, full_id, step);
+        let installer = define(PYTHON_ENVIRONMENT, installer, Some(Arc::clone(&probe)));
+        environments.extend([(format!("{id}-probe"), probe), (id.clone(), installer)]);
+    }
+    let installer = Arc::clone(&environments[&id]);
+    let name = installer.name().unwrap_or(PYTHON_ENVIRONMENT);
     let reference = Template(format!("${{{{ {name}.{ARTIFACT} }}}}"));
     step.inputs.insert(PYTHON_ENVIRONMENT.to_owned(), reference);
-    Ok(Some(Arc::clone(installer)))
+    Ok(Some(installer))
 }
 
 /// Returns the path of the file in the bundle, and everything that it installs.
@@ -113,11 +124,13 @@ fn read(
     let files = context(eval)?.session.files;
     let text = |path: &str| -> Result<(String, String), Fault> {
         let file = bundle_file(eval, path, argument)?;
-        let text = files.read(Path::new(&file), MAX_FILE_BYTES);
-        let text = text.map_err(|error| {
+        let bytes = files.bytes(Path::new(&file), MAX_FILE_BYTES);
+        let bytes = bytes.map_err(|error| {
             Fault::new("unreadable-file", format!("cannot read {file}: {error}")).arg(argument)
         })?;
-        Ok((file, text))
+        // pip also accepts other encodings. This text only has to differ if the bytes do.
+        let latin = || bytes.iter().copied().map(char::from).collect();
+        Ok((file, decode(&bytes).unwrap_or_else(latin)))
     };
     let beside = |path: &str, other: &str| {
         let folder = Path::new(path).parent().unwrap_or(Path::new(""));
@@ -158,13 +171,38 @@ fn included(path: &str, text: &str, beside: impl Fn(&str, &str) -> String) -> Ve
     text.lines().filter_map(other).collect()
 }
 
-/// Returns the step that installs the packages, on an agent where `user` may run too.
-fn installer(argument: &str, file: &str, id: String, user: &Step) -> Step {
-    let argv = ["python3", "-I", "-c", PROGRAM, argument, file];
+/// Returns a step that runs [`PROGRAM`], on an agent where `user` may run too.
+fn helper(action: &str, file: &str, user: &Step) -> Step {
+    let argv = ["python3", "-I", "-c", PROGRAM, action, file];
     let argv = argv.map(Template::literal).into();
     Step {
-        title: format!("Python packages of {file}"),
         function: "python".to_owned(),
+        require: user.require.clone(),
+        regions: user.regions.clone(),
+        pool: user.pool.clone(),
+        owner: user.owner.clone(),
+        // uv repeats failed downloads itself.
+        retries: 1,
+        ..Step::new("", StepKind::Command(Command::Argv(argv)))
+    }
+}
+
+/// Returns the step that finds the interpreter for the packages.
+fn probe(file: &str, user: &Step) -> Step {
+    Step {
+        title: format!("Python version for {file}"),
+        outputs: vec![VERSION.to_owned()],
+        resources: Resources {
+            stated: true,
+            ..Resources::DEFAULT
+        },
+        ..helper(VERSION, file, user)
+    }
+}
+
+fn installer(argument: &str, file: &str, id: String, user: &Step) -> Step {
+    Step {
+        title: format!("Python packages of {file}"),
         produces: vec![ProducedArtifact {
             name: ARTIFACT.to_owned(),
             id: Template(id),
@@ -180,13 +218,7 @@ fn installer(argument: &str, file: &str, id: String, user: &Step) -> Step {
             max_mem: Bytes::from_mib(8_192),
             max_cpus: None,
         }),
-        require: user.require.clone(),
-        regions: user.regions.clone(),
-        pool: user.pool.clone(),
-        owner: user.owner.clone(),
-        // uv repeats failed downloads itself.
-        retries: 1,
-        ..Step::new("", StepKind::Command(Command::Argv(argv)))
+        ..helper(argument, file, user)
     }
 }
 

@@ -1,6 +1,6 @@
 //! The flow functions: `sequence`, `parallel`, `for_each` with `zip`, `when` and `repeat`.
 
-use meson_core::definition::{Items, Join};
+use meson_core::definition::{Carried, Items, Join};
 use meson_core::expression::Expression;
 use starlark::codemap::FileSpan;
 use starlark::collections::SmallMap;
@@ -81,6 +81,38 @@ fn condition<'v>(args: &Arguments<'v>, name: &str) -> Result<String, Fault> {
             ))
             .arg(name)
         })
+}
+
+/// Reads `carry`: the first and the next value of each variable.
+fn carry(args: &Arguments<'_>) -> Result<Vec<Carried>, Fault> {
+    let Some(value) = args.take("carry") else {
+        return Ok(Vec::new());
+    };
+    let expression = |value: Value<'_>| match (reference(value), value.unpack_str()) {
+        (Some(reference), _) => Some(reference),
+        (None, Some(text)) if strip_braces(text) != text.trim() => {
+            Some(strip_braces(text).to_owned())
+        }
+        (None, _) => json(value).map(|json| json.to_string()),
+    };
+    let read = |(name, pair): (String, Value<'_>)| {
+        check_name("variable", &name).map_err(|fault| fault.arg("carry"))?;
+        let pair = list(pair).unwrap_or_default().into_iter().map(expression);
+        match &pair.collect::<Vec<_>>()[..] {
+            [Some(first), Some(next)] => Ok(Carried {
+                name,
+                first: Expression(first.clone()),
+                next: Expression(next.clone()),
+            }),
+            _ => Err(Fault::new(
+                "type",
+                format!("`{name}` needs its first and its next value"),
+            )
+            .help(format!("write carry = {{\"{name}\": (0, advance.state)}}"))
+            .arg("carry")),
+        }
+    };
+    args.dict("carry", value)?.into_iter().map(read).collect()
 }
 
 /// The arguments of a Starlark function.
@@ -445,6 +477,7 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
             body: body.clone(),
             until,
             max_rounds,
+            carry: carry(&args)?,
             site: site(eval),
         };
         Ok(function(kind, &[&body], eval)?)

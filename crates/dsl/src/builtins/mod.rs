@@ -3,6 +3,7 @@
 //!
 //! Each function reads its arguments with [`Arguments`](crate::arguments::Arguments), and returns a value of `values`.
 
+mod bundle;
 mod common;
 mod environments;
 mod flows;

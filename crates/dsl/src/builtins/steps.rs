@@ -12,7 +12,8 @@ use starlark::starlark_module;
 use starlark::values::tuple::UnpackTuple;
 use starlark::values::{Value, ValueLike as _};
 
-use super::common::{bundle_file, step};
+use super::bundle::bundle_file;
+use super::common::step;
 use super::renamed::with_new_names;
 use crate::arguments::Arguments;
 use crate::evaluate;
@@ -248,6 +249,15 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
             .into());
         };
         Ok(bundle_file(eval, path, argument)?)
+    }
+
+    /// Returns a shell program that the Python package uses too.
+    fn _program(#[starlark(require = pos)] name: &str) -> starlark::Result<String> {
+        Ok(match name {
+            "hive" => include_str!("../../../../sdk/python/src/meson/hive.sh"),
+            _ => include_str!("../../../../sdk/python/src/meson/scala.sh"),
+        }
+        .to_owned())
     }
 
     /// Adds the file of `FILE:FUNCTION` to the bundle. Returns the same text with the path in the bundle. `ending` is

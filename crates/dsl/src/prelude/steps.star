@@ -60,12 +60,7 @@ def _expression(value):
     return json.encode(value)
 
 # From version 3.5 on, `scala run` expects the arguments of a script after `--`. Older versions do not.
-_SCALA = """\
-case "$(scala -version 2>&1)" in
-  *"code runner version: "*) script=$1; shift; exec scala run "$script" -- "$@" ;;
-  *) exec scala "$@" ;;
-esac
-"""
+_SCALA = _program("scala")
 
 def scala(script, args = [], main_class = None, version = None, master = None, conf = None, **common):
     """Runs a Scala script with `scala`, or a `.jar` with `spark-submit`."""
@@ -96,30 +91,7 @@ def scala(script, args = [], main_class = None, version = None, master = None, c
 #    empty line as its header.
 #  * Disables Spark's web page, because all queries on an agent would use the same port.
 #  * Puts temporary files of the JVM into the working directory, which is deleted after the attempt.
-_HIVE = """\
-set -eu
-output=$1; kind=$2; query=$3; shift 3
-for name in $(env | sed -n 's/^MESON_PARAM_\\([A-Z0-9_]*\\)=.*/\\1/p'); do
-  eval "value=\\${MESON_PARAM_$name-}"
-  set -- --hivevar "$(printf %s "$name" | tr '[:upper:]' '[:lower:]')=$value" "$@"
-done
-metastore=in-memory
-for folder in "${SPARK_CONF_DIR:-}" "${HIVE_CONF_DIR:-}" "${SPARK_HOME:-}/conf"; do
-  if [ -n "$folder" ] && [ -e "$folder/hive-site.xml" ]; then metastore=hive; fi
-done
-folder=$(mktemp -d ./hive.XXXXXX)
-export SPARK_SUBMIT_OPTS="\"-Djava.io.tmpdir=$PWD/$folder\" ${SPARK_SUBMIT_OPTS-}"
-spark-sql --conf "spark.sql.catalogImplementation=$metastore" \\
-  --conf spark.ui.enabled=false --conf spark.ui.showConsoleProgress=false \\
-  --conf "spark.sql.warehouse.dir=$PWD/$folder/warehouse" \\
-  --hiveconf hive.cli.print.header=true -S "$@" "$kind" "$query" > "$folder/rows"
-if [ -n "$output" ]; then
-  awk 'rows || !/^(Response code)?$/ { rows = 1; print }' "$folder/rows" > "$folder/$output.tsv"
-  printf '%s={"$file": "%s"}\\n' "$output" "$folder/$output.tsv" >> "$MESON_OUTPUT"
-else
-  cat "$folder/rows"
-fi
-"""
+_HIVE = _program("hive")
 
 def hive(query, vars = {}, conf = {}, database = None, outputs = [], **common):
     """Runs a query in Hive SQL with `spark-sql`. `query` is the path of a .sql file, or the query itself."""

@@ -47,7 +47,8 @@ workflow(name = "w", flow = start >> for_each(over = {"x": [1, 2]}, do = a) >> (
     let unused = definition(
         "a = python(script = \"a.py\", requirements = \"requirements.txt\")\nb = noop()\nworkflow(name = \"w\", flow = b)\n",
     );
-    assert!(installers(&unused).is_empty());
+    assert_eq!(unused.steps().count(), 1);
+    assert!(found[1].1.ends_with("-${{ python_version_2.version }}"));
 }
 
 #[test]

@@ -1,20 +1,21 @@
 //! Reads the state of a shard.
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use meson_consensus::{Consistency, LogIndex, NodeId, ReadError, Shard, ShardId, View};
 use meson_core::automation::Entry;
 use meson_core::automation::news::News;
-use meson_core::ids::RunId;
+use meson_core::ids::{self, IterPath, RunId};
 use meson_core::owner::Owner;
 use meson_core::run::{
     MemoryRecords, Plan, Record, RecordKey, Records, RunEvent, RunHeader, RunStatus, Scan,
 };
 use meson_core::sizing::Profile;
 use meson_core::units::{Duration, Timestamp};
+use serde_json::Value;
 
 use super::command::{ArtifactEntry, BundleMeta, Stuck, decode};
 use super::definitions::Definitions;
@@ -103,6 +104,19 @@ impl Reader {
             Some(Record::Status(status)) => Ok(Some(*status)),
             _ => Ok(None),
         }
+    }
+
+    /// Returns the outputs of a step outside of loops.
+    pub(crate) fn outputs(
+        &self,
+        run: &RunId,
+        node: ids::NodeId,
+    ) -> Result<BTreeMap<String, Value>, EngineError> {
+        let key = RecordKey::Outputs((node, IterPath::default()).into());
+        Ok(match self.record(&RunKeys::new(run), &key)? {
+            Some(Record::Outputs(outputs)) => outputs,
+            _ => BTreeMap::new(),
+        })
     }
 
     fn record(&self, keys: &RunKeys, key: &RecordKey) -> Result<Option<Record>, EngineError> {

@@ -1,5 +1,6 @@
 //! Calls that change a run or wait for it.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use meson_actors::{ChildRef, SendError};
@@ -229,6 +230,9 @@ impl RunInfo {
 pub(crate) struct AwaitEnd {
     pub(crate) run: RunId,
     pub(crate) wait: Duration,
+    /// The step whose outputs the reply contains.
+    #[serde(default)]
+    pub(crate) outputs_of: Option<meson_core::ids::NodeId>,
 }
 
 /// The state of a run after [`AwaitEnd`]. The run may still be running.
@@ -239,6 +243,8 @@ pub(crate) struct RunEnd {
     /// Set if the run is stuck.
     #[serde(default)]
     pub(crate) stuck: Option<String>,
+    #[serde(default, with = "meson_core::json")]
+    pub(crate) outputs: BTreeMap<String, serde_json::Value>,
 }
 
 impl ShardCall for AwaitEnd {
@@ -263,6 +269,10 @@ impl ShardCall for AwaitEnd {
                     state: status.state,
                     error: status.error,
                     stuck: reader.stuck(run)?.map(|stuck| stuck.reason),
+                    outputs: match self.outputs_of {
+                        Some(step) => reader.outputs(run, step)?,
+                        None => BTreeMap::new(),
+                    },
                 }
             };
             if end.state != RunState::Running

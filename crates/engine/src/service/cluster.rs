@@ -22,6 +22,7 @@ impl Engine {
     pub fn cluster(&self) -> ClusterView {
         let status = self.node.consensus().status();
         ClusterView {
+            shells: None,
             nodes: self.node_views(),
             version: self.node.peer_table().version().map(|version| version.0),
             next_version: self.next_version().map(|version| version.0),

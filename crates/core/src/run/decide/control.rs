@@ -41,7 +41,9 @@ impl Transition<'_> {
                     } => {
                         return self.kill_below(&instance, reason, spare, after.as_ref(), true);
                     }
-                    Work::Start if !self.state().is_needed(&instance) => {}
+                    Work::Start if !self.state().is_needed(&instance) => {
+                        self.clean_up_after(&instance);
+                    }
                     Work::Start if self.group_record(&instance).is_none() => {
                         self.emit(RunEvent::TodoDone {
                             instance: instance.clone(),
@@ -112,7 +114,7 @@ impl Transition<'_> {
             let spared = self.plan.subtree(spare);
             nodes.retain(|node| !spared.contains(node));
         }
-        nodes.retain(|&node| self.plan.step(node).is_some());
+        nodes.retain(|&node| self.plan.step(node).is_some_and(|step| !step.cleanup));
         nodes.sort_unstable();
         let mut killed = 0;
         let mut last = after.cloned();

@@ -20,7 +20,7 @@ impl Transition<'_> {
         if !state.is_needed(&instance) {
             return;
         }
-        if state.is_done(&instance) {
+        if state.is_done(&instance) && !self.must_clean_up_again(&instance) {
             return self.queue.push_back(Task::Ended(instance, Ok(())));
         }
         let plan = self.plan;
@@ -123,13 +123,17 @@ impl Transition<'_> {
         let plan = self.plan;
         match (plan.kind(parent.node), group.kind) {
             (NodeKind::Sequence(children), _) => {
-                match (end, children.get(plan.position(child.node) + 1)) {
-                    (Err(error), _) => self.end(parent, Err(error)),
-                    (Ok(()), Some(next)) => self.queue.push_back(Task::Enter(Instance {
+                let end = match plan.is_cleanup(child.node) {
+                    true => self.result_before(child),
+                    false => end,
+                };
+                let mut later = children.iter().skip(plan.position(child.node) + 1);
+                match later.find(|next| end.is_ok() || plan.is_cleanup(**next)) {
+                    Some(next) => self.queue.push_back(Task::Enter(Instance {
                         node: *next,
                         path: parent.path,
                     })),
-                    (Ok(()), None) => self.end(parent, Ok(())),
+                    None => self.end(parent, end),
                 }
             }
             (
@@ -179,6 +183,7 @@ impl Transition<'_> {
                     body,
                     until,
                     max_rounds,
+                    ..
                 },
                 GroupProgress::Repeat { round, base },
             ) => {

@@ -12,6 +12,7 @@
 mod abandon;
 mod attempt;
 mod backoff;
+mod cleanup;
 mod control;
 mod flow;
 mod for_each;
@@ -212,6 +213,7 @@ impl Transition<'_> {
             }
         }
         self.run_queue();
+        self.clean_up_idle_loops();
         self.end_run_if_done();
         Ok(())
     }

@@ -69,7 +69,9 @@ impl Transition<'_> {
     /// the step may start.
     pub(super) fn hold_back(&mut self, instance: &Instance) -> bool {
         let is_breakpoint = |status: &RunStatus| {
-            status.paused.is_none() && status.breakpoints.contains(&instance.node)
+            status.paused.is_none()
+                && !status.is_ending()
+                && status.breakpoints.contains(&instance.node)
         };
         if status(&self.records).is_some_and(|status| is_breakpoint(&status)) {
             let name = self.plan.step(instance.node).map_or("", |step| &step.name);
@@ -121,7 +123,7 @@ impl Transition<'_> {
         by: &str,
     ) -> Result<(), Rejected> {
         let is_over = match status.state {
-            RunState::Running => status.is_ending(),
+            RunState::Running => status.is_ending() && !self.plan.is_cleanup(node),
             RunState::Succeeded => true,
             RunState::Failed | RunState::Cancelled => false,
         };

@@ -111,7 +111,7 @@ impl Transition<'_> {
         failure: Option<Failure>,
         outputs: BTreeMap<String, Value>,
     ) {
-        let wanted = self.state().is_needed(instance);
+        let wanted = self.state().is_awaited(instance);
         let end = if state.is_success() {
             Ok(())
         } else {
@@ -126,10 +126,17 @@ impl Transition<'_> {
         });
         if wanted {
             self.queue.push_back(Task::Ended(instance.clone(), end));
+        } else {
+            self.clean_up_after(instance);
         }
     }
 
-    fn cause(&self, instance: &Instance, state: StepState, failure: Option<&Failure>) -> Box<str> {
+    pub(super) fn cause(
+        &self,
+        instance: &Instance,
+        state: StepState,
+        failure: Option<&Failure>,
+    ) -> Box<str> {
         let name = self.plan.step(instance.node).map_or("", |step| &step.name);
         let place = if instance.path.0.is_empty() {
             String::new()
@@ -162,6 +169,7 @@ impl Transition<'_> {
                     at: self.now,
                 };
                 self.emit(event);
+                self.clean_up_after(instance);
             }
             StepPhase::Attempt
                 if !matches!(
@@ -206,7 +214,13 @@ fn shorten(text: &str, bytes: usize) -> Cow<'_, str> {
     };
     let first = truncate(first, bytes / 3);
     let left = bytes - first.len() - OMITTED.len();
-    let mut end = truncate(rest.rsplit('\n').next().unwrap_or(rest), left);
+    let mut end = rest.rsplit('\n').next().unwrap_or(rest);
+    if end.len() > left {
+        // The beginning names the error, and the end its file or its remedy.
+        let half = (left - '…'.len_utf8()) / 2;
+        let last = &end[end.ceil_char_boundary(end.len() - half)..];
+        return format!("{first}{OMITTED}{}…{last}", truncate(end, half)).into();
+    }
     // Adds complete lines before the last one.
     for (start, _) in rest.rmatch_indices('\n') {
         let lines = &rest[start + 1..];
@@ -243,5 +257,7 @@ mod tests {
             "{short}"
         );
         assert!(short.len() <= CAUSE_BYTES);
+        let missing = format!("exit status 1\nOSError: /{long}/settings.yaml");
+        assert!(shorten(&missing, CAUSE_BYTES).ends_with("/settings.yaml"));
     }
 }

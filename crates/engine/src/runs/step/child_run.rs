@@ -3,12 +3,11 @@
 //! The id of the child run is derived from the attempt. So if the actor restarts, it finds the same
 //! run. The attempt itself needs no resources from a broker.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use actix::prelude::*;
 use meson_actors::{ChildSpec, Restart, Scope};
-use meson_core::ids::RunId;
+use meson_core::ids::{NodeId, RunId};
 use meson_core::run::{Failure, FailureClass, Input, LaunchKind, Outcome, RunState};
 use tokio::sync::watch;
 use tracing::warn;
@@ -192,12 +191,13 @@ async fn has_child(seed: &StepSeed) -> bool {
 
 /// Submits the child run, waits for it, and reports its end. Returns false if the end is unknown.
 async fn run_child(seed: &StepSeed) -> bool {
-    let run = loop {
+    let (run, last_step) = loop {
         let Some((run, submission)) = submission(seed).await else {
             return false;
         };
+        let last_step = submission.definition.last_step().map(|(node, _)| node);
         match submit(&seed.node, submission).await {
-            Ok(_) => break run,
+            Ok(_) => break (run, last_step),
             Err(error) if error.is_transient() => {
                 warn!(%run, %error, "cannot submit a child run, trying again");
                 tokio::time::sleep(RETRY).await;
@@ -215,23 +215,28 @@ async fn run_child(seed: &StepSeed) -> bool {
         url: None,
     };
     report(seed, running).await;
-    let outcome = wait_for(seed, &run).await;
+    let outcome = wait_for(seed, &run, last_step).await;
     report_end(seed, outcome).await;
     true
 }
 
 /// Waits until the child run has ended.
-async fn wait_for(seed: &StepSeed, run: &RunId) -> Outcome {
+async fn wait_for(seed: &StepSeed, run: &RunId, last_step: Option<NodeId>) -> Outcome {
+    let details = seed.workflow.send(describe(seed)).await.ok().flatten();
+    let spec = details.and_then(|details| details.spec.ok());
+    let wanted = spec.map(|spec| spec.outputs).unwrap_or_default();
     let key = ShardKey::run(run);
     let call = AwaitEnd {
         run: run.clone(),
         wait: seed.node.timing().long_poll,
+        outputs_of: last_step.filter(|_| !wanted.is_empty()),
     };
     loop {
         let RunEnd {
             state,
             error,
             stuck,
+            mut outputs,
         } = match seed.node.call(&key, call.clone()).await {
             Ok(end) => end,
             Err(error) => {
@@ -252,9 +257,8 @@ async fn wait_for(seed: &StepSeed, run: &RunId) -> Outcome {
                 }
             },
             RunState::Succeeded => {
-                return Outcome::Succeeded {
-                    outputs: BTreeMap::new(),
-                };
+                outputs.retain(|name, _| wanted.contains(name));
+                return Outcome::Succeeded { outputs };
             }
             RunState::Cancelled => return Outcome::Failed(cancelled(run, error)),
             RunState::Failed => {

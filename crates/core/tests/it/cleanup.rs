@@ -1,0 +1,132 @@
+//! Steps that run however the steps before them end.
+
+use meson_core::run::{FailureClass, Input, Outcome, RunState};
+use meson_core::validate::validate;
+use meson_core::version::ClusterVersion;
+
+use crate::flow::{Flow, all, any, each, numbers, seq, step};
+use crate::world::World;
+
+fn rented() -> Flow {
+    seq([
+        step("up"),
+        step("train"),
+        step("down").cleanup(),
+        step("report"),
+    ])
+}
+
+/// Returns a run in which `train` is active.
+fn training() -> World {
+    let mut world = World::begin(rented().define());
+    world.succeed("up");
+    world
+}
+
+fn cancel(world: &mut World) {
+    let reason = "enough".to_owned();
+    world.feed(Input::Cancel { reason });
+}
+
+#[test]
+fn failure_of_a_cleanup_step_does_not_fail_the_run() {
+    assert_eq!(rented().define().needs(), ClusterVersion::V3);
+    let mut world = training();
+    world.succeed("train");
+    world.fail("down", FailureClass::Step);
+    world.succeed("report");
+    assert_eq!(world.state(), RunState::Succeeded);
+}
+
+#[test]
+fn run_fails_with_its_own_error_after_the_cleanup() {
+    let mut world = training();
+    world.fail_with("train", "no rows");
+    assert_eq!(world.live_names(), ["down"]);
+    world.fail_with("down", "no cluster");
+    assert_eq!(world.state(), RunState::Failed);
+    assert_eq!(world.status().error.unwrap(), "step train failed: no rows");
+}
+
+#[test]
+fn retry_cleans_up_again() {
+    let mut world = training();
+    world.fail_with("train", "no rows");
+    world.succeed("down");
+    world.feed(Input::Retry {
+        from: None,
+        after: None,
+    });
+    for name in ["train", "down", "report"] {
+        assert_eq!(world.live_names(), [name]);
+        world.succeed(name);
+        world.check();
+    }
+    assert_eq!(world.state(), RunState::Succeeded);
+}
+
+#[test]
+fn cancelled_run_cleans_up_after_its_steps_have_ended() {
+    let mut world = training();
+    cancel(&mut world);
+    assert_eq!(world.live_names(), ["train"]);
+    world.end("train", Outcome::Killed);
+    assert_eq!(world.live_names(), ["down"]);
+    world.succeed("down");
+    assert_eq!(world.state(), RunState::Cancelled);
+}
+
+#[test]
+fn cancellation_does_not_kill_a_cleanup_step() {
+    let mut world = training();
+    world.succeed("train");
+    cancel(&mut world);
+    assert_eq!(
+        world.step_record(&world.instance("down")).unwrap().kill,
+        None
+    );
+    world.succeed("down");
+    assert_eq!(world.state(), RunState::Cancelled);
+}
+
+#[test]
+fn inner_cleanups_of_started_iterations_run_before_the_outer_one() {
+    let body = seq([step("work"), step("inner").cleanup()]);
+    let flow = seq([
+        each("x", numbers(5), body).at_most(2),
+        step("outer").cleanup(),
+    ]);
+    let mut world = World::begin(flow.define());
+    cancel(&mut world);
+    world.end("work:0", Outcome::Killed);
+    world.succeed("inner:0");
+    assert_eq!(world.live_names(), ["work:1"]);
+    world.end("work:1", Outcome::Killed);
+    world.succeed("inner:1");
+    world.succeed("outer");
+    assert_eq!(world.state(), RunState::Cancelled);
+}
+
+#[test]
+fn branch_that_loses_cleans_up_while_the_run_continues() {
+    let slow = seq([step("slow"), step("inner").cleanup()]);
+    let flow = seq([
+        any([step("fast"), slow]),
+        step("next"),
+        step("outer").cleanup(),
+    ]);
+    let mut world = World::begin(flow.define());
+    world.succeed("fast");
+    world.end("slow", Outcome::Killed);
+    world.succeed("inner");
+    assert_eq!(world.live_names(), ["next"]);
+}
+
+#[test]
+fn cleanup_step_must_follow_other_steps() {
+    let down = || step("down").cleanup();
+    for flow in [down(), seq([down(), step("a")]), all([step("a"), down()])] {
+        let problems = validate(&flow.define()).unwrap_err();
+        assert_eq!(problems[0].field, "cleanup");
+    }
+}
