@@ -1,4 +1,5 @@
 //! Lists the files of `sdk/python/src` and `sdk/r` for `src/library.rs`, so that they become part of `meson-executor`.
+//! `mesonctl` uses this script too.
 
 use std::path::{Path, PathBuf};
 use std::{env, fs, io};
@@ -30,7 +31,7 @@ fn list(folder: &Path, files: &mut Vec<PathBuf>) -> io::Result<()> {
             list(&path, files)?;
         } else if path
             .extension()
-            .is_some_and(|end| end == "py" || end == "R")
+            .is_some_and(|end| end == "py" || end == "R" || end == "sh")
         {
             files.push(path);
         }

@@ -121,8 +121,9 @@ meson_call <- function(target) {
 .meson_read <- function(value) {
   if (!is.list(value)) return(value)
   path <- value[["$file"]]
+  if (identical(names(value), "$float")) return(c(nan = NaN, inf = Inf, "-inf" = -Inf)[[value[[1]]]])
   if (length(value) != 1 || is.null(path)) return(.meson_simple(lapply(value, .meson_read)))
-  if (endsWith(path, ".value.json")) return(.meson_parse(.meson_text(path)))
+  if (endsWith(path, ".value.json")) return(.meson_read(.meson_parse(.meson_text(path))))
   if (endsWith(path, ".table.parquet")) {
     .meson_need_arrow("read ", basename(path))
     return(as.data.frame(arrow::read_parquet(path)))
@@ -197,20 +198,19 @@ meson_call <- function(target) {
     .meson_stop("cannot store `", name, "`: a value of class ", class(value)[1], " is not JSON; write it with saveRDS(), and ",
       "return meson_file(path)")
   }
-  if (is.numeric(value) && any(is.nan(value) | is.infinite(value))) {
-    .meson_stop("cannot store `", name, "`: it contains NaN or an infinite number, which JSON does not have; replace it by NA")
-  }
   text <- if (is.character(value)) .meson_quote(value)
     else if (is.logical(value)) ifelse(value, "true", "false")
     else if (is.numeric(value)) .meson_number(as.numeric(value))
     else .meson_quote(as.character(value))
   text[is.na(value)] <- "null"
+  special <- if (is.double(value) && is.numeric(value)) is.nan(value) | is.infinite(value) else FALSE
+  text[special] <- sprintf('{"$float":"%s"}', tolower(value[special]))
   if (length(text) == 1 && !inherits(value, "AsIs")) text else paste0("[", paste(text, collapse = ","), "]")
 }
 
 .meson_number <- function(value) {
   short <- sprintf("%.15g", value)
-  exact <- is.na(value) | suppressWarnings(as.numeric(short)) == value
+  exact <- !is.finite(value) | suppressWarnings(as.numeric(short)) == value
   ifelse(exact, short, sprintf("%.17g", value))
 }
 

@@ -39,7 +39,7 @@ fn workflow_with_regions_runs_on_one_machine() {
 }
 
 #[test]
-fn second_run_of_recommendations_reuses_the_model() {
+fn recommendations_reuse_the_model_and_agree_in_both_forms() {
     let docker = Command::new("docker")
         .arg("info")
         .stdout(Stdio::null())
@@ -80,6 +80,15 @@ fn second_run_of_recommendations_reuses_the_model() {
             "memoized",
             "{step}: {run:#}"
         );
+    }
+
+    let in_python = dev.submit(&file.with_extension("py"), &[&ratings]);
+    let in_python = dev.ended(&in_python, DEADLINE);
+    assert_eq!(in_python["state"], "succeeded", "{in_python:#}");
+    for output in ["winner", "scores"] {
+        let of = |run| find_step(run, "select").unwrap()["outputs"][output].clone();
+        assert!(!of(&run).is_null());
+        assert_eq!(of(&in_python), of(&run));
     }
 }
 

@@ -106,6 +106,7 @@ mod tests {
 
     fn view(shards: &[(u16, u64, u64)]) -> ClusterView {
         ClusterView {
+            shells: None,
             version: None,
             next_version: None,
             nodes: Vec::new(),

@@ -13,7 +13,9 @@ use crate::options::ApiOptions;
 use crate::runs::empty;
 
 pub(crate) async fn show(state: Data<ApiOptions>) -> HttpResponse {
-    HttpResponse::Ok().json(state.engine.cluster())
+    let mut view = state.engine.cluster();
+    view.shells.clone_from(&state.shells);
+    HttpResponse::Ok().json(view)
 }
 
 #[derive(Deserialize, IntoParams)]

@@ -19,6 +19,8 @@ pub struct ApiOptions {
     pub streams: usize,
     /// All files of the web interface.
     pub interface: &'static [WebFile],
+    /// See [`meson_protocol::shell`]. `None`: steps do not run on the machine of the users.
+    pub shells: Option<String>,
 }
 
 /// A file of the web interface.

@@ -121,6 +121,7 @@ pub(crate) fn table() -> Vec<Endpoint> {
         get("/v1/artifacts/{name}/{id}", VIEWER, FILTERED, "Show an artifact", to(artifacts::show)).query::<whose::OwnerQuery>().returns::<ArtifactView>(),
         get("/v1/artifacts/{name}/{id}/content", VIEWER, FILTERED, "Download an artifact", to(artifacts::content)).query::<whose::OwnerQuery>().returns_media(BYTES),
         get("/v1/files/{digest}", VIEWER, FILTERED, "Download a file that an output of a step refers to", to(artifacts::file)).returns_media(BYTES),
+        streamed(put("/v1/files/{digest}", AUTHOR, FILTERED, "Store a file, or the tar archive of a folder, for a parameter", to(transfers::argument))).query::<transfers::ArgumentQuery>().takes_media(BYTES).returns_nothing(204).also(&[422]),
         get("/v1/pools", VIEWER, NO_OWNER, "List pools with their state", to(pools::list)).lists::<PoolView>(),
         post("/v1/pools/{pool}/release", OPERATOR, NO_OWNER, "Resume launches that the circuit breaker has paused", to(pools::release)).returns::<PoolView>(),
         post("/v1/pools/{pool}/reset", OPERATOR, NO_OWNER, "Kill all tasks of a pool, and register it again with its resource manager", to(pools::reset)).returns::<PoolView>(),

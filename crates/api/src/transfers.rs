@@ -74,6 +74,16 @@ pub(crate) struct OutputQuery {
     bytes: u64,
 }
 
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct ArgumentQuery {
+    /// The size of the file.
+    bytes: u64,
+    /// The owner of the run. Default: the first owner of the token.
+    #[param(value_type = Option<String>)]
+    owner: Option<Owner>,
+}
+
 pub(crate) fn digest(text: &str) -> Result<Digest, Refusal> {
     text.parse()
         .map_err(|error: ParseDigestError| Refusal::bad_request(error.to_string(), ""))
@@ -201,10 +211,39 @@ pub(crate) async fn output(
     body: Payload,
 ) -> Result<HttpResponse, Refusal> {
     let digest = digest(&path.1)?;
-    let _permit = uploads.acquire().await?;
-    let content = Box::pin(chunks(body));
     let store = area(&state, caller, &sight).await?;
-    match store.receive(&digest, query.bytes, content).await {
+    receive(&store, &uploads, &digest, query.bytes, body).await
+}
+
+/// Stores a file that a run will get as a parameter. The retention deletes it if no run uses it.
+pub(crate) async fn argument(
+    state: Data<ApiOptions>,
+    caller: Caller,
+    sight: Sight,
+    uploads: Data<Uploads>,
+    path: Path<String>,
+    query: Query<ArgumentQuery>,
+    body: Payload,
+) -> Result<HttpResponse, Refusal> {
+    let digest = digest(&path)?;
+    let owner = match (&query.owner, &caller) {
+        (Some(owner), _) => caller.check_owner(owner).map(|()| owner.clone())?,
+        (None, Caller::Token(token)) => token.owners.first().cloned().unwrap_or_default(),
+        (None, Caller::Anyone | Caller::Task(_)) => Owner::default(),
+    };
+    let store = state.blobs.in_area(&sight.engine.area_of(&owner).await?);
+    receive(&store, &uploads, &digest, query.bytes, body).await
+}
+
+async fn receive(
+    store: &BlobStore,
+    uploads: &Uploads,
+    digest: &Digest,
+    bytes: u64,
+    body: Payload,
+) -> Result<HttpResponse, Refusal> {
+    let _permit = uploads.acquire().await?;
+    match store.receive(digest, bytes, Box::pin(chunks(body))).await {
         Ok(()) => Ok(HttpResponse::NoContent().finish()),
         Err(error @ (Error::Mismatch { .. } | Error::TooLarge { .. })) => Err(Refusal::new(
             StatusCode::UNPROCESSABLE_ENTITY,
@@ -220,7 +259,7 @@ fn chunks(body: Payload) -> impl Stream<Item = Result<bytes::Bytes, Error>> {
     let interrupted = |why: String| Error::Store {
         action: "receive",
         object: "an artifact".to_owned(),
-        store: "its executor".to_owned(),
+        store: "its sender".to_owned(),
         source: why.into(),
     };
     futures::stream::unfold(Some(body), move |body| async move {

@@ -3,8 +3,9 @@
 //!
 //! * Packing sorts the entries by path and sets times and owners to zero. It keeps the permissions `rwx`, but
 //!   not set-uid and similar bits.
-//! * Symbolic links are stored as links. They must be relative and may contain `..` only at the beginning. No
-//!   entry is written through a link. So the text of a link is enough to decide whether it leads outside.
+//! * Symbolic links are stored as links or as their content, see [`Links`]. Stored links must be relative and may
+//!   contain `..` only at the beginning. No entry is written through a link. So the text of a link is enough to decide
+//!   whether it leads outside.
 //! * Hard links are stored as separate files. Sockets, pipes and devices are refused.
 
 use std::cell::Cell;
@@ -31,8 +32,52 @@ const MAX_HEADER_BYTES: u64 = 64 << 10;
 /// The limit for the number of entries in a bundle.
 const MAX_ENTRIES: usize = 100_000;
 
+/// What packing does with symbolic links.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Links {
+    /// Stores all as links, and refuses those that lead outside.
+    Keep,
+    /// Stores the content of those that lead outside.
+    FollowOutside,
+    /// Stores the content of those that stay inside, and refuses the others.
+    FollowInside,
+}
+
+impl Links {
+    /// Returns the file, the folder or the link that is stored as `entry`.
+    pub(crate) fn metadata(self, root: &Path, entry: &Path) -> Result<fs::Metadata, Error> {
+        let path = root.join(entry);
+        let own = fs::symlink_metadata(&path).map_err(Error::io("read", &path))?;
+        match own.is_symlink() && self.follows(root, entry).unwrap_or(false) {
+            true => fs::metadata(&path).map_err(Error::io("read", &path)),
+            false => Ok(own),
+        }
+    }
+
+    /// Fails for a link without a target.
+    fn follows(self, root: &Path, entry: &Path) -> io::Result<bool> {
+        let (root, above) = (root.canonicalize()?, entry.parent().unwrap_or(entry));
+        let target = root.join(entry).canonicalize()?;
+        for around in above.ancestors() {
+            // The content would contain the link again.
+            if root.join(around).canonicalize()?.starts_with(&target) {
+                return Ok(false);
+            }
+        }
+        Ok(match self {
+            Self::Keep => false,
+            Self::FollowInside => target.starts_with(&root),
+            Self::FollowOutside => {
+                // Behind a followed link, `..` leads to another place than in the archive.
+                root.join(above).canonicalize()? != root.join(above)
+                    || check_link(entry, &fs::read_link(root.join(entry))?).is_err()
+            }
+        })
+    }
+}
+
 /// Returns the relative paths of all files and folders below `root`, in the order of packing.
-pub(crate) fn walk(root: &Path) -> Result<Vec<PathBuf>, Error> {
+pub(crate) fn walk(root: &Path, links: Links) -> Result<Vec<PathBuf>, Error> {
     let mut found = Vec::new();
     let mut folders = vec![PathBuf::new()];
     while let Some(folder) = folders.pop() {
@@ -40,11 +85,8 @@ pub(crate) fn walk(root: &Path) -> Result<Vec<PathBuf>, Error> {
         let entries = fs::read_dir(&path).map_err(Error::io("list", &path))?;
         for entry in entries {
             let entry = entry.map_err(Error::io("list", &path))?;
-            let kind = entry
-                .file_type()
-                .map_err(Error::io("read", &entry.path()))?;
             let relative = folder.join(entry.file_name());
-            if kind.is_dir() {
+            if links.metadata(root, &relative)?.is_dir() {
                 folders.push(relative.clone());
             }
             found.push(relative);
@@ -61,22 +103,32 @@ pub(crate) fn sort(paths: &mut Vec<PathBuf>) {
 }
 
 /// Writes a tar file. The entries must be sorted, and relative to `root`.
-pub(crate) fn pack<W: Write>(root: &Path, entries: &[PathBuf], to: W) -> Result<W, Error> {
+pub(crate) fn pack<W: Write>(
+    root: &Path,
+    entries: &[PathBuf],
+    links: Links,
+    to: W,
+) -> Result<W, Error> {
     let mut tar = Builder::new(to);
     for entry in entries {
-        append(&mut tar, root, entry)?;
+        append(&mut tar, root, entry, links)?;
     }
     tar.into_inner().map_err(Error::io("pack", root))
 }
 
-fn append<W: Write>(tar: &mut Builder<W>, root: &Path, entry: &Path) -> Result<(), Error> {
+fn append<W: Write>(
+    tar: &mut Builder<W>,
+    root: &Path,
+    entry: &Path,
+    links: Links,
+) -> Result<(), Error> {
     let path = root.join(entry);
     let refuse = |problem: String| Error::Unsafe {
         action: "pack",
         entry: entry.display().to_string(),
         problem,
     };
-    let meta = fs::symlink_metadata(&path).map_err(Error::io("read", &path))?;
+    let meta = links.metadata(root, entry)?;
     let mut header = Header::new_gnu();
     header.set_mode(meta.permissions().mode() & MODE_BITS);
     header.set_uid(0);

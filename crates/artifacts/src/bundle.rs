@@ -12,7 +12,7 @@ use bytes::Bytes;
 use flate2::read::GzDecoder;
 use flate2::{Compression, GzBuilder};
 
-use crate::archive;
+use crate::archive::{self, Links};
 use crate::digest::Digest;
 use crate::error::Error;
 use crate::temporary::TemporaryPath;
@@ -23,6 +23,9 @@ pub const MAX_BUNDLE_BYTES: u64 = 16 << 20;
 pub const MAX_UNPACKED_BYTES: u64 = 256 << 20;
 
 const UNPACKED_LIMIT: (u64, &str) = (MAX_UNPACKED_BYTES, "MAX_UNPACKED_BYTES");
+
+/// The target of a link may not be in the bundle.
+const LINKS: Links = Links::FollowInside;
 
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
@@ -49,10 +52,9 @@ pub fn pack(root: &Path, files: &[PathBuf], packing: Packing) -> Result<(Digest,
             problem: format!("{problem}; use paths relative to {}", root.display()),
         })?;
         let path = root.join(&relative);
-        let meta = fs::symlink_metadata(&path).map_err(Error::io("read", &path))?;
-        if meta.is_dir() {
+        if LINKS.metadata(root, &relative)?.is_dir() {
             entries.extend(
-                archive::walk(&path)?
+                archive::walk(&path, LINKS)?
                     .iter()
                     .map(|below| relative.join(below)),
             );
@@ -65,13 +67,13 @@ pub fn pack(root: &Path, files: &[PathBuf], packing: Packing) -> Result<(Digest,
         exceeded: false,
     };
     let packed = match packing {
-        Packing::Plain => archive::pack(root, &entries, limited),
+        Packing::Plain => archive::pack(root, &entries, LINKS, limited),
         Packing::Gzip => {
             // The name and the time of a file would make equal bundles different.
             let gzip = GzBuilder::new()
                 .mtime(0)
                 .write(limited, Compression::default());
-            archive::pack(root, &entries, gzip).and_then(|gzip| {
+            archive::pack(root, &entries, LINKS, gzip).and_then(|gzip| {
                 gzip.finish()
                     .map_err(Error::io("compress the files in", root))
             })

@@ -175,7 +175,7 @@ fn entries(folder: &Path) -> Result<Vec<Entry>, Error> {
     if !root.exists() {
         return Ok(found);
     }
-    for relative in archive::walk(&root)? {
+    for relative in archive::walk(&root, archive::Links::Keep)? {
         let path = root.join(relative);
         // Another process may have deleted it.
         let Ok(meta) = fs::symlink_metadata(&path) else {

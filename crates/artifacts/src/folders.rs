@@ -131,7 +131,7 @@ fn set_modes(root: &Path, folders: u32) -> Result<(), Error> {
             .map_err(Error::io("set the permissions of", path))
     };
     set(root, 0o755)?;
-    for relative in walk(root)? {
+    for relative in walk(root, crate::Links::Keep)? {
         let path = root.join(relative);
         let meta = fs::symlink_metadata(&path).map_err(Error::io("read", &path))?;
         if meta.is_dir() {

@@ -39,6 +39,7 @@ mod store;
 mod temporary;
 mod upload;
 
+pub use archive::Links;
 pub use areas::Located;
 pub use blob::{BlobInfo, BlobKind, BlobRef};
 pub use cache::Cache;

@@ -14,7 +14,7 @@ use futures::{Stream, StreamExt};
 use object_store::{ObjectStoreExt, WriteMultipart};
 use tokio::sync::mpsc;
 
-use crate::archive;
+use crate::archive::{self, Links};
 use crate::backend::Backend;
 use crate::blob::{BlobKind, BlobRef};
 use crate::digest::Digest;
@@ -32,6 +32,7 @@ const PARALLEL_PARTS: usize = 1;
 #[derive(Debug, Clone)]
 pub struct PendingUpload {
     path: PathBuf,
+    links: Links,
     blob: BlobRef,
 }
 
@@ -40,9 +41,9 @@ impl PendingUpload {
     /// content have the same digest on every machine.
     ///
     /// # Errors
-    /// [`Error::Unsafe`] if a directory contains sockets, pipes, devices, or links to a place outside of it;
+    /// [`Error::Unsafe`] if a directory contains sockets, pipes, devices, or links that it cannot store;
     /// [`Error::Io`].
-    pub async fn read(path: &Path) -> Result<Self, Error> {
+    pub async fn read(path: &Path, links: Links) -> Result<Self, Error> {
         let path = path.to_owned();
         blocking("hash a file", move || {
             let meta = std::fs::metadata(&path).map_err(Error::io("read", &path))?;
@@ -52,14 +53,14 @@ impl PendingUpload {
                 BlobKind::File
             };
             let mut hasher = Hasher::new(io::sink());
-            write_content(&path, kind, &mut hasher)?;
+            write_content(&path, kind, links, &mut hasher)?;
             let (digest, bytes) = hasher.finish();
             let blob = BlobRef {
                 digest,
                 bytes,
                 kind,
             };
-            Ok(Self { path, blob })
+            Ok(Self { path, links, blob })
         })
         .await
     }
@@ -82,13 +83,13 @@ impl PendingUpload {
     #[must_use]
     pub fn stream(&self) -> BoxStream<'static, Result<Bytes, Error>> {
         let (sender, blocks) = mpsc::channel(2);
-        let Self { path, blob } = self.clone();
+        let Self { path, links, blob } = self.clone();
         let reading = tokio::task::spawn_blocking(move || {
             let mut writer = BlockWriter {
                 sender,
                 block: BytesMut::with_capacity(BLOCK_BYTES),
             };
-            write_content(&path, blob.kind, &mut writer)?;
+            write_content(&path, blob.kind, links, &mut writer)?;
             writer.send().map_err(Error::io("read", &path))
         });
         let blocks = futures::stream::unfold(blocks, |mut blocks| async move {
@@ -110,7 +111,12 @@ impl PendingUpload {
     }
 }
 
-fn write_content<W: Write>(path: &Path, kind: BlobKind, to: &mut W) -> Result<(), Error> {
+fn write_content<W: Write>(
+    path: &Path,
+    kind: BlobKind,
+    links: Links,
+    to: &mut W,
+) -> Result<(), Error> {
     match kind {
         BlobKind::File => {
             let file = File::open(path).map_err(Error::io("open", path))?;
@@ -118,7 +124,7 @@ fn write_content<W: Write>(path: &Path, kind: BlobKind, to: &mut W) -> Result<()
             io::copy(&mut file, to).map_err(Error::io("read", path))?;
         }
         BlobKind::Directory => {
-            archive::pack(path, &archive::walk(path)?, to)?;
+            archive::pack(path, &archive::walk(path, links)?, links, to)?;
         }
     }
     Ok(())

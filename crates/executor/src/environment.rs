@@ -4,14 +4,13 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use meson_core::expression::ArtifactRef;
 use meson_core::run::LaunchSpec;
 use meson_protocol::report::MAIN;
 use serde_json::{Value, json};
 
 use crate::failure::TaskFailure;
 use crate::layout::Layout;
-use crate::render::{LocalArtifacts, Quoting, render, with_files, with_paths};
+use crate::render::{LocalArtifacts, Quoting, as_file, render, to_text, with_files};
 
 /// Values for variables that are not set in the environment of the executor.
 const DEFAULTS: [(&str, &str); 2] = [
@@ -45,17 +44,17 @@ pub fn inherited(
     env
 }
 
+/// Adds the variables of the user's shell. Programs that only the agent has are still found.
+pub fn add_shell(mut shell: BTreeMap<String, String>, env: &mut BTreeMap<String, String>) {
+    if let (Some(path), Some(of_agent)) = (shell.get_mut("PATH"), env.get("PATH")) {
+        *path = format!("{path}:{of_agent}");
+    }
+    env.extend(shell);
+}
+
 /// Converts a name to a part of a variable's name: `train-set` becomes `TRAIN_SET`.
 pub fn variable(name: &str) -> String {
     name.to_ascii_uppercase().replace('-', "_")
-}
-
-/// Converts a value to text: a string without quotes, an artifact as its path, other values as JSON.
-fn to_text(value: &Value, local: &LocalArtifacts, layout: &Layout) -> Result<String, TaskFailure> {
-    Ok(match with_paths(value, local, layout)? {
-        Value::String(text) => text,
-        other => other.to_string(),
-    })
 }
 
 fn comma_separated(items: impl IntoIterator<Item = impl ToString>) -> String {
@@ -76,7 +75,7 @@ fn values(spec: &LaunchSpec) -> impl Iterator<Item = (String, &Value)> {
 }
 
 fn fits(name: &str, text: &str) -> bool {
-    name.len() + text.len() + 2 <= LONGEST_VARIABLE
+    name.len() + text.len() + 2 <= LONGEST_VARIABLE && !text.contains('\0')
 }
 
 /// Returns the parameters and loop variables that are too long for an environment variable. Each is written to a
@@ -152,6 +151,8 @@ pub fn for_step(
         ("MESON_PROGRESS", path_for_step(&layout.progress())),
         ("MESON_REPORT", path_for_step(&layout.report().join(MAIN))),
         ("MESON_SANDBOX", path_for_step(layout.root())),
+        // Otherwise, Python keeps printed lines until its buffer is full, and loses them when it is killed.
+        ("PYTHONUNBUFFERED", "1".to_owned()),
     ]
     .map(|(name, value)| (name.to_owned(), value))
     .into();
@@ -183,7 +184,7 @@ pub fn for_step(
         }
     }
     for (name, value) in &spec.inputs {
-        let path = match ArtifactRef::from_value(value) {
+        let path = match as_file(value) {
             Some(artifact) => path_for_step(local.path(&artifact)?),
             None => path_for_step(&layout.inputs().join(input_file(name))),
         };

@@ -61,6 +61,17 @@ impl TaskFailure {
         self
     }
 
+    /// Adds a last line, which `mesonctl` shows as the reason.
+    pub fn ending_with(mut self, line: &str) -> Self {
+        let room = Failure::MAX_MESSAGE_BYTES.saturating_sub(line.len() + 1);
+        truncate(&mut self.0.message, room);
+        Self::new(
+            self.0.class,
+            format!("{}\n{line}", self.0.message),
+            self.0.retryable,
+        )
+    }
+
     /// Sets whether another attempt may succeed.
     pub fn retryable(mut self, retryable: bool) -> Self {
         self.0.retryable = retryable;
@@ -116,6 +127,10 @@ pub fn from_exit(exit: Exit, stderr: &str) -> Option<TaskFailure> {
             (format!("killed by signal {name}{hint}"), true)
         }
     };
+    let stderr = match exit {
+        Exit::Code(1) => until_exception(stderr),
+        _ => stderr,
+    };
     let tail = last_lines(stderr, TAIL_BYTES);
     let message = if tail.is_empty() {
         reason
@@ -123,6 +138,28 @@ pub fn from_exit(exit: Exit, stderr: &str) -> Option<TaskFailure> {
         format!("{reason}\n{tail}")
     };
     Some(TaskFailure::step(message).retryable(retryable))
+}
+
+/// Removes the lines after the exception that has ended a Python script, such as those of `atexit`. An exception that
+/// the script has caught and printed in a function does not begin in `<module>`.
+fn until_exception(stderr: &str) -> &str {
+    const START: &str = "Traceback (most recent call last):\n";
+    let is_uncaught = |start: &usize| {
+        let first_call = stderr[*start..].lines().next();
+        first_call.is_some_and(|line| line.ends_with("in <module>"))
+    };
+    let mut starts = stderr.rmatch_indices(START).map(|(at, _)| at + START.len());
+    let Some(start) = starts.find(is_uncaught) else {
+        return stderr;
+    };
+    let mut lines = stderr[start..].split_inclusive('\n');
+    let calls = lines.clone().take_while(|line| line.starts_with(' '));
+    let exception = lines.find(|line| !line.starts_with(' '));
+    // A message can have several lines. Its first one has the type, and ends with a colon if it only introduces them.
+    match exception.filter(|line| !line.trim_end().ends_with(':')) {
+        Some(line) => &stderr[..start + calls.map(str::len).sum::<usize>() + line.len()],
+        None => stderr,
+    }
 }
 
 /// Returns whether an interpreter did not find its script. It then exits with 1 or 2.
@@ -166,6 +203,21 @@ pub fn truncate(text: &mut String, limit: usize) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn reason_of_a_script_is_its_exception() {
+        let reason = |stderr: &str| {
+            let message = from_exit(Exit::Code(1), stderr).unwrap().0.message;
+            message.lines().last().unwrap().to_owned()
+        };
+        let stderr = "Traceback (most recent call last):\n  File \"a.py\", line 1, in <module>\n    fit()\n\
+                      ValueError: no rows\ntracker: synced\n";
+        assert_eq!(reason(stderr), "ValueError: no rows");
+        assert_eq!(
+            reason(&stderr.replace("<module>", "fit")),
+            "tracker: synced"
+        );
+    }
 
     #[test]
     fn a_missing_command_or_script_is_not_retried() {

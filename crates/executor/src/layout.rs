@@ -17,6 +17,7 @@
 
 use std::path::{Path, PathBuf};
 
+use meson_artifacts::Links;
 use meson_core::run::{LaunchKind, LaunchSpec};
 
 /// The path of the attempt's folder in a container.
@@ -115,6 +116,14 @@ impl Layout {
             Ok(inside) => Some(self.root.join(inside)),
             Err(_) if self.step_root == self.root => Some(path.to_owned()),
             Err(_) => None,
+        }
+    }
+
+    /// Returns what to do with links in the results. A link of a container must not reach other files of the agent.
+    pub fn links(&self) -> Links {
+        match self.step_root == self.root {
+            true => Links::FollowOutside,
+            false => Links::Keep,
         }
     }
 

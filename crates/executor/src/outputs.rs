@@ -14,6 +14,9 @@ use crate::render::FILE_KEY;
 /// count there.
 pub const MAX_FILE_BYTES: u64 = 64 << 20;
 
+/// Beside [`FILE_KEY`], the outline of a [long value](meson_core::expression::long).
+pub const OUTLINE_KEY: &str = "$outline";
+
 /// The limit for warnings about ignored lines. Further lines are counted: some steps write their log to the file.
 const MAX_WARNINGS: usize = 20;
 
@@ -146,7 +149,8 @@ pub fn parse(
 
 /// Returns the path of an output that is a file.
 pub fn as_file(value: &Value) -> Option<PathBuf> {
-    let fields = value.as_object().filter(|fields| fields.len() == 1)?;
+    let keys = 1 + usize::from(value.get(OUTLINE_KEY).is_some());
+    let fields = value.as_object().filter(|fields| fields.len() == keys)?;
     fields.get(FILE_KEY)?.as_str().map(PathBuf::from)
 }
 

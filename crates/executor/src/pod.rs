@@ -68,7 +68,14 @@ async fn store(context: &Context, folder: &TaskFolder, result: &[u8]) -> anyhow:
     let coordinators = coordinators.map_err(|failure| anyhow::anyhow!(failure.0.message))?;
     let file = folder.path().join("result");
     std::fs::write(&file, result)?;
-    let stored = storage::upload(&coordinators, &payload.store, "result", &file).await;
+    let stored = storage::upload(
+        &coordinators,
+        &payload.store,
+        "result",
+        &file,
+        meson_artifacts::Links::Keep,
+    )
+    .await;
     let stored = stored.map_err(|failure| anyhow::anyhow!(failure.0.message))?;
     Ok(stored.digest)
 }

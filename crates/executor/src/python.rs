@@ -1,4 +1,4 @@
-//! The packages of Python steps. `requirements` and `lock` in the workflow language add an input with them.
+//! The modules and packages of Python steps. `requirements` and `lock` in the workflow language add an input with them.
 
 use std::collections::BTreeMap;
 
@@ -7,6 +7,11 @@ use meson_core::expression::ArtifactRef;
 use meson_core::run::{LaunchKind, LaunchSpec};
 
 use crate::environment::variable;
+use crate::layout::Layout;
+use crate::library::PYTHON_PATH;
+
+/// A file of the bundle with a line for each of its folders in which Python finds modules, like `src`.
+pub const IMPORT_PATH: &str = ".meson-path";
 
 /// Returns the folder with the packages of a step. A container cannot read it, because it is not in the task folder.
 pub fn packages(spec: &LaunchSpec) -> Option<ArtifactRef> {
@@ -33,6 +38,18 @@ pub fn add_packages(spec: &LaunchSpec, env: &mut BTreeMap<String, String>) {
         let list = env.entry(name.to_owned()).or_default();
         let rest = if list.is_empty() { "" } else { ":" };
         *list = format!("{folder}/{part}{rest}{list}");
+    }
+}
+
+/// Adds the folders in [`IMPORT_PATH`] to `PYTHONPATH`.
+pub fn add_import_path(layout: &Layout, env: &mut BTreeMap<String, String>) {
+    let listed = std::fs::read_to_string(layout.work().join(IMPORT_PATH)).unwrap_or_default();
+    let work = layout.for_step(&layout.work());
+    let folders = listed.lines().map(|it| work.join(it).display().to_string());
+    let mut folders: Vec<String> = folders.collect();
+    if !folders.is_empty() {
+        folders.extend(env.remove(PYTHON_PATH).filter(|rest| !rest.is_empty()));
+        env.insert(PYTHON_PATH.to_owned(), folders.join(":"));
     }
 }
 

@@ -9,14 +9,23 @@ use serde_json::{Value, json};
 use crate::failure::TaskFailure;
 use crate::layout::Layout;
 
-/// The paths of an attempt's artifacts on the agent, by digest and name.
+/// An attempt's artifacts on the agent, by digest and name.
 #[derive(Debug, Clone, Default)]
-pub struct LocalArtifacts(pub BTreeMap<(String, String), PathBuf>);
+pub struct LocalArtifacts {
+    pub paths: BTreeMap<(String, String), PathBuf>,
+    /// The parts of [long values](meson_core::expression::long). Their files are `{"$file": path}`, with the path for the
+    /// process.
+    pub parts: BTreeMap<(String, String), Value>,
+}
+
+pub fn key(artifact: &ArtifactRef) -> (String, String) {
+    (artifact.digest.clone(), artifact.name.clone())
+}
 
 impl LocalArtifacts {
     pub fn path(&self, artifact: &ArtifactRef) -> Result<&Path, TaskFailure> {
-        self.0
-            .get(&(artifact.digest.clone(), artifact.name.clone()))
+        self.paths
+            .get(&key(artifact))
             .map(PathBuf::as_path)
             .ok_or_else(|| {
                 TaskFailure::infrastructure(format!(
@@ -52,7 +61,7 @@ pub fn render(
         match piece {
             Piece::Text(text) => out.push_str(text),
             Piece::Path(artifact) => {
-                let path = layout.for_step(local.path(artifact)?).display().to_string();
+                let path = to_text(&artifact.to_value(), local, layout)?;
                 match quoting {
                     Quoting::Plain => out.push_str(&path),
                     Quoting::Shell => out.push_str(&quote(&path)),
@@ -61,6 +70,23 @@ pub fn render(
         }
     }
     Ok(out)
+}
+
+/// Converts a value to text: a string without quotes, an artifact as its path, other values as JSON.
+pub fn to_text(
+    value: &Value,
+    local: &LocalArtifacts,
+    layout: &Layout,
+) -> Result<String, TaskFailure> {
+    Ok(match with_paths(value, local, layout)? {
+        Value::String(text) => text,
+        other => other.to_string(),
+    })
+}
+
+/// Returns the artifact that a value is. `None`: the step gets JSON, because the value is none or only a part of one.
+pub fn as_file(value: &Value) -> Option<ArtifactRef> {
+    ArtifactRef::from_value(value).filter(|artifact| artifact.as_part().is_none())
 }
 
 /// Quotes `text` as one word of a POSIX shell:
@@ -95,6 +121,9 @@ fn replace_artifacts(
 ) -> Result<Value, TaskFailure> {
     let replace = |value| replace_artifacts(value, local, layout, replacement);
     if let Some(artifact) = ArtifactRef::from_value(value) {
+        if let Some(part) = local.parts.get(&key(&artifact)) {
+            return Ok(replace_files(part.clone(), replacement));
+        }
         let path = layout.for_step(local.path(&artifact)?);
         return Ok(replacement(path.display().to_string()));
     }
@@ -108,6 +137,22 @@ fn replace_artifacts(
         }
         plain => plain.clone(),
     })
+}
+
+/// Replaces each `{"$file": path}` in a value.
+pub fn replace_files(value: Value, replacement: &impl Fn(String) -> Value) -> Value {
+    let replace = |value| replace_files(value, replacement);
+    match value {
+        Value::Object(fields) => match fields.get(FILE_KEY).and_then(Value::as_str) {
+            Some(path) if fields.len() == 1 => replacement(path.to_owned()),
+            _ => fields
+                .into_iter()
+                .map(|(key, it)| (key, replace(it)))
+                .collect(),
+        },
+        Value::Array(items) => items.into_iter().map(replace).collect(),
+        plain => plain,
+    }
 }
 
 #[cfg(test)]
@@ -128,7 +173,10 @@ mod tests {
     fn local() -> (LocalArtifacts, Layout) {
         let key = (model().digest, model().name);
         (
-            LocalArtifacts([(key, PathBuf::from("/t/in/it's a model"))].into()),
+            LocalArtifacts {
+                paths: [(key, PathBuf::from("/t/in/it's a model"))].into(),
+                parts: BTreeMap::new(),
+            },
             Layout::on_host("/t".into()),
         )
     }

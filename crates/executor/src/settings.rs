@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use meson_mesos::client::executor::{EnvironmentError, ExecutorEnvironment};
+use meson_protocol::shell;
 
 use crate::failure::TaskFailure;
 use crate::process::memory::MemoryPolicy;
@@ -29,6 +30,8 @@ pub struct Settings {
     pub instance: String,
     /// Whether this process runs in a Kubernetes Pod of its own; see [`crate::pod`].
     pub in_pod: bool,
+    /// The folder with the variables of the user's [shells](shell). Only set if all agents are on the user's machine.
+    pub shells: Option<PathBuf>,
 }
 
 const MEMORY: &str = "MESON_EXECUTOR_MEMORY";
@@ -91,6 +94,7 @@ impl Settings {
             sandbox,
             instance,
             in_pod: false,
+            shells: get(shell::VARIABLE).map(PathBuf::from),
         })
     }
 

@@ -1,14 +1,15 @@
 //! Bundles and artifacts on this agent. Both are downloaded once, verified and cached for later attempts.
 
 use std::fs;
+use std::io::Read;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::time::SystemTime;
 
 use meson_artifacts::{
-    BlobRef, BlobSource, BlobStore, Cache, Digest, DigestLocks, Error, PendingUpload, SharedFolder,
-    SharedFolders, StoreConfig, bundle,
+    BlobRef, BlobSource, BlobStore, Cache, Digest, DigestLocks, Error, Links, PendingUpload,
+    SharedFolder, SharedFolders, StoreConfig, bundle,
 };
 use meson_core::expression::ArtifactRef;
 use meson_core::units::Bytes;
@@ -71,7 +72,8 @@ impl Storage {
             .await
             .map_err(|error| failed(error.to_string()).retryable(error.is_retryable()))?;
         if !artifact.directory {
-            let _ = fs::set_permissions(path, fs::Permissions::from_mode(0o444));
+            let mode = if is_program(path) { 0o555 } else { 0o444 };
+            let _ = fs::set_permissions(path, fs::Permissions::from_mode(mode));
         }
         Ok(())
     }
@@ -184,10 +186,11 @@ pub async fn upload(
     location: &StoreLocation,
     name: &str,
     path: &Path,
+    links: Links,
 ) -> Result<ArtifactRef, TaskFailure> {
     let store = open_directly(location)?;
     let stored = async {
-        let content = PendingUpload::read(path).await?;
+        let content = PendingUpload::read(path, links).await?;
         match &store {
             Some(store) => store.put(&content).await?,
             None => transfers::upload(coordinators, &content).await?,
@@ -210,7 +213,14 @@ pub async fn upload(
     })
 }
 
-async fn blocking<T: Send + 'static>(
+/// Returns whether Linux can run a file. The store keeps no permissions for single files.
+fn is_program(path: &Path) -> bool {
+    let mut start = [0; 4];
+    let read = fs::File::open(path).and_then(|mut file| file.read_exact(&mut start));
+    read.is_ok() && (start.starts_with(b"#!") || start == *b"\x7fELF")
+}
+
+pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, TaskFailure> {
     tokio::task::spawn_blocking(work).await.map_err(|error| {

@@ -74,7 +74,7 @@ pub(crate) struct Connection {
 pub(crate) enum Command {
     /// Compile a workflow, report mistakes and draw its graph. Runs nothing.
     Check {
-        /// Workflow file, like `train.star`.
+        /// Workflow file, like `train.star`, `pipeline.py` or `pipeline.py:train`.
         #[arg(value_hint = ValueHint::FilePath)]
         file: PathBuf,
         #[command(flatten)]
@@ -82,7 +82,7 @@ pub(crate) enum Command {
     },
     /// Start a run of a workflow file or of a registered workflow, and print the run's id.
     Run {
-        /// Workflow file, like `train.star`, or the name of a registered workflow: `train` or `train@3`.
+        /// Workflow file, like `train.star` or `pipeline.py`, or the name of a registered workflow: `train` or `train@3`.
         #[arg(value_name = "FILE|NAME[@VERSION]", value_hint = ValueHint::FilePath)]
         workflow: String,
         #[command(flatten)]
@@ -107,7 +107,7 @@ pub(crate) enum Command {
     Step(StepArgs),
     /// Register a new version of a workflow, with its schedule.
     Deploy {
-        /// Workflow file, like `train.star`.
+        /// Workflow file, like `train.star`, `pipeline.py` or `pipeline.py:train`.
         #[arg(value_hint = ValueHint::FilePath)]
         file: PathBuf,
         /// What has changed, for the list of versions.
@@ -353,14 +353,14 @@ pub(crate) enum Command {
 
 #[derive(Args)]
 pub(crate) struct Params {
-    /// Set a parameter of the workflow. Can be repeated.
+    /// Set a parameter of the workflow. `a,b` is a list, and `@PATH` a file or folder. Can be repeated.
     #[arg(long = "param", short = 'p', value_name = "NAME=VALUE", value_parser = parameter)]
     pub(crate) params: Vec<(String, String)>,
 }
 
 #[derive(Args)]
 pub(crate) struct StepArgs {
-    /// Workflow file, like `train.star`.
+    /// Workflow file, like `train.star`, `pipeline.py` or `pipeline.py:train`.
     #[arg(value_hint = ValueHint::FilePath)]
     pub(crate) file: PathBuf,
     /// Step name.

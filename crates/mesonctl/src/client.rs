@@ -6,6 +6,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures::Stream;
+use meson_artifacts::PendingUpload;
+use meson_core::owner::Owner;
 use meson_protocol::api::{ErrorBody, MissingShard, Page};
 use reqwest::header::HeaderMap;
 use reqwest::{Method, RequestBuilder, Response, StatusCode};
@@ -172,6 +174,27 @@ impl Client {
         let body = bytes::Bytes::from(body);
         self.for_slow_requests(self.timeout)?
             .send(Method::PUT, path, |request| request.body(body.clone()))
+            .await
+            .map(drop)
+    }
+
+    /// Uploads a file or folder for a run of `owner`. The time limit grows with its size.
+    pub(crate) async fn put_file(
+        &self,
+        content: &PendingUpload,
+        owner: &Owner,
+    ) -> Result<(), Failure> {
+        const SLOWEST_BYTES_PER_SECOND: u64 = 100_000;
+        let blob = content.blob();
+        let mut query = vec![("bytes", blob.bytes.to_string())];
+        query.extend((!owner.is_default()).then(|| ("owner", owner.to_string())));
+        let limit = self.timeout + Duration::from_secs(blob.bytes / SLOWEST_BYTES_PER_SECOND);
+        let body = || reqwest::Body::wrap_stream(content.stream());
+        let path = format!("/v1/files/{}", blob.digest);
+        self.for_slow_requests(limit)?
+            .send(Method::PUT, &path, |request| {
+                request.query(&query).body(body())
+            })
             .await
             .map(drop)
     }

@@ -2,10 +2,12 @@
 //!
 //! `main` parses the arguments and calls one function for each command. Imports point down this list:
 //!
-//! * [`workflow`]: compiles and submits workflows. [`step`]: runs one step alone. [`registry`]: registered workflows. [`watch`]: follows a
+//! * [`workflow`]: checks and submits workflows. [`step`]: runs one step alone. [`registry`]: registered workflows. [`watch`]: follows a
 //!   run. [`profile`]: resource usage of recent runs. [`runs`]: lists runs, and changes many at once.
 //!   [`pause`]: pauses runs and skips steps. [`failures`]: failed iterations by cause. [`logs`],
 //!   [`artifacts`], [`explain`].
+//! * [`compile`]: compiles workflow files, with the help of [`python`]. [`arguments`]: values of parameters. [`shell`]: the
+//!   variables for steps on this machine.
 //! * [`limits`], [`secrets`]: objects that workflows share. [`owners`]: their settings. [`gates`]: signals and approvals.
 //! * [`cluster`], [`pool`], [`tokens`], [`backup`], [`certs`]: commands for operators.
 //! * [`login`]: gets a token through OpenID Connect.
@@ -17,6 +19,7 @@
 //! * [`args`]: command-line definitions. [`confirm`]: questions to the user. [`clock`]. [`failure`]: errors and exit codes.
 
 mod args;
+mod arguments;
 mod artifacts;
 mod backup;
 mod certs;
@@ -26,6 +29,7 @@ mod cluster;
 #[cfg(test)]
 #[path = "../../../docs/reference/commands.rs"]
 mod commands;
+mod compile;
 mod confirm;
 mod connection;
 mod contexts;
@@ -42,6 +46,7 @@ mod paths;
 mod pause;
 mod pool;
 mod profile;
+mod python;
 #[cfg(test)]
 #[path = "../../../docs/reference/generate.rs"]
 mod reference;
@@ -49,6 +54,7 @@ mod registry;
 mod replies;
 mod runs;
 mod secrets;
+mod shell;
 mod show;
 mod step;
 mod target;

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use comfy_table::Cell;
 use meson_artifacts::bundle;
+use meson_core::definition::Definition;
 use meson_protocol::api::{
     BackfillStarted, DeployWorkflow, PauseWorkflow, ScheduleTimes, StartBackfill, VersionDetail,
     VersionView, WorkflowDeployed, WorkflowView,
@@ -14,10 +15,11 @@ use similar::TextDiff;
 
 use crate::args::{BackfillArgs, ScheduleCommand, WorkflowCommand};
 use crate::client::Client;
+use crate::compile::{compile, warn};
 use crate::failure::Failure;
-
 use crate::paths::{segment, workflow_path};
-use crate::{show, workflow};
+use crate::shell::Shell;
+use crate::show;
 
 /// Workflows per request.
 const PAGE: usize = 200;
@@ -35,10 +37,11 @@ pub(crate) async fn deploy(
     note: String,
     json: bool,
 ) -> Result<(), Failure> {
-    let compiled = workflow::compile(client, file, None).await?;
-    workflow::warn(&compiled.warnings);
+    let compiled = compile(client, file).await?;
+    warn(&compiled.warnings);
     let path = workflow_path(&compiled.definition.name)?;
-    let bundle = workflow::upload(client, file, &compiled).await?;
+    Shell::of(client).await?.give_to_all(&compiled.definition)?;
+    let bundle = compiled.upload(client).await?;
     let request = DeployWorkflow {
         definition: compiled.definition,
         bundle,
@@ -60,6 +63,22 @@ pub(crate) async fn deploy(
         let next = deployed.next_run.as_ref();
         let next = next.map_or_else(String::new, |next| format!(", next run {next}"));
         format!("{workflow}@{version} {state}{next}")
+    })
+}
+
+/// Returns the definition of a version. `None`: the current one.
+pub(crate) async fn definition(
+    client: &Client,
+    name: &str,
+    version: Option<u32>,
+) -> Result<Definition, Failure> {
+    let path = workflow_path(name)?;
+    let current: WorkflowView = client.get(&path, &[]).await?;
+    let path = format!("{path}/versions/{}", version.unwrap_or(current.version));
+    let detail: VersionDetail = client.get(&path, &[]).await?;
+    Ok(Definition {
+        owner: current.owner,
+        ..detail.definition
     })
 }
 

@@ -512,6 +512,7 @@ mod tests {
             commit_index: 9,
         };
         ClusterView {
+            shells: None,
             version: None,
             next_version: None,
             nodes: (1..=3).map(node).collect(),

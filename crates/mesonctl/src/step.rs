@@ -13,8 +13,8 @@ use crate::failure::Failure;
 use crate::gates::value;
 use crate::logs::{self, LogFilter};
 use crate::paths::{run_path, valid_name};
-use crate::watch;
 use crate::workflow::{self, SubmitOptions};
+use crate::{compile, watch};
 
 /// Number of iterations in a response.
 const PAGE: usize = 1_000;
@@ -28,9 +28,8 @@ pub(crate) async fn run(client: &Client, args: StepArgs, json: bool) -> Result<(
         from,
         params,
     } = args;
-    let params = workflow::values(&params.params);
-    let mut compiled = workflow::compile(client, &file, Some(params.clone())).await?;
-    workflow::warn(&compiled.warnings);
+    let (mut compiled, arguments) = workflow::prepare(client, &file, &params.params).await?;
+    compile::warn(&compiled.warnings);
     let mut values: BTreeMap<String, Value> = set
         .iter()
         .map(|(name, text)| (name.clone(), value(text)))
@@ -48,8 +47,7 @@ pub(crate) async fn run(client: &Client, args: StepArgs, json: bool) -> Result<(
         }
     }
     compiled.definition = alone::alone(&compiled.definition, &step, &values).map_err(refuse)?;
-    let accepted =
-        workflow::send(client, &file, compiled, params, &SubmitOptions::default()).await?;
+    let accepted = workflow::send(client, compiled, arguments, &SubmitOptions::default()).await?;
     let id = accepted.id.as_str();
     let detail = if json {
         watch::follow(client, id, true).await?

@@ -4,19 +4,19 @@ use std::collections::BTreeMap;
 use std::io::IsTerminal;
 use std::path::Path;
 
-use meson_artifacts::bundle::{self, Packing};
-use meson_core::definition::{Replication, Step};
-use meson_dsl::{Compiled, DrawOptions, History, Options, RENAMED_ARGUMENT, Warning, compile_path};
-use meson_protocol::api::{ClusterView, RunAccepted, StartRun, SubmitRun};
-use serde_json::{Value, json};
+use meson_core::definition::{Definition, Replication};
+use meson_dsl::{DrawOptions, RENAMED_ARGUMENT, Warning};
+use meson_protocol::api::{RunAccepted, StartRun, SubmitRun};
+use meson_protocol::shell::Receiver;
+use serde_json::json;
 
+use crate::arguments::Arguments;
 use crate::client::Client;
+use crate::compile::{Workflow, compile, python_file, warn};
 use crate::failure::Failure;
 use crate::paths::workflow_path;
-use crate::{profile, show, watch};
-
-/// Width of compiler messages, in columns.
-const WIDTH: usize = 100;
+use crate::shell::Shell;
+use crate::{registry, show, watch};
 
 #[derive(Default)]
 pub(crate) struct SubmitOptions {
@@ -29,57 +29,16 @@ pub(crate) struct SubmitOptions {
     pub(crate) pause_before: Vec<String>,
 }
 
-/// Returns all values as strings. The compiler converts them to the types of the parameters.
-pub(crate) fn values(params: &[(String, String)]) -> BTreeMap<String, Value> {
-    params
-        .iter()
-        .map(|(name, value)| (name.clone(), Value::String(value.clone())))
-        .collect()
-}
-
-/// Compiles the file. If a step requests no resources, compiles it again with the memory usage of earlier
-/// runs, so that the compiler can warn about steps that need more than the default.
-pub(crate) async fn compile(
+/// Compiles a file, and reads the values of its parameters.
+pub(crate) async fn prepare(
     client: &Client,
     file: &Path,
-    params: Option<BTreeMap<String, Value>>,
-) -> Result<Compiled, Failure> {
-    let compiled = compile_with(file, params.clone(), History::default())?;
-    let requests_resources = |step: &Step| step.resources.stated || !step.kind.has_task();
-    if compiled
-        .definition
-        .steps()
-        .all(|(_, step)| requests_resources(step))
-    {
-        return Ok(compiled);
-    }
-    let peak_mem = profile::peak_memory(client, &compiled.definition.name).await;
-    if peak_mem.is_empty() {
-        return Ok(compiled);
-    }
-    compile_with(file, params, History { peak_mem })
-}
-
-fn compile_with(
-    file: &Path,
-    params: Option<BTreeMap<String, Value>>,
-    history: History,
-) -> Result<Compiled, Failure> {
-    let options = Options {
-        params,
-        history,
-        ..Options::default()
-    };
-    let color = std::io::stderr().is_terminal();
-    compile_path(file, &options)
-        .map_err(|diagnostics| Failure::Diagnostics(diagnostics.render(color, WIDTH)))
-}
-
-pub(crate) fn warn(warnings: &[Warning]) {
-    let color = std::io::stderr().is_terminal();
-    for warning in warnings {
-        eprintln!("{}", warning.render(color, WIDTH));
-    }
+    params: &[(String, String)],
+) -> Result<(Workflow, Arguments), Failure> {
+    let workflow = compile(client, file).await?;
+    let arguments = Arguments::read(params, &workflow.definition.params, &workflow.params).await?;
+    workflow.check(file, &arguments.values)?;
+    Ok((workflow, arguments))
 }
 
 pub(crate) async fn check(
@@ -88,8 +47,10 @@ pub(crate) async fn check(
     params: &[(String, String)],
     json: bool,
 ) -> Result<(), Failure> {
-    let given = (!params.is_empty()).then(|| values(params));
-    let compiled = compile(client, file, given).await?;
+    let compiled = match params {
+        [] => compile(client, file).await?,
+        _ => prepare(client, file, params).await?.0,
+    };
     if json {
         // A file that an earlier release has accepted without warnings keeps its empty list.
         let is_renamed = |warning: &Warning| warning.code == RENAMED_ARGUMENT;
@@ -126,7 +87,11 @@ pub(crate) async fn start(
     options: SubmitOptions,
 ) -> Result<(), Failure> {
     let file = Path::new(workflow);
-    if file.is_file() || workflow.ends_with(".star") || workflow.contains('/') {
+    if file.is_file()
+        || workflow.ends_with(".star")
+        || workflow.contains('/')
+        || python_file(file).is_some()
+    {
         return submit(client, file, params, options).await;
     }
     let (name, version) = match workflow.split_once('@') {
@@ -140,18 +105,31 @@ pub(crate) async fn start(
             (name, Some(number))
         }
     };
+    let path = format!("{}/runs", workflow_path(name)?);
+    let (known, owner) = match params.iter().any(|(_, text)| text.starts_with('@')) {
+        true => {
+            let Definition { params, owner, .. } =
+                registry::definition(client, name, version).await?;
+            (params, owner)
+        }
+        false => Default::default(),
+    };
+    let arguments = Arguments::read(params, &known, &BTreeMap::new()).await?;
+    arguments.upload(client, &owner).await?;
     // Without a key, a repeated request after a lost response would start a second run.
     let key = options.key.clone();
     let request = StartRun {
         version,
-        params: values(params),
+        params: arguments.values,
         force: options.force,
         tags: options.tags.clone(),
         key: Some(key.unwrap_or_else(|| format!("{:032x}", rand::random::<u128>()))),
         pause_before: options.pause_before.clone(),
     };
-    let path = format!("{}/runs", workflow_path(name)?);
-    let accepted = client.post(&path, &request).await?;
+    let shell = Shell::of(client).await?;
+    shell.give(Receiver::Workflow(name))?;
+    let accepted: RunAccepted = client.post(&path, &request).await?;
+    shell.give(Receiver::Run(&accepted.id))?;
     report(client, &accepted, &options).await
 }
 
@@ -161,19 +139,17 @@ async fn submit(
     params: &[(String, String)],
     options: SubmitOptions,
 ) -> Result<(), Failure> {
-    let params = values(params);
-    let compiled = compile(client, file, Some(params.clone())).await?;
+    let (compiled, arguments) = prepare(client, file, params).await?;
     warn(&compiled.warnings);
-    let accepted = send(client, file, compiled, params, &options).await?;
+    let accepted = send(client, compiled, arguments, &options).await?;
     report(client, &accepted, &options).await
 }
 
 /// Starts a run of a compiled workflow.
 pub(crate) async fn send(
     client: &Client,
-    file: &Path,
-    compiled: Compiled,
-    params: BTreeMap<String, Value>,
+    compiled: Workflow,
+    arguments: Arguments,
     options: &SubmitOptions,
 ) -> Result<RunAccepted, Failure> {
     // The client gets the run id first, so that it can repeat the submission without starting a second run.
@@ -194,11 +170,16 @@ pub(crate) async fn send(
             Some(id)
         }
     };
-    // After the first response, because only one coordinator gets the upload.
-    let bundle = upload(client, file, &compiled).await?;
+    let shell = Shell::of(client).await?;
+    shell.give_to_all(definition)?;
+    if let Some(id) = &id {
+        shell.give(Receiver::Run(id))?;
+    }
+    let bundle = compiled.upload(client).await?;
+    arguments.upload(client, &definition.owner).await?;
     let request = SubmitRun {
         id,
-        params,
+        params: arguments.values,
         bundle,
         force: options.force,
         tags: options.tags.clone(),
@@ -206,7 +187,11 @@ pub(crate) async fn send(
         pause_before: options.pause_before.clone(),
         ..SubmitRun::new(compiled.definition)
     };
-    client.post("/v1/runs", &request).await
+    let accepted: RunAccepted = client.post("/v1/runs", &request).await?;
+    if request.id.is_none() {
+        shell.give(Receiver::Run(&accepted.id))?;
+    }
+    Ok(accepted)
 }
 
 /// Prints the id of a new run. With `--wait`, follows the run.
@@ -229,28 +214,4 @@ async fn report(
         "succeeded" => Ok(()),
         state => Err(Failure::RunFailed(format!("run {} {state}", accepted.id))),
     }
-}
-
-/// Uploads the files of the workflow as one bundle. Returns its digest, or `None` for a workflow without files.
-pub(crate) async fn upload(
-    client: &Client,
-    file: &Path,
-    compiled: &Compiled,
-) -> Result<Option<String>, Failure> {
-    if compiled.files.is_empty() {
-        return Ok(None);
-    }
-    let folder = file
-        .parent()
-        .filter(|folder| !folder.as_os_str().is_empty())
-        .unwrap_or(Path::new("."));
-    let (digest, bytes) = bundle::pack(folder, &compiled.files, Packing::Gzip)
-        .map_err(|error| Failure::input(format!("cannot pack the workflow's files: {error}")))?;
-    let digest = digest.to_string();
-    // Finds the coordinator that answers. Only this one gets the upload.
-    let _: ClusterView = client.get("/v1/cluster", &[]).await?;
-    client
-        .put(&format!("/v1/bundles/{digest}"), bytes.to_vec())
-        .await?;
-    Ok(Some(digest))
 }

@@ -162,6 +162,7 @@ impl Coordinator {
                 access: config.access()?,
                 streams: config.http.streams,
                 interface: interface::FILES,
+                shells: config.shells.clone(),
             },
         )?;
         Ok(Self {

@@ -14,6 +14,7 @@ use anyhow::Context;
 use clap::Args;
 use futures::future::join_all;
 use meson_artifacts::StoreConfig;
+use meson_protocol::shell;
 use minimesos::master::{MasterError, MasterHandle, MasterOptions};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -58,6 +59,8 @@ enum MemoryLimit {
 
 /// First and last port that Mesos agents offer by default.
 const PORTS: (usize, usize) = (31_000, 32_000);
+/// The folder with the environment variables of clients.
+const SHELLS: &str = "shells";
 /// Time for agents to stop their executors.
 const AGENT_STOP_TIMEOUT: Duration = Duration::from_secs(8);
 /// Pause before an agent that has ended is started again.
@@ -125,6 +128,8 @@ fn prepare(data: &Path) -> anyhow::Result<PathBuf> {
         std::fs::create_dir_all(&folder)
             .with_context(|| format!("cannot create {}", folder.display()))?;
     }
+    let shells = data.join(SHELLS);
+    shell::prepare(&shells).with_context(|| format!("cannot create {}", shells.display()))?;
     data.canonicalize()
         .with_context(|| format!("cannot use the data folder {}", data.display()))
 }
@@ -327,6 +332,7 @@ fn config(options: &Options, data: &Path, master: &MasterHandle) -> anyhow::Resu
         notify: None,
         sign_on: [].into(),
         traces: Traces::default(),
+        shells: Some(data.join(SHELLS).display().to_string()),
     })
 }
 

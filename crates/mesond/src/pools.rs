@@ -12,6 +12,7 @@ use meson_core::resources::{MilliCpus, Resources};
 use meson_core::units::{self, Duration};
 use meson_kubernetes::Results;
 use meson_mesos::types::{CommandInfo, Uri};
+use meson_protocol::shell;
 use meson_protocol::task::MAX_TASK_BYTES;
 use meson_slurm::Slurm;
 
@@ -28,7 +29,7 @@ pub(crate) async fn brokers(config: &Config, blobs: &BlobStore) -> Result<Broker
     for pool in &config.pools {
         match pool {
             AnyPool::Mesos(pool) => {
-                pools.push(Arc::new(mesos_pool(pool, own_url(config))?));
+                pools.push(Arc::new(mesos_pool(pool, config)?));
             }
             AnyPool::Slurm(pool) => {
                 // Coordinators in the region of the pool run its broker.
@@ -61,7 +62,8 @@ fn own_url(config: &Config) -> Option<String> {
     config.http.advertise.first().cloned().or(own)
 }
 
-fn mesos_pool(pool: &Pool, webui_url: Option<String>) -> Result<MesosPool, ConfigError> {
+fn mesos_pool(pool: &Pool, config: &Config) -> Result<MesosPool, ConfigError> {
+    let webui_url = own_url(config);
     let wrong = |error: anyhow::Error| ConfigError::Pool {
         pool: pool.name.clone(),
         reason: error.to_string(),
@@ -71,7 +73,8 @@ fn mesos_pool(pool: &Pool, webui_url: Option<String>) -> Result<MesosPool, Confi
     let variables = memory
         .map(|name| ("MESON_EXECUTOR_MEMORY", name.to_owned()))
         .into_iter()
-        .chain([mounts_variable(&pool.mounts)]);
+        .chain([mounts_variable(&pool.mounts)])
+        .chain(config.shells.clone().map(|it| (shell::VARIABLE, it)));
     let user = pool.step_user();
     let user = user.map_err(|(key, problem)| wrong(anyhow::anyhow!("{key}: {problem}")))?;
     if user == "root" {

@@ -5,6 +5,7 @@
 //! * [`folder`]: the same messages as files, for resource managers that cannot pass them on.
 //!   [`files`]: opens such files safely. [`report`]: the files of a report.
 //! * [`pod`]: the result of an attempt in a Kubernetes Pod.
+//! * [`shell`]: the user's environment variables, for steps on the same machine.
 //! * [`wire`]: the encoding of messages: a version byte, MessagePack and a size limit.
 //! * [`token`]: access tokens of the HTTP API. [`secret`]: the file with the cluster's secret.
 //!   [`origin`]: rejects requests of foreign web pages.
@@ -22,6 +23,7 @@ pub mod origin;
 pub mod pod;
 pub mod report;
 pub mod secret;
+pub mod shell;
 pub mod task;
 pub mod token;
 pub mod wire;

@@ -73,3 +73,10 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
         yield cluster
     finally:
         cluster.stop()
+
+
+@pytest.fixture
+def project(cluster, tmp_path):
+    from project import Project
+
+    return Project(tmp_path, cluster.url)

@@ -7,18 +7,30 @@ from typing import Annotated, Any
 from meson import (
     File,
     after,
+    approval,
     artifact,
     auto,
+    command,
     cron,
+    docker,
     for_each,
     gang,
+    hive,
+    noop,
     on_signal,
     otherwise,
     parallel,
+    python,
+    r,
     repeat,
+    scala,
+    scheduled_at,
     secret,
     sequence,
+    spark,
     step,
+    text,
+    wait_for,
     when,
     workflow,
 )
@@ -160,6 +172,29 @@ def with_lock(count: int) -> File:
 def packages() -> None:
     with_lock(with_packages())
     with_packages.with_options(name="again")("b")
+
+
+@workflow
+def with_programs(month: str = "2026-12") -> None:
+    ready = wait_for("data", where="signal.month == params.month", outputs=["rows"], timeout="1h30m", name="ready")
+    rows = hive("q.sql", outputs=["rows"], vars={"limit": ready}, conf={"a": 1}, database="d", name="rows")
+    model = spark("job.py", [rows, 3], version="3.5", produces=artifact("model", id="m"), name="model")
+    fitted = r(call="fit.R:fit", inputs={"model": model}, outputs=["rmse"], resources={"mem": "1.5Gi"}, name="fitted")
+    review = approval(text("Publish ", fitted, "?"), choices=["yes", "no"], name="review")
+    with when(review["choice"] == "yes"):
+        docker("packer", [month], mounts=["/a:/b"], env={"AT": scheduled_at()}, name="pack")
+    python("job.py", ["--fast", True], cache=True, name="job")
+    scala("a.scala", name="old")
+    noop(name="done")
+    command(text("echo ", month), cleanup=True, name="tidy")
+
+
+@workflow
+def with_a_carried_value() -> None:
+    parts = split("a")
+    with repeat() as loop:
+        parts = split(parts)
+        loop.until(check(parts))
 
 
 @workflow

@@ -18,10 +18,10 @@ PACKAGE = Path(__file__).parents[1] / "src"
 
 # Prints the functions and the files of a workflow.
 _SHOW = """
-definition, bundle = train._compile()
+definition, bundle, *_ = train.compile()
 for node in definition["nodes"]:
     if "step" in node["kind"]:
-        print(node["kind"]["step"]["kind"]["command"]["argv"][-1])
+        print(node["kind"]["step"]["kind"]["command"]["argv"][3])
 _ = open("bundle", "wb").write(bundle.pack()[1])
 """
 
@@ -89,13 +89,13 @@ def test_functions_of_a_notebook_become_a_file(tmp_path: Path) -> None:
         "shell = InteractiveShell.instance()\n"
         f"for cell in {[_NOTEBOOK, _SHOW]!r}:\n    shell.run_cell(cell, store_history=True).raise_error()\n"
     )
-    assert run(tmp_path, "cells.py").split() == ["notebook.py:fit"]
+    assert run(tmp_path, "cells.py").split() == ["__notebook__.py:fit"]
     archive = packed(tmp_path)
-    assert archive.getnames() == ["helper.py", "notebook.py"]
+    assert archive.getnames() == ["__notebook__.py", "helper.py"]
     other = tmp_path / "agent"
     other.mkdir()
     archive.extractall(other)
-    assert run(other, "-c", "import notebook; print(notebook.fit(4))") == "35.5\n"
+    assert run(other, "-c", "import __notebook__; print(__notebook__.fit(4))") == "35.5\n"
 
 
 _SHADOWS = '''
@@ -127,7 +127,7 @@ def test_notebook_keeps_imports_that_hide_builtins(tmp_path: Path) -> None:
     other.mkdir()
     packed(tmp_path).extractall(other)
     (other / "a.xml").write_text("<model/>")
-    assert run(other, "-c", "import notebook; print(notebook.fit('a.xml'))") == "[8.0, 'model']\n"
+    assert run(other, "-c", "import __notebook__; print(__notebook__.fit('a.xml'))") == "[8.0, 'model']\n"
 
 
 def test_function_inside_of_another_one_is_refused() -> None:
@@ -149,7 +149,7 @@ def test_missing_file_is_an_error() -> None:
     def train() -> None:
         flows.split.with_options(files=["no.csv"])("a")
 
-    with pytest.raises(MesonError, match=r"the file 'no.csv' of step split: No such file"):
+    with pytest.raises(MesonError, match=r"the file 'no.csv' of step split in test_bundle.py:\d+.*: No such file"):
         train.definition()
 
 
@@ -164,8 +164,8 @@ def test_bundle_above_the_limit_names_the_largest_file(tmp_path: Path, monkeypat
         flows.split.with_options(files=["large.bin"])("a")
 
     try:
-        bundle: Any = train._compile()[1]
-        with pytest.raises(MesonError, match=r"17 MB, more than the limit of 16 MB; read data like large.bin"):
+        bundle: Any = train.compile().bundle
+        with pytest.raises(MesonError, match=r"17 MB, more than the limit of 16 MB; the largest is large.bin"):
             bundle.pack()
     finally:
         large.unlink()

@@ -142,15 +142,15 @@ def test_an_exception_ends_with_its_place(step: Step) -> None:
         ("def g(): pass", "steps.py has no function `f`"),
         ("f = 3", "steps.py: `f` must be a function, but its type is int"),
         ("def f(): pass", "steps.py:1: f() returned nothing, but the step has the output `result`"),
-        ("\ndef f(): return {1}", "steps.py:2: f() returned .* type set is not JSON; convert it with sorted()"),
-        ("def f(): return float('nan')", "it contains NaN or an infinite number"),
-        ("def f(): return {(1, 2): 3}", "steps.py:1: f() returned .* keys must be str"),
-        ("def f(): return '\\ud800'", "not valid Unicode"),
+        ("\ndef f(): return [open(__file__)]", "steps.py:2: f() returned .* TextIOWrapper cannot leave its process"),
+        ("def f(): return [(x for x in 'a')]", "steps.py:1: f() returned .* convert it with list()"),
+        ("def f():\n  a = []\n  a.append(a)\n  return a", "steps.py:1: f() returned .* contains itself"),
+        ("def f():\n  a = []\n  for _ in range(1000): a = [a]\n  return a", "steps.py:1: .* 200 levels deep"),
         ("import pathlib\ndef f(): return pathlib.Path('x')", "there is no file x"),
         ("import meson\ndef f(): return meson.pickle(lambda: 3)", "steps.py:2: f() returned .* pickle"),
         ("def f():\n  import lightgbm", "steps.py:2: ModuleNotFoundError: .* add lightgbm to the `requirements`"),
         ("def f(:", "steps.py:1: SyntaxError: invalid syntax"),
-        ("import meson\ndef f():\n  meson.output(a={1})", "steps.py:3: cannot store `a`: a value of type set"),
+        ("import meson\ndef f():\n  meson.output(a=lambda: 1)", "steps.py:3: cannot store `a`: a value of type function"),
     ],
 )
 def test_mistakes_are_reported_with_a_remedy(step: Step, code: str, message: str) -> None:
@@ -189,6 +189,8 @@ def test_functions_in_r_get_and_return_the_same_values(step: Step) -> None:
     inputs = {"text": 'ü"\n', "numbers": [1, 0.1, None], "top-k": {"a": "b"}, "other": 3}
     result = {"text": 'ü"\n', "numbers": [1, 0.1, None], "one": [1], "rest": "other", "flag": True}
     assert step.call(code, inputs=inputs) == {"result": result}, step.stderr
+    special = [{"$float": "nan"}, {"$float": "-inf"}, 1]
+    assert step.call("f <- function(x) x * 1", inputs={"x": special}) == {"result": special}, step.stderr
     step.call("f <- function() {\n  x <- 1\n  log('a')\n}")
     assert step.stderr.splitlines()[-1] == "steps.R:3: non-numeric argument to mathematical function"
     assert "steps.R:1: f() needs the argument `x`" in step.error("f <- function(x) x")

@@ -121,6 +121,30 @@ workflow(
     triggers = [after("prepare"), on_signal("ready")],
 )
 """,
+    "with_programs": """
+month  = param(default = "2026-12")
+ready  = wait_for("data", where = "signal.month == params.month", outputs = ["rows"], timeout = "90m")
+rows   = hive("q.sql", outputs = ["rows"], vars = {"limit": ready.rows}, conf = {"a": 1}, database = "d")
+model  = spark("job.py", [rows.rows, 3], version = "3.5", produces = artifact("model", id = "m"))
+fitted = r(call = "fit.R:fit", inputs = {"model": model.model}, outputs = ["rmse"], resources = {"mem": "1536m"})
+review = approval("Publish ${{ fitted.rmse }}?", choices = ["yes", "no"])
+pack   = docker("packer", [month], mounts = ["/a:/b"], env = {"AT": "${{ run.scheduled_at }}"})
+job    = python("job.py", ["--fast", True], cache = True)
+old    = scala("a.scala")
+done   = noop()
+tidy   = command("echo ${{ params.month }}", cleanup = True)
+
+workflow(name = "with_programs", params = [month], flow = ready >> rows >> model >> fitted >> review
+    >> when('(review.choice == "yes")', pack) >> job >> old >> done >> tidy)
+""",
+    "with_a_carried_value": """
+split   = call("split", inputs = {"month": "a"})
+split_2 = call("split", inputs = {"month": "${{ parts }}"})
+check   = call("check", inputs = {"models": split_2.result})
+
+workflow(name = "with_a_carried_value", flow = repeat(split_2 >> check, check.result,
+                                                      carry = {"parts": (split.result, split_2.result)}))
+""",
     "in_pairs": """
 fit = call("fit")
 
@@ -142,6 +166,10 @@ _PACKAGES = {
     "requirements.txt": "six==1.16.0\n-r more/base.txt  # why\n",
     "more/base.txt": "-c limits.txt\n",
     "more/limits.txt": "six<2\n",
+    "q.sql": "select 1",
+    "job.py": "print(1)",
+    "fit.R": "fit <- function(model) 1",
+    "a.scala": "",
     "uv.lock": "version = 1\n",
     "pyproject.toml": "[project]\nname = 'x'\n",
 }

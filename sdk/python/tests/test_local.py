@@ -139,14 +139,14 @@ def test_each_iteration_keeps_its_own_file(tmp_path: Path, monkeypatch: pytest.M
 
 def test_value_that_cannot_be_stored_is_an_error() -> None:
     @step
-    def letters() -> set[str]:
-        return {"a"}
+    def letters() -> Any:
+        return lambda: "a"
 
     @workflow
     def wrong() -> None:
         letters()
 
-    with pytest.raises(MesonError, match="a value of type set is not JSON; convert it with sorted"):
+    with pytest.raises(MesonError, match=r"test_local.py:\d+.* function cannot leave its process"):
         wrong.local()
 
 

@@ -36,8 +36,7 @@ def loop_over(value: Any) -> None:
         (lambda value: value + 1, "value + 1", "calculate in a step"),
         (lambda value: 2 * value, "2 * value", "calculate in a step"),
         (lambda value: len(value), "len(value)", "count in a step"),
-        (lambda value: value > 3, "value > 3", "with when(result)"),
-        (lambda value: value == 3, "value == 3", "with when(result)"),
+        (lambda value: value == [3], "value == [3]", "compare in a step"),
         (lambda value: f"{value}.csv", "value}.csv", "make the text there"),
         (lambda value: value[-1], "value[-1]", "count from the beginning"),
         (lambda value: value.upper(), "value.upper()", "do it in a step"),
@@ -103,7 +102,7 @@ def loop_variable_after_its_loop() -> None:
 
 
 def pass_an_object() -> None:
-    show(object())
+    show(lambda: 1)
 
 
 @pytest.mark.parametrize(
@@ -119,7 +118,7 @@ def pass_an_object() -> None:
         (condition_is_a_text, "the result of a step that returns True or False"),
         (failures_above_one, 'write a share like 0.1, or "10%"'),
         (loop_variable_after_its_loop, "the loop variable `name`"),
-        (pass_an_object, "a value of type object"),
+        (pass_an_object, "a value of type function"),
     ],
 )
 def test_wrong_use_of_steps_is_an_error(function: Callable[[], None], message: str) -> None:

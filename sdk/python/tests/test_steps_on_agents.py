@@ -48,6 +48,6 @@ def test_step_that_imports_its_file_cannot_start_the_workflow_again(tmp_path: Pa
     done = call(tmp_path, "pipeline.py:fit")
     assert done.returncode != 0
     assert (
-        "pipeline.py:6: cannot submit the workflow train while a step imports pipeline.py; write it below `if __name__"
+        "pipeline.py:6: cannot submit the workflow train while Meson imports pipeline.py; write it below `if __name__"
         in (done.stderr.splitlines()[-1])
     )

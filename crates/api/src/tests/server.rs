@@ -65,6 +65,7 @@ impl Server {
         let logs = LogStore::new(&blobs);
         let listener = Api::bind(([127, 0, 0, 1], 0).into()).unwrap();
         let options = ApiOptions {
+            shells: None,
             engine: engine.clone(),
             logs: logs.clone(),
             blobs,

@@ -8,6 +8,7 @@ use std::path::Path;
 
 use meson_artifacts::bundle::{self, MAX_UNPACKED_BYTES};
 use meson_artifacts::{BlobRef, Error, fetch};
+use meson_artifacts::{Links, PendingUpload};
 use tar::{EntryType, Header};
 
 use crate::common::{Fixture, fixture, tree, upload, write};
@@ -252,4 +253,33 @@ fn unpacking_refuses_very_large_headers() {
         assert!(text.contains(expected), "{what}: {text}");
         assert_only(&fixture, &["store"]);
     }
+}
+
+#[tokio::test]
+async fn links_that_lead_outside_can_become_their_content() {
+    let top = tempfile::tempdir().unwrap();
+    let path = |name: &str| top.path().join(name);
+    for folder in ["blobs/more", "linked", "copied/more"] {
+        std::fs::create_dir_all(path(folder)).unwrap();
+    }
+    for file in ["blobs/a", "copied/model", "copied/more/b"] {
+        std::fs::write(path(file), "weights").unwrap();
+    }
+    for (link, target) in [
+        ("blobs/more/b", Path::new("../a")),
+        ("linked/model", &path("blobs/a")),
+        ("linked/more", Path::new("../blobs/more")),
+        ("linked/latest", Path::new("model")),
+        ("copied/latest", Path::new("model")),
+    ] {
+        symlink(target, path(link)).unwrap();
+    }
+    let read = async |name, links| PendingUpload::read(&path(name), links).await;
+    let linked = read("linked", Links::FollowOutside).await.unwrap();
+    assert_eq!(
+        linked.blob(),
+        read("copied", Links::Keep).await.unwrap().blob()
+    );
+    symlink(top.path(), path("blobs/more/again")).unwrap();
+    assert!(read("linked", Links::FollowOutside).await.is_err());
 }

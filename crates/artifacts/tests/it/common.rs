@@ -39,7 +39,7 @@ impl Fixture {
 
 /// Stores a file or a directory.
 pub(crate) async fn upload(store: &BlobStore, path: &Path) -> Result<BlobRef, Error> {
-    let pending = PendingUpload::read(path).await?;
+    let pending = PendingUpload::read(path, meson_artifacts::Links::Keep).await?;
     store.put(&pending).await?;
     Ok(pending.blob())
 }

@@ -110,6 +110,7 @@ impl Container {
             binds.push(bind(&mount, host, &settings.mounts)?);
         }
         let mut env = env;
+        crate::python::add_import_path(&inside, &mut env);
         library::set_variables(Path::new(library::IN_CONTAINER), &mut env);
         // The image may not contain a home directory for the user.
         env.entry("HOME".to_owned())

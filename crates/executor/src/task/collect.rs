@@ -6,6 +6,7 @@ use std::path::Path;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use meson_core::expression::{ArtifactRef, long};
 use meson_protocol::files::open_file;
 use meson_protocol::task::{StoreLocation, TaskPayload};
 use serde_json::Value;
@@ -75,7 +76,8 @@ pub async fn outputs(
                 variable(name)
             )));
         };
-        let stored = storage::upload(coordinators, &payload.store, name, &path).await?;
+        let stored =
+            storage::upload(coordinators, &payload.store, name, &path, layout.links()).await?;
         all.insert(name.clone(), stored.to_value());
     }
     Ok(all)
@@ -142,8 +144,12 @@ fn upload_files<'a>(
             let file = path
                 .file_name()
                 .map_or_else(|| name.to_owned(), |file| file.to_string_lossy().into_owned());
-            let stored = storage::upload(coordinators, store, &file, &path).await?;
-            return Ok(stored.to_value());
+            let stored = storage::upload(coordinators, store, &file, &path, layout.links()).await?;
+            let mut stored = stored.to_value();
+            if let Some(outline) = value.get(outputs::OUTLINE_KEY) {
+                stored[ArtifactRef::KEY][long::OUTLINE] = outline.clone();
+            }
+            return Ok(stored);
         }
         Ok(match value {
             Value::Array(items) => {

@@ -8,6 +8,8 @@
 //! left.
 
 pub mod collect;
+mod line_endings;
+mod parts;
 pub mod prepare;
 pub mod process_runner;
 mod retention;
@@ -134,6 +136,11 @@ pub async fn run(
     mut stop: StopSignal,
     events: EventSender,
 ) {
+    let is_container = matches!(payload.spec.kind, LaunchKind::Docker { .. });
+    if context.settings.shells.is_some() && !is_container {
+        // The names of the agents of `mesond dev` are not host names.
+        payload.spec.hosts.fill("127.0.0.1".to_owned());
+    }
     let sandbox = &context.settings.sandbox;
     let layout = Layout::on_host(sandbox.join("tasks").join(events.task()));
     let logs_folder = sandbox.join("logs").join(events.task());
@@ -277,7 +284,7 @@ impl Attempt<'_> {
         report.finish().await;
         let RunResult { cause, usage } = match result {
             Ok(result) => result,
-            Err(failure) => return Outcome::failed(failure),
+            Err(failure) => return Outcome::failed(self.with_line_endings(failure)),
         };
         match cause {
             EndCause::Stopped => killed(usage),
@@ -290,7 +297,8 @@ impl Attempt<'_> {
                 exit,
                 out_of_memory,
             } => {
-                if let Some(failure) = from_exit(exit, &self.logs.stderr.tail()) {
+                if let Some(failure) = from_exit(exit, &self.last_errors()) {
+                    let failure = self.with_line_endings(failure);
                     let failure = match self.payload.spec.files {
                         Some(_) => failure.without_other_files(),
                         None => failure,
@@ -317,6 +325,22 @@ impl Attempt<'_> {
                     Err(failure) => failed(failure, usage),
                 }
             }
+        }
+    }
+
+    /// Returns the end of stderr, with paths relative to the working directory.
+    fn last_errors(&self) -> String {
+        let work = self.layout.of_step(&self.payload.spec);
+        let work = format!("{}/", work.for_step(&work.work()).display());
+        self.logs.stderr.tail().replace(&work, "")
+    }
+
+    fn with_line_endings(&self, failure: TaskFailure) -> TaskFailure {
+        match line_endings::script_from_windows(&self.payload.spec.kind, &self.layout.work()) {
+            Some(script) => failure.ending_with(&format!(
+                "{script} has the line endings of Windows (CRLF); save it with those of Unix (LF)"
+            )),
+            None => failure,
         }
     }
 

@@ -1,5 +1,6 @@
 //! Prepares an attempt: creates its folder, and downloads the files of the workflow and the inputs.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::os::unix::fs::{PermissionsExt, lchown};
@@ -12,15 +13,15 @@ use meson_core::expression::ArtifactRef;
 use meson_protocol::task::TaskPayload;
 use nix::unistd::Uid;
 
-use super::Context;
+use super::{Context, parts};
 use crate::coordinators::Coordinators;
 use crate::docker::ContainerUser;
 use crate::environment::{input_file, long_values, values_file};
 use crate::failure::TaskFailure;
 use crate::layout::Layout;
-use crate::python;
-use crate::render::{LocalArtifacts, with_paths};
-use crate::storage::open_directly;
+use crate::python::{self, IMPORT_PATH};
+use crate::render::{LocalArtifacts, as_file, key, with_paths};
+use crate::storage::{blocking, open_directly};
 use crate::transfers::Inputs;
 
 /// The time limit for the preparation, unless the timeout of the step is longer.
@@ -126,7 +127,7 @@ pub async fn download(
         files.push((layout.inputs().join(name), text));
     }
     for (name, value) in &spec.inputs {
-        if ArtifactRef::from_value(value).is_none() {
+        if as_file(value).is_none() {
             let json = with_paths(value, &artifacts, &step_layout)?.to_string();
             files.push((layout.inputs().join(input_file(name)), json));
         }
@@ -147,7 +148,7 @@ fn keep_only(folder: &Path, at: &Path, files: &[String]) -> io::Result<()> {
         let name = at.join(entry.file_name());
         if entry.file_type()?.is_dir() {
             keep_only(&entry.path(), &name, files)?;
-        } else if !files.iter().any(|file| Path::new(file) == name) {
+        } else if name != Path::new(IMPORT_PATH) && !files.iter().any(|it| Path::new(it) == name) {
             fs::remove_file(entry.path())?;
         }
     }
@@ -188,7 +189,10 @@ async fn download_artifacts(
     )]
     let now = SystemTime::now();
     let (packages, mut shared) = (python::packages(&payload.spec), None);
-    for (index, artifact) in payload.spec.artifacts().into_iter().enumerate() {
+    let all = payload.spec.artifacts();
+    let whole = |it: &ArtifactRef| it.as_part().map_or_else(|| it.clone(), |(whole, _)| whole);
+    let files: BTreeMap<_, _> = all.iter().map(whole).map(|it| (key(&it), it)).collect();
+    for (index, artifact) in files.into_values().enumerate() {
         let name = file_name(&artifact)?;
         let path = layout.inputs().join(index.to_string()).join(name);
         let storage = &context.storage;
@@ -197,8 +201,7 @@ async fn download_artifacts(
                 Some(store) => storage.share(store, &artifact, now).await?,
                 None => storage.share(&inputs, &artifact, now).await?,
             };
-            let key = (artifact.digest.clone(), artifact.name.clone());
-            local.0.insert(key, folder.path().to_owned());
+            local.paths.insert(key(&artifact), folder.path().to_owned());
             shared = Some(folder);
             continue;
         }
@@ -206,9 +209,15 @@ async fn download_artifacts(
             Some(store) => storage.fetch(store, &artifact, &path, now).await?,
             None => storage.fetch(&inputs, &artifact, &path, now).await?,
         }
-        local
-            .0
-            .insert((artifact.digest.clone(), artifact.name.clone()), path);
+        local.paths.insert(key(&artifact), path);
+    }
+    for artifact in &all {
+        if let Some((whole, pointer)) = artifact.as_part() {
+            let (path, pointer) = (local.path(&whole)?.to_owned(), pointer.to_owned());
+            let for_step = layout.of_step(&payload.spec).for_step(&path);
+            let part = blocking(move || parts::read(&path, &for_step, &pointer)).await??;
+            local.parts.insert(key(artifact), part);
+        }
     }
     Ok((local, shared))
 }

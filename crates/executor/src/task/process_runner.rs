@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meson_core::run::{LaunchKind, LaunchSpec};
+use meson_protocol::shell;
 use meson_protocol::task::Started;
 use tokio::net::unix::pipe;
 use tokio::task::JoinHandle;
@@ -150,7 +151,11 @@ async fn plan(
     log: &Log,
 ) -> Result<Plan, TaskFailure> {
     let mut env = environment::inherited(std::env::vars(), &context.settings.sandbox);
+    if let Some(shells) = &context.settings.shells {
+        environment::add_shell(shell::read(shells, &spec.task.run), &mut env);
+    }
     env.extend(environment::for_step(spec, artifacts, layout)?);
+    python::add_import_path(layout, &mut env);
     library::set_variables(&context.settings.library(), &mut env);
     python::add_packages(spec, &mut env);
     let mut spark_port = None;

@@ -116,6 +116,9 @@ pub(crate) struct Config {
     pub(crate) notify: Option<BTreeMap<String, NotifyTarget>>,
     #[serde(default)]
     pub(crate) traces: Traces,
+    // Only `mesond dev` has this folder; see `meson_protocol::shell`.
+    #[serde(skip)]
+    pub(crate) shells: Option<String>,
 }
 
 fn no_targets() -> Option<BTreeMap<String, NotifyTarget>> {

@@ -19,6 +19,9 @@ pub struct ClusterView {
     /// change to it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_version: Option<u32>,
+    /// Only for `mesond dev`: the folder in which clients on its machine leave their environment variables for the steps.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shells: Option<String>,
 }
 
 /// The response to `POST /v1/cluster/upgrade`.

@@ -15,6 +15,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from pathlib import Path
 
+    from .encoding import Pickle
     from .flow import for_each as for_each
     from .flow import otherwise as otherwise
     from .flow import parallel as parallel
@@ -30,6 +31,19 @@ if TYPE_CHECKING:
     from .options import on_artifact as on_artifact
     from .options import on_signal as on_signal
     from .options import secret as secret
+    from .placeholders import run_id as run_id
+    from .placeholders import scheduled_at as scheduled_at
+    from .placeholders import text as text
+    from .programs import approval as approval
+    from .programs import command as command
+    from .programs import docker as docker
+    from .programs import hive as hive
+    from .programs import noop as noop
+    from .programs import python as python
+    from .programs import r as r
+    from .programs import scala as scala
+    from .programs import spark as spark
+    from .programs import wait_for as wait_for
     from .runs import Run as Run
     from .runs import RunFailed as RunFailed
     from .script import inputs as inputs
@@ -39,7 +53,7 @@ if TYPE_CHECKING:
     from .script import progress as progress
     from .script import report as report
     from .steps import step as step
-    from .values import Pickle
+    from .workflows import run_workflow as run_workflow
     from .workflows import workflow as workflow
 
     File = Path
@@ -51,27 +65,41 @@ _NAMES = {
     "Run": ("meson.runs", "Run"),
     "RunFailed": ("meson.runs", "RunFailed"),
     "after": ("meson.options", "after"),
+    "approval": ("meson.programs", "approval"),
     "artifact": ("meson.options", "artifact"),
     "auto": ("meson.options", "auto"),
+    "command": ("meson.programs", "command"),
     "cron": ("meson.options", "cron"),
+    "docker": ("meson.programs", "docker"),
     "every": ("meson.options", "every"),
     "for_each": ("meson.flow", "for_each"),
     "gang": ("meson.options", "gang"),
+    "hive": ("meson.programs", "hive"),
     "inputs": ("meson.script", "inputs"),
     "items": ("meson.script", "items"),
+    "noop": ("meson.programs", "noop"),
     "on_artifact": ("meson.options", "on_artifact"),
     "on_signal": ("meson.options", "on_signal"),
     "otherwise": ("meson.flow", "otherwise"),
     "output": ("meson.script", "output"),
     "parallel": ("meson.flow", "parallel"),
     "params": ("meson.script", "params"),
-    "pickle": ("meson.values", "Pickle"),
+    "pickle": ("meson.encoding", "Pickle"),
     "progress": ("meson.script", "progress"),
+    "python": ("meson.programs", "python"),
+    "r": ("meson.programs", "r"),
     "repeat": ("meson.flow", "repeat"),
     "report": ("meson.script", "report"),
+    "run_id": ("meson.placeholders", "run_id"),
+    "run_workflow": ("meson.workflows", "run_workflow"),
+    "scala": ("meson.programs", "scala"),
+    "scheduled_at": ("meson.placeholders", "scheduled_at"),
     "secret": ("meson.options", "secret"),
     "sequence": ("meson.flow", "sequence"),
+    "spark": ("meson.programs", "spark"),
     "step": ("meson.steps", "step"),
+    "text": ("meson.placeholders", "text"),
+    "wait_for": ("meson.programs", "wait_for"),
     "when": ("meson.flow", "when"),
     "workflow": ("meson.workflows", "workflow"),
 }
@@ -79,6 +107,13 @@ _NAMES = {
 
 class MesonError(Exception):
     """A mistake in the use of Meson. The message says how to correct it."""
+
+
+def _restore(pickled: str, main: str, needs: "list[str]") -> object:
+    """Returns a value of a notebook; see `cells`. `main` is the name of the notebook in the pickle."""
+    from .pickles import load_in_notebook
+
+    return load_in_notebook(pickled, main)
 
 
 def __getattr__(name: str) -> object:

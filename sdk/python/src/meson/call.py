@@ -1,141 +1,112 @@
 """Calls a function as a step: `python3 -m meson.call steps.py:fit`.
 
 The arguments come from the inputs, loop variables and parameters with the same names. The result becomes the outputs.
+A second argument has options as JSON: `module`, if `module_name` does not give its name, and those of `Function`.
 """
 
 from __future__ import annotations
 
+import _signal  # type: ignore[import-not-found]
+import atexit
+import json
 import os
 import sys
 
 from . import MesonError
-from .values import Values, of_step, read, writer
+from .functions import Function
+from .values import Values, of_step, writer
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from types import CodeType
-    from typing import Any, Callable, NoReturn
+    from typing import Any, NoReturn
 
 # The exit code for errors that another attempt would repeat: EX_CONFIG in sysexits.h. See crates/executor/src/failure.rs.
 NOT_RETRIED = 78
 
-_TAKES_KEYWORDS = 0x08  # CO_VARKEYWORDS in the module `inspect`, which is slow to import.
+
+def _wrong(function: Function, problem: str) -> MesonError:
+    """Returns an error that begins with the line of the definition."""
+    code = function.code
+    place = _place(code.co_filename, code.co_firstlineno) if code else ""
+    return MesonError(f"{place}{function.name}() {problem}")
 
 
-class Function:
-    """A function of the user, with the place of its definition."""
-
-    def __init__(self, target: str) -> None:
-        self.file, _, self.name = target.rpartition(":")
-        self.call: Callable[..., object] = _load(self.file, self.name)
-        # A decorator keeps the original function in `__wrapped__`.
-        original: Any = self.call
-        while hasattr(original, "__wrapped__"):
-            original = original.__wrapped__
-        code = getattr(original, "__code__", None)
-        if code is None:
-            raise MesonError(
-                f"{self.file}: `{self.name}` must be a function, but its type is {type(original).__name__}"
-            )
-        self.code: CodeType = code
-        self.globals: dict[str, object] = original.__globals__
-        self.annotations: dict[str, object] = original.__annotations__
-        named = code.co_argcount + code.co_kwonlyargcount
-        self.arguments = code.co_varnames[:named]
-        optional = code.co_varnames[code.co_argcount - len(original.__defaults__ or ()) : code.co_argcount]
-        self.optional = {*optional, *(original.__kwdefaults__ or ())}
-
-    def wrong(self, problem: str) -> MesonError:
-        """Returns an error that begins with the line of the definition."""
-        place = f"{_short(self.code.co_filename)}:{self.code.co_firstlineno}"
-        return MesonError(f"{place}: {self.name}() {problem}")
-
-    def fill(self, values: Values) -> tuple[list[object], dict[str, object]]:
-        """Finds a value for each argument."""
-        own = _with_identifiers({**values.items, **values.inputs})
-        known = {**_with_identifiers(values.params), **own}
-        missing = [name for name in self.arguments if name not in known and name not in self.optional]
-        if missing:
-            raise self.wrong(_missing_value(missing, list(known)))
-        names = [name for name in self.arguments if name in known]
-        if self.code.co_flags & _TAKES_KEYWORDS:
-            # This input has the packages in `requirements`, and only the executor needs it.
-            names += [name for name in own if name not in names and name != "python_environment"]
-        named = {name: self._read(name, known[name]) for name in names}
-        positional = [named.pop(name) for name in self.arguments[: self.code.co_posonlyargcount] if name in named]
-        return positional, named
-
-    def _read(self, argument: str, value: object) -> object:
-        try:
-            return read(value, self._table(argument))
-        except MesonError as error:
-            raise self.wrong(f"does not get the argument `{argument}`: {error}") from None
-
-    def _table(self, argument: str) -> str:
-        """Returns the library in the annotation of an argument, like `polars` for `list[pl.DataFrame]`."""
-        annotation = self.annotations.get(argument)
-        if isinstance(annotation, str):
-            # The name of the module in the file, like `pl`.
-            alias = annotation.rpartition("[")[2].partition(".")[0]
-            annotation = self.globals.get(alias)
-            return str(getattr(annotation, "__name__", ""))
-        inner = getattr(annotation, "__args__", None) or [annotation]
-        return str(getattr(inner[0], "__module__", "")).partition(".")[0]
-
-    def store(self, result: object, values: Values) -> None:
-        """Writes the result as the outputs and artifacts of the step."""
-        declared = [*values.outputs, *values.artifacts]
-        if getattr(self.call, "returns_value", False):
-            # A function with `@step` that does not name its outputs. None and dicts are results like any other.
-            result = {name: result for name in declared}
-        elif len(declared) == 1 and not (isinstance(result, dict) and declared[0] in result):
-            result = {} if result is None else {declared[0]: result}
-        elif result is None:
-            result = {}
-        elif declared and not isinstance(result, dict):
-            names = ", ".join(f'"{name}": …' for name in declared)
-            raise self.wrong(f"must return a dict, because the step has several outputs; write return {{{names}}}")
-        if not declared:
-            return
-        assert isinstance(result, dict)
-        missing = [name for name in declared if name not in result and not _is_written(name, values)]
-        if missing:
-            found = f"only {', '.join(map(str, result))}" if result else "nothing"
-            names = ", ".join(f'"{name}": …' for name in missing)
-            raise self.wrong(f"returned {found}, but the step has the output `{missing[0]}`; write return {{{names}}}")
-        try:
-            for name in declared:
-                if name in result and name in values.artifacts:
-                    writer.artifact(name, result[name], values.artifacts[name])
-                elif name in result:
-                    writer.output(name, result[name])
-        except MesonError as error:
-            raise self.wrong(f"returned a wrong value: {error}") from None
+def _arguments(function: Function, values: Values) -> dict[str, Any]:
+    """Finds a value for each argument."""
+    own = _with_identifiers({**values.items, **values.inputs})
+    known = {**_with_identifiers(values.params), **own}
+    missing = [name for name in function.arguments if name not in known and name not in function.optional]
+    if missing:
+        raise _wrong(function, _missing_value(missing, list(known)))
+    found = {name: known[name] for name in function.arguments if name in known}
+    if function.is_packed:
+        found.update({name: values.inputs[name] for name in function.stars if name in values.inputs})
+    elif function.stars[1]:
+        # This input has the packages in `requirements`, and only the executor needs it.
+        others = {name: value for name, value in own.items() if name not in found and name != "python_environment"}
+        found[function.stars[1]] = others
+    return found
 
 
-def _load(file: str, name: str) -> Any:
-    """Runs a file as a module, and returns its function."""
+def _run(function: Function, values: Values) -> None:
+    """Calls the function, and writes its result as the outputs and artifacts of the step."""
+    arguments = _arguments(function, values)
+    try:
+        positional, named = function.read(arguments)
+    except MesonError as error:
+        raise _wrong(function, str(error)) from None
+    result = function.call(positional, named)
+    # Only the first task of a gang has outputs.
+    declared = [*values.outputs, *values.artifacts] if os.environ.get("MESON_GANG_RANK", "0") == "0" else []
+    try:
+        outputs = function.outputs(result, declared, lambda name: _is_written(name, values))
+    except MesonError as error:
+        raise _wrong(function, str(error)) from None
+    try:
+        for name, value in outputs.items():
+            if name in values.artifacts:
+                writer.artifact(name, value, values.artifacts[name])
+            else:
+                writer.output(name, value)
+    except MesonError as error:
+        raise _wrong(function, f"returned a wrong value: {error}") from None
+
+
+def module_name(file: str, exists: Any = os.path.isfile) -> str:
+    """Returns the name of the module in a file of the bundle. It begins with the packages around the file."""
+    *folders, last = file.split("/")
+    name = [] if last == "__init__.py" and folders else [last.partition(".")[0]]
+    while folders and exists("/".join([*folders, "__init__.py"])):
+        name.insert(0, folders.pop())
+    return ".".join(name)
+
+
+def load(file: str, name: str) -> Any:
+    """Imports a file as the module `name`. `file` can also be the name of an installed module."""
+    from importlib import import_module
     from types import ModuleType
 
+    if not file.lower().endswith(".py") and not os.path.isfile(file):
+        return import_module(file)
     path = os.path.abspath(file)
-    # Like for a script: it can import the modules in its folder. A file of a package also finds the package.
-    sys.path[:1] = [os.path.dirname(path), os.getcwd()]
+    top = folder = os.path.dirname(path)
+    levels = name.count(".") + (os.path.basename(file) == "__init__.py" and name != "__init__")
+    for _ in range(levels):
+        top = os.path.dirname(top)
+    sys.path[:1] = dict.fromkeys([top, _START])
+    if levels:
+        # The neighbors in a package can also be imported by their short names, but they hide no other module.
+        sys.path.append(folder)
+        return import_module(name)
     with open(path, "rb") as source:
-        # With this short name, tracebacks are easy to read.
-        code = compile(source.read(), file, "exec", dont_inherit=True)
-    module_name = os.path.basename(file).partition(".")[0]
-    if module_name in sys.modules:
-        module_name = f"{module_name}_"
-    module = ModuleType(module_name)
+        code = compile(source.read(), path, "exec", dont_inherit=True)
+    module = ModuleType(f"{name}_" if name in sys.modules else name)
     module.__file__ = path
-    module.__package__ = os.path.dirname(file).replace("/", ".")
+    module.__package__ = "" if file == path else os.path.dirname(file).replace("/", ".").lstrip(".")
     # Pickles and dataclasses search for the module by its name.
-    sys.modules[module_name] = module
+    sys.modules[module.__name__] = module
     exec(code, module.__dict__)
-    function = getattr(module, name, None)
-    if function is None:
-        raise MesonError(f"{file} has no function `{name}`; correct `call` in the workflow file")
-    return function
+    return module
 
 
 def _with_identifiers(values: dict[str, object]) -> dict[str, object]:
@@ -174,25 +145,50 @@ def _short(path: str) -> str:
 _START = os.getcwd()
 
 
+def _place(file: str, line: int | None) -> str:
+    if os.path.basename(file) != "__notebook__.py":
+        return f"{_short(file)}:{line}: "
+    import linecache
+
+    # The user does not know the numbers of these lines.
+    text = linecache.getline(file, line or 0).strip()
+    return "in the notebook: " if text.startswith("@") else f"`{text[:80]}` in the notebook: "
+
+
+# The reason why the step failed.
+_reason: list[str] = []
+
+
+def _print_reason() -> None:
+    """Prints the last line of the log, after everything that libraries print at the exit."""
+    for line in _reason:
+        print(line, file=sys.stderr)
+
+
 def _fail(error: BaseException) -> NoReturn:
-    """Prints an error without the calls of this package. The last line is the reason why the step failed."""
+    """Prints an error without the calls of this package."""
     import traceback
 
-    own = os.path.dirname(__file__)
+    own = os.path.join(os.path.dirname(__file__), "")
     report = traceback.TracebackException.from_exception(error)
     # The first calls belong to this file, and the last ones to a function like `meson.output`.
     report.stack[:] = [frame for frame in report.stack if not frame.filename.startswith((own, "<frozen "))]
     sys.stdout.flush()
     if report.stack or not isinstance(error, MesonError):
-        print("".join(report.format()), end="", file=sys.stderr)
+        print("".join(report.format()).replace(f'File "{_START}/', 'File "'), end="", file=sys.stderr)
     if isinstance(error, SyntaxError):
-        place = f"{_short(error.filename or '')}:{error.lineno}: "
+        place = _place(error.filename or "", error.lineno)
     else:
         # The last line in a file of the workflow, and not in a library that it uses.
         frames = [frame for frame in report.stack if not os.path.isabs(_short(frame.filename))] or report.stack
-        place = f"{_short(frames[-1].filename)}:{frames[-1].lineno}: " if frames else ""
-    reason = str(error) if isinstance(error, MesonError) else " ".join([*report.format_exception_only()][-1].split())
-    print(f"{place}{reason}{_remedy(error)}", file=sys.stderr)
+        place = _place(frames[-1].filename, frames[-1].lineno) if frames else ""
+    # A syntax error begins with its place, and notes follow the exception.
+    lines = [line for line in report.format_exception_only() if not line.startswith(" ")]
+    reason = str(error) if isinstance(error, MesonError) else " ".join("".join(lines[:1]).split())
+    if len(reason) > 700:
+        # The executor keeps only the end of the log.
+        reason = f"{reason[:400]}…{reason[-200:]}"
+    _reason.append(f"{place}{reason}{_remedy(error)}")
     sys.exit(NOT_RETRIED if isinstance(error, (ImportError, MesonError, SyntaxError)) else 1)
 
 
@@ -200,20 +196,44 @@ def _remedy(error: BaseException) -> str:
     if not isinstance(error, ModuleNotFoundError) or not error.name:
         return ""
     package = error.name.partition(".")[0]
-    return f'; add {package} to the `requirements` of the step, or files = ["{package}.py"] if it is your own module'
+    return f'; add {package} to the `requirements` of the step, or its file to `files` if it is your own module'
+
+
+def _stop(signal: int, frame: object) -> NoReturn:
+    """Ends the function at a timeout or cancellation, so that its `finally` blocks run."""
+    _signal.signal(signal, _signal.SIG_IGN)
+    raise SystemExit(128 + signal)
+
+
+def _forget_stop() -> None:
+    """Lets a process pool end its workers at once."""
+    if _signal.getsignal(_signal.SIGTERM) is _stop:
+        _signal.signal(_signal.SIGTERM, _signal.SIG_DFL)
 
 
 def main() -> None:
-    if len(sys.argv) != 2 or ":" not in sys.argv[1]:
-        sys.exit("usage: python3 -m meson.call FILE:FUNCTION")
+    if len(sys.argv) not in (2, 3) or ":" not in sys.argv[1]:
+        sys.exit("usage: python3 -m meson.call FILE:FUNCTION [OPTIONS]")
+    file, _, name = sys.argv[1].rpartition(":")
+    options = json.loads(sys.argv[2]) if sys.argv[2:] else {}
+    sys.argv = [file]
+    atexit.register(_print_reason)
+    _signal.signal(_signal.SIGTERM, _stop)
+    os.register_at_fork(after_in_child=_forget_stop)
     try:
-        function = Function(sys.argv[1])
-        values = of_step()
-        positional, named = function.fill(values)
-        result = function.call(*positional, **named)
-        function.store(result, values)
+        found = getattr(load(file, options.get("module") or module_name(file)), name, None)
+        if found is None:
+            raise MesonError(f"{file} has no function `{name}`; correct `call` in the workflow file")
+        if not callable(found):
+            raise MesonError(f"{file}: `{name}` must be a function, but its type is {type(found).__name__}")
+        _run(Function(name, found, options), of_step())
     except Exception as error:
         _fail(error)
+    except SystemExit as exit:
+        if exit.code is not None and not isinstance(exit.code, int):
+            _reason.append(str(exit.code))
+            sys.exit(1)
+        raise
 
 
 if __name__ == "__main__":

@@ -23,7 +23,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
     from http.client import HTTPResponse
-    from typing import Any
+    from typing import Any, BinaryIO
 
 _LOCAL = "http://127.0.0.1:7070"
 # Seconds until a coordinator must respond.
@@ -74,6 +74,12 @@ class Client:
         """Sends JSON, or bytes as they are."""
         return self._json(self.open("PUT", path, body=body if isinstance(body, bytes) else json.dumps(body).encode()))
 
+    def put_file(self, digest: str, file: str, owner: str) -> None:
+        """Uploads a file for a run of `owner`."""
+        query = {"bytes": os.path.getsize(file), **({"owner": owner} if owner else {})}
+        with open(file, "rb") as content:
+            self.open("PUT", path("files", digest), query, content).close()
+
     def list(self, path: str) -> Iterator[dict[str, Any]]:
         """Returns the items of all pages."""
         after = None
@@ -94,7 +100,7 @@ class Client:
         return json.loads(text) if text else None
 
     def open(
-        self, method: str, path: str, query: Mapping[str, object] | None = None, body: bytes | None = None
+        self, method: str, path: str, query: Mapping[str, object] | None = None, body: bytes | BinaryIO | None = None
     ) -> HTTPResponse:
         """Sends a request, and returns the response.
 
@@ -103,12 +109,15 @@ class Client:
             MesonError: No coordinator answers.
         """
         path = f"{path}?{urlencode(query)}" if query else path
-        kind = "application/octet-stream" if path.startswith("/v1/bundles/") else "application/json"
+        kind = "application/octet-stream" if path.startswith(("/v1/bundles/", "/v1/files/")) else "application/json"
         headers = {**self._headers, "Content-Type": kind}
         failures: dict[str, Exception] = {}
         for round in range(_ROUNDS):
             time.sleep(_PAUSE if round else 0)
             for url in list(self._urls):
+                if body is not None and not isinstance(body, bytes):
+                    headers["Content-Length"] = str(body.seek(0, os.SEEK_END))
+                    body.seek(0)
                 try:
                     response: HTTPResponse = self._opener.open(
                         Request(url + path, body, headers, method=method), timeout=_TIMEOUT

@@ -7,10 +7,13 @@ import os
 import re
 import tarfile
 import tempfile
+import time
+from functools import lru_cache
 
 from . import MesonError
 from .client import Client, path
-from .values import read
+from .encoding import FILE, PART, content, decode, is_long
+from .long import load
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -22,7 +25,7 @@ _folder: tempfile.TemporaryDirectory[str] | None = None
 
 def read_output(client: Client, value: object) -> Any:
     """Returns an output with the content of its files: tables, arrays and so on. A file of the user becomes its local path."""
-    return read(_downloaded(client, value))
+    return decode(_downloaded(client, value))
 
 
 def _downloaded(client: Client, value: object) -> object:
@@ -33,8 +36,24 @@ def _downloaded(client: Client, value: object) -> object:
         return value
     stored = value.get("$artifact")
     if len(value) == 1 and isinstance(stored, dict):
-        return {"$file": _download(client, stored)}
+        name, slash, pointer = stored["name"].partition("/")
+        file = _download(client, {**stored, "name": name})
+        return _part(file, slash + pointer) if slash else {FILE: file}
     return {key: _downloaded(client, item) for key, item in value.items()}
+
+
+def _part(file: str, pointer: str) -> object:
+    """Returns a part of a long value, as the executor does."""
+    if not is_long(content(file)):
+        return {FILE: file, PART: pointer}
+    part = _json(file)
+    for key in pointer.split("/")[1:]:
+        part = part[int(key) if isinstance(part, list) else key.replace("~1", "/").replace("~0", "~")]
+    return part
+
+
+# The iterations of a loop read the same file.
+_json = lru_cache(maxsize=1)(load)
 
 
 def _download(client: Client, stored: dict[str, Any]) -> str:
@@ -60,6 +79,10 @@ def _download(client: Client, stored: dict[str, Any]) -> str:
     if stored.get("directory"):
         _unpack(part, target)
     else:
+        with open(part, "rb") as file:
+            # The store keeps no permissions for single files.
+            if file.read(4).startswith((b"#!", b"\x7fELF")):
+                os.chmod(part, 0o755)
         os.replace(part, target)
     return target
 
@@ -69,6 +92,8 @@ def _unpack(archive: str, target: str) -> None:
         raise MesonError(
             "cannot unpack a folder safely with this release of Python; update Python to its latest patch release"
         )
+    os.mkdir(target)
     with tarfile.open(archive) as packed:
-        packed.extractall(target, filter="data")
+        # The archive has no times, and ZIP files cannot have one before 1980.
+        packed.extractall(target, filter=lambda entry, to: tarfile.data_filter(entry, to).replace(mtime=time.time()))
     os.remove(archive)

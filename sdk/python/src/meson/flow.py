@@ -9,16 +9,20 @@ Steps run in the order of their calls. Blocks say everything else:
 
 from __future__ import annotations
 
+import sys
 from contextvars import ContextVar
+from typing import NamedTuple
 
 from . import MesonError
-from .placeholders import Placeholder, Source, has_placeholder, keys_of, plain, source_of, user_line
+from .placeholders import KEYWORDS, Placeholder, Source, Text, keys_of, placeholders_in, source_of, user_line
+from .uploads import Uploads
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any, Literal, Union
 
     from .steps import Step
+    from .workflows import Workflow
 
     # A part of the flow.
     Part = Union["Call", "Block"]
@@ -45,11 +49,55 @@ class LoopVariable(Source):
 class Call(Source):
     """A call of a step in a workflow function."""
 
-    def __init__(self, step: Step[Any, Any], arguments: dict[str, object]) -> None:
+    def __init__(self, step: Step[Any, Any], given: dict[str, object], options: dict[str, Any] | None = None) -> None:
         super().__init__(step.name, f"the result of {step.__name__}()")
         self.step = step
-        self.arguments = arguments
+        # The line of the user.
+        self.place = user_line()
+        # The arguments as the user has passed them, and as JSON with placeholders.
+        self.given = given
+        self.arguments = {name: encode(name, value) for name, value in given.items()}
+        # The fields of the step in a definition. Their texts can have placeholders.
+        self.fields = dict(step.fields)
+        # For `Function`.
+        self.options = options or {}
+        self.is_program = "kind" in step.fields
+        # The workflow that the step runs.
+        self.workflow: Recorded | None = None
         self.outputs: tuple[str, ...] = step.outputs
+        self._loops = _loops()
+
+    def unpack(self, parts: int) -> None:
+        # After its loop, the value is a list of results.
+        if all(loop in _loops() for loop in self._loops):
+            self.options["parts"] = parts
+
+
+class Recorded(NamedTuple):
+    """A workflow after the call of its function."""
+
+    workflow: Workflow
+    # Its parameters, with their fields in a definition. Defaults have the paths of their files.
+    parameters: list[tuple[Parameter, dict[str, Any]]]
+    flow: Block
+    # The last step, which has the value that the function has returned.
+    result: Call | None
+
+
+class Carried(Source):
+    """A variable of a `repeat`. Its arguments are `first`, and `next` for the following round."""
+
+    def __init__(self, name: str, first: object) -> None:
+        super().__init__(name, f"the carried value `{name}`")
+        self.given = {"first": first}
+        self.arguments = {"first": encode(name, first)}
+
+
+def encode(name: str, value: object) -> Any:
+    """Returns a value of the workflow function as JSON with placeholders."""
+    if isinstance(value, Text):
+        raise MesonError(f"cannot pass meson.text() to a function{user_line()}; pass its parts, and join them there")
+    return value if isinstance(value, Placeholder) else recording().uploads.encode(name, value, user_line())
 
 
 class Block:
@@ -137,6 +185,7 @@ class Repeat(Block):
         self.max_rounds = max_rounds
         self.condition: object = None
         self.number = Source("round", "the number of the round")
+        self.carried: list[Carried] = []
 
     @property
     def round(self) -> Any:
@@ -147,11 +196,32 @@ class Repeat(Block):
         """Ends the loop after a round in which the condition is true."""
         self.condition = condition
 
+    def carry(self, first: object) -> Any:
+        """Returns a value that is `first` in the first round. Set that of the following round with `next`."""
+        if any(self.number.created < source_of(it).created for it in placeholders_in(first)):
+            raise MesonError(f"cannot carry a value{user_line()}: its first value must be known before the loop")
+        _check_known(first, _flow())
+        self.carried.append(Carried("state", first))
+        return Placeholder(self.carried[-1])
+
+    def next(self, carried: Any, value: object) -> None:
+        """Sets the value that the result of `carry` has in the following round."""
+        source = source_of(carried) if isinstance(carried, Placeholder) else None
+        if not isinstance(source, Carried) or source not in self.carried:
+            raise MesonError(f"cannot call next(){user_line()}: its first argument must be a result of loop.carry()")
+        source.arguments["next"] = encode(source.name, value)
+        _check_known(source.arguments["next"], _flow())
+
     def __enter__(self) -> Repeat:
+        from .carry import Variables
+
         super().__enter__()
+        self._variables = Variables(sys._getframe(1))
         return self
 
     def __exit__(self, *error: object) -> None:
+        if error[:1] == (None,):
+            self._variables.carry(self)
         super().__exit__()
         if error[:1] == (None,) and not isinstance(self.condition, (Placeholder, bool)):
             raise MesonError(
@@ -195,38 +265,47 @@ def repeat(max_rounds: int = 10) -> Repeat:
     return Repeat(max_rounds)
 
 
-# The open blocks of the workflow function that is running, the innermost last. `None`: no workflow function is running.
-_open: ContextVar[list[Block] | None] = ContextVar("meson_flow", default=None)
+# `None`: no workflow function is running.
+_open: ContextVar[Recording | None] = ContextVar("meson_flow", default=None)
 
 
 def is_open() -> bool:
     return _open.get() is not None
 
 
+def recording() -> Recording:
+    found = _open.get()
+    if found is None:
+        raise MesonError(f"this call{user_line()} has an effect only in a function with @workflow")
+    return found
+
+
 def _flow() -> list[Block]:
-    flow = _open.get()
-    if flow is None:
-        raise MesonError("this block has an effect only in a function with @workflow")
-    return flow
+    return recording().blocks
+
+
+def _loops() -> list[Block]:
+    return [block for block in _flow() if isinstance(block, ForEach)]
 
 
 def add(call: Call) -> None:
     flow = _flow()
-    _check_known(call.arguments, flow)
+    _check_known([call.arguments, call.fields], flow)
     flow[-1].parts.append(call)
 
 
 def _check_known(value: object, flow: list[Block]) -> None:
     """Refuses placeholders for values that do not exist yet in this place, or not any more."""
-    if isinstance(value, dict):
-        value = list(value.values())
-    if isinstance(value, (list, tuple)):
-        for item in value:
-            _check_known(item, flow)
-    if not isinstance(value, Placeholder):
-        return
-    source = source_of(value)
+    for placeholder in placeholders_in(value):
+        # This refuses a step without a result.
+        keys_of(placeholder)
+        _check_source(source_of(placeholder), flow)
+
+
+def _check_source(source: Source, flow: list[Block]) -> None:
     problem = ""
+    if isinstance(source, Carried) and not any(source in block.carried for block in flow if isinstance(block, Repeat)):
+        problem = "it only has a value in the block of its loop; use the result of a step there"
     if isinstance(source, LoopVariable) and not any(
         source in dict(block.over) for block in flow if isinstance(block, ForEach)
     ):
@@ -242,27 +321,34 @@ def _check_known(value: object, flow: list[Block]) -> None:
 
 
 class Recording:
-    """Collects the calls of a workflow function: `with Recording() as flow:`."""
+    """Collects the calls of a workflow function: `with Recording(workflow, uploads) as flow:`."""
+
+    def __init__(self, workflow: object, uploads: Uploads) -> None:
+        around = _open.get()
+        # This workflow, and those of which it is a step.
+        self.workflows: list[object] = [*(around.workflows if around else []), workflow]
+        self.uploads = uploads
+        # The open blocks, the innermost last.
+        self.blocks = [Block()]
 
     def __enter__(self) -> Block:
-        root = Block()
-        self._token = _open.set([root])
-        return root
+        self._token = _open.set(self)
+        return self.blocks[0]
 
     def __exit__(self, *error: object) -> None:
         _open.reset(self._token)
 
 
-def _items(name: str, values: object) -> object:
-    """Returns the values of a loop variable: a list, or an expression for a list."""
+def _items(name: str, values: Any) -> Any:
+    """Returns the values of a loop variable: a list, or a placeholder for a list."""
     if isinstance(values, Placeholder):
         source = source_of(values)
         if not isinstance(source, Parameter) or source.kind in ("list", "any") or keys_of(values):
             return values
-    elif isinstance(values, (list, tuple)) and has_placeholder(values):
-        return values
-    elif isinstance(values, (list, tuple, range)) or hasattr(values, "tolist"):
-        return plain(list(values) if isinstance(values, range) else values)
+    elif hasattr(values, "tolist") and getattr(getattr(values, "dtype", None), "kind", "") not in ("M", "m"):
+        return encode(name, values.tolist())
+    elif hasattr(values, "__iter__") and not isinstance(values, (str, bytes, dict)) and not hasattr(values, "columns"):
+        return encode(name, list(values))
     raise MesonError(
         f"cannot loop over `{name}`{user_line()}: it is not a list; to pass the same value to each iteration, write "
         f"step.partial({name}=...).map(...)"
@@ -283,18 +369,24 @@ def _share(max_failures: float | str) -> float:
     return share
 
 
-def calls(part: Part) -> list[Call]:
-    """Returns all calls in a part of the flow, in order."""
+def parts_in(part: Part) -> list[Part]:
+    """Returns a part of the flow and all parts in it, in order."""
     if isinstance(part, Call):
         return [part]
     parts = [*part.parts, *([part.otherwise] if isinstance(part, When) and part.otherwise else [])]
-    return [call for inner in parts for call in calls(inner)]
+    return [part, *(found for inner in parts for found in parts_in(inner))]
+
+
+def calls(part: Part) -> list[Call]:
+    """Returns all calls in a part of the flow, in order."""
+    return [inner for inner in parts_in(part) if isinstance(inner, Call)]
 
 
 def name_calls(flow: Block) -> list[Call]:
     """Gives each call another name, like `fit` and `fit_2`. Returns all calls."""
     found = calls(flow)
-    taken: set[str] = set()
+    # Expressions cannot name a step like `run`.
+    taken = set(KEYWORDS)
     for call in found:
         call.name = free_name(call.step.name, taken)
         taken.add(call.name)

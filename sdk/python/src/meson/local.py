@@ -6,26 +6,33 @@ is raised as it is, so that a debugger can stop at its line.
 
 from __future__ import annotations
 
-import json
 import os
-import shutil
-import tempfile
+import re
+import sys
 import time
+from contextlib import contextmanager
+from datetime import datetime, timezone
 from itertools import product
 
-from . import MesonError
-from .flow import Block, Call, ForEach, LoopVariable, Parallel, Repeat, When, calls, name_calls
-from .placeholders import Placeholder, Source, keys_of, source_of
+from . import MesonError, long, parameters, targets
+from .encoding import ARRAY, FILE, FLOAT, OBJECT, PART, TABLE, Encoder, decode, is_file
+from .flow import Block, Call, ForEach, LoopVariable, Parallel, Parameter, Recorded, Repeat, When, calls, name_calls, parts_in
+from .functions import Function
+from .placeholders import RUN_ID, SCHEDULED, Computed, Placeholder, Source, Text, keys_of, source_of
+from .recording import record
 from .results import StepResult
 from .steps import RESULT
-from .values import Writer, read
+from .uploads import Uploads
+from .values import encode
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from collections.abc import Iterator
     from typing import Any
 
     from .flow import Part
     from .results import Row
+    from .workflows import Workflow
 
     # The values of parameters and loop variables, and the outputs of steps.
     Known = dict[Source, Any]
@@ -36,10 +43,14 @@ class LocalRun:
 
     state = "succeeded"
 
-    def __init__(self, results: dict[str, StepResult], files: tempfile.TemporaryDirectory[str]) -> None:
+    def __init__(self, results: dict[str, StepResult], result: object) -> None:
         self._results = results
-        # Results can be paths in this folder. It is deleted with the run.
-        self._files = files
+        self._result = result
+
+    @property
+    def result(self) -> Any:
+        """What the workflow function has returned."""
+        return decode(self._result)
 
     def __repr__(self) -> str:
         return f"<local run with {', '.join(self._results)}>"
@@ -50,53 +61,50 @@ class LocalRun:
         return self._results[step]
 
 
-def run(flow: Block, params: Known) -> LocalRun:
-    """Runs all steps of a flow."""
-    files = tempfile.TemporaryDirectory(prefix="meson-")
-    local = _Local(files.name)
-    local.run(flow, params)
+# Results can be paths in these folders. They are deleted when Python ends.
+_files: list[Uploads] = []
+
+
+def run(workflow: Workflow, given: dict[str, object]) -> LocalRun:
+    """Runs all steps of a workflow."""
+    files = Uploads()
+    declared, values = parameters.of(workflow, given, files)
+    recorded = record(workflow, declared, files)
+    _refuse_programs(recorded)
+    local = _Local(files)
+    try:
+        result = local.run_workflow(recorded, values)
+    finally:
+        if not files.is_empty():
+            _files.append(files)
     results = {}
-    for call in name_calls(flow):
+    looped = {call for part in parts_in(recorded.flow) if isinstance(part, ForEach) for call in calls(part)}
+    for call in name_calls(recorded.flow):
         rows = local.rows.get(call, [])
-        results[call.name] = StepResult(
-            call.name, rows[-1]["state"] if rows else "skipped", call in local.looped, rows, read
-        )
-    return LocalRun(results, files)
+        results[call.name] = StepResult(call.name, rows[-1]["state"] if rows else "skipped", call in looped, rows, decode)
+    return LocalRun(results, result)
 
 
-class _Store(Writer):
-    """Stores results in a folder."""
-
-    def __init__(self, folder: str) -> None:
-        super().__init__()
-        self._folder = folder
-
-    def store(self, name: str, value: object) -> Any:
-        """Returns the value as JSON, with copies of its files."""
-        return json.loads(self._json(name, value), object_hook=self._copied)
-
-    def _new_path(self, name: str) -> str:
-        self._files += 1
-        folder = os.path.join(self._folder, str(self._files))
-        os.mkdir(folder)
-        return os.path.join(folder, name)
-
-    def _copied(self, value: dict[str, Any]) -> dict[str, Any]:
-        path = value.get("$file")
-        if len(value) != 1 or not isinstance(path, str) or path.startswith(self._folder + os.sep):
-            return value
-        # The next step may write a file with the same name.
-        copy = self._new_path(os.path.basename(path))
-        (shutil.copytree if os.path.isdir(path) else shutil.copyfile)(path, copy)
-        return {"$file": copy}
+def _refuse_programs(recorded: Recorded) -> None:
+    for call in calls(recorded.flow):
+        if call.workflow:
+            _refuse_programs(call.workflow)
+        elif call.is_program and call is not recorded.result and call.fields["kind"] != "noop":
+            raise MesonError(f"cannot run step {call.name}{call.place} with local(): it is not a function; use submit()")
 
 
 class _Local:
-    def __init__(self, folder: str) -> None:
+    def __init__(self, files: Uploads) -> None:
         self.rows: dict[Call, list[Row]] = {}
-        # Steps in a `for_each`.
-        self.looped: set[Call] = set()
-        self._store = _Store(folder)
+        self._files = files
+        now = datetime.now(timezone.utc).isoformat(timespec="milliseconds").replace("+00:00", "Z")
+        self._run: Known = {RUN_ID: "local", SCHEDULED: {OBJECT: {"type": "datetime", "value": now}}}
+
+    def run_workflow(self, recorded: Recorded, values: dict[str, Any]) -> object:
+        """Returns the result as JSON."""
+        known: Known = {**self._run, **parameters.bound(recorded.workflow.name, recorded.parameters, values)}
+        self.run(recorded.flow, known)
+        return known[recorded.result][RESULT] if recorded.result else None
 
     def run(self, part: Part, known: Known) -> None:
         """Runs a part of the flow, and adds its results to `known`."""
@@ -117,8 +125,20 @@ class _Local:
             self._sequence(part.parts, known)
 
     def _sequence(self, parts: list[Part], known: Known) -> None:
-        for part in parts:
-            self.run(part, known)
+        failure: BaseException | None = None
+        for part in _flat(parts):
+            is_cleanup = isinstance(part, Call) and "cleanup" in part.fields
+            _skip(part, known)
+            try:
+                if failure is None or is_cleanup:
+                    self.run(part, known)
+            except BaseException as error:
+                if is_cleanup and isinstance(error, Exception):
+                    print(f"a cleanup step failed: {type(error).__name__}: {error}", file=sys.stderr)
+                else:
+                    failure = error
+        if failure is not None:
+            raise failure
 
     def _parallel(self, part: Parallel, known: Known) -> None:
         ended: Known = {}
@@ -132,7 +152,7 @@ class _Local:
                     raise
                 errors.append(error)
                 continue
-            ended.update(inner)
+            ended.update({call: inner[call] for call in calls(branch)})
             if part.join == "any":
                 break
         if errors and not ended:
@@ -144,13 +164,14 @@ class _Local:
         lists = []
         for variable, values in loop.over:
             items = _resolve(values, known)
+            if is_file(items) and items[FILE].endswith(ARRAY):
+                items = [_part(items, index) for index in range(len(decode(items)))]
             if not isinstance(items, list):
                 raise MesonError(
                     f"cannot loop over {variable.description}: it has the value {items!r}, which is not a list"
                 )
             lists.append(items)
         steps = [call for part in loop.parts for call in calls(part)]
-        self.looped.update(steps)
         iterations: list[Known] = []
         errors = []
         rounds = combinations(lists, loop.zip)
@@ -172,6 +193,8 @@ class _Local:
         steps = [call for part in loop.parts for call in calls(part)]
         before = {call: len(self.rows.get(call, [])) for call in steps}
         for number in range(1, loop.max_rounds + 1):
+            which = "first" if number == 1 else "next"
+            known.update({carried: _resolve(carried.arguments[which], known) for carried in loop.carried})
             for call in steps:
                 # Only the results of the last round count.
                 del self.rows.get(call, [])[before[call] :]
@@ -190,20 +213,94 @@ class _Local:
         return result
 
     def _call(self, call: Call, known: Known) -> None:
-        step = call.step
-        arguments = {name: read(_resolve(value, known)) for name, value in call.arguments.items()}
+        arguments = _resolve(call.arguments, known)
         items = {source.name: value for source, value in known.items() if isinstance(source, LoopVariable)}
         row: Row = {"items": items, "outputs": {}, "state": "failed", "error": None, "seconds": None}
         self.rows.setdefault(call, []).append(row)
         started = time.perf_counter()
         try:
-            result = step.__wrapped__(**arguments)
-            row["outputs"] = {name: self._store.store(name, value) for name, value in _named(call, result).items()}
+            if call.workflow:
+                row["outputs"] = dict.fromkeys(call.outputs, self.run_workflow(call.workflow, arguments))
+            elif call.is_program:
+                row["outputs"] = {name: arguments[name] for name in call.outputs}
+            else:
+                with _as_step(call, known):
+                    row["outputs"] = self._outputs(call, arguments)
         except Exception as error:
             row["error"] = f"{type(error).__name__}: {error}"
             raise
         row["state"], row["seconds"] = "succeeded", time.perf_counter() - started
         known[call] = row["outputs"]
+
+    def _outputs(self, call: Call, arguments: dict[str, Any]) -> dict[str, Any]:
+        step = call.step
+        target = targets.locate(step)
+        function = Function(step.__name__, target.value if target else step, {**call.options, "value": step.returns_value})
+        # A step on an agent has its own copy of each file.
+        positional, named = function.read(self._copied(arguments))
+        try:
+            result = function.call(positional, named)
+        except SystemExit as exit:
+            raise MesonError(f"{step.__name__}() has called sys.exit({exit.code!r})") from exit
+        try:
+            outputs = function.outputs(result, list(call.outputs), lambda name: False)
+            encoded = {name: encode(Encoder(name, self._files.new_path), name, it) for name, it in outputs.items()}
+        except MesonError as error:
+            raise MesonError(f"{step.__name__}(){call.place}: {error}") from None
+        # The next step may write a file with the same name.
+        copied: dict[str, Any] = self._copied(encoded)
+        return copied
+
+    def _copied(self, value: Any) -> Any:
+        """Returns JSON with copies of the files of the user."""
+        if is_file(value):
+            if value[FILE].endswith((ARRAY, TABLE, ".pickle")) and self._files.has(value[FILE]):
+                return value
+            copy = self._files.new_path(os.path.basename(value[FILE]))
+            long.copy(value[FILE], copy)
+            return {**value, FILE: copy}
+        if isinstance(value, dict):
+            return {key: self._copied(item) for key, item in value.items()}
+        return [self._copied(item) for item in value] if isinstance(value, list) else value
+
+
+@contextmanager
+def _as_step(call: Call, known: Known) -> Iterator[None]:
+    """Gives a function the command line and the variables that it has on an agent, and restores its folder."""
+    variables = {name: _text(value, known) for name, value in call.fields.get("env", {}).items()}
+    argv, folder, before = sys.argv, os.getcwd(), {name: os.environ.get(name) for name in variables}
+    sys.argv = argv[:1]
+    os.environ.update(variables)
+    try:
+        yield
+    finally:
+        sys.argv = argv
+        os.chdir(folder)
+        for name, value in before.items():
+            os.environ.pop(name, None)
+            os.environ.update({} if value is None else {name: value})
+
+
+def _text(value: object, known: Known) -> str:
+    """Returns the value of a variable. Of the expressions in `${{ … }}`, it knows parameters and loop variables."""
+    if isinstance(value, Text):
+        return "".join(_text(part, known) for part in value.parts)
+    if isinstance(value, Placeholder):
+        found = _resolve(value, known)
+        found = found[OBJECT]["value"] if source_of(value) is SCHEDULED else found[FILE] if is_file(found) else found
+        return found if isinstance(found, str) else "" if found is None else long.to_text(found)
+    sources = {it.expression(): it for it in known if isinstance(it, (Parameter, LoopVariable)) or it is RUN_ID}
+    sources[SCHEDULED.name] = SCHEDULED
+
+    def replace(match: re.Match[str]) -> str:
+        return _text(Placeholder(sources[match[1]]), known) if match[1] in sources else match[0]
+
+    return re.sub(r"(?<!\$)\$\{\{\s*([\w.]+)\s*\}\}", replace, str(value)).replace("$${{", "${{")
+
+
+def _flat(parts: list[Part]) -> list[Part]:
+    """Returns the parts of a sequence with those of the sequences in it, as a definition has them."""
+    return [inner for part in parts for inner in (_flat(part.parts) if type(part) is Block else [part])]
 
 
 def combinations(lists: list[Any], zipped: bool) -> list[tuple[Any, ...]]:
@@ -216,34 +313,30 @@ def combinations(lists: list[Any], zipped: bool) -> list[tuple[Any, ...]]:
 def _skip(part: Part, known: Known) -> None:
     """Marks the steps of a part as skipped, until they run."""
     for call in calls(part):
-        known[call] = {}
+        known[call] = dict.fromkeys(call.outputs)
 
 
-def _named(call: Call, result: object) -> dict[str, object]:
-    """Returns the outputs of a step, as `meson.call` does."""
-    if call.step.returns_value:
-        return {RESULT: result} if call.outputs else {}
-    if len(call.outputs) == 1 and not (isinstance(result, dict) and call.outputs[0] in result):
-        return {call.outputs[0]: result}
-    missing = [name for name in call.outputs if not isinstance(result, dict) or name not in result]
-    if missing:
-        raise MesonError(
-            f'{call.step.__name__}() must return the output `{missing[0]}`; write return {{"{missing[0]}": ...}}'
-        )
-    assert isinstance(result, dict)
-    return {name: result[name] for name in call.outputs}
+def _part(value: Any, key: Any) -> Any:
+    if is_file(value) and value[FILE].endswith((ARRAY, TABLE)):
+        pointer = str(key).replace("~", "~0").replace("/", "~1")
+        return {FILE: value[FILE], PART: f"{value.get(PART, '')}/{pointer}"}
+    if not isinstance(value, dict if isinstance(key, str) else list) or is_file(value):
+        raise MesonError(f"cannot take [{key!r}] of {str(value)[:80]}; take the part in a step")
+    return value[key]
 
 
 def _resolve(value: object, known: Known) -> Any:
     """Replaces placeholders by their values."""
     if isinstance(value, Placeholder):
         source = source_of(value)
+        if isinstance(source, Computed):
+            operands = _resolve(source.operands, known)
+            return source.compute(*(float(it[FLOAT]) if isinstance(it, dict) and FLOAT in it else it for it in operands))
         result = known[source]
         for key in keys_of(value):
-            # The outputs of a skipped step are null.
-            result = None if result == {} and isinstance(source, Call) else result[key]
+            result = _part(result, key)
         return result
-    if isinstance(value, (list, tuple)):
+    if isinstance(value, list):
         return [_resolve(item, known) for item in value]
     if isinstance(value, dict):
         return {key: _resolve(item, known) for key, item in value.items()}

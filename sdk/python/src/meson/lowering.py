@@ -6,19 +6,22 @@ The flow becomes a tree, stored as a flat list. A parent comes before its childr
 from __future__ import annotations
 
 from .flow import Block, Call, ForEach, Parallel, Parameter, Repeat, When, free_name, name_calls
-from .placeholders import RESERVED, Placeholder, Source, expression, has_placeholder, keys_of, source_of, template
+from .functions import Function
+from .objects import DEFAULT
+from .placeholders import RESERVED, Placeholder, Source, expression, has_placeholder, keys_of, source_of
+from .templates import fitting_expression, template, with_templates
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 
-    from .bundle import Bundle
+    from .compiler import Compiler
     from .flow import Part
 
 
-def nodes(flow: Block, params: list[Parameter], bundle: Bundle) -> list[dict[str, Any]]:
+def nodes(flow: Block, params: list[Parameter], compiler: Compiler) -> list[dict[str, Any]]:
     """Returns the nodes of a definition. The first one is the root."""
-    lowering = _Lowering({call.name for call in name_calls(flow)}, params, bundle)
+    lowering = _Lowering({call.name for call in name_calls(flow)}, params, compiler)
     lowering.visit(_normal(flow), None)
     return lowering.nodes
 
@@ -52,9 +55,9 @@ def _body(block: Block) -> Part:
 
 
 class _Lowering:
-    def __init__(self, steps: set[str], params: list[Parameter], bundle: Bundle) -> None:
+    def __init__(self, steps: set[str], params: list[Parameter], compiler: Compiler) -> None:
         self.nodes: list[dict[str, Any]] = []
-        self._bundle = bundle
+        self._compiler = compiler
         # The names of steps, and of the variables of loops around the current part.
         self._taken = steps
         # The values that a function finds without an input, by name: parameters, and the variables of loops around it.
@@ -79,24 +82,41 @@ class _Lowering:
             otherwise = self.visit(_body(part.otherwise), number) if part.otherwise else None
             node["kind"] = {"when": {"cond": condition, "then": then, "otherwise": otherwise}}
         elif isinstance(part, Repeat):
-            body = self.visit(_body(part), number)
-            node["kind"] = {
-                "repeat": {"body": body, "until": expression(part.condition), "max_rounds": part.max_rounds}
-            }
+            node["kind"] = {"repeat": self._repeat(part, number)}
         else:
             node["kind"] = {"sequence": [self.visit(inner, number) for inner in part.parts]}
         return number
 
+    def _repeat(self, loop: Repeat, number: int) -> dict[str, Any]:
+        taken = set(self._taken)
+        for carried in loop.carried:
+            self._name(carried)
+        fields = {"body": self.visit(_body(loop), number), "until": expression(loop.condition)}
+        self._taken = taken
+        carry = [
+            {"name": it.name, **{key: self._expression(it.name, value, "") for key, value in it.arguments.items()}}
+            for it in loop.carried
+        ]
+        return {**fields, "max_rounds": loop.max_rounds, **({"carry": carry} if carry else {})}
+
+    def _name(self, variable: Source) -> None:
+        name = variable.name if variable.name.isascii() and variable.name[0].isalpha() else "item"
+        variable.name = free_name(f"{name}_" if name in RESERVED else name, self._taken)
+        self._taken.add(variable.name)
+
+    def _expression(self, name: str, value: object, place: str) -> str:
+        return fitting_expression(name, value, self._compiler.uploads, place)
+
     def _for_each(self, loop: ForEach, number: int) -> dict[str, Any]:
-        over = []
+        over: list[tuple[Source, dict[str, object]]] = []
         around, taken = dict(self._visible), set(self._taken)
         for variable, values in loop.over:
-            over.append(
-                (variable, {"computed": expression(values)} if has_placeholder(values) else {"literal": values})
-            )
+            if has_placeholder(values):
+                over.append((variable, {"computed": self._expression(variable.name, values, "")}))
+            else:
+                over.append((variable, {"literal": self._compiler.literal_items(variable.name, values)}))
         for variable, _ in over:
-            variable.name = free_name(f"{variable.name}_" if variable.name in RESERVED else variable.name, self._taken)
-            self._taken.add(variable.name)
+            self._name(variable)
             self._visible[variable.name] = variable
         body = self.visit(_body(loop), number)
         self._visible, self._taken = around, taken
@@ -109,21 +129,26 @@ class _Lowering:
         }
 
     def _step(self, call: Call) -> dict[str, Any]:
-        step = call.step
-        fields = {"flavour": "python", **step.fields, "name": call.name}
-        if "kind" not in fields:
-            argv = ["python3", "-m", "meson.call", self._bundle.target(step)]
-            fields["kind"] = {"command": {"argv": argv}}
+        step, compiler = call.step, self._compiler
+        fields = with_templates({"flavour": "python", **call.fields, "name": call.name}, compiler.bundle_path(call))
+        # The language leaves out the name of a function that is the kind of the step.
+        fields = {name: value for name, value in fields.items() if name != "flavour" or value}
+        files = compiler.files(call)
+        arguments = dict(call.arguments)
+        if not call.is_program:
+            fields["kind"] = {"command": {"argv": compiler.argv(call)}}
+            arguments = {name: value for name, value in arguments.items() if not self._finds(name, value)}
+            for name, value in Function(step.__name__, step, call.options).optional.items():
+                # Without an input, the function would get the parameter or loop variable with the same name.
+                if name not in call.arguments and name in self._visible:
+                    is_plain = value is None or type(value) in (bool, str) or (type(value) is int and abs(value) < 1 << 63)
+                    arguments[name] = value if is_plain else DEFAULT
         if step.cached:
-            fields["cache"] = {"files": self._bundle.digests(step)}
-        inputs = {}
-        for name, value in call.arguments.items():
-            if not self._finds(name, value):
-                inputs[name] = template(value)
-        for name, value in step.defaults().items():
-            # Without an input, the function would get the parameter or loop variable with the same name.
-            if name not in call.arguments and name in self._visible:
-                inputs[name] = template(value)
+            fields["cache"] = {"files": files}
+        inputs = {name: template(name, value, compiler.uploads, call.place) for name, value in arguments.items()}
+        if call.workflow is not None:
+            fields["kind"] = {"workflow": {"definition": compiler.definition(call.workflow), "params": inputs}}
+            return fields
         return {**fields, "inputs": inputs} if inputs else fields
 
     def _finds(self, name: str, value: object) -> bool:

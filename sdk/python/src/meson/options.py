@@ -6,9 +6,11 @@ fields of a definition (crates/core/src/definition). The coordinator checks thei
 
 from __future__ import annotations
 
+import os
 import re
 
 from . import MesonError
+from .placeholders import Placeholder, Text
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -24,7 +26,7 @@ if TYPE_CHECKING:
         title: str
         kind: str
         env: Mapping[str, object]
-        files: Sequence[str]
+        files: Sequence[str | os.PathLike[str]]
         requirements: str
         lock: str
         cache: bool
@@ -35,6 +37,7 @@ if TYPE_CHECKING:
         prefer: str
         spread: Literal["agents", "zones"]
         preemptible: bool
+        cleanup: bool
         gang: Setting
         limits: Mapping[str, int]
         retries: int
@@ -61,8 +64,26 @@ if TYPE_CHECKING:
         triggers: Setting | Sequence[Setting]
 
 
-_DURATIONS = {"ms": 1, "s": 1_000, "m": 60_000, "min": 60_000, "h": 3_600_000, "d": 86_400_000}
-_SIZES = {"b": 1, **{unit + end: 1 << 10 * power for power, unit in enumerate("kmgt", 1) for end in ("", "b", "ib")}}
+# The same units as in crates/core/src/units.rs.
+_DURATIONS = {
+    unit: factor
+    for factor, units in [
+        (1, "ms"),
+        (1_000, "s sec secs second seconds"),
+        (60_000, "m min mins minute minutes"),
+        (3_600_000, "h hr hrs hour hours"),
+        (86_400_000, "d day days"),
+        (604_800_000, "w week weeks"),
+    ]
+    for unit in units.split()
+}
+_ENDINGS = ("", "b", "i", "ib")
+_SIZES = {"b": 1, **{unit + end: 1 << 10 * power for power, unit in enumerate("kmgt", 1) for end in _ENDINGS}}
+_AMBIGUOUS = {
+    r"\d,\d": "a comma can separate thousands or decimals",
+    r"\d\s*$": "a number has no unit",
+    r"\d\s*(mo|months?|y|years?)\b": "months and years differ in length",
+}
 _EVENTS = ("failed", "recovered", "late", "stuck", "approval")
 _DEFAULT_RESOURCES = {"cpus": 500, "mem": 256 << 20, "disk": 0, "gpus": 0, "ports": 0, "stated": False}
 
@@ -94,6 +115,21 @@ def _texts(name: str, value: object) -> list[str]:
     return [_text(name, item) for item in value]
 
 
+def _paths(name: str, value: object) -> list[str]:
+    if isinstance(value, (list, tuple)):
+        value = [os.fspath(item) if isinstance(item, os.PathLike) else item for item in value]
+    return _texts(name, value)
+
+
+def word(name: str, value: object) -> object:
+    """Returns a value for a command or a variable: a text, or something that becomes one while the workflow runs."""
+    if isinstance(value, (Placeholder, Text)):
+        return value
+    if not isinstance(value, (str, int, float, os.PathLike)):
+        raise _wrong(name, value, "a text, a number or a value of the workflow")
+    return str(value).lower() if isinstance(value, bool) else str(value)
+
+
 def _integer(name: str, value: object) -> int:
     if isinstance(value, bool) or not isinstance(value, int) or value < 0:
         raise _wrong(name, value, "an integer, 0 or more")
@@ -113,11 +149,14 @@ def _mapping(name: str, value: object) -> dict[str, Any]:
 
 
 def _amount(name: str, value: object, units: Mapping[str, int], example: str) -> int:
-    found = re.fullmatch(r"\s*(\d+)\s*([a-zA-Z]+)\s*", value) if isinstance(value, str) else None
-    factor = units.get(found[2].lower()) if found else None
-    if found is None or factor is None:
-        raise _wrong(name, value, f"a text with a unit, like {example}")
-    return int(found[1]) * factor
+    one = r"\s*(\d*)\.?(\d*)\s*([a-zA-Z]+)\s*"
+    found = re.findall(one, value) if isinstance(value, str) and re.sub(one, "", value) == "" else []
+    is_valid = all(whole + fraction and unit.lower() in units for whole, fraction, unit in found)
+    if not found or not is_valid or (units is _SIZES and len(found) > 1):
+        causes = [f"; {cause}" for pattern, cause in _AMBIGUOUS.items() if re.search(pattern, str(value))]
+        raise _wrong(name, value, f"a text with a unit, like {example}{''.join(causes[:1])}")
+    # Rounds up.
+    return sum(-(-int(whole + part) * units[unit.lower()] // 10 ** len(part)) for whole, part, unit in found)
 
 
 def _duration(name: str, value: object) -> int:
@@ -172,13 +211,13 @@ def _resources(name: str, value: object) -> dict[str, Any]:
 
 
 def _environment(name: str, value: object) -> dict[str, Any]:
-    env: dict[str, str] = {}
+    env: dict[str, object] = {}
     secrets: dict[str, str] = {}
     for variable, item in _mapping(name, value).items():
         if isinstance(item, Setting):
             secrets[variable] = _of("secret", f"{name}[{variable!r}]", item)
-        elif isinstance(item, (str, int, float)):
-            env[variable] = str(item).lower() if isinstance(item, bool) else str(item)
+        elif isinstance(item, (str, int, float, os.PathLike, Placeholder, Text)):
+            env[variable] = word(f"{name}[{variable!r}]", item)
         else:
             raise _wrong(f"{name}[{variable!r}]", item, "a text, a number or secret(...)")
     return {"env": env, "secrets": secrets}
@@ -213,9 +252,9 @@ _STEP: dict[str, Callable[[str, object], dict[str, Any]]] = {
     "title": _single("title", _text),
     "kind": _single("flavour", _text),
     "env": _environment,
-    "files": _single("files", _texts),
-    "requirements": _single("packages", lambda name, value: (name, _text(name, value))),
-    "lock": _single("packages", lambda name, value: (name, _text(name, value))),
+    "files": _single("files", _paths),
+    "requirements": _single("packages", lambda name, value: (name, _paths(name, [value])[0])),
+    "lock": _single("packages", lambda name, value: (name, _paths(name, [value])[0])),
     "cache": _single("cache", _truth),
     "outputs": _single("outputs", _texts),
     "produces": _single("produces", lambda name, value: _several("artifact", name, value)),
@@ -224,6 +263,7 @@ _STEP: dict[str, Callable[[str, object], dict[str, Any]]] = {
     "prefer": _single("prefer", _text),
     "spread": _single("spread", _text),
     "preemptible": _single("preemptible", _truth),
+    "cleanup": _single("cleanup", _truth),
     "gang": _single("gang", lambda name, value: _of("gang", name, value)),
     "limits": _single("limits", _mapping),
     "retries": _single("retries", _integer),

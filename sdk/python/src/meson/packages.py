@@ -1,4 +1,4 @@
-"""The arguments `requirements` and `lock` of `@step`: a step before the flow installs the packages.
+"""The arguments `requirements` and `lock` of `@step`: steps before the flow install the packages.
 
 The language does the same in crates/dsl/src/builtins/environments.rs. Both use equal ids, so that a workflow in Python and one
 in the language share their packages.
@@ -9,11 +9,11 @@ from __future__ import annotations
 import hashlib
 import json
 import os
-import re
 
+from . import MesonError, environment
 from .flow import Block, Call, Parallel, calls
 from .options import auto
-from .placeholders import Placeholder
+from .placeholders import Placeholder, text
 from .steps import Step
 
 TYPE_CHECKING = False
@@ -29,8 +29,6 @@ _ARTIFACT = "environment"
 # The fields that decide on which agents a step can run.
 _PLACE = ("where", "regions", "pool", "owner")
 _RESOURCES = auto(cpus=1, mem="1g", max_mem="8g")
-# A line of a requirements file that includes another file.
-_INCLUDED = re.compile(r"\s*(?:--requirement|--constraint|-r|-c)[=\s]*(\S.*?)\s*(?: #.*)?$", re.MULTILINE)
 
 
 def python_environment() -> None:
@@ -38,35 +36,44 @@ def python_environment() -> None:
 
 
 def install(flow: Block, bundle: Bundle) -> Block:
-    """Returns the flow with a step at its beginning for each set of packages."""
-    installers: dict[str, Call] = {}
+    """Returns the flow with two steps at its beginning for each set of packages: one finds the interpreter, one installs."""
+    pairs: dict[str, tuple[Call, Call]] = {}
     for call in calls(flow):
         if call.step.packages is not None:
             argument, path = call.step.packages
-            file = bundle.add(path, f"{argument} = {path!r} of step {call.step.name}")
-            step = _installer(argument, file, _content(argument, file, bundle), call.step)
-            installer = installers.setdefault(step.fields["produces"][0]["id"], Call(step, {}))
-            call.arguments[_INPUT] = Placeholder(installer, (_ARTIFACT,))
-    if not installers:
+            file = _add(bundle, path, f"{argument} = {path!r} of step {call.step.name}{call.place}")
+            place: dict[str, Any] = {name: call.fields[name] for name in _PLACE if name in call.fields}
+            id = f"python-{_digest(_program(), argument, file, _content(argument, file, bundle), place)[:32]}"
+            if id not in pairs:
+                pairs[id] = _steps(argument, file, id, place)
+            call.arguments[_INPUT] = Placeholder(pairs[id][1], (_ARTIFACT,))
+    if not pairs:
         return flow
-    first, everything = Parallel("all"), Block()
-    first.parts = [*installers.values()]
-    everything.parts = [first, *flow.parts]
+    probes, installers, everything = Parallel("all"), Parallel("all"), Block()
+    probes.parts, installers.parts = map(list, zip(*pairs.values()))
+    everything.parts = [probes, installers, *flow.parts]
     return everything
 
 
-def _installer(argument: str, file: str, content: str, user: Step[Any, Any]) -> Step[Any, Any]:
-    """Returns the step that installs packages, on an agent where their user can run too."""
+def _program() -> str:
     with open(os.path.join(os.path.dirname(__file__), "environment.py"), encoding="utf-8") as opened:
-        program = opened.read()
-    place: dict[str, Any] = {name: user.fields[name] for name in _PLACE if name in user.fields}
-    id = f"python-{_digest(program, argument, file, content, place)[:32]}"
-    title = f"Python packages of {file}"
-    step = Step(python_environment, {"title": title, "retries": 1, "resources": _RESOURCES}, {})
-    argv = ["python3", "-I", "-c", program.replace("${{", "$${{"), argument, file]
-    step.fields.update(place, kind={"command": {"argv": argv}}, produces=[{"name": _ARTIFACT, "id": id, "shared": True}])
-    step.outputs = (_ARTIFACT,)
-    return step
+        return opened.read()
+
+
+def _steps(argument: str, file: str, id: str, place: dict[str, Any]) -> tuple[Call, Call]:
+    """Returns both steps, for an agent where the user of the packages can run too."""
+
+    def call(action: str, given: dict[str, Any], **fields: object) -> Call:
+        step = Step(python_environment, {**given, "retries": 1}, {})
+        argv = ["python3", "-I", "-c", _program().replace("${{", "$${{"), action, file]
+        step.fields.update(place, kind={"command": {"argv": argv}}, **fields)
+        step.outputs = step.outputs or (_ARTIFACT,)
+        return Call(step, {})
+
+    options = {"name": "python_version", "title": f"Python version for {file}", "outputs": ["version"]}
+    probe = call("version", {**options, "resources": {}})
+    artifact = {"name": _ARTIFACT, "id": text(f"{id}-", Placeholder(probe)), "shared": True}
+    return probe, call(argument, {"title": f"Python packages of {file}", "resources": _RESOURCES}, produces=[artifact])
 
 
 def _digest(program: str, argument: str, file: str, content: str, place: dict[str, Any]) -> str:
@@ -75,26 +82,28 @@ def _digest(program: str, argument: str, file: str, content: str, place: dict[st
     return hashlib.sha256(f"{program}\n{argument} {file}\n{text}\n{content}".encode()).hexdigest()
 
 
+def _add(bundle: Bundle, file: str, what: str) -> str:
+    paths = bundle.add(file, what)
+    if paths != [bundle.path_of(file)]:
+        raise MesonError(f"cannot use {what}: it is a folder; name the file in it")
+    return paths[0]
+
+
 def _content(argument: str, file: str, bundle: Bundle) -> str:
-    """Returns everything that decides which packages are installed."""
-    content = bundle.read(file)
+    """Returns everything that decides which packages are installed, apart from local ones."""
+
+    def read(path: str, what: str) -> str:
+        return environment.decode(bundle.files[_add(bundle, path, what)][1])
+
+    content = read(file, file)
     if argument == "lock":
-        project = bundle.add(_beside(file, "pyproject.toml"), f"the project of {file}")
-        return content + bundle.read(project)
-    seen, left = [file], _included(file, content)
+        return content + read(environment.beside(file, "pyproject.toml"), f"the project of {file}")
+    seen, left = [file], environment.included(file, content)
     while left:
         following = left.pop()
         if following not in seen:
-            text = bundle.read(bundle.add(following, f"a file that {file} includes"))
-            left += _included(following, text)
-            content += f"\n{following}\n{text}"
+            more = read(following, f"a file that {file} includes")
+            left += environment.included(following, more)
+            content += f"\n{following}\n{more}"
             seen.append(following)
     return content
-
-
-def _included(file: str, text: str) -> list[str]:
-    return [_beside(file, name) for name in _INCLUDED.findall(text) if "://" not in name]
-
-
-def _beside(file: str, other: str) -> str:
-    return os.path.normpath(os.path.join(os.path.dirname(file), other)).replace(os.sep, "/")

@@ -1,31 +1,35 @@
 """Placeholders: values that a workflow function uses, but that are only known while the workflow runs.
 
 `@workflow` calls a function once, on the machine of the user. Results of steps, parameters and loop variables are then
-placeholders. They can be passed to steps. Everything else would need the value, so it is an error with a remedy.
+placeholders. They can be passed to steps, and compared. Everything else would need the value, so it is an error with a remedy.
 """
 
 from __future__ import annotations
 
 import json
+import operator
 import os
 import sys
+from itertools import count
 
 from . import MesonError
+from .encoding import OBJECT, Unknown
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
     from typing import Any, NoReturn
 
-# The longest expression that a coordinator accepts. See `SOURCE_BYTES` in crates/core/src/expression/limits.rs.
-_MAX_EXPRESSION = 4 << 10
-
 # Names that expressions cannot use as variables. See `RESERVED` and `BUILT_IN` in crates/core.
-RESERVED = frozenset(
-    "as bool break bytes const continue double dyn else false for function if import in int let list loop map meson "
-    "namespace null null_type optional package params return round run steps string true type uint var void while".split()
+KEYWORDS = frozenset(
+    "as break const continue else false for function if import in let loop namespace null package params return run "
+    "steps true var void while".split()
 )
+RESERVED = KEYWORDS.union("bool bytes double dyn int list map meson null_type optional round string type uint".split())
 
 _PACKAGE = os.path.dirname(__file__)
+# Numbers sources and placeholders in the order of their creation.
+clock = count()
 
 
 class Source:
@@ -33,23 +37,78 @@ class Source:
 
     # The names of its values. `None`: it is a single value.
     outputs: tuple[str, ...] | None = None
+    # Whether it is a step that calls no function.
+    is_program = False
 
     def __init__(self, name: str, description: str) -> None:
         # The name in expressions. Names of steps and loop variables can change until the workflow is complete.
         self.name = name
         self.description = description
+        self.created = next(clock)
 
     def expression(self) -> str:
         return self.name
 
+    def unpack(self, parts: int) -> None:
+        """Notes that the workflow assigns the value to several variables."""
 
-class Placeholder:
+
+class Computed(Source):
+    """A comparison, or a combination of conditions. `form` has `{0}` and `{1}` for its operands."""
+
+    def __init__(self, form: str, compute: Callable[..., object], operands: list[Any]) -> None:
+        super().__init__("", "a condition")
+        self.form = form
+        self.compute = compute
+        self.operands = operands
+
+    def expression(self) -> str:
+        return self.form.format(*map(expression, self.operands))
+
+
+class Scheduled(Source):
+    """The time of the run's schedule. A function gets it as a `datetime`, and a text contains it as RFC 3339."""
+
+    def expression(self) -> str:
+        return f'{{"{OBJECT}": {{"type": "datetime", "value": {self.name}}}}}'
+
+
+RUN_ID = Source("run.id", "the id of the run")
+SCHEDULED = Scheduled("run.scheduled_at", "the scheduled time")
+
+
+def run_id() -> Any:
+    """Returns the id of the run, for an argument of a step."""
+    return Placeholder(RUN_ID)
+
+
+def scheduled_at() -> Any:
+    """Returns the time of the schedule in UTC, for an argument of a step. Without a schedule, it is the start of the run."""
+    return Placeholder(SCHEDULED)
+
+
+class Text:
+    """A text with placeholders in it, for a program or a variable."""
+
+    def __init__(self, parts: list[object]) -> None:
+        self.parts = parts
+
+
+def text(*parts: object) -> Any:
+    """Joins texts and values of the workflow, for a program or a variable: `text("--month=", month)`."""
+    return Text([inner for part in parts for inner in (part.parts if isinstance(part, Text) else [part])])
+
+
+class Placeholder(Unknown):
     """A value that is only known while the workflow runs, like `split.result`."""
 
-    __slots__ = ("_keys", "_source")
+    __slots__ = ("_created", "_keys", "_source", "_whole")
 
-    def __init__(self, source: Source, keys: tuple[str | int, ...] = ()) -> None:
+    def __init__(self, source: Source, keys: tuple[str | int, ...] = (), whole: Placeholder | None = None) -> None:
         self._source = source
+        # The placeholder of which it is a part.
+        self._whole = whole
+        self._created = next(clock)
         # The outputs, fields and positions below the source.
         self._keys = keys
 
@@ -61,7 +120,7 @@ class Placeholder:
         outputs = self._source.outputs or ()
         if not self._keys and len(outputs) > 1 and key not in outputs:
             self._refuse(f"find {key!r} in", f"its outputs are {', '.join(outputs)}")
-        return Placeholder(self._source, (*self._keys, key))
+        return Placeholder(self._source, (*self._keys, key), self)
 
     def __getattr__(self, name: str) -> Placeholder:
         # Python, notebooks and debuggers look for special methods.
@@ -86,14 +145,29 @@ class Placeholder:
     def __bool__(self) -> bool:
         self._refuse("use `if`, `while`, `and`, `or` or `not` with", "write `with when(value):`, or decide in a step")
 
-    def __iter__(self) -> NoReturn:
-        self._refuse("loop over", "write step.map(value) or `with for_each(item=value) as item:`")
+    def __iter__(self) -> Iterator[Placeholder]:
+        import dis
+
+        frame = sys._getframe(1)
+        running = [it for it in dis.get_instructions(frame.f_code) if it.offset <= frame.f_lasti][-1]
+        if running.opname == "UNPACK_EX":
+            self._refuse("use * with", "name each part, or write value[0] and value[1]")
+        if running.opname != "UNPACK_SEQUENCE":
+            self._refuse("loop over", "write step.map(value) or `with for_each(item=value) as item:`")
+        outputs = self._source.outputs or ()
+        if not self._keys and len(outputs) > 1:
+            if len(outputs) != running.argval:
+                self._refuse(f"assign {running.argval} variables from", f"its outputs are {', '.join(outputs)}")
+            return iter([self[name] for name in outputs])
+        if not self._keys:
+            self._source.unpack(running.argval)
+        return iter([self[index] for index in range(running.argval)])
 
     def __len__(self) -> int:
         self._refuse("use len() on", "count in a step")
 
     def __str__(self) -> str:
-        self._refuse("make a text of", "pass the value to a step, and make the text there")
+        self._refuse("make a text of", "pass the value to a step, and make the text there; for a program, use meson.text()")
 
     def __format__(self, spec: str) -> str:
         return str(self)
@@ -107,15 +181,67 @@ class Placeholder:
     def _calculate(self, *other: object) -> NoReturn:
         self._refuse("calculate with", "calculate in a step")
 
-    def _compare(self, other: object) -> NoReturn:
-        self._refuse("compare", "compare in a step that returns True or False, and write `with when(result):`")
+    def _compare(self, other: Any, sign: str, compute: Callable[[Any, Any], object]) -> Any:
+        if hasattr(other, "item") and not isinstance(other, Placeholder) and not getattr(other, "shape", ()):
+            other = other.item()
+        is_number = type(other) in (int, float) and abs(other) < 1 << 63
+        if not (is_number or other is None or type(other) in (bool, str, Placeholder)):
+            self._refuse(f"compare {other!r} with", "compare in a step that returns True or False")
+        form = f"({{0}} {sign} {{1}})"
+        if sign not in ("==", "!="):
+            # CEL refuses to order NaN, and Python gives False.
+            checks = [f"{{{n}}} == {{{n}}} && " for n, it in enumerate([self, other]) if isinstance(it, Placeholder)]
+            form = f"({''.join(checks)}{form[1:]}"
+        return Placeholder(Computed(form, compute, [self, other]))
+
+    def _combine(self, other: object, sign: str, compute: Callable[[Any, Any], object]) -> Any:
+        if not isinstance(other, (Placeholder, bool)):
+            self._calculate()
+        return Placeholder(Computed(f"({{0}} {sign} {{1}})", compute, [self, other]))
+
+    def __eq__(self, other: object) -> Any:
+        return self._compare(other, "==", _is_equal)
+
+    def __ne__(self, other: object) -> Any:
+        return self._compare(other, "!=", lambda a, b: not _is_equal(a, b))
+
+    def __lt__(self, other: object) -> Any:
+        return self._compare(other, "<", operator.lt)
+
+    def __le__(self, other: object) -> Any:
+        return self._compare(other, "<=", operator.le)
+
+    def __gt__(self, other: object) -> Any:
+        return self._compare(other, ">", operator.gt)
+
+    def __ge__(self, other: object) -> Any:
+        return self._compare(other, ">=", operator.ge)
+
+    def __and__(self, other: object) -> Any:
+        return self._combine(other, "&&", lambda a, b: _truth(a) and _truth(b))
+
+    def __or__(self, other: object) -> Any:
+        return self._combine(other, "||", lambda a, b: _truth(a) or _truth(b))
+
+    def __invert__(self) -> Any:
+        return Placeholder(Computed("!{0}", lambda a: not _truth(a), [self]))
 
     __hash__ = None  # type: ignore[assignment]
-    __eq__ = __ne__ = __lt__ = __le__ = __gt__ = __ge__ = _compare
     __add__ = __radd__ = __sub__ = __rsub__ = __mul__ = __rmul__ = __matmul__ = __rmatmul__ = _calculate
     __truediv__ = __rtruediv__ = __floordiv__ = __rfloordiv__ = __mod__ = __rmod__ = __pow__ = __rpow__ = _calculate
-    __and__ = __rand__ = __or__ = __ror__ = __xor__ = __rxor__ = __lshift__ = __rshift__ = _calculate
-    __neg__ = __pos__ = __abs__ = __invert__ = __int__ = __float__ = __index__ = __round__ = _calculate
+    __rand__ = __ror__ = __xor__ = __rxor__ = __lshift__ = __rshift__ = _calculate
+    __neg__ = __pos__ = __abs__ = __int__ = __float__ = __index__ = __round__ = _calculate
+
+
+def _is_equal(a: object, b: object) -> bool:
+    """Compares JSON as a coordinator does, for which True is not 1."""
+    return a == b and isinstance(a, bool) == isinstance(b, bool)
+
+
+def _truth(value: object) -> bool:
+    if not isinstance(value, bool):
+        raise MesonError(f"cannot use &, | or ~ with the value {value!r}; return True or False")
+    return value
 
 
 def source_of(value: Placeholder) -> Source:
@@ -128,9 +254,8 @@ def keys_of(value: Placeholder) -> tuple[str | int, ...]:
     if source.outputs is None or (keys and keys[0] in source.outputs):
         return keys
     if not source.outputs:
-        raise MesonError(
-            f"cannot use {source.description}{user_line()}: its annotation `-> None` says that there is none"
-        )
+        reason = "it has no `outputs`" if source.is_program else "its annotation `-> None` says that there is none"
+        raise MesonError(f"cannot use {source.description}{user_line()}: {reason}")
     if len(source.outputs) > 1:
         value._refuse("pass all outputs of", f'write ["{source.outputs[0]}"] for one of them')
     return (source.outputs[0], *keys)
@@ -148,59 +273,34 @@ def user_line() -> str:
     return f" in {os.path.basename(file)}:{line}" + (f', "{text}"' if text else "")
 
 
+def placeholders_in(value: object) -> Iterator[Placeholder]:
+    """Returns the placeholders in JSON, in texts and in conditions."""
+    if isinstance(value, Placeholder):
+        source = source_of(value)
+        yield from placeholders_in(source.operands) if isinstance(source, Computed) else [value]
+    elif isinstance(value, Text):
+        yield from placeholders_in(value.parts)
+    elif isinstance(value, (dict, list, tuple)):
+        for item in value.values() if isinstance(value, dict) else value:
+            yield from placeholders_in(item)
+
+
 def has_placeholder(value: object) -> bool:
-    if isinstance(value, dict):
-        return any(map(has_placeholder, value.values()))
-    return isinstance(value, Placeholder) or (isinstance(value, (list, tuple)) and any(map(has_placeholder, value)))
+    return next(placeholders_in(value), None) is not None
 
 
 def expression(value: object) -> str:
-    """Returns a value as an expression in CEL."""
+    """Returns JSON with placeholders as an expression in CEL."""
     if isinstance(value, Placeholder):
         return source_of(value).expression() + "".join(map(_access, keys_of(value)))
-    if isinstance(value, (list, tuple)):
+    if isinstance(value, list):
         return f"[{', '.join(map(expression, value))}]"
     if isinstance(value, dict):
-        return f"{{{', '.join(f'{expression(str(key))}: {expression(item)}' for key, item in value.items())}}}"
-    return json.dumps(plain(value), ensure_ascii=False)
+        return f"{{{', '.join(f'{expression(key)}: {expression(item)}' for key, item in value.items())}}}"
+    is_unsigned = isinstance(value, int) and value >= 1 << 63
+    return json.dumps(value, ensure_ascii=False) + "u" * is_unsigned
 
 
 def _access(key: str | int) -> str:
     is_name = isinstance(key, str) and key.isascii() and key.isidentifier() and key not in RESERVED
     return f".{key}" if is_name else f"[{json.dumps(key, ensure_ascii=False)}]"
-
-
-def template(value: object) -> str:
-    """Returns a value as a template, which gives the same value while the workflow runs."""
-    if isinstance(value, str):
-        return value.replace("${{", "$${{")
-    text = expression(value)
-    if len(text.encode()) > _MAX_EXPRESSION:
-        raise MesonError(
-            f"cannot pass a value of {len(text):,} characters{user_line()}: it would be part of the workflow's definition; "
-            "write it into a file that the step reads, or create it in a step"
-        )
-    return f"${{{{ {text} }}}}"
-
-
-def plain(value: object) -> Any:
-    """Returns a value as JSON. Arrays and numbers of numpy and pandas become lists and numbers.
-
-    Raises:
-        MesonError: The value has another type.
-    """
-
-    def convert(item: Any) -> object:
-        if hasattr(item, "tolist"):
-            return item.tolist()
-        remedy = "pass JSON, or create the value in a step"
-        if isinstance(item, os.PathLike):
-            remedy = f'write @step(files=["{item}"]), and pass the path as a text'
-        raise MesonError(f"cannot pass a value of type {type(item).__name__}{user_line()}: it is not JSON; {remedy}")
-
-    try:
-        return json.loads(json.dumps(value, default=convert, allow_nan=False))
-    except (TypeError, ValueError, RecursionError) as error:
-        raise MesonError(
-            f"cannot pass a value{user_line()}: {error}; pass JSON, or create the value in a step"
-        ) from None

@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import json
+from typing import NamedTuple
+
 from . import MesonError
+from .encoding import JSON, OBJECT
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -55,9 +59,30 @@ class StepResult:
     def rows(self) -> list[dict[str, Any]]:
         """Returns a dict for each iteration: loop variables, outputs, `state` and `seconds`. Files are not downloaded."""
         return [
-            {**row["items"], **_columns(row["outputs"]), "state": row["state"], "seconds": row["seconds"]}
+            {
+                **{name: self._shown(value) for name, value in {**row["items"], **self._columns(row)}.items()},
+                "state": row["state"],
+                "seconds": row["seconds"],
+            }
             for row in self._rows
         ]
+
+    def _columns(self, row: Row) -> dict[str, Any]:
+        """Returns the outputs as columns. A function that returns a dict or a dataclass gives a column for each key."""
+        outputs = row["outputs"]
+        result = outputs.get("result")
+        if len(outputs) == 1 and _is_long(result):
+            # Its parts are values already.
+            result = self._read(result)
+            return {name: _Value(it) for name, it in (result if isinstance(result, dict) else {"result": result}).items()}
+        fields = {key: value for key, value in result.items() if key != OBJECT} if isinstance(result, dict) else {}
+        return fields if len(outputs) == 1 and fields and not any(key.startswith("$") for key in fields) else outputs
+
+    def _shown(self, value: object) -> object:
+        if isinstance(value, _Value):
+            return value.value
+        text = json.dumps(value)
+        return self._read(value) if _is_long(value) or not ('"$artifact"' in text or '"$file"' in text) else value
 
     def table(self) -> Any:
         """Returns `rows()` as a table of pandas."""
@@ -81,11 +106,13 @@ class StepResult:
         return f"its outputs are {', '.join(names)}" if names else f"it has none, and its state is {self.state}"
 
 
-def _columns(outputs: dict[str, Any]) -> dict[str, Any]:
-    """Returns the outputs as columns. A function that returns a dict gives a column for each key."""
-    result = outputs.get("result")
-    return (
-        result
-        if len(outputs) == 1 and isinstance(result, dict) and not any(key.startswith("$") for key in result)
-        else outputs
-    )
+class _Value(NamedTuple):
+    """A value that is not JSON any more."""
+
+    value: object
+
+
+def _is_long(value: object) -> bool:
+    """Returns whether JSON refers to a long value without files, or to a part of one."""
+    stored = value.get("$artifact") if isinstance(value, dict) else None
+    return isinstance(stored, dict) and str(stored.get("name")).partition("/")[0].endswith(f".{JSON}")

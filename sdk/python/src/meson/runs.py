@@ -44,6 +44,14 @@ class Run:
         """The state, like `running`, `succeeded` or `failed`."""
         return str(self._view()["state"])
 
+    @property
+    def result(self) -> Any:
+        """What the workflow function has returned. Waits for the end of the run."""
+        self.wait(show=False)
+        steps = [node["kind"].get("step", {}) for node in self._client.get(path("runs", self.id, "definition"))["nodes"]]
+        last = [step["name"] for step in steps if step.get("flavour") == "return"]
+        return self[last[0]].result if last else None
+
     def wait(self, timeout: float | None = None, show: bool = True) -> Run:
         """Waits for the end of the run. Returns the run, so that you can write `run.wait()["fit"].result`.
 

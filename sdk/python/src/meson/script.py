@@ -8,7 +8,8 @@ from __future__ import annotations
 import os
 from collections.abc import Iterator, Mapping
 
-from .values import of_step, read, writer
+from .encoding import decode
+from .values import of_step, writer
 
 
 def output(**values: object) -> None:
@@ -55,7 +56,7 @@ class _Group(Mapping[str, object]):
         if name not in values:
             known = ", ".join(values) or "nothing"
             raise KeyError(f"{name}; meson.{self._name} contains {known}")
-        return read(values[name])
+        return decode(values[name], "imported")
 
     def __iter__(self) -> Iterator[str]:
         return iter(self._values())

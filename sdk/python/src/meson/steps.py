@@ -51,15 +51,25 @@ class Step(Generic[Arguments, Result]):
     packages: tuple[str, str] | None
     # Whether later runs can reuse its result.
     cached: bool
-    name: str
     outputs: tuple[str, ...]
 
-    def __init__(self, function: Callable[Arguments, Result], given: dict[str, Any], fixed: dict[str, object]) -> None:
+    def __init__(
+        self,
+        function: Callable[Arguments, Result],
+        given: dict[str, Any],
+        fixed: dict[str, object],
+        homes: tuple[dict[str, Any], ...] = (),
+    ) -> None:
         # `meson.call` and `inspect` find the function here.
         self.__wrapped__ = function
-        self.__name__ = function.__name__
-        self.__doc__ = function.__doc__
-        self.__module__ = function.__module__
+        # `functools.partial` has its function in `func`.
+        named: Any = getattr(function, "func", function)
+        self.__name__: str = getattr(named, "__name__", type(named).__name__)
+        self.__qualname__: str = getattr(named, "__qualname__", self.__name__)
+        self.__doc__ = named.__doc__
+        self.__module__ = getattr(named, "__module__", None) or ""
+        # The global names of the modules that were running when it was made. One of them may be its own name.
+        self.homes = homes
         self._given = given
         self._fixed = fixed
         # Whether the result is a single value, also if it is None or a dict.
@@ -76,17 +86,41 @@ class Step(Generic[Arguments, Result]):
         self.files = self.fields.pop("files", [])
         self.packages = self.fields.pop("packages", None)
         self.cached = self.fields.pop("cache", False)
-        self.name = self.fields.pop("name", self.__name__)
+        self.fields.pop("name", None)
         named = [*self.fields.get("outputs", ()), *(artifact["name"] for artifact in self.fields.get("produces", ()))]
-        if not named and self.__wrapped__.__annotations__.get("return", RESULT) not in (None, "None"):
+        if not named and getattr(self.__wrapped__, "__annotations__", {}).get("return", RESULT) not in (None, "None"):
             named = self.fields["outputs"] = [RESULT]
         self.outputs = tuple(named)
 
+    @property
+    def name(self) -> str:
+        """The name in `@step`, or that of the function. A function without a name of its own gets its global name."""
+        if self._given.get("name"):
+            return str(self._given["name"])
+        from .targets import locate
+
+        target = locate(self) if "<" in self.__qualname__ else None
+        return target.name if target else self.__name__
+
     def __getattr__(self, name: str) -> Any:
-        if name not in Step.__annotations__:
+        if name.startswith("__"):
             raise AttributeError(f"a step has no attribute {name!r}")
+        if name not in Step.__annotations__:
+            # Such as `cache_clear` of a decorator.
+            return getattr(self.__wrapped__, name)
         self._describe()
         return self.__dict__[name]
+
+    def __reduce__(self) -> Any:
+        """Lets a process pool find the step by its name, like a function."""
+        if getattr(sys.modules.get(self.__module__), self.__qualname__, None) is self:
+            return self.__qualname__
+        from .targets import locate
+
+        target = locate(self)
+        if target is None or not isinstance(target.value, Step):
+            return Step, (self.__wrapped__, self._given, self._fixed)
+        return _with_arguments, (target.names["__name__"], target.name, self._fixed)
 
     def __repr__(self) -> str:
         return f"<step {self.name}>"
@@ -97,7 +131,7 @@ class Step(Generic[Arguments, Result]):
             return self.__wrapped__(*positional, **{**self._fixed, **named})  # type: ignore[arg-type]
         from .placeholders import Placeholder
 
-        call = flow.Call(self, self._bind(positional, named))
+        call = flow.Call(self, *self._bind(positional, {**self._fixed, **named}))
         flow.add(call)
         return Placeholder(call)  # type: ignore[return-value]
 
@@ -129,30 +163,41 @@ class Step(Generic[Arguments, Result]):
 
     def partial(self, **named: object) -> Step[..., Result]:
         """Returns the step with some of its arguments, for example to pass the same value to each iteration of `map`."""
-        return Step(self.__wrapped__, self._given, {**self._fixed, **named})
+        return Step(self.__wrapped__, self._given, {**self._fixed, **named}, self.homes)
 
     def with_options(self, **given: Unpack[options.StepOptions]) -> Step[Arguments, Result]:
         """Returns the step with other arguments of `@step`: `fit.with_options(name="fit_all", retries=5)(table)`."""
-        return Step(self.__wrapped__, {**self._given, **given}, self._fixed)
+        return Step(self.__wrapped__, {**self._given, **given}, self._fixed, self.homes)
 
-    def defaults(self) -> dict[str, object]:
-        """Returns the arguments with a default."""
+    def _bind(self, positional: tuple[object, ...], named: dict[str, object]) -> tuple[dict[str, object], dict[str, Any]]:
+        """Returns the arguments of a call by name, and the options for `Function`."""
         import inspect
 
-        parameters = inspect.signature(self.__wrapped__).parameters.values()
-        return {
-            parameter.name: parameter.default for parameter in parameters if parameter.default is not parameter.empty
-        }
+        is_decorated = hasattr(self.__wrapped__, "__wrapped__")
+        options: dict[str, Any] = {}
+        try:
+            bound = inspect.signature(self.__wrapped__).bind(*positional, **named)
+        except TypeError as error:
+            bound, options = self._bind_outer(positional, named, error), {"outer": True}
+        except ValueError:
+            raise _wrong_call(f"{self.__name__}()", "its arguments are unknown; call it in a function of your own") from None
+        kinds = [parameter.kind for parameter in bound.signature.parameters.values()]
+        if inspect.Parameter.VAR_POSITIONAL in kinds or inspect.Parameter.VAR_KEYWORD in kinds:
+            options["packed"] = True
+        elif is_decorated and positional:
+            options["positional"] = len(positional)
+        return dict(bound.arguments), options
 
-    def _bind(self, positional: tuple[object, ...], named: dict[str, object]) -> dict[str, object]:
-        """Returns the arguments of a call by name."""
+    def _bind_outer(self, positional: tuple[object, ...], named: dict[str, object], error: TypeError) -> Any:
+        """Uses the arguments of a decorator, which may add some to the call."""
         import inspect
 
         try:
-            bound = inspect.signature(self.__wrapped__).bind(*positional, **{**self._fixed, **named})
-        except TypeError as error:
-            raise _wrong_call(f"{self.__name__}()", str(error)) from None
-        return self._flat(bound)
+            if hasattr(self.__wrapped__, "__wrapped__") and "missing" in str(error):
+                return inspect.signature(self.__wrapped__, follow_wrapped=False).bind(*positional, **named)
+        except (TypeError, ValueError):
+            pass
+        raise _wrong_call(f"{self.__name__}()", str(error)) from None
 
     def _names(self, positional: tuple[object, ...], named: dict[str, object]) -> dict[str, object]:
         """Returns the given arguments by name. Others can be missing."""
@@ -168,9 +213,15 @@ class Step(Generic[Arguments, Result]):
         for name, value in bound.arguments.items():
             kind = bound.signature.parameters[name].kind
             if kind is kind.VAR_POSITIONAL:
-                raise _wrong_call(f"{self.__name__}()", f"a step finds its arguments by name; replace *{name}")
+                raise _wrong_call(f"{self.__name__}.map()", f"the lists for *{name} have no names; use for_each()")
             arguments.update(value if kind is kind.VAR_KEYWORD else {name: value})
         return arguments
+
+
+def _with_arguments(module: str, name: str, fixed: dict[str, object]) -> Any:
+    from importlib import import_module
+
+    return getattr(import_module(module), name).partial(**fixed)
 
 
 def _open_flow() -> Any:
@@ -199,6 +250,13 @@ def step(function: Any = None, /, **given: Any) -> Any:
     """
     if function is None:
         return lambda function: step(function, **given)
-    if not callable(function) or not hasattr(function, "__code__"):
+    if isinstance(function, Step):
+        return function.with_options(**given)
+    if not callable(function) or isinstance(function, type):
         raise MesonError(f"cannot make a step of {function!r}: it is not a function; write @step above a `def`")
-    return Step(function, given, {})
+    homes: list[dict[str, Any]] = []
+    frame = sys._getframe(1)
+    while frame.f_back and frame.f_code.co_name != "<module>" and len(homes) < 8:
+        homes.append(frame.f_globals)
+        frame = frame.f_back
+    return Step(function, given, {}, (frame.f_globals, *homes))

@@ -1,0 +1,148 @@
+"""Carries the variables that the block of a `repeat` reads and then assigns, as in `state = advance(state)`.
+
+The block runs once, so the call has got the value from before the loop. This module finds such variables, and replaces
+that value by one that changes with each round. If it cannot tell the uses of a variable from others, it refuses
+the loop.
+"""
+
+from __future__ import annotations
+
+import dis
+from types import FrameType, SimpleNamespace
+from typing import Any
+
+from . import MesonError, flow
+from .flow import Call, Carried, ForEach, Repeat, When
+from .placeholders import Computed, Placeholder, Text, clock, placeholders_in, source_of, user_line
+
+_REMEDY = "write `state = loop.carry(first)` at the start of the block, and `loop.next(state, following)` at its end"
+
+
+class Variables:
+    """The local variables of a function at the start of a block."""
+
+    def __init__(self, frame: FrameType) -> None:
+        self._frame: FrameType | None = frame
+        self._start, self._time = frame.f_lasti, next(clock)
+        self._place = user_line()
+        self._before = dict(frame.f_locals)
+        self._contents = {name: dict(_content(value)) for name, value in self._before.items()}
+
+    def carry(self, loop: Repeat) -> None:
+        """Adds the carried variables to the loop, at the end of its block."""
+        frame, self._frame = self._frame, None
+        assert frame is not None
+        now = dict(frame.f_locals)
+        for name, before in self._before.items():
+            after = now.get(name, before)
+            if after is before:
+                self._refuse_changed_content(loop, name, before)
+            elif self._is_from_loop(after) and (reads := self._reads(frame, name)):
+                self._carry(loop, name, before, after, reads)
+        for carried in loop.carried:
+            if "next" not in carried.arguments:
+                raise MesonError(f"the loop{self._place} carries a value without a next one; {_REMEDY}")
+            if any(source_of(it) in loop.carried for it in placeholders_in(carried.arguments["next"])):
+                raise MesonError(
+                    f"cannot carry `{carried.name}` in the loop{self._place}: its next value contains a carried one; "
+                    "compute it in a step"
+                )
+
+    def _is_from_loop(self, value: object) -> bool:
+        found = placeholders_in([value, *_content(value).values()])
+        return any(source_of(it).created > self._time for it in found)
+
+    def _reads(self, frame: FrameType, name: str) -> int:
+        """Returns how often the block reads a variable before it assigns it."""
+        reads = 0
+        for instruction in dis.get_instructions(frame.f_code):
+            if self._start < instruction.offset <= frame.f_lasti:
+                names = instruction.argval if isinstance(instruction.argval, tuple) else (instruction.argval,)
+                # Python 3.13 has instructions for two variables, like STORE_FAST_LOAD_FAST.
+                words = instruction.opname.split("_")
+                actions = [word for word in words if word in ("LOAD", "STORE")]
+                if {"FAST", "DEREF", "CLOSURE"}.intersection(words) and "CLEAR" not in words:
+                    for action in (action for action, used in zip(actions, names) if used == name):
+                        if action == "STORE":
+                            return reads
+                        reads += 1
+        return reads
+
+    def _carry(self, loop: Repeat, name: str, before: object, after: object, reads: int) -> None:
+        carried = Carried(name, before)
+        carried.arguments["next"] = flow.encode(name, after)
+        variable = Placeholder(carried)
+        if isinstance(before, Placeholder):
+            uses = _Replacement(before, variable, self._time).in_loop(loop)
+            has_alias = sum(value is before for value in self._before.values()) > 1
+            is_clear = uses == reads or not has_alias
+        else:
+            # A value like 0 is the same object everywhere, so only the number of uses shows that they are the variable.
+            places = [(user, key) for user in _users(loop) for key, value in user.given.items() if value is before]
+            is_clear = len(places) == reads
+            for user, key in places:
+                user.given[key] = user.arguments[key] = variable
+        if not is_clear:
+            raise MesonError(f"cannot tell where the loop{self._place} uses `{name}` of the round before; {_REMEDY}")
+        loop.carried.append(carried)
+
+    def _refuse_changed_content(self, loop: Repeat, name: str, value: object) -> None:
+        """Refuses code like `history.append(result)`, if a step of the loop has got the earlier content."""
+        before = self._contents[name]
+        new = [key for key, item in _content(value).items() if item is not before.get(key) and self._is_from_loop(item)]
+        earlier = [value, *(before[key] for key in new if key in before)]
+        if new and any(given is it for user in _users(loop) for given in user.given.values() for it in earlier):
+            raise MesonError(f"the next round of the loop{self._place} would not see the change of `{name}`; {_REMEDY}")
+
+
+def _content(value: object) -> dict[Any, Any]:
+    if isinstance(value, list):
+        return dict(enumerate(value))
+    if isinstance(value, SimpleNamespace) or hasattr(type(value), "__dataclass_fields__"):
+        return dict(getattr(value, "__dict__", {}))
+    return value if isinstance(value, dict) else {}
+
+
+def _users(loop: Repeat) -> list[Call | Carried]:
+    parts = flow.parts_in(loop)[1:]
+    carried = [it for part in parts if isinstance(part, Repeat) for it in part.carried]
+    return [*(part for part in parts if isinstance(part, Call)), *carried]
+
+
+class _Replacement:
+    """Replaces a placeholder, and the parts of it that were taken after `time`."""
+
+    def __init__(self, old: Placeholder, new: Placeholder, time: int) -> None:
+        self._old, self._new, self._time = old, new, time
+        self._uses = 0
+
+    def in_loop(self, loop: Repeat) -> int:
+        """Returns the number of uses."""
+        for user in [*_users(loop), *loop.carried]:
+            # The loop itself reads its first values before the first round.
+            keys = user.arguments.keys() - ({"first"} if user in loop.carried else set())
+            user.arguments.update({key: self._replace(user.arguments[key]) for key in keys})
+        for part in flow.parts_in(loop):
+            if isinstance(part, Call):
+                part.fields = self._replace(part.fields)
+            elif isinstance(part, (When, Repeat)):
+                part.condition = self._replace(part.condition)
+            elif isinstance(part, ForEach):
+                part.over = [(variable, self._replace(values)) for variable, values in part.over]
+        return self._uses
+
+    def _replace(self, value: Any) -> Any:
+        if value is self._old:
+            self._uses += 1
+            return self._new
+        if isinstance(value, Placeholder) and value._created > self._time:
+            source = source_of(value)
+            if isinstance(source, Computed):
+                source.operands = self._replace(source.operands)
+            whole = self._replace(value._whole)
+            return value if whole is value._whole else whole[value._keys[-1]]
+        if isinstance(value, Text):
+            return Text(self._replace(value.parts))
+        if isinstance(value, dict):
+            return {key: self._replace(item) for key, item in value.items()}
+        return [self._replace(item) for item in value] if isinstance(value, list) else value

@@ -1,0 +1,201 @@
+"""Pickles objects so that another process finds their classes.
+
+The script that submits a workflow is `__main__`, but agents import it by the name of its file. So pickles contain that
+name, and the script maps it back.
+"""
+
+from __future__ import annotations
+
+import binascii
+import io
+import os
+import pickle
+import sys
+from collections.abc import Callable
+from importlib import import_module
+from types import FunctionType
+from typing import IO, Any
+
+from . import MesonError
+from .encoding import Encoder, Unknown
+
+# The module with the code of a notebook.
+NOTEBOOK = "__notebook__"
+# Longer pickles are files.
+INLINE_BYTES = 2 << 10
+# Python 3.8 reads it, and it does not copy arrays.
+_PROTOCOL = 5
+
+
+def main_name() -> str:
+    """Returns the name by which agents import the module `__main__` of this process."""
+    main = sys.modules["__main__"]
+    file = getattr(main, "__file__", None)
+    if not file or not os.path.isfile(file):
+        return NOTEBOOK
+    return str(getattr(main.__spec__, "name", None) or os.path.basename(file).partition(".")[0])
+
+
+def name_of(code: Any) -> tuple[str, str]:
+    """Returns the module and the name of a class or function."""
+    return main_name() if code.__module__ == "__main__" else code.__module__, code.__qualname__
+
+
+def find(module: str, name: str) -> Any:
+    """Returns the class or function for the result of `name_of`."""
+    is_main = module == main_name() or (module == NOTEBOOK and module not in sys.modules and not _is_step())
+    found: Any = import_module("__main__" if is_main else module)
+    for part in name.split("."):
+        found = getattr(found, part)
+    return found
+
+
+def _is_step() -> bool:
+    return "MESON_VALUES" in os.environ
+
+
+def missing(name: str, error: Exception) -> MesonError:
+    return MesonError(
+        f"cannot read a value of type {name}: {error}; the reader needs the same modules and packages as the writer"
+    )
+
+
+def to_text(data: bytes) -> str:
+    return binascii.b2a_base64(data, newline=False).decode()
+
+
+def from_text(text: str) -> bytes:
+    return binascii.a2b_base64(text)
+
+
+def _file(number: int) -> None:
+    """Stands for a file of the value. `Unpickler` replaces it."""
+
+
+class Pickler(pickle.Pickler):
+    """Collects the classes and functions that a reader needs. `file` returns the number of a path that is stored."""
+
+    def __init__(self, to: Any, file: Callable[[str], int | None] = lambda path: None) -> None:
+        super().__init__(to, _PROTOCOL)
+        self._file = file
+        self.code: set[tuple[str, str]] = set()
+
+    def reducer_override(self, value: Any) -> Any:
+        if isinstance(value, Unknown):
+            raise MesonError(f"an object contains {value!r}; create the object in a step, or use a dataclass")
+        if isinstance(value, (type, FunctionType)) and value.__module__:
+            self.code.add(name_of(value))
+            if value.__module__ == "__main__" and _is_global(value):
+                return find, name_of(value)
+        number = self._file(os.fsdecode(value)) if isinstance(value, os.PathLike) else None
+        return NotImplemented if number is None else (_file, (number,))
+
+
+def _is_global(code: Any) -> bool:
+    try:
+        return find("__main__", code.__qualname__) is code
+    except AttributeError:
+        return False
+
+
+class Unpickler(pickle.Unpickler):
+    def __init__(self, source: IO[bytes], files: list[object] | None = None) -> None:
+        super().__init__(source)
+        self._files = files or []
+
+    def find_class(self, module: str, name: str) -> Any:
+        if (module, name) == (__name__, _file.__name__):
+            return self._files.__getitem__
+        return find(module, name) if module in (NOTEBOOK, main_name()) else super().find_class(module, name)
+
+
+class _Spool:
+    """Keeps a short pickle in memory, and writes a longer one to a file."""
+
+    def __init__(self, encoder: Encoder) -> None:
+        self._encoder = encoder
+        self.short = io.BytesIO()
+        self.file: IO[bytes] | None = None
+
+    def write(self, data: Any) -> None:
+        if self.file is None and self.short.tell() + memoryview(data).nbytes > INLINE_BYTES:
+            self.file = open(self._encoder.new_path("object.pickle"), "wb")  # noqa: SIM115
+            self.file.write(self.short.getvalue())
+        (self.file or self.short).write(data.raw() if isinstance(data, pickle.PickleBuffer) else data)
+
+
+def dump(encoder: Encoder, value: object, travels: Callable[[str], bool]) -> dict[str, Any]:
+    """Returns the fields of a tag with the pickle of a value. `travels` selects the paths whose content is stored."""
+    files: list[object] = []
+
+    def file(path: str) -> int | None:
+        if not travels(path):
+            return None
+        files.append(encoder.file(path))
+        return len(files) - 1
+
+    spool = _Spool(encoder)
+    pickler = Pickler(spool, file)
+    try:
+        _dump(pickler, value)
+    finally:
+        if spool.file:
+            spool.file.close()
+    encoder.code |= pickler.code
+    stored = encoder.file(spool.file.name) if spool.file else to_text(spool.short.getvalue())
+    return {"value": stored, "files": files} if files else {"value": stored}
+
+
+def _dump(pickler: pickle.Pickler, value: object) -> None:
+    try:
+        pickler.dump(value)
+    except (OSError, MesonError):
+        raise  # After an OSError, another attempt may succeed.
+    except RecursionError:
+        raise MesonError("it is too deep for pickle; make it flat, or write it to a file") from None
+    except Exception as error:
+        kind = type(value).__name__
+        remedies = {"generator": "convert it with list()", "coroutine": "add `await`"}
+        remedy = remedies.get(
+            kind, "pass the data from which a step can create it, and define classes at the top level"
+        )
+        raise MesonError(f"a value of type {kind} cannot leave its process ({error}); {remedy}") from None
+
+
+def load(tag: dict[str, Any]) -> object:
+    """Returns the value for the result of `dump`."""
+    stored = tag["value"]
+    with io.BytesIO(from_text(stored)) if isinstance(stored, str) else open(stored, "rb") as source:
+        try:
+            return Unpickler(source, tag.get("files")).load()
+        except (ImportError, AttributeError) as error:
+            raise missing(tag["class"], error) from None
+
+
+def load_in_notebook(pickled: str, main: str) -> object:
+    """Reads a value while an agent imports the code of a notebook. The notebook had the name `main`."""
+    if main != NOTEBOOK and NOTEBOOK in sys.modules:
+        sys.modules.setdefault(main, sys.modules[NOTEBOOK])
+    return Unpickler(io.BytesIO(from_text(pickled))).load()
+
+
+def _python() -> str:
+    return f"{sys.version_info[0]}.{sys.version_info[1]}"
+
+
+def write_with_version(value: object, path: str) -> None:
+    """Writes the file for `meson.pickle`."""
+    with open(path, "wb") as file:
+        pickle.dump({"python": _python()}, file, protocol=2)
+        _dump(pickle.Pickler(file, pickle.HIGHEST_PROTOCOL), value)
+
+
+def read_with_version(path: str) -> object:
+    with open(path, "rb") as file:
+        written_by = pickle.load(file)["python"]
+        if written_by != _python():
+            raise MesonError(
+                f"cannot read {os.path.basename(path)}: Python {written_by} wrote it, but this is Python {_python()}; "
+                "run both steps with the same version, or return the object without meson.pickle()"
+            )
+        return Unpickler(file).load()

@@ -1,0 +1,89 @@
+"""Compiles for `mesonctl`, which runs this with the interpreter of the user. See crates/mesonctl/src/python.rs.
+
+The folder has the file `request`. This writes `answer`, or `error` with a message.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import sys
+from typing import Any
+
+from . import MesonError, local_packages
+from .bundle import Bundle
+from .call import module_name
+from .project import Project
+
+
+def main(folder: str) -> None:
+    with open(os.path.join(folder, "request"), encoding="utf-8") as file:
+        request = json.load(file)
+    # This package is imported, and the folder must not hide modules of the user.
+    del sys.path[0]
+    try:
+        answer, bundle = _python_file(request, folder) if "file" in request else _language_file(request)
+        answer.update(files=sorted(bundle.files), bundle=os.path.join(folder, "bundle"))
+        with open(answer["bundle"], "wb") as packed:
+            packed.write(bundle.pack()[1])
+        name, text = "answer", json.dumps(answer)
+    except MesonError as error:
+        name, text = "error", str(error)
+    except Exception as error:
+        name, text = "error", _traceback(error, request.get("file", "the workflow"))
+    with open(os.path.join(folder, name), "w", encoding="utf-8", errors="backslashreplace") as file:
+        file.write(text)
+
+
+def _traceback(error: Exception, file: str) -> str:
+    import traceback
+
+    report = traceback.TracebackException.from_exception(error)
+    own = [it for it in report.stack if not it.filename.startswith((os.path.dirname(__file__), "<frozen "))]
+    report.stack[:] = own or ([] if isinstance(error, SyntaxError) else report.stack)
+    return f"cannot compile {file} with {sys.executable}:\n{''.join(report.format()).rstrip()}"
+
+
+def _language_file(request: dict[str, Any]) -> tuple[dict[str, Any], Bundle]:
+    """Adds what the compiler of the workflow language cannot know."""
+    bundle, definition = Bundle(os.path.abspath(request["folder"])), request["definition"]
+    for path in request["files"]:
+        bundle.add(path, f"the file {path}")
+    Project(bundle, is_live=False).complete(definition, set(request["listed"]))
+    local_packages.add(definition, bundle)
+    return {"definition": definition}, bundle
+
+
+def _python_file(request: dict[str, Any], folder: str) -> tuple[dict[str, Any], Bundle]:
+    from .workflows import Workflow
+
+    file, wanted = request["file"], request["workflow"]
+    module = _import(file)
+    found = {name: value for name, value in vars(module).items() if isinstance(value, Workflow)}
+    own = {name: value for name, value in found.items() if value.__module__ == module.__name__} or found
+    chosen = [it for name, it in found.items() if wanted in (name, it.name)][:1] if wanted else list({*own.values()})
+    if len(chosen) != 1:
+        names = " or ".join(f"{file}:{name}" for name in own)
+        problem = f"has no workflow {wanted}" if wanted else "has several workflows" if own else "has no workflow"
+        raise MesonError(f"{file} {problem}; write {names or '@workflow above a function'}")
+    compiled = chosen[0].compile()
+    uploads = []
+    for number, path in enumerate(compiled.uploads.used_by(compiled.definition).values()):
+        # This process deletes its own files when it ends.
+        uploads.append(shutil.copyfile(path, os.path.join(folder, f"upload-{number}")))
+    return {"definition": compiled.definition, "params": compiled.nulls, "uploads": uploads}, compiled.bundle
+
+
+def _import(file: str) -> Any:
+    """Imports a file as an agent does. So the code below `if __name__ == "__main__":` does not run."""
+    from .call import load
+
+    if not os.path.isfile(file):
+        raise MesonError(f"cannot read {file}: there is no such file; check the path")
+    sys.argv = [file]
+    sys.path.insert(0, "")
+    # `submit()` at the top level of the file is then refused.
+    os.environ["MESON_TASK"] = "mesonctl"
+    path = os.path.abspath(file)
+    return load(path, module_name(path))
