@@ -208,6 +208,21 @@ url = "file://{data}/store"
         &self.url
     }
 
+    /// Sends SIGTERM, and waits for the end.
+    pub fn stop(&mut self) {
+        if let Some(mut process) = self.process.take() {
+            let _ = kill(Pid::from_raw(process.id().cast_signed()), Signal::SIGTERM);
+            let ended = (0..300).any(|_| {
+                pause();
+                matches!(process.try_wait(), Ok(Some(_)))
+            });
+            if !ended {
+                let _ = process.kill();
+                let _ = process.wait();
+            }
+        }
+    }
+
     /// Sends SIGKILL.
     pub fn kill(&mut self) {
         if let Some(mut process) = self.process.take() {
@@ -311,17 +326,7 @@ url = "file://{data}/store"
 
 impl Drop for Dev {
     fn drop(&mut self) {
-        if let Some(mut process) = self.process.take() {
-            let _ = kill(Pid::from_raw(process.id().cast_signed()), Signal::SIGTERM);
-            let ended = (0..300).any(|_| {
-                pause();
-                matches!(process.try_wait(), Ok(Some(_)))
-            });
-            if !ended {
-                let _ = process.kill();
-                let _ = process.wait();
-            }
-        }
+        self.stop();
         if std::thread::panicking() {
             eprintln!("--- mesond's log\n{}", self.log());
         }

@@ -63,6 +63,22 @@ fn step_ending_while_coordinator_is_down_is_recorded() {
 }
 
 #[test]
+fn steps_that_stop_slowly_start_again_after_a_restart() {
+    let mut dev = Dev::start(&[]);
+    let starts = dev.data().join("starts");
+    let script = format!(
+        r#"train = command(run = "trap 'sleep 2; exit 1' TERM; echo >> {}; sleep 900 & wait", unreachable = "wait", resources = {{"cpus": 0.1}})
+workflow(name = "slow", flow = for_each({{"part": range(4)}}, train))"#,
+        starts.display()
+    );
+    dev.submit(&dev.workflow("slow", &[("slow.star", &script)]), &[]);
+    started(&starts, 4);
+    dev.stop();
+    dev.restart();
+    started(&starts, 8);
+}
+
+#[test]
 fn task_survives_restart_of_its_agent() {
     let dev = Dev::start(&["--agents", "1"]);
     let (file, starts, gate) = patient(&dev);

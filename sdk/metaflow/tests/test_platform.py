@@ -4,6 +4,7 @@ from types import SimpleNamespace
 
 from metaflow import FlowSpec, conda, step
 from metaflow.plugins.pypi import conda_environment
+
 from metaflow_extensions.meson.plugins.decorator import attach
 
 

@@ -69,6 +69,9 @@ async fn invalid_and_huge_requests_get_clear_errors() {
         // The attempt of the token is not active.
         let huge = if endpoint.permission == Permission::Task {
             403
+        } else if endpoint.path.starts_with("/v1/files/") && method == "PUT" {
+            // A file can have any size, but the query must state it.
+            400
         } else {
             413
         };

@@ -27,7 +27,9 @@ fn a_bundle_contains_the_named_files() {
             names,
             ["bin", "bin/model", "bin/run.sh", "model.bin", "secret"]
         );
-        let whole = tree(&root);
+        let mut whole = tree(&root);
+        // The target of a link may not be in the bundle, so the link becomes a file.
+        whole.insert("bin/model".to_owned(), whole["model.bin"].clone());
         assert!(
             unpacked.iter().all(|(path, entry)| whole[path] == *entry),
             "{unpacked:?}"

@@ -487,7 +487,7 @@ pub enum StepKind {
 /// The input with the packages of a Python step. The executor adds them to the environment of the step.
 pub const PYTHON_ENVIRONMENT: &str = "python_environment";
 /// The step that reports the interpreter for these packages. For further packages, a number follows.
-pub const PYTHON_VERSION: &str = "python_version";
+pub const PYTHON_PROBE: &str = "python_for_packages";
 /// The variable with the values of a signal.
 pub const SIGNAL: &str = "signal";
 /// The outputs of an approval: the answer, the name of the token, a note, and the time.

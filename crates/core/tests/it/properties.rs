@@ -441,7 +441,8 @@ proptest! {
                 prop_assert!(chosen || !inside || is_new(instance), "{:?} was not selected", instance);
                 let again = fresh.contains(&instance.node)
                     || (chosen && only.fresh.contains(&instance.node))
-                    || outdated.contains(&instance.node);
+                    || outdated.contains(&instance.node)
+                    || world.plan.step(instance.node).is_some_and(|step| step.cleanup);
                 let known = before.get(&RecordKey::Instance(instance.clone()));
                 if let Some(Record::Step(record)) = known.as_deref() {
                     prop_assert!(again || !record.state.is_success(), "{:?} {:?} had succeeded", instance, attempt);

@@ -302,9 +302,9 @@ impl World {
             path: path.clone(),
         };
         match &self.plan.definition().node(node).kind {
-            NodeKind::Step(_) => self
-                .step_record(&instance)
-                .is_some_and(|record| record.state.is_success()),
+            NodeKind::Step(step) => self.step_record(&instance).is_some_and(|record| {
+                record.state.is_success() || (step.cleanup && record.state.has_failed())
+            }),
             NodeKind::Sequence(children) => children.iter().all(|child| self.is_done(*child, path)),
             NodeKind::Parallel {
                 branches,
@@ -345,7 +345,7 @@ impl World {
         }
     }
 
-    /// Checks that all earlier nodes of the enclosing sequences are done.
+    /// Checks that all earlier nodes of the enclosing sequences are done, apart from those of a cleanup step.
     fn check_dependencies(&self, instance: &Instance) {
         let definition = self.plan.definition();
         let (mut below, mut path) = (instance.node, instance.path.clone());
@@ -354,7 +354,8 @@ impl World {
             if kind.is_loop() {
                 path = path.prefix(path.0.len() - 1);
             }
-            if let NodeKind::Sequence(children) = kind {
+            let is_cleanup = self.plan.step(below).is_some_and(|step| step.cleanup);
+            if let (NodeKind::Sequence(children), false) = (kind, is_cleanup) {
                 for before in children.iter().take_while(|child| **child != below) {
                     assert!(
                         self.is_done(*before, &path),

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
 use meson_core::definition::{
-    Command, PYTHON_ENVIRONMENT, PYTHON_VERSION, ProducedArtifact, Step, StepKind,
+    Command, PYTHON_ENVIRONMENT, PYTHON_PROBE, ProducedArtifact, Step, StepKind,
 };
 use meson_core::expression::Template;
 use meson_core::resources::{MilliCpus, Resources};
@@ -102,8 +102,8 @@ pub(super) fn environment(
                 },
             })
         };
-        let probe = define(PYTHON_VERSION, probe(&file, step), None);
-        let full_id = format!("{id}-${{{{ {PYTHON_VERSION}{suffix}.{VERSION} }}}}");
+        let probe = define(PYTHON_PROBE, probe(&file, step), None);
+        let full_id = format!("{id}-${{{{ {PYTHON_PROBE}{suffix}.{VERSION} }}}}");
         let installer = installer(argument, &file, full_id, step);
         let installer = define(PYTHON_ENVIRONMENT, installer, Some(Arc::clone(&probe)));
         environments.extend([(format!("{id}-probe"), probe), (id.clone(), installer)]);

@@ -48,7 +48,11 @@ workflow(name = "w", flow = start >> for_each(over = {"x": [1, 2]}, do = a) >> (
         "a = python(script = \"a.py\", requirements = \"requirements.txt\")\nb = noop()\nworkflow(name = \"w\", flow = b)\n",
     );
     assert_eq!(unused.steps().count(), 1);
-    assert!(found[1].1.ends_with("-${{ python_version_2.version }}"));
+    assert!(
+        found[1]
+            .1
+            .ends_with("-${{ python_for_packages_2.version }}")
+    );
 }
 
 #[test]

@@ -70,7 +70,7 @@ def _steps(argument: str, file: str, id: str, place: dict[str, Any]) -> tuple[Ca
         step.outputs = step.outputs or (_ARTIFACT,)
         return Call(step, {})
 
-    options = {"name": "python_version", "title": f"Python version for {file}", "outputs": ["version"]}
+    options = {"name": "python_for_packages", "title": f"Python version for {file}", "outputs": ["version"]}
     probe = call("version", {**options, "resources": {}})
     artifact = {"name": _ARTIFACT, "id": text(f"{id}-", Placeholder(probe)), "shared": True}
     return probe, call(argument, {"title": f"Python packages of {file}", "resources": _RESOURCES}, produces=[artifact])
