@@ -63,7 +63,7 @@ workflow(name = "wrong", flow = wrong)
 "#;
     let files = [
         ("wrong.star", workflow),
-        ("steps.py", "def wrong(x):\n    return {x}\n"),
+        ("steps.py", "def wrong(x):\n    return open(__file__)\n"),
     ];
     let id = dev.submit(&dev.workflow("wrong", &files), &[]);
     let run = dev.ended(&id, DEADLINE);
@@ -71,7 +71,7 @@ workflow(name = "wrong", flow = wrong)
     let status = text(&dev.mesonctl(&["status", &id]));
     assert!(
         status.contains("steps.py:1: wrong() returned a wrong value")
-            && status.contains("sorted()"),
+            && status.contains("cannot store `y`"),
         "{status}"
     );
     assert_eq!(find_step(&run, "wrong").unwrap()["attempts"], 1, "{run:#}");

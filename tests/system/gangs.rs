@@ -83,11 +83,11 @@ workflow(name = "gang", flow = start >> train >> after >> end)
     let ranks: BTreeSet<&str> = starts.iter().map(|start| start[1].as_str()).collect();
     assert_eq!(starts.len(), 3, "{starts:?}");
     assert_eq!(ranks, BTreeSet::from(["0", "1", "2"]));
-    let mut hosts = vec![train["host"].as_str().unwrap()];
-    let mates = train["mates"].as_array().unwrap().iter();
-    hosts.extend(mates.map(|mate| mate.as_str().unwrap()));
+    assert_eq!(train["mates"].as_array().unwrap().len(), 2, "{run:#}");
     for start in &starts {
-        assert_eq!((start[2].as_str(), &start[3]), ("3", &hosts.join(",")));
+        // All agents are on this machine.
+        let hosts = "127.0.0.1,127.0.0.1,127.0.0.1";
+        assert_eq!((&*start[2], &*start[3]), ("3", hosts));
     }
     wait_for("each has a log", SOON, || {
         let logs = text(&dev.mesonctl(&["logs", &id, "train"]));
