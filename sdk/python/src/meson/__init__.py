@@ -104,6 +104,10 @@ _NAMES = {
     "workflow": ("meson.workflows", "workflow"),
 }
 
+# `from meson import *` leaves out the names that would replace usual variables and modules.
+if not TYPE_CHECKING:
+    __all__ = ["MesonError", *sorted(_NAMES.keys() - {"inputs", "items", "output", "params", "pickle", "r", "text"})]
+
 
 class MesonError(Exception):
     """A mistake in the use of Meson. The message says how to correct it."""

@@ -8,6 +8,7 @@ the loop.
 from __future__ import annotations
 
 import dis
+import warnings
 from types import FrameType, SimpleNamespace
 from typing import Any
 
@@ -37,7 +38,9 @@ class Variables:
             after = now.get(name, before)
             if after is before:
                 self._refuse_changed_content(loop, name, before)
-            elif self._is_from_loop(after) and (reads := self._reads(frame, name)):
+            elif not self._is_from_loop(after):
+                self._refuse_computed(loop, frame, name, before, after)
+            elif reads := self._reads(frame, name) + _kept(loop, name, before):
                 self._carry(loop, name, before, after, reads)
         for carried in loop.carried:
             if "next" not in carried.arguments:
@@ -47,6 +50,31 @@ class Variables:
                     f"cannot carry `{carried.name}` in the loop{self._place}: its next value contains a carried one; "
                     "compute it in a step"
                 )
+
+    def warn_about_sums(self, loop: ForEach) -> None:
+        """Warns about `total = add(total, item)`. This is no error, because the user may want the list."""
+        frame, self._frame = self._frame, None
+        assert frame is not None
+        now = dict(frame.f_locals)
+        for name, before in self._before.items():
+            after = now.get(name, before)
+            is_result = isinstance(after, Placeholder) and isinstance(source_of(after), Call)
+            if after is not before and is_result and self._is_from_loop(after) and self._reads(frame, name):
+                warnings.warn(
+                    f"each iteration gets `{name}` from before the loop, and `{name}` becomes a list; to combine the "
+                    "results, give them another name, and pass it to a step after the loop",
+                    stacklevel=3,
+                )
+
+    def _refuse_computed(self, loop: Repeat, frame: FrameType, name: str, before: object, after: object) -> None:
+        """Refuses `rate = rate / 2`, if a step of the loop has got one of its values."""
+        given = [value for user in _users(loop) for value in user.given.values()]
+        is_same = type(before) is type(after) and type(before) in (int, float, str) and before == after
+        if not is_same and self._reads(frame, name) and any(it is before or it is after for it in given):
+            raise MesonError(
+                f"the loop{self._place} would change `{name}` only once, not in each round; compute it in a step, or "
+                "from loop.round"
+            )
 
     def _is_from_loop(self, value: object) -> bool:
         found = placeholders_in([value, *_content(value).values()])
@@ -101,6 +129,12 @@ def _content(value: object) -> dict[Any, Any]:
     if isinstance(value, SimpleNamespace) or hasattr(type(value), "__dataclass_fields__"):
         return dict(getattr(value, "__dict__", {}))
     return value if isinstance(value, dict) else {}
+
+
+def _kept(loop: Repeat, name: str, value: object) -> int:
+    """Returns how many branches leave a variable with this value."""
+    choices = [it for part in flow.parts_in(loop) if isinstance(part, When) for it in part.choices]
+    return sum(given is value for it in choices if it.name == f"chosen_{name}" for given in it.given.values())
 
 
 def _users(loop: Repeat) -> list[Call | Carried]:

@@ -41,6 +41,10 @@ class Cells:
         parts = dict.fromkeys(filter(None, self._parts.values()))
         return "from __future__ import annotations\n\nimport meson as _meson\n" + "\n".join(parts) + "\n"
 
+    def statements(self) -> list[ast.stmt]:
+        """Returns the statements of all cells."""
+        return [node for _, node in self._statements]
+
     def add(self, name: str) -> None:
         """Adds the function of a step, or the class of an argument."""
         self._user = name
@@ -68,7 +72,7 @@ class Cells:
         self._parts[name] = text
 
     def _bindings(self, name: str) -> list[tuple[str, ast.stmt]]:
-        return [(cell, node) for cell, node in self._statements if name in syntax.bound_names(node)]
+        return [(cell, node) for cell, node in self._statements if name in syntax.bound_names(node) and type(node) is not ast.Expr]
 
     def _import(self, name: str, value: Any) -> str:
         if isinstance(value, ModuleType):
@@ -229,7 +233,7 @@ def _statements(names: dict[str, Any]) -> Iterator[tuple[str, ast.stmt]]:
     for file in sorted(cells, key=lambda file: runs.get(cells[file].strip(), -1)):
         for top in syntax.parse(cells[file]) or ():
             for node in syntax.walk_scope(top):
-                if isinstance(node, (*syntax.Definition, ast.Assign, ast.AnnAssign, ast.Import, ast.ImportFrom)):
+                if isinstance(node, (*syntax.Definition, ast.Assign, ast.AnnAssign, ast.Import, ast.ImportFrom, ast.Expr)):
                     yield file, node
 
 

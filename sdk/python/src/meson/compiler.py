@@ -9,7 +9,7 @@ import sys
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from . import MesonError, flow, local_packages, lowering, packages, parameters, targets
+from . import MesonError, flow, left_behind, local_packages, lowering, packages, parameters, syntax, targets
 from .bundle import Bundle
 from .call import module_name
 from .cells import Cells
@@ -214,6 +214,13 @@ class Compiler:
             found = finder.add(targets.module_of(main)) if is_script else finder.find(module)
             if found is not None:
                 project.add_passed(found, name)
-        for reach in project.complete(definition, self._listed):
+        reaches = project.complete(definition, self._listed)
+        for reach in reaches:
             targets.refuse_changed_globals(reach)
         local_packages.add(definition, project.bundle)
+        left_behind.warn_about_files(reaches, project.bundle)
+        if self._cells:
+            left_behind.warn_about_settings(self._cells.statements(), reaches, "in the notebook")
+        elif os.path.isfile(main.get("__file__") or ""):
+            guards = filter(syntax.is_main_guard, syntax.parse(targets.module_of(main).source) or ())
+            left_behind.warn_about_settings(guards, reaches, 'below `if __name__ == "__main__":`')

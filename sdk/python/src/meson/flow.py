@@ -37,6 +37,8 @@ class Parameter(Source):
         self.kind = kind
         # Whether it is None if the user does not set it.
         self.is_null = is_null
+        # Whether it can be None in this run.
+        self.may_be_null = is_null
 
     def expression(self) -> str:
         return f"params.{self.name}"
@@ -44,6 +46,10 @@ class Parameter(Source):
 
 class LoopVariable(Source):
     """A variable of a `for_each`, with another value in each iteration."""
+
+
+class Unclear(Source):
+    """A variable with another value in each branch, between which no step can choose."""
 
 
 class Call(Source):
@@ -62,6 +68,8 @@ class Call(Source):
         # For `Function`.
         self.options = options or {}
         self.is_program = "kind" in step.fields
+        # Whether the step only passes an input on. See `returned`.
+        self.is_passing = False
         # The workflow that the step runs.
         self.workflow: Recorded | None = None
         self.outputs: tuple[str, ...] = step.outputs
@@ -147,9 +155,17 @@ class ForEach(Block):
         return [values for _, values in self.over]
 
     def __enter__(self) -> Any:
+        from .carry import Variables
+
         super().__enter__()
+        self._variables = Variables(sys._getframe(1))
         variables = tuple(Placeholder(variable) for variable, _ in self.over)
         return variables[0] if len(variables) == 1 else variables
+
+    def __exit__(self, *error: object) -> None:
+        if error[:1] == (None,):
+            self._variables.warn_about_sums(self)
+        super().__exit__()
 
 
 class When(Block):
@@ -161,9 +177,22 @@ class When(Block):
             )
         self.condition = condition
         self.otherwise: Otherwise | None = None
+        # The steps that choose the values of variables, until they are in the flow.
+        self.choices: list[Call] = []
 
     def uses(self) -> object:
         return self.condition
+
+    def __enter__(self) -> None:
+        from .branches import Branches
+
+        super().__enter__()
+        self.branches = Branches(self, sys._getframe(1))
+
+    def __exit__(self, *error: object) -> None:
+        super().__exit__()
+        if error[:1] == (None,):
+            self.branches.end_then()
 
 
 class Otherwise(Block):
@@ -174,7 +203,14 @@ class Otherwise(Block):
             raise MesonError("otherwise() must follow a `with when(...):` block")
         before.otherwise = self
         self.then = before.parts
+        self._branches = before.branches
+        self._branches.start_otherwise()
         flow.append(self)
+
+    def __exit__(self, *error: object) -> None:
+        super().__exit__()
+        if error[:1] == (None,):
+            self._branches.end_otherwise()
 
 
 class Repeat(Block):
@@ -194,6 +230,8 @@ class Repeat(Block):
 
     def until(self, condition: object) -> None:
         """Ends the loop after a round in which the condition is true."""
+        if isinstance(condition, Placeholder) and isinstance(source_of(condition), Unclear):
+            check_known(condition)
         self.condition = condition
 
     def carry(self, first: object) -> Any:
@@ -294,6 +332,11 @@ def add(call: Call) -> None:
     flow[-1].parts.append(call)
 
 
+def check_known(value: object) -> None:
+    """Refuses placeholders that a step could not use in this place."""
+    _check_known(value, _flow())
+
+
 def _check_known(value: object, flow: list[Block]) -> None:
     """Refuses placeholders for values that do not exist yet in this place, or not any more."""
     for placeholder in placeholders_in(value):
@@ -303,7 +346,7 @@ def _check_known(value: object, flow: list[Block]) -> None:
 
 
 def _check_source(source: Source, flow: list[Block]) -> None:
-    problem = ""
+    problem = "call the step in each branch, or let a step choose the value" if isinstance(source, Unclear) else ""
     if isinstance(source, Carried) and not any(source in block.carried for block in flow if isinstance(block, Repeat)):
         problem = "it only has a value in the block of its loop; use the result of a step there"
     if isinstance(source, LoopVariable) and not any(
@@ -330,6 +373,8 @@ class Recording:
         self.uploads = uploads
         # The open blocks, the innermost last.
         self.blocks = [Block()]
+        # The results that each `when` has assigned to new variables, by its place in the code. See `branches`.
+        self.assigned: dict[object, dict[tuple[Any, ...], Any]] = {}
 
     def __enter__(self) -> Block:
         self._token = _open.set(self)
@@ -374,6 +419,7 @@ def parts_in(part: Part) -> list[Part]:
     if isinstance(part, Call):
         return [part]
     parts = [*part.parts, *([part.otherwise] if isinstance(part, When) and part.otherwise else [])]
+    parts += part.choices if isinstance(part, When) else []
     return [part, *(found for inner in parts for found in parts_in(inner))]
 
 

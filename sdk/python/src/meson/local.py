@@ -21,6 +21,7 @@ from .functions import Function
 from .placeholders import RUN_ID, SCHEDULED, Computed, Placeholder, Source, Text, keys_of, source_of
 from .recording import record
 from .results import StepResult
+from .returned import chosen
 from .steps import RESULT
 from .uploads import Uploads
 from .values import encode
@@ -89,7 +90,7 @@ def _refuse_programs(recorded: Recorded) -> None:
     for call in calls(recorded.flow):
         if call.workflow:
             _refuse_programs(call.workflow)
-        elif call.is_program and call is not recorded.result and call.fields["kind"] != "noop":
+        elif call.is_program and not call.is_passing and call.fields["kind"] != "noop":
             raise MesonError(f"cannot run step {call.name}{call.place} with local(): it is not a function; use submit()")
 
 
@@ -117,8 +118,8 @@ class _Local:
         elif isinstance(part, When):
             condition = self._condition(part.condition, known)
             _skip(part, known)
-            chosen = part if condition else part.otherwise
-            self._sequence(chosen.parts if chosen else [], known)
+            branch = part if condition else part.otherwise
+            self._sequence(branch.parts if branch else [], known)
         elif isinstance(part, Repeat):
             self._repeat(part, known)
         else:
@@ -222,7 +223,7 @@ class _Local:
             if call.workflow:
                 row["outputs"] = dict.fromkeys(call.outputs, self.run_workflow(call.workflow, arguments))
             elif call.is_program:
-                row["outputs"] = {name: arguments[name] for name in call.outputs}
+                row["outputs"] = {name: chosen(arguments) for name in call.outputs}
             else:
                 with _as_step(call, known):
                     row["outputs"] = self._outputs(call, arguments)

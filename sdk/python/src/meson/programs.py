@@ -13,6 +13,7 @@ from typing import Any, Union
 from . import MesonError, flow
 from .options import word
 from .placeholders import Placeholder, text, user_line
+from .returned import NAME
 from .steps import Step
 from .templates import ProjectFile
 
@@ -30,13 +31,25 @@ def program() -> None:
 
 def add_step(function: str, kind: Any, options: dict[str, Any], name: str = "") -> flow.Call:
     """Adds a step to the flow. `function` is the name for the graph, if it is not that of `kind`."""
+    call = _call(function, kind, options, name)
+    flow.add(call)
+    return call
+
+
+def passing_step(name: str, inputs: dict[str, object]) -> flow.Call:
+    """Returns a step whose output is one of its inputs. It is not in the flow yet."""
+    kind = {"command": {"argv": ["python3", "-m", "meson.returned"]}}
+    call = _call("return" if name == NAME else "choice", kind, {"outputs": [NAME], "inputs": inputs}, name)
+    call.is_passing = True
+    return call
+
+
+def _call(function: str, kind: Any, options: dict[str, Any], name: str) -> flow.Call:
     inputs = options.pop("inputs", None) or {}
     step = Step(program, {**options, "name": options.get("name") or name or function}, {})
     step.__name__ = step.name
     step.fields = {"flavour": function, **step.fields, "kind": kind}
-    call = flow.Call(step, dict(inputs))
-    flow.add(call)
-    return call
+    return flow.Call(step, dict(inputs))
 
 
 def _words(name: str, values: Words) -> list[object]:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import hashlib
 import json
 import os
+import re
 import sys
 from collections.abc import Iterator
 from typing import Any
@@ -241,7 +242,20 @@ class Project:
         for folder, data in self._data.items():
             if any(path.startswith(folder) for path in code):
                 found.update({path: self.bundle.digest(path) for path in data})
+        found.update(_variables(step, reach))
         return {**{path: _digest(sorted(digests)) for path, digests in code.items()}, **found}
+
+
+def _variables(step: dict[str, Any], reach: Reach) -> dict[str, str]:
+    """Returns a digest of the environment variables that the code names. Steps on this machine get their values."""
+    counted = [it for module, its in reach.counted.items() if re.search(b"environ|getenv", module.source) for it in its]
+    names = {text for it in counted for text in it.texts if text and "\0" not in text and text.isascii()}
+    names = {name for name in names if name in os.environ and not name.startswith("MESON_")} - {*step.get("env", ())}
+    if not names:
+        return {}
+    # A value may be a password, so guesses must be slow.
+    values = json.dumps([[name, os.environ[name]] for name in sorted(names)]).encode()
+    return {"(environment variables)": hashlib.pbkdf2_hmac("sha256", values, step["name"].encode(), 100_000).hex()}
 
 
 def _digest(value: object) -> str:

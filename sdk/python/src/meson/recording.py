@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+import dis
+import os
 import re
 from typing import TYPE_CHECKING, Any
 
 from . import MesonError, flow, parameters
+from .branches import add_choices
 from .flow import Recorded
+from .functions import unwrapped
 from .placeholders import Placeholder, user_line
-from .programs import add_step
+from .programs import add_step, passing_step
 from .returned import NAME
 from .uploads import Uploads
 
@@ -17,13 +21,33 @@ if TYPE_CHECKING:
 
 
 def record(workflow: Workflow, declared: parameters.Parameters, uploads: Uploads) -> Recorded:
+    _refuse_is_none(workflow, {parameter.name for parameter, _ in declared if parameter.may_be_null})
     with flow.Recording(workflow.__wrapped__, uploads) as root:
         value = workflow.__wrapped__(**{parameter.name: Placeholder(parameter) for parameter, _ in declared})
         result = None
         if value is not None:
-            kind = {"command": {"argv": ["python3", "-m", "meson.returned"]}}
-            result = add_step("return", kind, {"name": NAME, "outputs": [NAME], "inputs": {NAME: value}})
+            result = passing_step(NAME, {NAME: value})
+            flow.add(result)
+        add_choices(root)
     return Recorded(workflow, declared, root, result)
+
+
+def _refuse_is_none(workflow: Workflow, names: set[str]) -> None:
+    """Refuses `limit is None` for these parameters. A placeholder cannot answer this, nor notice it."""
+    code = unwrapped(workflow.__wrapped__)[-1].__code__
+    steps = list(dis.get_instructions(code)) if names else []
+    for first, second, third in zip(steps, steps[1:], steps[2:]):
+        name = first.argval[-1] if isinstance(first.argval, tuple) and first.argval else first.argval
+        if not (isinstance(name, str) and name in names and re.search("FAST|DEREF", first.opname)):
+            continue
+        if first.opname.startswith("STORE"):
+            names = names - {name}
+        elif second.opname.endswith("_NONE") or (second.argrepr == "None" and third.opname == "IS_OP"):
+            line = [line for offset, line in dis.findlinestarts(code) if offset <= first.offset][-1]
+            raise MesonError(
+                f"cannot use `{name} is None` in {os.path.basename(code.co_filename)}:{line}: the parameter is only "
+                f"known while the workflow runs; write `with when({name} == None):`, or decide in a step"
+            )
 
 
 def add_workflow(workflow: Any, params: dict[str, object], options: dict[str, Any]) -> Placeholder:

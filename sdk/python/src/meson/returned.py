@@ -1,4 +1,4 @@
-"""The last step of a workflow that returns a value: `python3 -m meson.returned`.
+"""The step for the value that a workflow returns, or that its branches assign: `python3 -m meson.returned`.
 
 It passes its input on as its output. It does not create the objects in it, so it needs none of their packages.
 """
@@ -12,6 +12,12 @@ from .encoding import FILE, PART, Encoder, content, decode, is_file, is_long
 from .values import of_step, writer
 
 NAME = "result"
+# If the first of these inputs is false, the second replaces `NAME`.
+CONDITION, OTHERWISE = "condition", "otherwise"
+
+
+def chosen(inputs: dict[str, Any]) -> Any:
+    return inputs[NAME if inputs.get(CONDITION, True) else OTHERWISE]
 
 
 def _whole(value: Any) -> Any:
@@ -26,5 +32,5 @@ def _whole(value: Any) -> Any:
 
 
 if __name__ == "__main__":
-    result = _whole(of_step().inputs[NAME])
+    result = _whole(chosen(of_step().inputs))
     writer.append(NAME, result, len(list(long.files_in(result))), long.depth(result))

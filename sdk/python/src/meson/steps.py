@@ -92,6 +92,13 @@ class Step(Generic[Arguments, Result]):
             named = self.fields["outputs"] = [RESULT]
         self.outputs = tuple(named)
 
+    def defaults(self) -> dict[str, object]:
+        """Returns the arguments with a default."""
+        import inspect
+
+        parameters = inspect.signature(self.__wrapped__).parameters.values()
+        return {it.name: it.default for it in parameters if it.default is not it.empty}
+
     @property
     def name(self) -> str:
         """The name in `@step`, or that of the function. A function without a name of its own gets its global name."""

@@ -17,6 +17,8 @@ from .reach import Reach
 if TYPE_CHECKING:
     from .steps import Step
 
+_PARSERS = [("parse_args",), ("parse_known_args",)]
+
 
 class Target(NamedTuple):
     # The global names of the module.
@@ -78,11 +80,23 @@ def refuse_changed_globals(reach: Reach) -> None:
         if any(vars(live)[name] is it for it in (os, os.environ, sys)):
             continue
         line = _set_below_guard(module, name, vars(live)) or _changed_constant(module, name, vars(live)[name])
+        line = line or (_set_from_arguments(module, name) if live is sys.modules["__main__"] and sys.argv[1:] else 0)
         if line:
             raise MesonError(
                 f"cannot run the steps that use `{name}` of {os.path.basename(module.file)}:{line}: this process has "
-                "set or changed it after the import, so the steps would not see its value; pass it as an argument"
+                "set it from its arguments or after the import, so the steps would not see its value; "
+                "pass it as an argument"
             )
+
+
+def _set_from_arguments(module: Module, name: str) -> int:
+    """Returns the line that sets a name from the command line, which a step does not have. 0: there is none."""
+    for statement in module.by_name.get(name, ()):
+        for node in syntax.walk_scope(statement.node):
+            is_parser = isinstance(node, ast.Call) and not node.args and syntax.dotted(node)[-1:] in _PARSERS
+            if is_parser or syntax.dotted(node) == ("sys", "argv"):
+                return statement.node.lineno
+    return 0
 
 
 def _set_below_guard(module: Module, name: str, names: dict[str, Any]) -> int:
