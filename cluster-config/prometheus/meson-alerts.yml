@@ -29,6 +29,16 @@ groups:
         expr: sum(increase(meson_notifications_given_up_total[1h])) > 0
         annotations:
           summary: "{{ $value }} notifications were not delivered: check the targets in [notify]"
+      - alert: MesonStoreDown
+        expr: meson_store_up == 0
+        for: 2m
+        annotations:
+          summary: "{{ $labels.instance }} cannot use the store of artifacts and logs"
+      - alert: MesonStoreDetours
+        expr: sum(increase(meson_store_detours_total[15m])) > 0
+        for: 30m
+        annotations:
+          summary: "Artifacts pass the coordinators instead of going directly to S3"
       - alert: MesonDiskNearlyFull
         expr: meson_disk_free_bytes / meson_disk_size_bytes < 0.1
         for: 5m

@@ -231,6 +231,19 @@ impl Pool {
         self.start_coordinator();
     }
 
+    /// Restarts the coordinator with these keys in its table `[store]`.
+    pub fn restart_coordinator_with_store(&mut self, store: &str) {
+        self.kill("coordinator");
+        let file = self.path().join("node.toml");
+        let config = std::fs::read_to_string(&file).expect("its configuration");
+        let folder = format!("url = \"file://{}/store\"", self.path().display());
+        std::fs::write(file, config.replace(&folder, store)).expect("a file");
+        self.start_coordinator();
+        wait_for("a session", READY, || {
+            (self.view()?["connected"] == true).then_some(())
+        });
+    }
+
     /// Starts the coordinator with its existing data.
     pub fn start_coordinator(&mut self) {
         let config = self.path().join("node.toml").display().to_string();

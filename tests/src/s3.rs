@@ -2,8 +2,12 @@
 
 use std::io::Write;
 use std::net::TcpStream;
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use serde_json::json;
 
 use crate::needs::from_conda;
@@ -35,12 +39,15 @@ impl S3 {
         }]});
         std::fs::write(folder.path().join("s3.json"), users.to_string()).expect("a file");
         let log = std::fs::File::create(folder.path().join("log")).expect("a file");
-        let ports = ports(2 * PARTS.len());
+        write_certificates(folder.path());
+        let ports = ports(2 * PARTS.len() + 1);
         let mut weed = Command::new(programs.join("weed"));
         weed.args(["server", "-dir=.", "-filer", "-s3", "-s3.config=s3.json"])
             .args(["-ip=127.0.0.1", "-ip.bind=127.0.0.1"])
             .args(["-master.telemetry=false", "-s3.port.iceberg=0"])
             .args(["-master.volumeSizeLimitMB=256", "-volume.max=100"])
+            .args(["-s3.cert.file=s3.pem", "-s3.key.file=s3.key"])
+            .arg(format!("-s3.port.https={}", ports[2 * PARTS.len()]))
             .args(["-filer.localSocket=filer.sock", "-s3.localSocket=s3.sock"]);
         for (part, pair) in PARTS.iter().zip(ports.chunks(2)) {
             weed.arg(format!("-{part}.port={}", pair[0]));
@@ -81,6 +88,24 @@ impl S3 {
         Some(server)
     }
 
+    /// Returns the table `[store]` of a coordinator that uses HTTPS.
+    pub fn https_store(&self) -> String {
+        let (port, authority) = (
+            self.ports[2 * PARTS.len()],
+            self.folder.path().join("ca.pem"),
+        );
+        format!(
+            r#"url = "s3://meson/test"
+            options = {{ endpoint = "https://127.0.0.1:{port}", region = "us-east-1", access_key_id = "{ACCESS_KEY}", secret_access_key = "{SECRET_KEY}", ca_file = {authority:?} }}"#
+        )
+    }
+
+    /// Freezes the server, or lets it continue.
+    pub fn freeze(&self, on: bool) {
+        let signal = if on { Signal::SIGSTOP } else { Signal::SIGCONT };
+        kill(Pid::from_raw(self.process.id().cast_signed()), signal).expect("it runs");
+    }
+
     /// Returns the options of a store on this server.
     pub fn options(&self) -> [(&'static str, String); 5] {
         [
@@ -90,6 +115,26 @@ impl S3 {
             ("secret_access_key", SECRET_KEY.to_owned()),
             ("allow_http", "true".to_owned()),
         ]
+    }
+}
+
+/// Writes an authority of its own, and a certificate for the loopback address.
+fn write_certificates(folder: &Path) {
+    let key = || KeyPair::generate().expect("a key");
+    let mut authority = CertificateParams::default();
+    authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    authority
+        .distinguished_name
+        .push(DnType::CommonName, "authority of the store");
+    let authority = CertifiedIssuer::self_signed(authority, key()).expect("an authority");
+    let (server, key) = (CertificateParams::new(["127.0.0.1".to_owned()]), key());
+    let server = server.and_then(|it| it.signed_by(&key, &authority));
+    for (file, pem) in [
+        ("ca.pem", authority.pem()),
+        ("s3.pem", server.expect("a certificate").pem()),
+        ("s3.key", key.serialize_pem()),
+    ] {
+        std::fs::write(folder.join(file), pem).expect("a file");
     }
 }
 

@@ -1,13 +1,16 @@
-//! Artifacts that pass through a coordinator, and what an attempt's token allows.
+//! The ways of artifacts and logs to the store, and what an attempt's token allows.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
+use std::process::Command;
 
 use meson_artifacts::Digest;
 use meson_core::expression::ArtifactRef;
 use meson_core::ids::TaskId;
 use meson_protocol::token::ClusterSecret;
-use meson_tests::{DEADLINE, Dev, find_step};
+use meson_tests::pool::Pool;
+use meson_tests::s3::S3;
+use meson_tests::{DEADLINE, Dev, find_step, text, wait_for};
 
 /// Sends a request as an executor does. Returns status and body of the response.
 fn ask(dev: &Dev, token: &str, method: &str, path: &str, body: &[u8]) -> (u16, Vec<u8>) {
@@ -90,4 +93,83 @@ workflow(name = "store", flow = start >> (secret | model) >> use >> end)
     std::fs::write(gate, "").expect("a file");
     let run = dev.ended(&id, DEADLINE);
     assert_eq!(run["state"], "succeeded", "{run:#}");
+}
+
+/// Starts a run with this flow, and returns its id.
+fn start(pool: &Pool, flow: &str, options: &[&str]) -> String {
+    let file = pool.path().join("flow.star");
+    std::fs::write(&file, flow).expect("a file");
+    let started = pool.mesonctl(&[&["run", &file.display().to_string()], options].concat());
+    let printed = started.unwrap_or_else(|error| panic!("{error}\n{}", pool.logs()));
+    printed.lines().next().expect("its id").trim().to_owned()
+}
+
+#[test]
+fn with_https_everywhere_no_artifact_passes_the_coordinator() {
+    let Some(server) = S3::start() else { return };
+    let mut pool = Pool::start_secure(1);
+    pool.restart_coordinator_with_store(&server.https_store());
+    let flow = r#"
+make = command(run = "head -c 20000000 /dev/urandom > $MESON_ARTIFACT_BIG", produces = artifact("big", id = "1"))
+read = command(run = "test $(wc -c < ${{ make.big }}) = 20000000")
+workflow(name = "direct", flow = make >> read)"#;
+    start(&pool, flow, &["--wait"]);
+    let metrics = Command::new("curl")
+        .args([
+            "--silent",
+            "--noproxy",
+            "*",
+            "--oauth2-bearer",
+            &pool.admin_token(),
+            "--cacert",
+        ])
+        .arg(pool.authority())
+        .arg(format!("{}/metrics", pool.url()))
+        .output();
+    let metrics = text(&metrics.expect("curl is installed"));
+    for line in [
+        "meson_store_detours_total 0",
+        "meson_store_up 1",
+        r#"inputs/{digest}",method="GET",status="307"} 1"#,
+    ] {
+        assert!(metrics.contains(line), "{line} in {metrics}");
+    }
+    assert!(
+        !metrics.contains(r#"outputs/{digest}",method="PUT""#),
+        "{metrics}"
+    );
+}
+
+#[test]
+fn run_ends_during_an_outage_of_the_store_and_its_log_follows() {
+    let Some(server) = S3::start() else { return };
+    let mut pool = Pool::start(1, "");
+    pool.restart_coordinator_with_store(&server.https_store());
+    server.freeze(true);
+    let flow = r#"workflow(name = "talk", flow = command(run = "seq 1 100000", name = "talk"))"#;
+    let run = start(&pool, flow, &["--wait"]);
+    server.freeze(false);
+    let expected: String = (1..=100_000).map(|n| format!("{n}\n")).collect();
+    wait_for("the whole log", DEADLINE, || {
+        (pool.mesonctl(&["logs", &run]).ok()? == expected).then_some(())
+    });
+}
+
+#[test]
+fn cache_of_a_laptop_outlasts_its_executors() {
+    let mut dev = Dev::start(&[]);
+    let flow = r#"
+make = command(run = "echo 7 > $MESON_ARTIFACT_SEVEN", produces = artifact("seven", id = "1"))
+workflow(name = "cached", flow = make >> command(run = "grep 7 ${{ make.seven }}", name = "read"))"#;
+    let file = dev.workflow("cached", &[("cached.star", flow)]);
+    let downloads = |dev: &Dev| {
+        let run = dev.ended(&dev.submit(&file, &[]), DEADLINE);
+        assert_eq!(run["state"], "succeeded", "{run:#}");
+        let (_, metrics) = ask(dev, "", "GET", "/metrics", b"");
+        String::from_utf8_lossy(&metrics).contains("inputs/{digest}")
+    };
+    assert!(downloads(&dev));
+    dev.stop();
+    dev.restart();
+    assert!(!downloads(&dev));
 }

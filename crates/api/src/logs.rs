@@ -24,6 +24,17 @@ pub(crate) struct OffsetQuery {
     limit: Option<usize>,
 }
 
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct AppendQuery {
+    /// Position of the first byte.
+    #[serde(default)]
+    offset: u64,
+    /// The body repeats earlier parts, which can be deleted.
+    #[serde(default)]
+    merge: bool,
+}
+
 pub(crate) fn task_id(task: &str) -> Result<TaskId, Refusal> {
     let invalid = |error: IdError| Refusal::bad_request(error.to_string(), "");
     task.parse().map_err(invalid)
@@ -50,20 +61,21 @@ pub(crate) fn key(task: &str, stream: &str) -> Result<LogKey, Refusal> {
 pub(crate) async fn append(
     state: Data<ApiOptions>,
     path: Path<(String, String)>,
-    query: Query<OffsetQuery>,
+    query: Query<AppendQuery>,
     body: Payload,
 ) -> Result<HttpResponse, Refusal> {
     let key = key(&path.0, &path.1)?;
     let bytes = read_body(body, MAX_LOG_BYTES, "a part of a log").await?;
-    state
-        .logs
-        .append(&key, query.offset, bytes)
-        .await
-        .map_err(|error| Refusal::store("store a log", &error))?;
+    let stored = match query.merge {
+        true => state.logs.merge(&key, query.offset, bytes).await,
+        false => state.logs.append(&key, query.offset, bytes).await,
+    };
+    stored.map_err(|error| Refusal::store("store a log", &error))?;
     Ok(HttpResponse::NoContent().finish())
 }
 
-/// Returns the bytes from `offset` on. The header `Meson-Next-Offset` has the offset for the next request.
+/// Returns the bytes from `offset` on. The header `Meson-Next-Offset` has the offset for the next request. A line
+/// replaces each missing part.
 pub(crate) async fn read(
     state: Data<ApiOptions>,
     path: Path<(String, String)>,
@@ -79,7 +91,7 @@ pub(crate) async fn read(
     Ok(HttpResponse::Ok()
         .content_type("application/octet-stream")
         .insert_header(("Meson-Next-Offset", chunk.next_offset.to_string()))
-        .body(chunk.bytes))
+        .body(chunk.with_notes(query.offset)))
 }
 
 pub(crate) async fn list(

@@ -97,7 +97,7 @@ pub(crate) fn table() -> Vec<Endpoint> {
         get("/v1/approvals", VIEWER, FILTERED, "List the steps that wait for a decision", to(gates::approvals)).query::<gates::ApprovalsQuery>().returns::<Page<ApprovalView>>(),
         post("/v1/runs/{run}/steps/{step}/decision", AUTHOR, OF_RUN, "Approve or reject a step that waits for a decision", to(gates::decide)).takes::<DecideApproval>().returns::<Empty>(),
         get("/v1/tasks/{task}/logs/{stream}", VIEWER, OF_TASK, "Read a log from `offset` on", to(logs::read)).query::<logs::OffsetQuery>().returns_media(BYTES),
-        post("/v1/tasks/{task}/logs/{stream}", TASK, NO_OWNER, "Append to a log", to(logs::append)).query::<logs::OffsetQuery>().takes_media(BYTES).returns_nothing(204),
+        post("/v1/tasks/{task}/logs/{stream}", TASK, NO_OWNER, "Append to a log", to(logs::append)).query::<logs::AppendQuery>().takes_media(BYTES).returns_nothing(204),
         get("/v1/tasks/{task}/logs/{stream}/search", VIEWER, OF_TASK, "Find a text, a regular expression or errors in a log", to(log_search::search)).query::<log_search::SearchQuery>().returns::<LogMatches>(),
         get("/v1/tasks/{task}/report/{file}", VIEWER, OF_TASK, "Read the report of a task, `report.md`, or one of its images", to(reports::get)).returns_media(BYTES),
         put("/v1/tasks/{task}/report/{file}", TASK, NO_OWNER, "Store a file of a report", to(reports::put)).takes_media(BYTES).returns_nothing(204),

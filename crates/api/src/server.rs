@@ -16,7 +16,7 @@ use crate::limits::{MAX_JSON_BYTES, UNREAD_TIMEOUT, check_url};
 use crate::options::ApiOptions;
 use crate::requests::{self, Requests};
 use crate::stream::Streams;
-use crate::transfers::Uploads;
+use crate::transfers::{Detours, Uploads};
 use crate::{extractors, headers, routes};
 
 pub struct Api {
@@ -58,6 +58,7 @@ impl Api {
         let providers = web::Data::new(providers.map_err(ApiError::SignOn)?);
         let requests = web::Data::new(Requests::new(state.engine.metrics()));
         let uploads = web::Data::new(Uploads::default());
+        let detours = web::Data::new(Detours::new(state.engine.metrics()));
         let streams = web::Data::new(Streams::new(state.streams));
         let open_streams = streams.clone();
         let document = web::Data::new(routes::describe().finish());
@@ -68,6 +69,7 @@ impl Api {
                 .app_data(providers.clone())
                 .app_data(requests.clone())
                 .app_data(uploads.clone())
+                .app_data(detours.clone())
                 .app_data(open_streams.clone())
                 .app_data(document.clone())
                 .app_data(

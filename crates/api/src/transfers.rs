@@ -15,7 +15,9 @@ use futures::{Stream, StreamExt};
 use meson_artifacts::{BlobStore, Digest, Error, Located, ParseDigestError};
 use meson_core::ids::{IdError, TaskId};
 use meson_core::owner::Owner;
+use meson_engine::metrics::Metrics;
 use meson_protocol::task::UploadPlace;
+use prometheus_client::metrics::counter::Counter;
 use serde::Deserialize;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
@@ -36,6 +38,22 @@ pub(crate) struct Uploads(Semaphore);
 impl Default for Uploads {
     fn default() -> Self {
         Self(Semaphore::new(MAX_UPLOADS))
+    }
+}
+
+/// Counts transfers of executors that pass this coordinator, although the store accepts signed requests.
+pub(crate) struct Detours(Counter);
+
+impl Detours {
+    pub(crate) fn new(metrics: &Metrics) -> Self {
+        let counter = Counter::default();
+        let help = "Transfers of artifacts that passed this coordinator instead of going directly to or from S3";
+        metrics.register(|registry| registry.register("store_detours", help, counter.clone()));
+        Self(counter)
+    }
+
+    fn count(&self, store: &BlobStore) {
+        self.0.inc_by(store.signs_requests().into());
     }
 }
 
@@ -108,6 +126,7 @@ pub(crate) async fn input(
     state: Data<ApiOptions>,
     caller: Caller,
     sight: Sight,
+    detours: Data<Detours>,
     request: HttpRequest,
     path: Path<(String, String)>,
     query: Query<InputQuery>,
@@ -148,6 +167,7 @@ pub(crate) async fn input(
             .insert_header((LOCATION, signed.url))
             .finish());
     }
+    detours.count(&store);
     let range = request.headers().get(RANGE).and_then(|it| it.to_str().ok());
     let range = range.map_or(Some(0..size), |text| parse_range(text, size));
     let Some(range) = range else {
@@ -205,14 +225,15 @@ pub(crate) async fn output(
     state: Data<ApiOptions>,
     caller: Caller,
     sight: Sight,
-    uploads: Data<Uploads>,
+    (uploads, detours): (Data<Uploads>, Data<Detours>),
     path: Path<(String, String)>,
     query: Query<OutputQuery>,
     body: Payload,
 ) -> Result<HttpResponse, Refusal> {
     let digest = digest(&path.1)?;
     let store = area(&state, caller, &sight).await?;
-    receive(&store, &uploads, &digest, query.bytes, body).await
+    let stored = receive(&store, &uploads, &digest, query.bytes, body).await;
+    stored.inspect(|_| detours.count(&store))
 }
 
 /// Stores a file that a run will get as a parameter. The retention deletes it if no run uses it.

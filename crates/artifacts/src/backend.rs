@@ -1,29 +1,23 @@
-//! The connection to an object store. Only this file, `proxy.rs`, `upload.rs` and `signing.rs` use the `object_store` crate.
+//! The connection to an object store. Only this file, `s3.rs`, `proxy.rs`, `upload.rs` and `signing.rs` use the `object_store` crate.
 
 use std::fs::DirBuilder;
 use std::ops::Range;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path as FsPath;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::signer::Signer;
-use object_store::{
-    BackoffConfig, ObjectStore, ObjectStoreExt, PutMode, PutOptions, PutPayload, RetryConfig,
-};
+use object_store::{ObjectStore, ObjectStoreExt, PutMode, PutOptions, PutPayload};
 
 use crate::config::StoreConfig;
 use crate::error::Error;
-use crate::proxy::Connector;
-
-/// Failed requests are repeated for this time before an error is returned.
-const RETRY_FOR: Duration = Duration::from_secs(30);
+use crate::s3::S3;
 
 /// An entry of a listing.
 #[derive(Debug, Clone)]
@@ -37,8 +31,11 @@ pub(crate) struct Object {
 /// A store, and the prefix of all paths in it.
 pub(crate) struct Backend {
     pub(crate) store: Arc<dyn ObjectStore>,
-    /// `None` for a folder, which has no signed requests.
+    /// `None`: the store has no signed requests, like a folder.
     pub(crate) signer: Option<Arc<dyn Signer>>,
+    /// See [`S3`].
+    pub(crate) encryption: Vec<(&'static str, String)>,
+    pub(crate) authority: Option<String>,
     prefix: Path,
     /// For error messages.
     url: String,
@@ -47,52 +44,63 @@ pub(crate) struct Backend {
 impl Backend {
     pub(crate) fn open(config: &StoreConfig) -> Result<Self, Error> {
         let problem = |problem: String| Error::Config {
-            url: config.url.clone(),
+            url: config.shown_url(),
             problem,
         };
-        let (store, signer, prefix): (Arc<dyn ObjectStore>, Option<Arc<dyn Signer>>, _) =
-            if let Some(folder) = config.url.strip_prefix("file://") {
-                if let Some(name) = config.options.keys().next() {
-                    return Err(problem(format!(
-                        "a folder has no option {name:?}; remove it"
-                    )));
-                }
-                let folder = FsPath::new(folder);
-                if !folder.is_absolute() {
-                    return Err(problem(
-                        "the path of the folder must be absolute: file:///folder".into(),
-                    ));
-                }
-                // Steps of other users may run on this machine. They must not read the store.
-                DirBuilder::new()
-                    .recursive(true)
-                    .mode(0o700)
-                    .create(folder)
-                    .map_err(Error::io("create the folder", folder))?;
-                let local = LocalFileSystem::new_with_prefix(folder)
-                    .map_err(|error| problem(error.to_string()))?
-                    .with_fsync(true)
-                    // Deletes the empty folders that remain when the logs of a run are deleted.
-                    .with_automatic_cleanup(true);
-                (Arc::new(local), None, Path::default())
-            } else if let Some(rest) = config.url.strip_prefix("s3://") {
-                let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
-                if bucket.is_empty() {
-                    return Err(problem(
-                        "the bucket is missing: write s3://bucket/prefix".into(),
-                    ));
-                }
-                let prefix = Path::parse(prefix).map_err(|error| problem(error.to_string()))?;
-                let s3 = Arc::new(s3(bucket, config, &problem)?);
-                (s3.clone(), Some(s3), prefix)
-            } else {
-                return Err(problem("it must start with file:// or s3://".into()));
-            };
-        Ok(Self {
+        let with = |store, prefix| Self {
             store,
-            signer,
+            signer: None,
+            encryption: Vec::new(),
+            authority: None,
             prefix,
             url: config.url.trim_end_matches('/').to_owned(),
+        };
+        if let Some(folder) = config.url.strip_prefix("file://") {
+            if let Some(name) = config.options.keys().next() {
+                return Err(problem(format!(
+                    "a folder has no option {name:?}; remove it"
+                )));
+            }
+            let folder = FsPath::new(folder);
+            if !folder.is_absolute() {
+                return Err(problem(
+                    "the path of the folder must be absolute: file:///folder".into(),
+                ));
+            }
+            // Steps of other users may run on this machine. They must not read the store.
+            DirBuilder::new()
+                .recursive(true)
+                .mode(0o700)
+                .create(folder)
+                .map_err(Error::io("create the folder", folder))?;
+            let local = LocalFileSystem::new_with_prefix(folder)
+                .map_err(|error| problem(error.to_string()))?
+                .with_fsync(true)
+                // Deletes the empty folders that remain when the logs of a run are deleted.
+                .with_automatic_cleanup(true);
+            return Ok(with(Arc::new(local), Path::default()));
+        }
+        let Some(rest) = config.url.strip_prefix("s3://") else {
+            return Err(problem("it must start with file:// or s3://".into()));
+        };
+        let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
+        if bucket.is_empty() {
+            return Err(problem(
+                "the bucket is missing: write s3://bucket/prefix".into(),
+            ));
+        }
+        if bucket.contains('@') || (bucket.contains(':') && prefix.contains('@')) {
+            return Err(problem(
+                "it contains a key; use the options access_key_id and secret_access_key".into(),
+            ));
+        }
+        let prefix = Path::parse(prefix).map_err(|error| problem(error.to_string()))?;
+        let s3 = S3::open(bucket, &config.options).map_err(problem)?;
+        Ok(Self {
+            signer: s3.signer,
+            encryption: s3.encryption,
+            authority: s3.authority,
+            ..with(s3.store, prefix)
         })
     }
 
@@ -228,35 +236,4 @@ impl Backend {
             })
             .boxed()
     }
-}
-
-fn s3(
-    bucket: &str,
-    config: &StoreConfig,
-    problem: &dyn Fn(String) -> Error,
-) -> Result<object_store::aws::AmazonS3, Error> {
-    // reqwest is built without a TLS provider, so it uses that of the process.
-    if rustls::crypto::CryptoProvider::get_default().is_none() {
-        // An error means that another thread has set one.
-        let _ = rustls::crypto::ring::default_provider().install_default();
-    }
-    let mut builder = AmazonS3Builder::from_env().with_retry(RetryConfig {
-        backoff: BackoffConfig::default(),
-        max_retries: 10,
-        retry_timeout: RETRY_FOR,
-    });
-    for (name, value) in &config.options {
-        let key: AmazonS3ConfigKey = name.parse().map_err(|_| {
-            problem(format!(
-                "S3 has no option {name:?}; use endpoint, region, access_key_id, \
-                 secret_access_key, session_token, allow_http, …"
-            ))
-        })?;
-        builder = builder.with_config(key, value);
-    }
-    builder
-        .with_bucket_name(bucket)
-        .with_http_connector(Connector)
-        .build()
-        .map_err(|error| problem(error.to_string()))
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 /// The address of an object store.
 ///
@@ -12,12 +12,16 @@ use serde::{Deserialize, Serialize};
 /// * `s3://bucket/prefix`: S3 or a compatible service. The options are `endpoint`, `region`,
 ///   `access_key_id`, `secret_access_key`, `session_token`, `allow_http`, `virtual_hosted_style_request`,
 ///   `timeout` and others: <https://docs.rs/object_store/latest/object_store/aws/enum.AmazonS3ConfigKey.html>.
-///   A missing option is read from its `AWS_*` variable, then from the role of the machine.
+///   `ca_file` is the path of the store's certificate authorities. A missing option is read from its `AWS_*` variable, then from the role of the machine.
 #[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct StoreConfig {
     pub url: String,
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(
+        default,
+        skip_serializing_if = "BTreeMap::is_empty",
+        deserialize_with = "as_texts"
+    )]
     pub options: BTreeMap<String, String>,
 }
 
@@ -34,6 +38,37 @@ impl StoreConfig {
         self.options.insert(name.into(), value.into());
         self
     }
+
+    /// Returns the URL without a user and a password.
+    pub(crate) fn shown_url(&self) -> String {
+        match self.url.split_once("://").zip(self.url.rsplit_once('@')) {
+            Some(((scheme, _), (_, place))) if scheme != "file" => format!("{scheme}://…@{place}"),
+            _ => self.url.clone(),
+        }
+    }
+}
+
+/// Accepts `true` and `30` as well as `"true"` and `"30"`.
+fn as_texts<'de, D: Deserializer<'de>>(from: D) -> Result<BTreeMap<String, String>, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(
+        untagged,
+        expecting = "an option must be a string, an integer or a boolean"
+    )]
+    enum Value {
+        Text(String),
+        Flag(bool),
+        Number(u64),
+    }
+    let text = |(name, value)| match value {
+        Value::Text(text) => (name, text),
+        Value::Flag(flag) => (name, flag.to_string()),
+        Value::Number(number) => (name, number.to_string()),
+    };
+    Ok(BTreeMap::<String, Value>::deserialize(from)?
+        .into_iter()
+        .map(text)
+        .collect())
 }
 
 fn hidden(option: &String) -> String {
@@ -45,7 +80,7 @@ impl fmt::Debug for StoreConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let options: Vec<_> = self.options.keys().map(hidden).collect();
         f.debug_struct("StoreConfig")
-            .field("url", &self.url)
+            .field("url", &self.shown_url())
             .field("options", &options)
             .finish()
     }
@@ -63,6 +98,22 @@ mod tests {
             shown.contains("secret_access_key: (secret)") && !shown.contains("hunter2"),
             "{shown}"
         );
+    }
+
+    #[test]
+    fn key_in_the_url_is_refused_and_not_shown() {
+        for url in [
+            "s3://id:hunter2@bucket",
+            "s3://id:a/hunter2@b",
+            "https://id:hunter2@host",
+        ] {
+            let config = StoreConfig::new(url);
+            let error = crate::BlobStore::open(&config).err().unwrap();
+            assert!(
+                !format!("{error} {config:?}").contains("hunter2"),
+                "{error}"
+            );
+        }
     }
 
     #[test]

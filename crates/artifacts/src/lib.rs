@@ -16,7 +16,7 @@
 //! No type of the `object_store` crate is public.
 //!
 //! Imports point down this list: `reports`; `logs`, `areas`, `signing`, `cache`, `folders`; `store`; `upload`, `download`, `bundle`; `backend`,
-//! `archive`; `blob`, `temporary`, `hashing`, `locks`, `proxy`; `error`, `config`; `digest`.
+//! `archive`; `s3`; `blob`, `temporary`, `hashing`, `locks`, `proxy`; `error`, `config`; `digest`.
 
 mod archive;
 mod areas;
@@ -34,6 +34,7 @@ mod locks;
 mod logs;
 mod proxy;
 mod reports;
+mod s3;
 mod signing;
 mod store;
 mod temporary;

@@ -7,13 +7,14 @@
 //! * Segments may overlap. A sender that lost a response sends the bytes again, perhaps in other pieces.
 //! * A gap between two segments is visible.
 //!
-//! When an attempt has ended, [`LogStore::compact`] joins its small segments.
+//! While a step runs, its executor replaces small segments with [`LogStore::merge`]. When the attempt has ended,
+//! [`LogStore::compact`] joins the rest.
 
 use std::ops::Range;
 use std::time::SystemTime;
 
 use bytes::{Bytes, BytesMut};
-use futures::TryStreamExt;
+use futures::{StreamExt, TryStreamExt};
 
 use crate::backend::Object;
 use crate::error::Error;
@@ -23,6 +24,9 @@ use crate::store::BlobStore;
 pub const MAX_SEGMENT_BYTES: usize = 4 << 20;
 /// The largest segment that compaction writes, in bytes. It must be at least [`MAX_SEGMENT_BYTES`].
 const MAX_COMPACTED_BYTES: u64 = 16 << 20;
+
+/// The number of simultaneous requests for the segments of one log.
+const PARALLEL_REQUESTS: usize = 16;
 
 const FOLDER: &str = "logs";
 
@@ -49,6 +53,25 @@ pub struct LogChunk {
     pub next_offset: u64,
     /// Ranges of the stream that were never stored, although later bytes were.
     pub missing: Vec<Range<u64>>,
+}
+
+impl LogChunk {
+    /// Returns the content with a line in the place of each missing range. `from` is the offset that was read.
+    #[must_use]
+    pub fn with_notes(&self, mut from: u64) -> Bytes {
+        let (mut text, mut rest) = (BytesMut::new(), self.bytes.clone());
+        for gap in &self.missing {
+            let before = usize::try_from(gap.start - from).unwrap_or(usize::MAX);
+            text.extend_from_slice(&rest.split_to(before.min(rest.len())));
+            let count = gap.end - gap.start;
+            let note =
+                format!("\nmeson: {count} bytes are missing here: they did not reach the store\n");
+            text.extend_from_slice(note.as_bytes());
+            from = gap.end;
+        }
+        text.extend_from_slice(&rest);
+        text.freeze()
+    }
 }
 
 /// An entry of [`LogStore::list`].
@@ -113,6 +136,26 @@ impl LogStore {
         Ok(())
     }
 
+    /// Does the same as [`append`](Self::append), and deletes the later segments that this one contains.
+    ///
+    /// # Errors
+    /// See [`append`](Self::append).
+    pub async fn merge(&self, key: &LogKey, offset: u64, bytes: Bytes) -> Result<(), Error> {
+        let (folder, end) = (folder(key)?, offset.saturating_add(bytes.len() as u64));
+        self.append(key, offset, bytes).await?;
+        let later = self
+            .segments(&folder, Some(&format!("{folder}/{offset:020}")))
+            .await?;
+        let contained = later
+            .into_iter()
+            .filter(|it| it.start > offset && it.end <= end);
+        futures::stream::iter(contained.map(Ok))
+            .try_for_each_concurrent(PARALLEL_REQUESTS, |it| async move {
+                self.store.backend.delete(&it.object).await
+            })
+            .await
+    }
+
     /// Reads at most `limit` bytes, beginning at `from`. If there are none yet, the chunk is empty and its
     /// `next_offset` is `from`.
     ///
@@ -120,64 +163,59 @@ impl LogStore {
     /// [`Error::Name`], or an error of the store.
     pub async fn read(&self, key: &LogKey, from: u64, limit: usize) -> Result<LogChunk, Error> {
         let folder = folder(key)?;
-        let mut bytes = BytesMut::new();
-        let mut missing = Vec::new();
-        let mut at = from;
-        // Compaction may delete a segment after it was listed. A new listing then contains the segment with its
-        // content.
-        for _ in 0..3 {
-            // Segments that begin earlier cannot contain the offset `at`.
-            let first = at.saturating_sub(MAX_COMPACTED_BYTES);
-            let after = first
-                .checked_sub(1)
-                .map(|last| format!("{folder}/{last:020}"));
+        // Segments that begin earlier cannot contain the offset.
+        let after = from.checked_sub(MAX_COMPACTED_BYTES + 1);
+        let after = after.map(|last| format!("{folder}/{last:020}"));
+        let mut known_gaps = Vec::new();
+        // A merge may delete a segment during or after its listing. A new listing contains the merged segment.
+        for _ in 0..4 {
             let segments = self.segments(&folder, after.as_deref()).await?;
-            match self
-                .join(segments, &mut at, limit, &mut bytes, &mut missing)
-                .await
-            {
+            match self.join(segments, from, limit as u64).await {
                 Err(Error::NotFound { .. }) => {}
-                joined => {
-                    joined?;
-                    break;
+                Ok(chunk) if !chunk.missing.is_empty() && chunk.missing != known_gaps => {
+                    known_gaps = chunk.missing;
                 }
+                joined => return joined,
             }
         }
         Ok(LogChunk {
-            bytes: bytes.freeze(),
-            next_offset: at,
-            missing,
+            next_offset: from,
+            ..LogChunk::default()
         })
     }
 
-    /// Appends the content from `at` on to `bytes`, until there are `limit` bytes. Moves `at` forward.
+    /// Reads at most `room` bytes of these segments, from the offset `at` on.
     async fn join(
         &self,
         segments: Vec<Segment>,
-        at: &mut u64,
-        limit: usize,
-        bytes: &mut BytesMut,
-        missing: &mut Vec<Range<u64>>,
-    ) -> Result<(), Error> {
+        mut at: u64,
+        mut room: u64,
+    ) -> Result<LogChunk, Error> {
+        let (mut parts, mut missing) = (Vec::new(), Vec::new());
         for segment in segments {
-            if segment.end <= *at {
+            if segment.end <= at || room == 0 {
                 continue;
             }
-            let room = limit.saturating_sub(bytes.len()) as u64;
-            if room == 0 {
-                break;
+            if segment.start > at {
+                missing.push(at..segment.start);
             }
-            let begin = segment.start.max(*at);
-            let end = segment.end.min(begin + room);
-            let range = begin - segment.start..end - segment.start;
-            let read = self.store.backend.get_range(&segment.object, range).await?;
-            if segment.start > *at {
-                missing.push(*at..segment.start);
-            }
-            *at = begin + read.len() as u64;
-            bytes.extend_from_slice(&read);
+            let begin = segment.start.max(at);
+            at = segment.end.min(begin.saturating_add(room));
+            room -= at - begin;
+            parts.push((segment.object, begin - segment.start..at - segment.start));
         }
-        Ok(())
+        let parts: Vec<Bytes> = futures::stream::iter(parts)
+            .map(
+                |(object, range)| async move { self.store.backend.get_range(&object, range).await },
+            )
+            .buffered(PARALLEL_REQUESTS)
+            .try_collect()
+            .await?;
+        Ok(LogChunk {
+            bytes: parts.concat().into(),
+            next_offset: at,
+            missing,
+        })
     }
 
     /// Returns the logs of a run, sorted by key.

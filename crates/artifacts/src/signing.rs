@@ -35,6 +35,12 @@ impl fmt::Debug for SignedRequest {
 }
 
 impl BlobStore {
+    /// Returns whether executors can reach the store with signed requests.
+    #[must_use]
+    pub fn signs_requests(&self) -> bool {
+        self.backend.signer.is_some()
+    }
+
     /// Signs a `GET` of one blob. Returns `None` if the store is a folder.
     ///
     /// # Errors
@@ -58,15 +64,22 @@ impl BlobStore {
             return Ok(None);
         }
         let checksum = BASE64_STANDARD.encode(digest.as_bytes());
-        let Ok(value) = HeaderValue::from_str(&checksum) else {
-            return Ok(None);
-        };
-        let options = SignedUrlOptions::default()
-            .with_signed_header(HeaderName::from_static(CHECKSUM), value);
+        let mut headers = vec![(CHECKSUM, checksum)];
+        headers.extend(self.backend.encryption.iter().cloned());
+        let mut options = SignedUrlOptions::default();
+        for (name, value) in &headers {
+            let Ok(value) = HeaderValue::from_str(value) else {
+                return Ok(None);
+            };
+            options = options.with_signed_header(HeaderName::from_static(name), value);
+        }
         let signed = self.signed(Method::PUT, digest, options).await?;
-        Ok(signed.map(|mut request| {
-            request.headers.push((CHECKSUM.to_string(), checksum));
-            request
+        let headers = headers
+            .into_iter()
+            .map(|(name, value)| (name.to_owned(), value));
+        Ok(signed.map(|request| SignedRequest {
+            headers: headers.collect(),
+            ..request
         }))
     }
 
@@ -96,6 +109,30 @@ impl BlobStore {
 mod tests {
     use super::*;
     use crate::config::StoreConfig;
+
+    #[tokio::test]
+    async fn a_signed_upload_has_the_configured_encryption() {
+        let config = StoreConfig::new("s3://bucket")
+            .option("endpoint", "https://127.0.0.1:9")
+            .option("access_key_id", "the-id")
+            .option("secret_access_key", "hunter2");
+        let put = async |config: StoreConfig| {
+            let store = BlobStore::open(&config).unwrap();
+            store.signed_put(&Digest::of(b""), 0).await.unwrap()
+        };
+        let kms = config.clone().option("server_side_encryption", "aws:kms");
+        let signed = put(kms.option("sse_kms_key_id", "key-7")).await.unwrap();
+        let key = "x-amz-server-side-encryption-aws-kms-key-id";
+        assert!(signed.url.contains(key), "{}", signed.url);
+        let values: Vec<_> = signed.headers.iter().map(|(_, value)| value).collect();
+        assert_eq!(values[1..], ["aws:kms", "key-7"]);
+        // Executors must not get the key of the customer.
+        let own_key = config.option("server_side_encryption", "sse-c");
+        assert_eq!(
+            put(own_key.option("sse_customer_key_base64", "a2V5")).await,
+            None
+        );
+    }
 
     #[tokio::test]
     async fn a_signed_request_allows_one_blob_with_its_content() {

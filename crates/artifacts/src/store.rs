@@ -41,15 +41,17 @@ impl BlobStore {
         })
     }
 
-    /// Tests the store: writes, reads and deletes a small object.
+    /// Tests the store: creates, lists, reads and deletes a small object. Logs need the conditional write.
     ///
     /// # Errors
     /// An error of the store.
     pub async fn check(&self) -> Result<(), Error> {
         let object = format!("probe/{}", uuid::Uuid::new_v4().simple());
         let written = Bytes::from_static(b"meson");
-        self.backend.put(&object, written.clone()).await?;
-        let read = self.backend.get(&object).await?;
+        self.backend.create(&object, written.clone()).await?;
+        self.backend.list("probe", None).try_next().await?;
+        let all = 0..written.len() as u64;
+        let read = self.backend.get_range(&object, all).await?;
         self.backend.delete(&object).await?;
         if read == written {
             return Ok(());
@@ -59,6 +61,12 @@ impl BlobStore {
             actual: Digest::of(&read),
             location: self.backend.location(&object),
         })
+    }
+
+    /// Returns the certificate authorities of the store in PEM. `None`: it uses those of the system.
+    #[must_use]
+    pub fn authority(&self) -> Option<String> {
+        self.backend.authority.clone()
     }
 
     /// Returns the same store for another [area](crate::areas). `key` has only letters and digits. Empty: the common area.

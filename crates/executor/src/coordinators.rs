@@ -7,9 +7,11 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use meson_protocol::task::TaskPayload;
 use meson_protocol::token::Secret;
-use reqwest::{Certificate, Client, ClientBuilder, RequestBuilder, Response, StatusCode};
+use reqwest::redirect::Policy;
+use reqwest::{Certificate, Client, ClientBuilder, RequestBuilder, Response, StatusCode, Url};
 
 use crate::failure::TaskFailure;
+use crate::meter::Meter;
 use crate::retry::Retry;
 
 /// The time limit for a small request.
@@ -19,13 +21,17 @@ const BUNDLE_WITHIN: Duration = Duration::from_secs(60);
 /// The longest pause between two tries.
 pub(crate) const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 
+/// Certificate authorities in PEM, and the client that trusts them.
+type Cached = Mutex<Option<(String, Client)>>;
+
 /// The HTTP clients of this executor.
 #[derive(Debug)]
 pub struct Clients {
     /// Trusts the certificate authorities of the system.
     pub system: Client,
-    /// The client for the authorities that the last attempt named. They rarely change.
-    cluster: Mutex<Option<(String, Client)>>,
+    /// The clients for the authorities that the last attempt named. They rarely change.
+    cluster: Cached,
+    store: Cached,
 }
 
 impl Clients {
@@ -41,6 +47,7 @@ impl Clients {
         Ok(Self {
             system,
             cluster: Mutex::default(),
+            store: Mutex::default(),
         })
     }
 
@@ -48,19 +55,19 @@ impl Clients {
     ///
     /// # Errors
     /// `authority` does not contain a certificate.
-    pub fn trusting(&self, authority: Option<&str>) -> Result<Client, String> {
+    fn trusting(&self, cached: &Cached, authority: Option<&str>) -> Result<Client, String> {
         let Some(authority) = authority else {
             return Ok(self.system.clone());
         };
-        let mut cluster = self.cluster.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((known, client)) = &*cluster
+        let mut cached = cached.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((known, client)) = &*cached
             && known == authority
         {
             return Ok(client.clone());
         }
         let failed = |error: &reqwest::Error| {
             let cause = root_cause(error);
-            format!("cannot use the certificate of the cluster's authority: {cause}")
+            format!("cannot use the certificate of an authority: {cause}")
         };
         let certificates =
             Certificate::from_pem_bundle(authority.as_bytes()).map_err(|error| failed(&error))?;
@@ -68,13 +75,22 @@ impl Clients {
             .tls_certs_only(certificates)
             .build()
             .map_err(|error| failed(&error))?;
-        *cluster = Some((authority.to_owned(), client.clone()));
+        *cached = Some((authority.to_owned(), client.clone()));
         Ok(client)
     }
 }
 
 fn builder() -> ClientBuilder {
+    // A coordinator redirects to the store, which needs another client.
+    let redirects = Policy::custom(|attempt| {
+        let is_coordinator = |url: &Url| url.path().contains("/v1/tasks/");
+        match attempt.previous().iter().any(is_coordinator) {
+            true => attempt.stop(),
+            false => Policy::default().redirect(attempt),
+        }
+    });
     meson_http::client_builder()
+        .redirect(redirects)
         .connect_timeout(Duration::from_secs(2))
         .pool_idle_timeout(Duration::from_secs(30))
 }
@@ -86,6 +102,9 @@ pub struct Coordinators(Arc<Shared>);
 #[derive(Debug)]
 struct Shared {
     client: Client,
+    /// For signed requests to the artifact store.
+    store: Client,
+    meter: Meter,
     urls: Vec<String>,
     /// The index of the coordinator that receives the next request first.
     current: AtomicUsize,
@@ -100,29 +119,22 @@ impl Coordinators {
     /// # Errors
     /// The description of the attempt has an invalid certificate.
     pub fn of(clients: &Clients, payload: &TaskPayload, task: &str) -> Result<Self, TaskFailure> {
-        let client = clients.trusting(payload.authority.as_deref());
-        let client = client.map_err(TaskFailure::infrastructure)?;
-        let token = payload.token.clone();
-        Ok(Self::new(
-            client,
-            &payload.coordinators,
-            task.to_owned(),
-            token,
-        ))
-    }
-
-    pub fn new(client: Client, urls: &[String], task: String, token: Secret) -> Self {
-        let urls = urls
-            .iter()
-            .map(|url| url.trim_end_matches('/').to_owned())
-            .collect();
-        Self(Arc::new(Shared {
-            client,
-            urls,
+        let trusting = |cached, authority: &Option<String>| {
+            let client = clients.trusting(cached, authority.as_deref());
+            client.map_err(TaskFailure::infrastructure)
+        };
+        let urls = payload.coordinators.iter();
+        Ok(Self(Arc::new(Shared {
+            client: trusting(&clients.cluster, &payload.authority)?,
+            store: trusting(&clients.store, &payload.store_authority)?,
+            meter: Meter::default(),
+            urls: urls
+                .map(|url| url.trim_end_matches('/').to_owned())
+                .collect(),
             current: AtomicUsize::new(0),
-            task,
-            token,
-        }))
+            task: task.to_owned(),
+            token: payload.token.clone(),
+        })))
     }
 
     /// Returns the number of coordinators.
@@ -140,9 +152,14 @@ impl Coordinators {
         self.0.current.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Returns the client, for requests to the artifact store.
-    pub(crate) fn client(&self) -> &Client {
-        &self.0.client
+    /// Returns the client for signed requests to the artifact store.
+    pub(crate) fn store(&self) -> &Client {
+        &self.0.store
+    }
+
+    /// Returns the progress of the attempt's downloads and uploads.
+    pub(crate) fn meter(&self) -> &Meter {
+        &self.0.meter
     }
 
     /// Sends a request to one coordinator after the other, until one returns a response other than a temporary
@@ -263,9 +280,9 @@ mod tests {
     #[test]
     fn an_authority_without_a_certificate_is_refused() {
         let clients = Clients::new().unwrap();
-        assert!(clients.trusting(None).is_ok());
+        assert!(clients.trusting(&clients.cluster, None).is_ok());
         let bad = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
-        let error = clients.trusting(Some(bad)).unwrap_err();
-        assert!(error.contains("the cluster's authority"), "{error}");
+        let error = clients.trusting(&clients.cluster, Some(bad)).unwrap_err();
+        assert!(error.contains("of an authority"), "{error}");
     }
 }

@@ -19,7 +19,7 @@ use tokio::time::{Instant, interval_at, timeout};
 
 use crate::agent::stamp;
 use crate::coordinators::Coordinators;
-use crate::logs::FINISH_WITHIN;
+use crate::logs::{FINISH_WITHIN, RETRY_FOR};
 use crate::machine::{Action, Input, Machine};
 use crate::pod;
 use crate::retry::Retry;
@@ -147,7 +147,7 @@ impl JobExecutor {
                 () = &mut sampling => {}
             }
         }
-        self.finish().await;
+        self.finish(terminate).await;
         Ok(self.state == TaskState::Finished)
     }
 
@@ -256,11 +256,18 @@ impl JobExecutor {
         deleted.unwrap_or(false)
     }
 
-    /// Waits for log uploads, and kills the remaining processes.
-    async fn finish(&mut self) {
+    /// Kills the remaining processes, and waits for log uploads.
+    async fn finish(&mut self, mut terminate: Signal) {
         let ended = async { while self.tasks.join_next().await.is_some() {} };
         let _ = timeout(FINISH_WITHIN, ended).await;
-        self.context.finish_logs(FINISH_WITHIN).await;
         let _ = self.context.children.kill_orphans().await;
+        // The files of the job are deleted after its end, so it waits for the end of an outage.
+        if self.state != TaskState::Killed {
+            tokio::select! {
+                () = self.context.finish_logs(RETRY_FOR) => return,
+                _ = terminate.recv() => {}
+            }
+        }
+        self.context.finish_logs(FINISH_WITHIN).await;
     }
 }

@@ -44,6 +44,7 @@ pub mod library;
 pub mod logs;
 pub mod machine;
 pub mod masking;
+mod meter;
 pub mod outputs;
 pub mod pod;
 pub mod process;

@@ -214,7 +214,7 @@ fn context(settings: Settings) -> anyhow::Result<Context> {
         children: ChildProcesses::default(),
         memory: MemoryLimiter::detect(settings.memory, &settings.instance),
         http: coordinators::Clients::new()?,
-        storage: Storage::open(&settings.cache)?,
+        storage: Storage::open(&settings)?,
         log_uploads: TaskTracker::new(),
         retention: Retention::default(),
         host: Default::default(),

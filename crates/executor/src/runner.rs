@@ -87,6 +87,11 @@ impl EventSender {
         self.try_send(TaskEvent::Progress(progress));
     }
 
+    /// Sends the progress of a download or upload.
+    pub fn transfer_progress(&self, progress: Progress) {
+        self.try_send(TaskEvent::Progress(progress));
+    }
+
     /// Sends progress of the Spark driver. If the step writes its own progress, only a new URL is sent.
     pub fn spark_progress(&self, mut progress: Progress) {
         let url_changed = {

@@ -20,6 +20,11 @@ pub struct Settings {
     /// The folder for downloaded bundles and artifacts (`MESON_CACHE_DIR`). By default, it is in the sandbox. Several
     /// executors can share a folder.
     pub cache: PathBuf,
+    /// A folder that outlasts the executor, with a private cache for each user (`MESON_EXECUTOR_CACHE`). It replaces
+    /// `cache` if it can be used.
+    pub lasting_cache: Option<PathBuf>,
+    /// The size of the cached artifacts, and that of the Python environments (`MESON_EXECUTOR_CACHE_BYTES`).
+    pub cache_bytes: u64,
     /// The size at which a log file is rotated (`MESON_EXECUTOR_LOG_BYTES`). One older file is kept.
     pub log_file_bytes: u64,
     /// Whether memory limits of steps are enforced (`MESON_EXECUTOR_MEMORY`).
@@ -37,6 +42,7 @@ pub struct Settings {
 const MEMORY: &str = "MESON_EXECUTOR_MEMORY";
 const MOUNTS: &str = "MESON_EXECUTOR_MOUNTS";
 pub const DEFAULT_IDLE: Duration = Duration::from_secs(60);
+const DEFAULT_CACHE_BYTES: u64 = 20 << 30;
 pub const DEFAULT_LOG_FILE_BYTES: u64 = 10 << 20;
 /// With smaller files, the executor would rotate logs all the time.
 const MIN_LOG_FILE_BYTES: u64 = 4 << 10;
@@ -80,6 +86,8 @@ impl Settings {
             mesos,
             idle: number("MESON_EXECUTOR_IDLE_SECS")?.map_or(DEFAULT_IDLE, Duration::from_secs),
             cache: get("MESON_CACHE_DIR").map_or_else(|| sandbox.join("cache"), PathBuf::from),
+            lasting_cache: get("MESON_EXECUTOR_CACHE").map(PathBuf::from),
+            cache_bytes: number("MESON_EXECUTOR_CACHE_BYTES")?.unwrap_or(DEFAULT_CACHE_BYTES),
             log_file_bytes: number("MESON_EXECUTOR_LOG_BYTES")?
                 .unwrap_or(DEFAULT_LOG_FILE_BYTES)
                 .max(MIN_LOG_FILE_BYTES),

@@ -1,8 +1,8 @@
 //! Bundles and artifacts on this agent. Both are downloaded once, verified and cached for later attempts.
 
 use std::fs;
-use std::io::Read;
-use std::os::unix::fs::PermissionsExt;
+use std::io::{self, Read};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::time::SystemTime;
@@ -18,12 +18,11 @@ use nix::unistd::Uid;
 
 use crate::coordinators::Coordinators;
 use crate::failure::TaskFailure;
+use crate::settings::Settings;
 use crate::transfers;
 
-/// The size of the artifact cache. If it is exceeded, the least recently used artifacts are deleted.
-const CACHE_LIMIT_BYTES: u64 = 20 << 30;
-/// The size of the folders that tasks share.
-const SHARED_LIMIT_BYTES: u64 = 20 << 30;
+/// The number of bundles that an executor leaves in the cache when it starts.
+const KEPT_BUNDLES: usize = 100;
 
 /// The bundles and artifacts in the cache folder of this agent.
 #[derive(Debug)]
@@ -32,6 +31,7 @@ pub struct Storage {
     /// Unpacked directories of this user.
     shared: PathBuf,
     opened: OnceLock<SharedFolders>,
+    limit_bytes: u64,
     bundles: PathBuf,
     /// Held while a bundle is downloaded.
     bundle_locks: DigestLocks,
@@ -40,9 +40,16 @@ pub struct Storage {
 impl Storage {
     /// # Errors
     /// The folder cannot be created.
-    pub fn open(cache: &Path) -> Result<Self, Error> {
+    pub fn open(settings: &Settings) -> Result<Self, Error> {
+        let lasting = settings.lasting_cache.as_ref().and_then(|folder| {
+            let warn = |error: &_| tracing::warn!(folder = %folder.display(), %error, "cannot use the lasting cache");
+            own_folder(folder).inspect_err(warn).ok()
+        });
+        let cache = lasting.as_ref().unwrap_or(&settings.cache);
+        delete_old_bundles(&cache.join("bundles"));
         Ok(Self {
-            artifacts: Cache::open(&cache.join("artifacts"), CACHE_LIMIT_BYTES)?,
+            artifacts: Cache::open(&cache.join("artifacts"), settings.cache_bytes)?,
+            limit_bytes: settings.cache_bytes,
             shared: cache.join(format!("folders-{}", Uid::effective())),
             opened: OnceLock::new(),
             bundles: cache.join("bundles"),
@@ -100,7 +107,7 @@ impl Storage {
         })?;
         if self.opened.get().is_none() {
             let user = Uid::effective().as_raw();
-            let opened = SharedFolders::open(&self.shared, user, SHARED_LIMIT_BYTES);
+            let opened = SharedFolders::open(&self.shared, user, self.limit_bytes);
             // Tasks run on one thread, so there is no other value yet.
             let _ = self.opened.set(opened.map_err(failed)?);
         }
@@ -156,6 +163,34 @@ impl Storage {
         blocking(move || bundle::unpack(&bytes, &into))
             .await?
             .map_err(|error| failed(error.to_string()).retryable(error.is_retryable()))
+    }
+}
+
+/// Returns a folder in `parent` that only this user can read. Steps of other users may run on the agent.
+fn own_folder(parent: &Path) -> io::Result<PathBuf> {
+    let user = Uid::effective().as_raw();
+    let folder = parent.join(format!("user-{user}"));
+    fs::create_dir_all(parent)?;
+    fs::DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(&folder)?;
+    let found = fs::symlink_metadata(&folder)?;
+    if !found.is_dir() || found.uid() != user || found.mode() & 0o077 != 0 {
+        let problem = format!("{} is not private; delete it", folder.display());
+        return Err(io::Error::other(problem));
+    }
+    Ok(folder)
+}
+
+/// A bundle that cannot be deleted only takes space, and a missing one is downloaded again.
+fn delete_old_bundles(folder: &Path) {
+    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    let with_time = |it: fs::DirEntry| Some((it.metadata().ok()?.modified().ok()?, it.path()));
+    let mut bundles: Vec<_> = entries.filter_map(with_time).collect();
+    bundles.sort();
+    for (_, file) in bundles.iter().rev().skip(KEPT_BUNDLES) {
+        let _ = fs::remove_file(file);
     }
 }
 

@@ -6,8 +6,8 @@
 //!  PUT  /v1/tasks/T/outputs/D  ──► … the coordinator
 //! ```
 //!
-//! After an error, a download continues where it stopped, and an upload starts again. Both may use another
-//! coordinator then.
+//! After an error, a download continues where it stopped, and an upload starts again. If the store has failed, the next
+//! request takes a detour through a coordinator, because the agent may have no access to the store.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -20,18 +20,21 @@ use meson_artifacts::{BlobRef, BlobSource, Error, PendingUpload};
 use meson_core::owner::Owner;
 use meson_protocol::task::UploadPlace;
 use meson_protocol::token::Secret;
-use reqwest::header::{CONTENT_LENGTH, RANGE};
-use reqwest::{Body, Response, StatusCode};
+use reqwest::header::{CONTENT_LENGTH, LOCATION, RANGE};
+use reqwest::{Body, RequestBuilder, Response, StatusCode};
 
 use crate::coordinators::{Coordinators, LONGEST_PAUSE, REQUEST_TIMEOUT, root_cause, short_body};
+use crate::meter::Direction;
 use crate::retry::Retry;
 
 /// The part of a download that one request asks for. It limits the time of a request.
 const WINDOW_BYTES: u64 = 256 << 20;
 /// A slower request is cancelled and repeated.
 const MIN_BYTES_PER_SECOND: u64 = 1 << 20;
-/// A transfer fails if it makes no progress for this time.
-const GIVE_UP_AFTER: Duration = Duration::from_secs(300);
+/// A download fails if it makes no progress for this time.
+const RETRY_DOWNLOAD_FOR: Duration = Duration::from_secs(300);
+/// An upload is repeated for this time after its first failure. If it fails, the finished step runs again.
+const RETRY_UPLOAD_FOR: Duration = Duration::from_secs(90 * 60);
 const STORE: &str = "the artifact store";
 
 /// Returns the time limit for a request that transfers `bytes`.
@@ -42,14 +45,17 @@ fn time_limit(bytes: u64) -> Duration {
 /// Decides whether a failed transfer is tried again.
 struct TransferRetry {
     retry: Retry,
+    /// Begins with the first failure.
+    limit: Duration,
     /// The number of responses by coordinators of release 0.1, which do not have these routes.
     unknown_routes: usize,
 }
 
 impl TransferRetry {
-    fn new() -> Self {
+    fn new(limit: Duration) -> Self {
         Self {
-            retry: Retry::within(GIVE_UP_AFTER, LONGEST_PAUSE),
+            retry: Retry::new(LONGEST_PAUSE),
+            limit,
             unknown_routes: 0,
         }
     }
@@ -65,7 +71,9 @@ impl TransferRetry {
     /// If the cluster was downgraded to release 0.1, no coordinator can take the transfer. The attempt then fails
     /// soon, so that a coordinator of that release starts it again. Each coordinator must have responded twice,
     /// because a newer one may be restarting.
-    async fn wait(&mut self, coordinators: &Coordinators) -> bool {
+    async fn wait(&mut self, coordinators: &Coordinators, failure: &str) -> bool {
+        coordinators.meter().failed(failure);
+        self.retry.limit(self.limit);
         self.unknown_routes < 2 * coordinators.count() && self.retry.wait().await
     }
 }
@@ -101,6 +109,7 @@ impl BlobSource for Inputs<'_> {
     fn stream(&self, blob: &BlobRef) -> BoxStream<'static, Result<Bytes, Error>> {
         let digest = blob.digest.to_string();
         let grant = self.grants.get(&digest).map_or("", Secret::expose);
+        self.coordinators.meter().start(Direction::Down, blob.bytes);
         let download = Download {
             coordinators: self.coordinators.clone(),
             path: format!(
@@ -112,7 +121,7 @@ impl BlobSource for Inputs<'_> {
             size: blob.bytes,
             body: None,
             through_coordinator: false,
-            retry: TransferRetry::new(),
+            retry: TransferRetry::new(RETRY_DOWNLOAD_FOR),
         };
         futures::stream::try_unfold(download, |mut download| async move {
             let piece = download.next().await?;
@@ -157,7 +166,8 @@ impl Download {
                 Some(body) => match body.chunk().await {
                     Ok(Some(piece)) => {
                         self.from += piece.len() as u64;
-                        self.retry = TransferRetry::new();
+                        self.coordinators.meter().moved(piece.len());
+                        self.retry = TransferRetry::new(RETRY_DOWNLOAD_FOR);
                         return Ok(Some(piece));
                     }
                     Ok(None) => {
@@ -176,7 +186,7 @@ impl Download {
                 failure,
                 "a download was interrupted"
             );
-            if !self.retry.wait(&self.coordinators).await {
+            if !self.retry.wait(&self.coordinators, &failure).await {
                 return Err(failed("read", &self.digest, failure));
             }
         }
@@ -201,8 +211,7 @@ impl Download {
         let response = match response.await {
             Ok(response) => response,
             Err(failure) => {
-                // After a redirect, the request that failed may be the one to the store.
-                self.through_coordinator = true;
+                self.through_coordinator = false;
                 return Ok(ControlFlow::Break(failure));
             }
         };
@@ -211,12 +220,26 @@ impl Download {
             self.body = Some(response);
             return Ok(ControlFlow::Continue(()));
         }
-        let from_coordinator = response.url().path().starts_with("/v1/tasks/");
-        let failure = format!("{status} {}", short_body(response).await);
-        if !from_coordinator {
-            self.through_coordinator = true;
-            return Ok(ControlFlow::Break(failure));
+        if let Some(url) = response
+            .headers()
+            .get(LOCATION)
+            .and_then(|it| it.to_str().ok())
+        {
+            let request = self.coordinators.store().get(url).header(RANGE, &range);
+            return Ok(
+                match to_store(request.timeout(limit), StatusCode::PARTIAL_CONTENT).await {
+                    Ok(response) => {
+                        self.body = Some(response);
+                        ControlFlow::Continue(())
+                    }
+                    Err(failure) => {
+                        self.through_coordinator = true;
+                        ControlFlow::Break(failure)
+                    }
+                },
+            );
         }
+        let failure = format!("{status} {}", short_body(response).await);
         if is_unknown_route(status) {
             self.retry.unknown_route(&self.coordinators);
             return Ok(ControlFlow::Break(failure));
@@ -229,6 +252,17 @@ impl Download {
         }
         Err(failed("read", &self.digest, failure))
     }
+}
+
+/// Sends a signed request. The failure does not contain its URL, which gives access to the store.
+async fn to_store(request: RequestBuilder, expected: StatusCode) -> Result<Response, String> {
+    let failure = match request.send().await {
+        Ok(response) if response.status() == expected => return Ok(response),
+        Ok(response) => response.status().to_string(),
+        Err(error) => root_cause(&error.without_url()),
+    };
+    tracing::warn!(failure, "a request to the artifact store failed");
+    Err(format!("{STORE}: {failure}"))
 }
 
 fn failed(action: &'static str, digest: &str, failure: String) -> Error {
@@ -247,7 +281,10 @@ fn failed(action: &'static str, digest: &str, failure: String) -> Error {
 /// try.
 pub async fn upload(coordinators: &Coordinators, content: &PendingUpload) -> Result<(), Error> {
     let digest = content.blob().digest.to_string();
-    let mut retry = TransferRetry::new();
+    coordinators
+        .meter()
+        .start(Direction::Up, content.blob().bytes);
+    let mut retry = TransferRetry::new(RETRY_UPLOAD_FOR);
     let mut direct = true;
     loop {
         let failure = match send(coordinators, content, &mut direct, &mut retry).await? {
@@ -255,7 +292,7 @@ pub async fn upload(coordinators: &Coordinators, content: &PendingUpload) -> Res
             ControlFlow::Break(failure) => failure,
         };
         tracing::debug!(digest, failure, "an upload was interrupted");
-        if !retry.wait(coordinators).await {
+        if !retry.wait(coordinators, &failure).await {
             return Err(failed("write", &digest, failure));
         }
     }
@@ -276,7 +313,11 @@ async fn send(
         coordinators.task(),
         blob.bytes
     );
-    let body = || Body::wrap_stream(content.stream().map_err(std::io::Error::other));
+    let body = || {
+        let meter = coordinators.meter().clone();
+        let blocks = content.stream().inspect_ok(move |it| meter.moved(it.len()));
+        Body::wrap_stream(blocks.map_err(std::io::Error::other))
+    };
     let limit = time_limit(blob.bytes);
 
     if *direct {
@@ -292,10 +333,9 @@ async fn send(
             Ok(place) => place,
             Err(error) => return Ok(ControlFlow::Break(root_cause(&error))),
         };
-        // If the store does not respond, the next try goes through a coordinator.
-        *direct = false;
         if let Some(url) = place.url {
-            let request = coordinators.client().put(url.expose());
+            *direct = false;
+            let request = coordinators.store().put(url.expose());
             let request = place
                 .headers
                 .iter()
@@ -306,18 +346,14 @@ async fn send(
                 .header(CONTENT_LENGTH, blob.bytes)
                 .timeout(limit)
                 .body(body());
-            return Ok(match sent.send().await {
-                Ok(response) if response.status().is_success() => ControlFlow::Continue(()),
-                Ok(response) => ControlFlow::Break(format!(
-                    "{} {}",
-                    response.status(),
-                    short_body(response).await
-                )),
-                Err(error) => ControlFlow::Break(root_cause(&error)),
+            return Ok(match to_store(sent, StatusCode::OK).await {
+                Ok(_) => ControlFlow::Continue(()),
+                Err(failure) => ControlFlow::Break(failure),
             });
         }
     }
 
+    *direct = true;
     let response = coordinators.request(limit, |client, url| {
         client
             .put(format!("{url}{path}"))
@@ -356,4 +392,22 @@ fn is_unknown_route(status: StatusCode) -> bool {
         status,
         StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::coordinators::Clients;
+
+    #[tokio::test(start_paused = true)]
+    async fn long_upload_is_repeated_for_an_hour_after_its_first_failure() {
+        let mut payload = crate::fixtures::payload("r-1.a.1", "true");
+        payload.coordinators = vec!["http://127.0.0.1:9".to_owned()];
+        let coordinators = Coordinators::of(&Clients::new().unwrap(), &payload, "t").unwrap();
+        let mut retry = TransferRetry::new(RETRY_UPLOAD_FOR);
+        for (hours, is_repeated) in [(3, true), (1, true), (1, false)] {
+            tokio::time::advance(Duration::from_secs(hours * 3600)).await;
+            assert_eq!(retry.wait(&coordinators, "reset").await, is_repeated);
+        }
+    }
 }

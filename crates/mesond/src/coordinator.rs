@@ -93,7 +93,8 @@ impl Coordinator {
             .on_arbiters(system::arbiters());
         options.coordinators = advertise;
         options.authority = certificates.authority();
-        options.warnings = vec![certificates.warnings(), store::problems(blobs.clone())];
+        let store_problems = store::problems(blobs.clone());
+        options.warnings = vec![certificates.warnings(), store_problems.clone()];
         options.blobs = Some(blobs.clone());
         options.data = Some(data.clone());
         options.retention = config.retention.kept();
@@ -142,6 +143,7 @@ impl Coordinator {
             bootstrap::check_data(&consensus, data)?;
         }
         let engine = Engine::start(consensus.clone(), options);
+        tokio::spawn(store::publish(store_problems, engine.metrics().clone()));
         if let Some(exporter) = exporter {
             tokio::spawn(exporter.run(engine.metrics().clone()));
         }

@@ -74,6 +74,8 @@ fn mesos_pool(pool: &Pool, config: &Config) -> Result<MesosPool, ConfigError> {
         .map(|name| ("MESON_EXECUTOR_MEMORY", name.to_owned()))
         .into_iter()
         .chain([mounts_variable(&pool.mounts)])
+        // `Pool::check` has validated them.
+        .chain(executor.cache_variables().unwrap_or_default())
         .chain(config.shells.clone().map(|it| (shell::VARIABLE, it)));
     let user = pool.step_user();
     let user = user.map_err(|(key, problem)| wrong(anyhow::anyhow!("{key}: {problem}")))?;

@@ -1,9 +1,10 @@
 //! Checks the object store periodically. The coordinator works without it, and reports the problem in
-//! `/health`.
+//! `/health` and in a metric.
 
 use std::time::Duration;
 
 use meson_artifacts::BlobStore;
+use meson_engine::metrics::Metrics;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
@@ -46,4 +47,15 @@ pub(crate) fn problems(blobs: BlobStore) -> watch::Receiver<Vec<String>> {
         }
     });
     problems
+}
+
+/// Sets the metric for the store until the checks end.
+pub(crate) async fn publish(mut problems: watch::Receiver<Vec<String>>, metrics: Metrics) {
+    loop {
+        let is_up = problems.borrow_and_update().is_empty();
+        metrics.store_up.set(is_up.into());
+        if problems.changed().await.is_err() {
+            return;
+        }
+    }
 }

@@ -47,6 +47,9 @@ pub struct TaskPayload {
     /// trusts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub authority: Option<String>,
+    /// The same for the artifact store.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub store_authority: Option<String>,
     /// The bearer token for all requests of this attempt.
     pub token: Secret,
     /// Permissions to read artifacts, by their digests.
@@ -92,6 +95,7 @@ impl TaskPayload {
             bundle: None,
             coordinators: Vec::new(),
             authority: None,
+            store_authority: None,
             token: Secret::default(),
             grants: BTreeMap::new(),
             store: StoreLocation::default(),

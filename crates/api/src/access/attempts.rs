@@ -19,10 +19,13 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of cached attempts.
 const MAX_CACHED: usize = 20_000;
 
+/// The results of checks, by the task and by whether the request was for a log.
+type Known = HashMap<(TaskId, bool), (Instant, Option<AttemptAccess>)>;
+
 /// Cache of active attempts.
 #[derive(Default)]
 pub(crate) struct Attempts {
-    known: Mutex<HashMap<TaskId, (Instant, Option<AttemptAccess>)>>,
+    known: Mutex<Known>,
 }
 
 impl Attempts {
@@ -33,6 +36,7 @@ impl Attempts {
         engine: &Engine,
         task: TaskId,
         token: &str,
+        for_log: bool,
     ) -> Result<Option<AttemptAccess>, Refusal> {
         if !engine.verify_task_token(&task, token) {
             return Err(unauthorized(format!(
@@ -41,12 +45,21 @@ impl Attempts {
         }
         let task = task.first();
         let now = Instant::now();
-        if let Some((at, access)) = self.lock().get(&task)
-            && now.duration_since(*at) < CACHE_TIME
-        {
-            return Ok(access.clone());
+        // An attempt with all its rights may also append to its log.
+        for checked in [false, for_log] {
+            if let Some((at, access)) = self.lock().get(&(task.clone(), checked))
+                && now.duration_since(*at) < CACHE_TIME
+            {
+                return Ok(access.clone());
+            }
         }
-        let access = match timeout(LOOKUP_TIMEOUT, engine.attempt(&task)).await {
+        let lookup = async {
+            match for_log {
+                true => engine.attempt_for_log(&task).await,
+                false => engine.attempt(&task).await,
+            }
+        };
+        let access = match timeout(LOOKUP_TIMEOUT, lookup).await {
             Ok(Ok(Some(access))) => Some(access),
             Ok(Ok(None)) => return Err(forbidden(format!("attempt {task} has ended"))),
             Ok(Err(error)) => {
@@ -60,12 +73,12 @@ impl Attempts {
             known.retain(|_, (at, _)| now.duration_since(*at) < CACHE_TIME);
         }
         if known.len() < MAX_CACHED {
-            known.insert(task, (now, access.clone()));
+            known.insert((task, for_log), (now, access.clone()));
         }
         Ok(access)
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<TaskId, (Instant, Option<AttemptAccess>)>> {
+    fn lock(&self) -> std::sync::MutexGuard<'_, Known> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

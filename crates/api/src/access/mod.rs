@@ -133,9 +133,10 @@ impl Access {
         }
         let Some(token) = NamedToken::parse(credential) else {
             let task = task(request)?;
+            let for_log = request.match_info().get("stream").is_some();
             let access = self
                 .attempts
-                .check(&options.engine, task, credential)
+                .check(&options.engine, task, credential, for_log)
                 .await?;
             return Ok(Caller::Task(access));
         };

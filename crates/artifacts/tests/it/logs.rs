@@ -294,3 +294,28 @@ proptest! {
         });
     }
 }
+
+#[tokio::test]
+async fn merged_segment_replaces_only_those_that_it_contains() {
+    let fixture = fixture();
+    let (logs, out) = (LogStore::new(&fixture.store), key("train", "stdout"));
+    for (offset, text) in [(0, "a"), (1, "b"), (2, "c"), (3, "de"), (5, "f")] {
+        append(&logs, &out, offset, text).await;
+    }
+    logs.merge(&out, 1, "bcd".into()).await.unwrap();
+    assert_eq!(logs.list(&out.run).await.unwrap()[0].segments, 4);
+    assert_eq!(read(&logs, &out, 0, 100).await, ("abcdef".into(), 6));
+}
+
+#[tokio::test]
+async fn gap_becomes_a_line_with_its_size() {
+    let fixture = fixture();
+    let (logs, out) = (LogStore::new(&fixture.store), key("train", "stdout"));
+    for (offset, text) in [(0, "one"), (10, "two"), (15, "three")] {
+        append(&logs, &out, offset, text).await;
+    }
+    let note =
+        |count| format!("\nmeson: {count} bytes are missing here: they did not reach the store\n");
+    let text = logs.read(&out, 1, 100).await.unwrap().with_notes(1);
+    assert_eq!(text, format!("ne{}two{}three", note(7), note(2)));
+}

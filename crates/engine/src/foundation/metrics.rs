@@ -46,6 +46,7 @@ pub struct Metrics {
     pub runs_stuck: Gauge<i64, AtomicI64>,
     pub runs_deleted: Counter,
     pub blobs_deleted: Counter,
+    pub store_up: Gauge<i64, AtomicI64>,
     pub notifications_sent: Counter,
     pub notifications_given_up: Counter,
     pub spans_sent: Counter,
@@ -79,6 +80,7 @@ impl Metrics {
             runs_stuck: Gauge::default(),
             runs_deleted: Counter::default(),
             blobs_deleted: Counter::default(),
+            store_up: Gauge::default(),
             notifications_sent: Counter::default(),
             notifications_given_up: Counter::default(),
             spans_sent: Counter::default(),
@@ -160,6 +162,11 @@ impl Metrics {
             "blobs_deleted",
             "Blobs deleted because no run or artifact refers to them",
             m.blobs_deleted.clone(),
+        );
+        registry.register(
+            "store_up",
+            "0 if the last check of the store of artifacts and logs has failed, otherwise 1",
+            m.store_up.clone(),
         );
         registry.register(
             "notifications_sent",

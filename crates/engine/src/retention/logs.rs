@@ -1,7 +1,7 @@
 //! Merges the log of an ended attempt.
 //!
-//! Executors send new output every 300 ms, and each part is an object in the store. A step that
-//! writes output for a day leaves 288,000 objects.
+//! Executors send new output every 300 ms, and each part is an object in the store. They merge most
+//! parts themselves, but not the last ones.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use tokio::sync::Mutex;
 use crate::runs::Node;
 use crate::runs::cleanup::EndedAttempts;
 
-/// Executors send the last lines up to ten seconds after the end of an attempt.
+/// Executors can send the last lines after the end of an attempt. Lines that come even later stay in parts.
 const LATE_OUTPUT: Duration = Duration::from_secs(15);
 
 pub(super) async fn run(node: Node, blobs: BlobStore, ended: Arc<Mutex<EndedAttempts>>) {

@@ -25,8 +25,10 @@ use super::step::{Join, StepActor};
 use crate::foundation::error::EngineError;
 use crate::machine::{Reader, require};
 
-/// After the end of an attempt, its executor may send logs for this time.
-const LATE_LOGS: Duration = Duration::from_secs(60);
+/// After the end of an attempt, its token is valid for this time.
+const LATE_REQUESTS: Duration = Duration::from_secs(60);
+/// Its executor may send logs for this time, so that they survive an outage of the store.
+const LATE_LOGS: Duration = Duration::from_secs(2 * 3600);
 /// Events read at a time.
 const EVENTS: usize = 1_000;
 
@@ -58,11 +60,13 @@ pub struct AttemptAccess {
     pub owner: Owner,
 }
 
-/// Reads the access rights of an attempt. The reply is `None` if the attempt ended more than a
-/// minute ago.
+/// Reads the access rights of an attempt. The reply is `None` if the attempt ended too long ago.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct ReadAccess {
     pub(crate) task: TaskId,
+    /// The request only appends to the log.
+    #[serde(default)]
+    pub(crate) for_log: bool,
 }
 
 impl ShardCall for ReadAccess {
@@ -76,11 +80,16 @@ impl ShardCall for ReadAccess {
             return Ok(None);
         };
         let now = leader.node.now();
-        let recent = |at: Option<Timestamp>| {
-            at.is_none_or(|at| now.since(at).0 < LATE_LOGS.as_millis() as u64)
+        let late = if self.for_log {
+            LATE_LOGS
+        } else {
+            LATE_REQUESTS
         };
+        let recent = |at: Option<Timestamp>| at.is_none_or(|at| now.since(at).to_std() < late);
         let is_live = if record.attempt == task.attempt {
             recent(record.ended_at)
+        } else if self.for_log {
+            task.attempt < record.attempt && recent(record.started_at) && recent(record.ended_at)
         } else {
             // The next attempt may start before the last logs of this one arrive.
             let next = task.attempt.0.saturating_add(1);

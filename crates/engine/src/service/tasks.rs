@@ -15,7 +15,29 @@ impl Engine {
     /// # Errors
     /// The run's shard is unavailable.
     pub async fn attempt(&self, task: &TaskId) -> Result<Option<AttemptAccess>, EngineError> {
-        let call = ReadAccess { task: task.clone() };
+        self.access(task, false).await
+    }
+
+    /// Does the same for a request that appends to a log, which is allowed for two hours after the end.
+    ///
+    /// # Errors
+    /// The run's shard is unavailable.
+    pub async fn attempt_for_log(
+        &self,
+        task: &TaskId,
+    ) -> Result<Option<AttemptAccess>, EngineError> {
+        self.access(task, true).await
+    }
+
+    async fn access(
+        &self,
+        task: &TaskId,
+        for_log: bool,
+    ) -> Result<Option<AttemptAccess>, EngineError> {
+        let call = ReadAccess {
+            task: task.clone(),
+            for_log,
+        };
         self.node.call(&ShardKey::run(&task.run), call).await
     }
 

@@ -17,6 +17,8 @@ use crate::masking::Masker;
 const BUFFER_BYTES: usize = 64 << 10;
 /// The end of the stream that is kept in memory for the message of a failure.
 const TAIL_BYTES: usize = 4 << 10;
+/// A file grows up to this size if its rotation would delete bytes that are not uploaded.
+const BACKLOG_BYTES: u64 = 1 << 30;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stream {
@@ -46,11 +48,13 @@ struct State {
     len: u64,
     /// The offset of the first byte that is still on disk. It is in the previous file, if there is one.
     oldest: u64,
+    /// The offset of the first byte that the upload still needs.
+    needed: u64,
     tail: VecDeque<u8>,
     /// Hides the secrets of the step.
     masker: Masker,
-    /// A write error was logged. Further ones are not.
-    error_logged: bool,
+    /// The number of bytes that could not be written since the last note about them.
+    dropped: usize,
     /// The output of this process that gets a copy.
     copy: Option<Stream>,
 }
@@ -96,9 +100,10 @@ impl Log {
             base: 0,
             len: 0,
             oldest: 0,
+            needed: u64::MAX,
             tail,
             masker: Masker::default(),
-            error_logged: false,
+            dropped: 0,
             copy: None,
         };
         let (length, _) = watch::channel(LogLength::default());
@@ -124,7 +129,12 @@ impl Log {
         self.state().copy = Some(stream);
     }
 
-    /// Appends bytes. If they cannot be written, they are dropped: a full disk must not fail the step.
+    /// Delays the rotation while it would delete bytes from `offset` on.
+    pub fn keep_from(&self, offset: u64) {
+        self.state().needed = offset;
+    }
+
+    /// Appends bytes. If they cannot be written, a note replaces them later: a full disk must not fail the step.
     pub fn append(&self, bytes: &[u8]) {
         let mut state = self.state();
         let bytes = state.masker.push(bytes);
@@ -145,11 +155,21 @@ impl Log {
             Some(Stream::Stderr) => io::stderr().write_all(bytes),
             None => Ok(()),
         };
+        if state.dropped > 0 {
+            let count = state.dropped;
+            let note = format!(
+                "\nmeson: {count} bytes are missing here: the agent could not write them\n"
+            );
+            if self.write(&mut state, note.as_bytes()).is_ok() {
+                state.dropped = 0;
+            }
+        }
         for piece in bytes.chunks(BUFFER_BYTES) {
-            if let Err(error) = self.write(&mut state, piece)
-                && !std::mem::replace(&mut state.error_logged, true)
-            {
+            if state.dropped > 0 {
+                state.dropped += piece.len();
+            } else if let Err(error) = self.write(&mut state, piece) {
                 tracing::error!(path = %self.0.path.display(), %error, "cannot write the log of a step");
+                state.dropped = piece.len();
             }
         }
         let len = state.base + state.len;
@@ -159,7 +179,11 @@ impl Log {
 
     fn write(&self, state: &mut State, bytes: &[u8]) -> io::Result<()> {
         let count = bytes.len() as u64;
-        if state.len > 0 && state.len + count > self.0.limit {
+        let limit = match state.needed < state.base {
+            true => self.0.limit.max(BACKLOG_BYTES),
+            false => self.0.limit,
+        };
+        if state.len > 0 && state.len + count > limit {
             let mut rotated = self.0.path.clone().into_os_string();
             rotated.push(".1");
             std::fs::rename(&self.0.path, rotated)?;
@@ -270,6 +294,32 @@ mod tests {
         assert!(log.read(225, 10).unwrap().bytes.is_empty());
         assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 2);
         assert_eq!(log.watch().borrow().bytes, 225);
+    }
+
+    #[test]
+    fn rotation_waits_for_the_upload() {
+        let folder = tempfile::tempdir().unwrap();
+        let log = Log::create(folder.path().join("stdout"), 100).unwrap();
+        log.keep_from(0);
+        (0..10).for_each(|_| log.append(&[b'x'; 100]));
+        assert_eq!(log.read(0, 1000).unwrap().offset, 0);
+        log.keep_from(1000);
+        log.append(b"x");
+        assert_eq!(log.read(0, 1000).unwrap().offset, 100);
+    }
+
+    #[test]
+    fn bytes_that_cannot_be_written_leave_a_note() {
+        let folder = tempfile::tempdir().unwrap();
+        let log = Log::create(folder.path().join("stdout"), 100).unwrap();
+        log.append(&[b'x'; 100]);
+        // The rotation fails.
+        std::fs::create_dir(folder.path().join("stdout.1")).unwrap();
+        log.append(b"lost");
+        std::fs::remove_dir(folder.path().join("stdout.1")).unwrap();
+        log.close();
+        let rest = log.read(100, 1000).unwrap().bytes;
+        assert!(rest.starts_with(b"\nmeson: 4 bytes are missing here"));
     }
 
     #[test]

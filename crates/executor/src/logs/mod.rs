@@ -1,13 +1,96 @@
 //! The output of steps: stdout and stderr.
 //!
 //! [`capture`] copies the output to files in the sandbox. [`upload`] follows these files and sends new bytes to a
-//! coordinator. So a step never waits for a coordinator. If a file is rotated twice while
-//! all coordinators are unreachable, the oldest bytes are lost, and the executor logs this.
+//! coordinator. So a step never waits for a coordinator. The files keep at least 1 GiB that is not uploaded. If older
+//! bytes are deleted, readers of the log see the size of the gap.
 
+use std::path::Path;
 use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::timeout;
+use tokio_util::task::TaskTracker;
+
+use self::capture::{Log, Stream};
+use self::upload::Upload;
+use crate::coordinators::Coordinators;
+use crate::settings::Settings;
 
 pub mod capture;
 pub mod upload;
 
-/// After the end of a stream, its last bytes must be uploaded within this time.
+/// An executor that must exit waits this long for its uploads.
 pub const FINISH_WITHIN: Duration = Duration::from_secs(10);
+/// After the end of a stream, an upload is repeated for this time. Coordinators accept it for two hours.
+pub const RETRY_FOR: Duration = Duration::from_secs(90 * 60);
+/// The result of a task waits this long for one request with its log.
+const STALLED_AFTER: Duration = Duration::from_secs(3);
+/// The end of a killed task waits this long for all of them, because its agent may be shutting down.
+const KILLED_WAITS: Duration = Duration::from_millis(250);
+
+/// The output streams of a task, and their uploads.
+pub(crate) struct Logs {
+    pub(crate) stdout: Log,
+    pub(crate) stderr: Log,
+    /// See [`Upload::is_working`]. Closed at the end of the upload.
+    uploads: Vec<watch::Receiver<bool>>,
+}
+
+impl Logs {
+    /// Creates the files in the empty `folder`, and starts the uploads in `tracker`.
+    pub(crate) fn create(
+        folder: &Path,
+        settings: &Settings,
+        coordinators: &Coordinators,
+        tracker: &TaskTracker,
+    ) -> std::io::Result<Self> {
+        let mut uploads = Vec::new();
+        let mut create = |stream: Stream| {
+            let log = Log::create(folder.join(stream.name()), settings.log_file_bytes)?;
+            // `kubectl logs` shows the output of the container.
+            if settings.in_pod {
+                log.print(stream);
+            }
+            if coordinators.count() > 0 {
+                let (is_working, receiver) = watch::channel(true);
+                uploads.push(receiver);
+                log.keep_from(0);
+                let task = coordinators.task().to_owned();
+                let upload = Upload {
+                    log: log.clone(),
+                    stream,
+                    coordinators: coordinators.clone(),
+                    is_working,
+                };
+                tracker.spawn(async move {
+                    if let Err(error) = upload.run().await {
+                        let stream = stream.name();
+                        tracing::warn!(task, stream, error, "a log is incomplete");
+                    }
+                });
+            }
+            Ok::<_, std::io::Error>(log)
+        };
+        Ok(Self {
+            stdout: create(Stream::Stdout)?,
+            stderr: create(Stream::Stderr)?,
+            uploads,
+        })
+    }
+
+    /// Ends the streams, and waits while their uploads make progress. So the log of an ended step is complete, but an
+    /// outage does not delay its run. The end of a killed task waits only for a moment.
+    pub(crate) async fn close(self, is_killed: bool) {
+        self.stdout.close();
+        self.stderr.close();
+        let all =
+            futures::future::join_all(self.uploads.into_iter().map(|mut upload| async move {
+                while *upload.borrow_and_update()
+                    && matches!(timeout(STALLED_AFTER, upload.changed()).await, Ok(Ok(())))
+                {
+                }
+            }));
+        let limit = if is_killed { KILLED_WAITS } else { RETRY_FOR };
+        let _ = timeout(limit, all).await;
+    }
+}

@@ -23,7 +23,6 @@ use meson_core::run::LaunchKind;
 use meson_core::units::Duration as CoreDuration;
 use meson_protocol::task::{TaskPayload, TaskResult, Usage};
 use serde_json::Value;
-use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
@@ -33,8 +32,7 @@ use crate::environment;
 use crate::failure::{MAYBE_OUT_OF_MEMORY, TaskFailure, from_exit};
 use crate::gang;
 use crate::layout::Layout;
-use crate::logs::capture::{Log, Stream};
-use crate::logs::upload::upload;
+use crate::logs::Logs;
 use crate::machine::Outcome;
 use crate::process::children::ChildProcesses;
 use crate::process::memory::MemoryLimiter;
@@ -47,9 +45,6 @@ use crate::settings::Settings;
 use crate::storage::Storage;
 
 pub use retention::Retention;
-
-/// The result of a task waits for its last log lines for this time. Usually they need one millisecond.
-const LOGS_BEFORE_RESULT: Duration = Duration::from_millis(250);
 
 /// The state that all workers share.
 #[derive(Debug)]
@@ -77,55 +72,6 @@ impl Context {
         if timeout(limit, self.log_uploads.wait()).await.is_err() {
             tracing::warn!("exiting before all logs are uploaded; the sandbox contains them");
         }
-    }
-}
-
-/// The output streams of a task, and their uploads.
-struct Logs {
-    stdout: Log,
-    stderr: Log,
-    uploads: Vec<JoinHandle<()>>,
-}
-
-impl Logs {
-    fn create(
-        context: &Context,
-        folder: &Path,
-        coordinators: &Coordinators,
-    ) -> std::io::Result<Self> {
-        prepare::empty_folder(folder)?;
-        let mut uploads = Vec::new();
-        let mut create = |stream: Stream| {
-            let log = Log::create(folder.join(stream.name()), context.settings.log_file_bytes)?;
-            // `kubectl logs` shows the output of the container.
-            if context.settings.in_pod {
-                log.print(stream);
-            }
-            if coordinators.count() > 0 {
-                let (copy, coordinators) = (log.clone(), coordinators.clone());
-                uploads.push(context.log_uploads.spawn(async move {
-                    let task = coordinators.task().to_owned();
-                    if let Err(error) = upload(copy, stream, coordinators).await {
-                        let stream = stream.name();
-                        tracing::warn!(task, stream, error, "a log is incomplete");
-                    }
-                }));
-            }
-            Ok::<_, std::io::Error>(log)
-        };
-        Ok(Self {
-            stdout: create(Stream::Stdout)?,
-            stderr: create(Stream::Stderr)?,
-            uploads,
-        })
-    }
-
-    /// Ends the streams, and waits a moment for the uploads.
-    async fn close(self) {
-        self.stdout.close();
-        self.stderr.close();
-        let all = futures::future::join_all(self.uploads);
-        let _ = timeout(LOGS_BEFORE_RESULT, all).await;
     }
 }
 
@@ -178,7 +124,7 @@ pub async fn run(
                 let reason = failure.message.lines().next().unwrap_or_default();
                 logs.stderr.note(reason);
             }
-            logs.close().await;
+            logs.close(matches!(outcome, Outcome::Killed(_))).await;
             outcome
         }
     };
@@ -198,7 +144,15 @@ fn open(
 ) -> Result<(Coordinators, Logs), TaskFailure> {
     let coordinators = Coordinators::of(&context.http, payload, task)?;
     let logs = prepare::create_folders(layout)
-        .and_then(|()| Logs::create(context, logs_folder, &coordinators))
+        .and_then(|()| prepare::empty_folder(logs_folder))
+        .and_then(|()| {
+            Logs::create(
+                logs_folder,
+                &context.settings,
+                &coordinators,
+                &context.log_uploads,
+            )
+        })
         .map_err(|error| {
             TaskFailure::infrastructure(format!(
                 "cannot create the task folder {}: {error}; check the disk of the agent",
@@ -235,6 +189,7 @@ struct Attempt<'a> {
 
 impl Attempt<'_> {
     async fn run(&self, stop: &mut StopSignal) -> Outcome {
+        let _transfers = self.report_transfers();
         let preparation = async {
             let (payload, coordinators) = (self.payload, self.coordinators);
             let (artifacts, packages) =
@@ -387,6 +342,19 @@ impl Attempt<'_> {
         let (payload, log) = (self.payload, &self.logs.stderr);
         let layout = self.layout.of_step(&payload.spec);
         collect::outputs(self.coordinators, payload, secrets, &layout, log).await
+    }
+
+    /// Reports long downloads and uploads until the handle is dropped.
+    fn report_transfers(&self) -> AbortOnDropHandle<()> {
+        let (meter, events) = (self.coordinators.meter().clone(), self.events.clone());
+        AbortOnDropHandle::new(tokio::spawn(async move {
+            loop {
+                sleep(READ_EVERY).await;
+                if let Some(progress) = meter.report() {
+                    events.transfer_progress(progress);
+                }
+            }
+        }))
     }
 
     /// Reports the progress of the step until the handle is dropped. The last line may be missing, because the result

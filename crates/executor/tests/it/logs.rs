@@ -67,18 +67,29 @@ async fn a_long_log_is_rotated_and_uploaded_completely() {
 }
 
 #[tokio::test]
-async fn a_step_does_not_wait_for_unreachable_coordinators() {
-    let agent = Agent::start().await;
-    let mut payload = shell("r-1.a.1", "seq 1 200000");
-    // No server listens on this port.
-    payload.coordinators = vec!["http://127.0.0.1:9".to_owned()];
+async fn a_log_waits_for_the_end_of_an_outage_but_its_step_does_not() {
+    let agent = Agent::with(&[("MESON_EXECUTOR_LOG_BYTES", "100000")]).await;
+    let coordinator = Coordinator::start().await;
+    coordinator.state.lock().unwrap().error = Some(503);
+    let mut payload = shell("r-1.a.1", "seq 0 199999");
+    payload.coordinators = vec![coordinator.server.url()];
     agent.succeed(&payload).await;
-    let given_up = || agent.log().contains("a log is incomplete");
-    assert!(!given_up(), "the step waited for its log");
-    eventually("the warning in the log of the executor", || {
-        given_up().then_some(())
+    coordinator.state.lock().unwrap().error = None;
+    let expected: String = (0..200_000).map(|n| format!("{n}\n")).collect();
+    eventually("the whole log", || {
+        (coordinator.log("r-1.a.1", "stdout") == expected).then_some(())
     })
     .await;
+}
+
+#[tokio::test]
+async fn a_fast_log_is_complete_when_its_step_ends() {
+    let agent = Agent::start().await;
+    let coordinator = Coordinator::start().await;
+    let mut payload = shell("r-1.a.1", "yes | head -c 40000000");
+    payload.coordinators = vec![coordinator.server.url()];
+    agent.succeed(&payload).await;
+    assert!(coordinator.log("r-1.a.1", "stdout") == "y\n".repeat(20_000_000));
 }
 
 #[tokio::test]

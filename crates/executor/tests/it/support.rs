@@ -151,7 +151,12 @@ fn handler(state: Arc<Mutex<CoordinatorState>>) -> Handler {
                 Response::Full(204, Vec::new())
             }
             ("POST", ["v1", "tasks", task, "logs", stream]) => {
-                let offset: usize = query.strip_prefix("offset=").unwrap().parse().unwrap();
+                let offset: usize = query["offset=".len()..]
+                    .split('&')
+                    .next()
+                    .unwrap()
+                    .parse()
+                    .unwrap();
                 state.longest = state.longest.max(request.body.len());
                 let log = state.logs.entry(format!("{task}/{stream}")).or_default();
                 log.resize(log.len().max(offset + request.body.len()), b'?');

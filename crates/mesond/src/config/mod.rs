@@ -24,6 +24,7 @@ mod runs;
 mod sign_on;
 mod slurm;
 mod snapshots;
+mod syntax;
 #[cfg(test)]
 mod tests;
 mod traces;
@@ -157,21 +158,6 @@ fn local() -> String {
     "local".to_owned()
 }
 
-/// Replaces names of Rust types in a parser error by descriptions.
-fn explain(reason: &str) -> String {
-    let mut text = reason.to_owned();
-    for (name, words) in [
-        ("u64", "an integer from 0 on"),
-        ("u32", "an integer from 0 to 4294967295"),
-        ("u16", "an integer from 0 to 65535"),
-        ("usize", "an integer from 0 on"),
-        ("f64", "a number"),
-    ] {
-        text = text.replace(&format!("expected {name}"), &format!("expected {words}"));
-    }
-    text
-}
-
 /// Sets a value that is missing in the file.
 fn set_if_empty(text: &mut String, other: impl FnOnce() -> String) {
     if text.is_empty() {
@@ -189,12 +175,13 @@ impl Config {
         })?;
         let invalid = |reason: String| ConfigError::Parse {
             path: path.to_owned(),
-            reason: explain(&reason),
+            reason,
         };
         for OldKey { line, old, new } in renamed::find(&text).map_err(invalid)? {
             tracing::warn!(file = %path.display(), line, old, new, "configuration key has a new name");
         }
-        let mut config: Self = toml::from_str(&text).map_err(|error| invalid(error.to_string()))?;
+        let mut config: Self =
+            toml::from_str(&text).map_err(|error| invalid(syntax::describe(&text, &error)))?;
         let folder = path.parent().unwrap_or(Path::new("."));
         if let Some(node) = node {
             config.node.id = node;
@@ -219,6 +206,9 @@ impl Config {
         };
         self.node.data = resolve(&self.node.data);
         self.node.secret = self.node.secret.as_deref().map(resolve);
+        if let Some(file) = self.store.options.get_mut("ca_file") {
+            *file = resolve(Path::new(file)).display().to_string();
+        }
         self.http.resolve_paths(resolve);
         for pool in &mut self.pools {
             match pool {

@@ -19,7 +19,7 @@ pub(super) struct Store {
     /// `file:///path` for a folder that all coordinators share, or `s3://bucket/prefix`.
     url: String,
     /// Options for S3: `endpoint`, `region`, `access_key_id`, `secret_access_key`, `session_token`,
-    /// `allow_http`, `virtual_hosted_style_request`, `timeout`. Default: from the environment variables
+    /// `allow_http`, `virtual_hosted_style_request`, `timeout`, `ca_file`, `server_side_encryption`, `sse_kms_key_id`. Default: from the environment variables
     /// `AWS_*`, then from the role of the instance.
     #[serde(default)]
     options: BTreeMap<String, String>,

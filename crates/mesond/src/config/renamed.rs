@@ -21,7 +21,7 @@ pub(super) struct OldKey {
 
 /// Returns the old keys of a file, in the order of their lines. A table with both names of a key is an error.
 pub(super) fn find(text: &str) -> Result<Vec<OldKey>, String> {
-    let file = DeTable::parse(text).map_err(|error| error.to_string())?;
+    let file = DeTable::parse(text).map_err(|error| super::syntax::describe(text, &error))?;
     let mut found = Vec::new();
     search(text, "", file.get_ref(), &mut found)?;
     found.sort_by_key(|key| key.line);

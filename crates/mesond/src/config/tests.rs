@@ -295,3 +295,24 @@ fn all_members_can_share_one_file() {
     let error = Config::read(&path, Some(3)).unwrap_err().to_string();
     assert!(error.contains("not among them"), "{error}");
 }
+
+#[test]
+fn error_near_a_secret_has_its_place_but_not_the_secret() {
+    let with =
+        |options: &str| read(&GOOD.replace("[store]", &format!("[store]\noptions = {options}")));
+    for options in [
+        r#"{ secret_access_key = "hunter2", timeout = [1] }"#,
+        r#"{ secret_access_key = "hunter2 }"#,
+        r#"{ secret_access_key = hunter2 }"#,
+        r#"{ secret_access_key = "hunter2", secret_access_key = "hunter2" }"#,
+        r#""secret_access_key=hunter2""#,
+    ] {
+        let error = with(options).unwrap_err().to_string();
+        assert!(
+            error.contains("line ") && !error.contains("hunter2"),
+            "{error}"
+        );
+    }
+    let options = with("{ allow_http = true }").unwrap().store.options;
+    assert_eq!(options["allow_http"], "true");
+}

@@ -188,6 +188,7 @@ impl StepActor {
             bundle,
             coordinators: options.coordinators.clone(),
             authority: options.authority.borrow().clone(),
+            store_authority: options.blobs.as_ref().and_then(|it| it.authority()),
             token: node.secret().token(task).into(),
             grants: artifacts
                 .map(|artifact| {
