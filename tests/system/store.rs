@@ -173,3 +173,23 @@ workflow(name = "cached", flow = make >> command(run = "grep 7 ${{ make.seven }}
     dev.restart();
     assert!(!downloads(&dev));
 }
+
+#[test]
+fn parts_of_a_running_log_are_merged() {
+    let dev = Dev::start(&[]);
+    let flow = r#"workflow(name = "slow", flow = command(run = "for n in $(seq 9999); do echo $n; sleep 0.1; done", name = "talk"))"#;
+    let id = dev.submit(&dev.workflow("slow", &[("slow.star", flow)]), &[]);
+    let folder = dev
+        .data()
+        .join(format!("store/logs/{id}/talk/=/000001/stdout"));
+    let parts = || std::fs::read_dir(&folder).map_or(0, Iterator::count);
+    let mut most = 0;
+    wait_for("fewer parts", DEADLINE, || {
+        most = most.max(parts());
+        (parts() + 10 < most).then_some(())
+    });
+    let log = text(&dev.mesonctl(&["logs", &id]));
+    let numbers: Vec<usize> = log.lines().map(|line| line.parse().expect(line)).collect();
+    assert!(numbers.len() > 30, "{log}");
+    assert_eq!(numbers, Vec::from_iter(1..=numbers.len()));
+}

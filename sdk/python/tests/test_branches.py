@@ -1,8 +1,10 @@
 """Variables that the blocks of a workflow assign have the values that Python would give them, or are refused."""
 
+from types import SimpleNamespace
+
 import pytest
 
-from meson import MesonError, for_each, otherwise, repeat, step, when, workflow
+from meson import MesonError, for_each, otherwise, parallel, repeat, step, when, workflow
 
 
 @pytest.fixture(autouse=True)
@@ -62,6 +64,43 @@ def test_branches_in_loops_keep_the_earlier_value():
     assert loops.submit().result == loops.local().result == ["second", ["low", "high"], [1, None]]
 
 
+def test_results_can_be_compared_in_a_parallel_branch():
+    @workflow
+    def compared(threshold: float = 0.5):
+        score, settings = same(0.4), SimpleNamespace(rate=1)
+        with parallel():
+            with when((score > threshold) | (score == threshold)):
+                label, settings.rate = same("good"), 2
+            with otherwise():
+                label = same("bad")
+            other = same(1)
+        return [label, other, settings.rate]
+
+    assert compared.submit().result == compared.local().result == ["bad", 1, 1]
+    assert compared.submit(threshold=0.1).result == compared.local(threshold=0.1).result == ["good", 1, 2]
+
+
+def early_return(size: int = 1):
+    with when(size > 5):
+        return same("large")
+    return same("small")
+
+
+def value_of_the_round_before():
+    value = same(1)
+    with repeat() as loop:
+        old, value = value, add(value, value)
+        loop.until(value > 4)
+    return old
+
+
+def fibonacci():
+    a = b = 1
+    with repeat() as loop:
+        a, b = b, add(a, b)
+        loop.until(b > 4)
+
+
 def step_in_a_variable(size: int = 1):
     function = same
     with when(size > 5):
@@ -84,6 +123,9 @@ def default_for_none(limit=None):
 @pytest.mark.parametrize(
     ("function", "remedy"),
     [
+        (early_return, "use it after both"),
+        (value_of_the_round_before, "depends on the round"),
+        (fibonacci, "cannot carry `a`"),
         (step_in_a_variable, "depends on the branch"),
         (rate_that_python_changes, "compute it in a step"),
         (default_for_none, r"when\(limit == None\)"),
@@ -104,3 +146,15 @@ def test_sum_in_for_each_gives_a_warning():
 
     with pytest.warns(UserWarning, match="`total` becomes a list"):
         summed.local()
+
+
+def test_item_that_a_skipped_branch_appends_gives_a_warning():
+    @workflow
+    def appended(is_fast: bool = False):
+        options = []
+        with when(is_fast):
+            options.append("--fast")
+        same(options)
+
+    with pytest.warns(UserWarning, match="also if the branch is skipped"):
+        appended.local()

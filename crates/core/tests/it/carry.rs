@@ -30,7 +30,7 @@ fn state(world: &World, place: &str) -> String {
 }
 
 #[test]
-fn each_round_gets_the_value_of_the_one_before_also_after_a_retry() {
+fn round_gets_the_value_of_the_one_before_also_after_a_retry() {
     let definition = carrying("advance.out");
     assert_eq!(definition.needs(), ClusterVersion::V3);
     let mut world = World::begin(definition);

@@ -90,7 +90,7 @@ fn cancellation_does_not_kill_a_cleanup_step() {
 }
 
 #[test]
-fn inner_cleanups_of_started_iterations_run_before_the_outer_one() {
+fn cleanups_of_started_iterations_run_before_the_outer_one() {
     let body = seq([step("work"), step("inner").cleanup()]);
     let flow = seq([
         each("x", numbers(5), body).at_most(2),

@@ -364,6 +364,28 @@ async fn bundle_is_stored_in_pieces_and_read_completely() {
 }
 
 #[actix::test]
+async fn ended_attempt_may_append_to_its_log_for_two_hours() {
+    use std::sync::atomic::{AtomicU64, Ordering};
+
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = Cluster::new(Duration::ZERO, |_, _| Fate::Succeed([].into()));
+    let minutes = Arc::new(AtomicU64::new(1));
+    let clock = Arc::clone(&minutes);
+    let now = move || meson_core::units::Timestamp(clock.load(Ordering::SeqCst) * 60_000);
+    let world = World::open_with(dir.path(), &cluster, 2, |it| it.clock = Arc::new(now)).await;
+    let run = world.submit("w-1", &workflow("w", task("a"))).await;
+    world.ended(&run).await;
+    let (engine, task) = (&world.engine, "w-1.a.1".parse().unwrap());
+    for (minute, may_append) in [(100, true), (122, false)] {
+        minutes.store(minute, Ordering::SeqCst);
+        assert_eq!(engine.attempt(&task).await.unwrap(), None);
+        let access = engine.attempt_for_log(&task).await.unwrap();
+        assert_eq!(access.is_some(), may_append, "{minute}");
+    }
+    world.close().await;
+}
+
+#[actix::test]
 async fn task_token_is_valid_for_its_attempt_only() {
     let dir = tempfile::tempdir().unwrap();
     let seen = Arc::new(std::sync::Mutex::new(None));

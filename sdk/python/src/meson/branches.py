@@ -6,17 +6,17 @@ step that chooses between both values. The flow contains such a step only if som
 
 from __future__ import annotations
 
-import sys
+import warnings
 from types import FrameType
 from typing import Any
 
-from . import MesonError, flow
+from . import MesonError, flow, frames
 from .flow import Block, Call, Repeat, Unclear, When
-from .placeholders import Computed, Placeholder, keys_of, placeholders_in, source_of
+from .placeholders import Computed, Placeholder, has_placeholder, keys_of, placeholders_in, source_of
 from .programs import passing_step
 from .returned import CONDITION, NAME, OTHERWISE
 
-# Values by the name of their variable. The items of a dict have this name and their key.
+# Values by the name of their variable. The fields of a dict or an object have this name and their key.
 Values = dict[tuple[Any, ...], Any]
 
 
@@ -27,6 +27,7 @@ class Branches:
         self._when, self._frame = when, frame
         self._place = (frame.f_code, frame.f_lasti)
         self._then: Values = {}
+        self._lists = {name: (it, len(it)) for name, it in frame.f_locals.items() if type(it) is list}
         # In a loop of Python, a result that only an earlier pass of this block has assigned does not count.
         earlier = flow.recording().assigned.get(self._place, {})
         self._before = {key: value for key, value in self._values().items() if earlier.get(key, self) is not value}
@@ -35,6 +36,7 @@ class Branches:
         self._then = self._values()
         new = {key: it for key, it in self._then.items() if key not in self._before and isinstance(it, Placeholder)}
         flow.recording().assigned[self._place] = new
+        self._warn_about_lists()
         self._choose(self._before)
 
     def start_otherwise(self) -> None:
@@ -43,11 +45,12 @@ class Branches:
         self._assign({key: self._before[key] for key in changed})
 
     def end_otherwise(self) -> None:
+        self._warn_about_lists()
         self._choose(self._values())
 
     def _values(self) -> Values:
         variables = dict(self._frame.f_locals)
-        items = {(name, id(it), key): it[key] for name, it in variables.items() if type(it) is dict for key in it}
+        items = {(name, id(it), key): item for name, it in variables.items() for key, item in frames.fields(it).items()}
         return {**{(name,): value for name, value in variables.items()}, **items}
 
     def _choose(self, otherwise: Values) -> None:
@@ -59,27 +62,33 @@ class Branches:
         if isinstance(condition, bool):
             return then if condition else otherwise
         try:
-            flow.check_known([then, otherwise])
+            own = flow.calls(self._when)
+            for used in placeholders_in([then, otherwise]):
+                # In `parallel()`, the steps of this block would count as another branch.
+                if source_of(used) not in own or not keys_of(used):
+                    flow.check_known(used)
             if _is_data(then) and _is_data(otherwise):
                 inputs = {CONDITION: condition, NAME: then, OTHERWISE: otherwise}
                 self._when.choices.append(passing_step(f"chosen_{name}" if name.isascii() else "chosen", inputs))
                 return Placeholder(self._when.choices[-1])
         except MesonError:
             pass
-        return Placeholder(Unclear(name, f"`{name}`, which depends on the branch,"))
+        return Placeholder(Unclear(name, "the branch", "call the step in each branch, or let a step choose the value"))
 
     def _assign(self, values: Values) -> None:
-        variables = self._frame.f_locals
+        variables = dict(self._frame.f_locals)
         for (name, *item), value in values.items():
-            if not item:
-                variables[name] = value
-            elif id(variables.get(name)) == item[0]:
-                variables[name][item[1]] = value
-        # Older versions have returned a copy of the variables: https://peps.python.org/pep-0667/
-        if values and sys.version_info < (3, 13):
-            import ctypes
+            if item and id(variables.get(name)) == item[0]:
+                frames.fields(variables[name])[item[1]] = value
+        frames.assign(self._frame, {key[0]: value for key, value in values.items() if len(key) == 1})
 
-            ctypes.pythonapi.PyFrame_LocalsToFast(ctypes.py_object(self._frame), ctypes.c_int(0))
+    def _warn_about_lists(self) -> None:
+        """Warns about `options.append("--fast")`. The result of a step is None instead, if its branch is skipped."""
+        for name, (items, length) in self._lists.items():
+            if not all(map(has_placeholder, items[length:])):
+                message = f"`{name}` gets its new items also if the branch is skipped; write {name} = [*{name}, ...]"
+                warnings.warn(message, stacklevel=4)
+        self._lists = {name: (items, len(items)) for name, (items, _) in self._lists.items()}
 
 
 def _differ(a: object, b: object) -> bool:

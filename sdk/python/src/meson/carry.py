@@ -9,11 +9,11 @@ from __future__ import annotations
 
 import dis
 import warnings
-from types import FrameType, SimpleNamespace
+from types import FrameType
 from typing import Any
 
-from . import MesonError, flow
-from .flow import Call, Carried, ForEach, Repeat, When
+from . import MesonError, flow, frames
+from .flow import Call, Carried, ForEach, Repeat, Unclear, When
 from .placeholders import Computed, Placeholder, Text, clock, placeholders_in, source_of, user_line
 
 _REMEDY = "write `state = loop.carry(first)` at the start of the block, and `loop.next(state, following)` at its end"
@@ -42,6 +42,7 @@ class Variables:
                 self._refuse_computed(loop, frame, name, before, after)
             elif reads := self._reads(frame, name) + _kept(loop, name, before):
                 self._carry(loop, name, before, after, reads)
+        self._forget_copies(loop, frame, now)
         for carried in loop.carried:
             if "next" not in carried.arguments:
                 raise MesonError(f"the loop{self._place} carries a value without a next one; {_REMEDY}")
@@ -66,6 +67,21 @@ class Variables:
                     stacklevel=3,
                 )
 
+    def _forget_copies(self, loop: Repeat, frame: FrameType, now: dict[str, Any]) -> None:
+        """Handles `old = state`, which has the value of the first round only."""
+        firsts = [it.given["first"] for it in loop.carried if it.name in self._before]
+        copies: dict[str, object] = {}
+        for name, value in now.items():
+            while isinstance(value, Placeholder) and value._whole is not None and all(value is not it for it in firsts):
+                value = value._whole
+            if any(value is it for it in firsts) and "STORE" in self._actions(frame, name):
+                if self._reads(frame, name):
+                    raise MesonError(
+                        f"cannot carry `{name}` in the loop{self._place}: assign the result of a step to it"
+                    )
+                copies[name] = Placeholder(Unclear(name, "the round", "in the loop, pass it through a step"))
+        frames.assign(frame, copies)
+
     def _refuse_computed(self, loop: Repeat, frame: FrameType, name: str, before: object, after: object) -> None:
         """Refuses `rate = rate / 2`, if a step of the loop has got one of its values."""
         given = [value for user in _users(loop) for value in user.given.values()]
@@ -82,7 +98,11 @@ class Variables:
 
     def _reads(self, frame: FrameType, name: str) -> int:
         """Returns how often the block reads a variable before it assigns it."""
-        reads = 0
+        return [*self._actions(frame, name), "STORE"].index("STORE")
+
+    def _actions(self, frame: FrameType, name: str) -> list[str]:
+        """Returns LOAD or STORE for each use of a variable in the block."""
+        found = []
         for instruction in dis.get_instructions(frame.f_code):
             if self._start < instruction.offset <= frame.f_lasti:
                 names = instruction.argval if isinstance(instruction.argval, tuple) else (instruction.argval,)
@@ -90,11 +110,8 @@ class Variables:
                 words = instruction.opname.split("_")
                 actions = [word for word in words if word in ("LOAD", "STORE")]
                 if {"FAST", "DEREF", "CLOSURE"}.intersection(words) and "CLEAR" not in words:
-                    for action in (action for action, used in zip(actions, names) if used == name):
-                        if action == "STORE":
-                            return reads
-                        reads += 1
-        return reads
+                    found += [action for action, used in zip(actions, names) if used == name]
+        return found
 
     def _carry(self, loop: Repeat, name: str, before: object, after: object, reads: int) -> None:
         carried = Carried(name, before)
@@ -126,9 +143,7 @@ class Variables:
 def _content(value: object) -> dict[Any, Any]:
     if isinstance(value, list):
         return dict(enumerate(value))
-    if isinstance(value, SimpleNamespace) or hasattr(type(value), "__dataclass_fields__"):
-        return dict(getattr(value, "__dict__", {}))
-    return value if isinstance(value, dict) else {}
+    return frames.fields(value)
 
 
 def _kept(loop: Repeat, name: str, value: object) -> int:

@@ -13,7 +13,7 @@ import sys
 from contextvars import ContextVar
 from typing import NamedTuple
 
-from . import MesonError
+from . import MesonError, frames
 from .placeholders import KEYWORDS, Placeholder, Source, Text, keys_of, placeholders_in, source_of, user_line
 from .uploads import Uploads
 
@@ -49,7 +49,11 @@ class LoopVariable(Source):
 
 
 class Unclear(Source):
-    """A variable with another value in each branch, between which no step can choose."""
+    """A variable whose value depends on a branch or a round, and that no step has as its result."""
+
+    def __init__(self, name: str, cause: str, remedy: str) -> None:
+        super().__init__(name, f"`{name}`, which depends on {cause},")
+        self.remedy = remedy
 
 
 class Call(Source):
@@ -186,6 +190,7 @@ class When(Block):
     def __enter__(self) -> None:
         from .branches import Branches
 
+        frames.refuse_jump(sys._getframe(1))
         super().__enter__()
         self.branches = Branches(self, sys._getframe(1))
 
@@ -201,6 +206,7 @@ class Otherwise(Block):
         before = flow[-1].parts[-1] if flow[-1].parts else None
         if not isinstance(before, When) or before.otherwise:
             raise MesonError("otherwise() must follow a `with when(...):` block")
+        frames.refuse_jump(sys._getframe(1))
         before.otherwise = self
         self.then = before.parts
         self._branches = before.branches
@@ -346,7 +352,7 @@ def _check_known(value: object, flow: list[Block]) -> None:
 
 
 def _check_source(source: Source, flow: list[Block]) -> None:
-    problem = "call the step in each branch, or let a step choose the value" if isinstance(source, Unclear) else ""
+    problem = source.remedy if isinstance(source, Unclear) else ""
     if isinstance(source, Carried) and not any(source in block.carried for block in flow if isinstance(block, Repeat)):
         problem = "it only has a value in the block of its loop; use the result of a step there"
     if isinstance(source, LoopVariable) and not any(

@@ -15,8 +15,9 @@ from . import syntax
 from .bundle import Bundle
 from .reach import Reach
 
-# Functions whose arguments are paths, and those that change the state of a library.
+# Functions whose arguments are paths, those that write files, and those that change the state of a library.
 _TAKES_PATH = re.compile(r"Path|open|i?glob|join|joinpath|listdir|scandir|walk|exists|isfile|isdir|load|read_\w+")
+_WRITES = re.compile(r"write\w*|save\w*|dump|mkdir|to_(csv|parquet|pickle|json)")
 _SETTING = re.compile(r"(\w+_)?seed(_\w+)?|set_(config|option|default_\w+)|seterr")
 
 
@@ -42,13 +43,16 @@ def warn_about_files(reaches: list[Reach], bundle: Bundle) -> None:
 
 def _paths(statement: ast.stmt) -> Iterator[tuple[int, str]]:
     """Returns the relative paths in code like `ROOT / "data"` and `glob("data/*.csv")`, with their lines."""
+    calls = [node.func for node in ast.walk(statement) if isinstance(node, ast.Call)]
+    writes = any(_WRITES.fullmatch(it.attr) for it in calls if isinstance(it, ast.Attribute))
     for node in ast.walk(statement):
         parts: list[ast.expr] = []
         if isinstance(node, ast.BinOp) and isinstance(node.op, ast.Div):
             parts = [node.right]
         elif isinstance(node, ast.Call) and _TAKES_PATH.fullmatch("".join(syntax.dotted(node)[-1:])):
             is_written = any(isinstance(it, ast.Constant) and it.value in ("w", "wb") for it in node.args[1:])
-            parts = [] if is_written else node.args
+            # A function that writes probably returns this path.
+            parts = [] if is_written or (writes and syntax.dotted(node)[-1] == "Path") else node.args
         for part in parts:
             if isinstance(part, ast.Constant) and isinstance(part.value, str) and not os.path.isabs(part.value):
                 yield part.lineno, re.sub(r"[^/]*[*?\0].*", "", part.value, flags=re.DOTALL)

@@ -182,7 +182,7 @@ class Placeholder(Unknown):
         self._refuse("calculate with", "calculate in a step")
 
     def _compare(self, other: Any, sign: str, compute: Callable[[Any, Any], object]) -> Any:
-        if hasattr(other, "item") and not isinstance(other, Placeholder) and not getattr(other, "shape", ()):
+        if not isinstance(other, Placeholder) and hasattr(other, "item") and not getattr(other, "shape", ()):
             other = other.item()
         is_number = type(other) in (int, float) and abs(other) < 1 << 63
         if not (is_number or other is None or type(other) in (bool, str, Placeholder)):

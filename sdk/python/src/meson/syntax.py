@@ -225,6 +225,7 @@ def statements(body: list[ast.stmt], package: str, is_script: bool) -> list[Stat
             nodes.append(node)
     imports = [it for node in nodes if isinstance(node, (ast.Import, ast.ImportFrom)) for it in _imports(node)]
     own = {it.binds for it in imports if it.module == "meson"}
+    own |= {"step", "workflow"} if "*" in own else set()
     return [Statement(node, package, own) for node in nodes]
 
 
