@@ -7,7 +7,9 @@ use meson_core::version::ClusterVersion;
 use serde::{Deserialize, Serialize};
 
 use crate::foundation::error::EngineError;
-use crate::machine::{ArtifactEntry, Change, Command, Entry, OwnedArtifact, Reader, version_of};
+use crate::machine::{
+    ArtifactEntry, Change, Command, Entry, OwnedArtifact, Reader, stored_version,
+};
 use crate::runs::{Leader, control};
 
 /// Artifacts per command.
@@ -25,7 +27,8 @@ pub(super) async fn assign(leader: &Leader) -> Result<(), EngineError> {
     let reader = Reader::local(&leader.shard).await?;
     let is_done = reader.entry::<OwnersAreAssigned>("")?.is_some();
     drop(reader);
-    if is_done || version_of(&leader.shard).await? < ClusterVersion::V3 {
+    // A new shard has no version yet, and may get an older one.
+    if is_done || stored_version(&leader.shard).await? < Some(ClusterVersion::V3) {
         return Ok(());
     }
     let mut after = None;
