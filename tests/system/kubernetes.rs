@@ -71,14 +71,14 @@ fn attempt_outlives_coordinator_and_api_server() {
     let Some((cluster, mut dev)) = start() else {
         return;
     };
-    // Each step ends when the test opens its gate.
+    // Each step ends when the test opens its gate. It prints nothing, because a Pod waits until its log is stored.
     let gates = [0, 1].map(|_| {
         let port = TcpListener::bind((cluster.host(), 0)).expect("a port is free");
         port.local_addr().expect("it is bound")
     });
     let wait = |port: u16| {
         format!(
-            "command(run = \"echo 40 waiting >> $MESON_PROGRESS; until nc {} {port} </dev/null; do sleep 0.2; done; echo n=7 >> $MESON_OUTPUT\", outputs = [\"n\"], retries = 0)",
+            "command(run = \"echo 40 waiting >> $MESON_PROGRESS; until nc {} {port} </dev/null 2>/dev/null; do sleep 0.2; done; echo n=7 >> $MESON_OUTPUT\", outputs = [\"n\"], retries = 0)",
             cluster.host()
         )
     };
