@@ -33,6 +33,9 @@ pub(crate) struct AppendQuery {
     /// The body repeats earlier parts, which can be deleted.
     #[serde(default)]
     merge: bool,
+    /// Has no effect.
+    #[expect(dead_code, reason = "release 0.2 has offered it")]
+    limit: Option<usize>,
 }
 
 pub(crate) fn task_id(task: &str) -> Result<TaskId, Refusal> {
