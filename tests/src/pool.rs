@@ -42,10 +42,19 @@ pub struct Pool {
     running: BTreeMap<String, Child>,
 }
 
-/// Returns a TCP port that is not in use.
+/// Returns a TCP port that is not in use, and that this process has not got before. The system may offer a port again
+/// until its server has started.
 pub fn free_port() -> u16 {
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
-    listener.local_addr().expect("an address").port()
+    static GIVEN: std::sync::Mutex<Vec<u16>> = std::sync::Mutex::new(Vec::new());
+    let mut given = GIVEN.lock().expect("no thread has panicked");
+    loop {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+        let port = listener.local_addr().expect("an address").port();
+        if !given.contains(&port) {
+            given.push(port);
+            return port;
+        }
+    }
 }
 
 fn executor() -> PathBuf {
