@@ -54,7 +54,7 @@ class Branches:
         return {**{(name,): value for name, value in variables.items()}, **items}
 
     def _choose(self, otherwise: Values) -> None:
-        differing = [key for key, value in self._then.items() if _differ(value, otherwise.get(key, value))]
+        differing = [key for key, value in self._then.items() if frames.differ(value, otherwise.get(key, value))]
         self._assign({key: self._choice(key[0], self._then[key], otherwise[key]) for key in differing})
 
     def _choice(self, name: str, then: object, otherwise: object) -> object:
@@ -89,10 +89,6 @@ class Branches:
                 message = f"`{name}` gets its new items also if the branch is skipped; write {name} = [*{name}, ...]"
                 warnings.warn(message, stacklevel=4)
         self._lists = {name: (items, len(items)) for name, (items, _) in self._lists.items()}
-
-
-def _differ(a: object, b: object) -> bool:
-    return a is not b and not (type(a) is type(b) and type(a) in (int, float, str) and a == b)
 
 
 def _is_data(value: object, depth: int = 0) -> bool:

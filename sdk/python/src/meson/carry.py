@@ -31,9 +31,7 @@ class Variables:
 
     def carry(self, loop: Repeat) -> None:
         """Adds the carried variables to the loop, at the end of its block."""
-        frame, self._frame = self._frame, None
-        assert frame is not None
-        now = dict(frame.f_locals)
+        frame, now = self._end()
         for name, before in self._before.items():
             after = now.get(name, before)
             if after is before:
@@ -52,11 +50,9 @@ class Variables:
                     "compute it in a step"
                 )
 
-    def warn_about_sums(self, loop: ForEach) -> None:
+    def warn_about_sums(self) -> None:
         """Warns about `total = add(total, item)`. This is no error, because the user may want the list."""
-        frame, self._frame = self._frame, None
-        assert frame is not None
-        now = dict(frame.f_locals)
+        frame, now = self._end()
         for name, before in self._before.items():
             after = now.get(name, before)
             is_result = isinstance(after, Placeholder) and isinstance(source_of(after), Call)
@@ -66,6 +62,12 @@ class Variables:
                     "results, give them another name, and pass it to a step after the loop",
                     stacklevel=3,
                 )
+
+    def _end(self) -> tuple[FrameType, dict[str, Any]]:
+        """Returns the function and its variables at the end of the block, and releases the function."""
+        frame, self._frame = self._frame, None
+        assert frame is not None
+        return frame, dict(frame.f_locals)
 
     def _forget_copies(self, loop: Repeat, frame: FrameType, now: dict[str, Any]) -> None:
         """Handles `old = state`, which has the value of the first round only."""
@@ -85,8 +87,11 @@ class Variables:
     def _refuse_computed(self, loop: Repeat, frame: FrameType, name: str, before: object, after: object) -> None:
         """Refuses `rate = rate / 2`, if a step of the loop has got one of its values."""
         given = [value for user in _users(loop) for value in user.given.values()]
-        is_same = type(before) is type(after) and type(before) in (int, float, str) and before == after
-        if not is_same and self._reads(frame, name) and any(it is before or it is after for it in given):
+        if (
+            frames.differ(before, after)
+            and self._reads(frame, name)
+            and any(it is before or it is after for it in given)
+        ):
             raise MesonError(
                 f"the loop{self._place} would change `{name}` only once, not in each round; compute it in a step, or "
                 "from loop.round"

@@ -168,7 +168,7 @@ class ForEach(Block):
 
     def __exit__(self, *error: object) -> None:
         if error[:1] == (None,):
-            self._variables.warn_about_sums(self)
+            self._variables.warn_about_sums()
         super().__exit__()
 
 

@@ -31,6 +31,11 @@ def fields(value: object) -> dict[Any, Any]:
     return value if isinstance(value, dict) else {}
 
 
+def differ(a: object, b: object) -> bool:
+    """Returns whether a variable has got another value. Equal numbers and texts are the same value."""
+    return a is not b and not (type(a) is type(b) and type(a) in (int, float, str) and a == b)
+
+
 def refuse_jump(frame: FrameType) -> None:
     """Refuses `return`, `break` and `continue` in the `with` at the current line. Python would always take them."""
     for line in _jumps("".join(linecache.getlines(frame.f_code.co_filename))):
