@@ -158,3 +158,16 @@ def test_item_that_a_skipped_branch_appends_gives_a_warning():
 
     with pytest.warns(UserWarning, match="also if the branch is skipped"):
         appended.local()
+
+
+def test_variable_with_any_letters_is_carried():
+    @workflow
+    def loops():
+        größe = 0
+        with repeat() as loop:
+            with when(loop.round == 2):
+                größe = same("second")
+            loop.until(loop.round >= 3)
+        return größe
+
+    assert loops.submit().result == loops.local().result == "second"

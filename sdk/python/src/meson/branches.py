@@ -70,6 +70,7 @@ class Branches:
             if _is_data(then) and _is_data(otherwise):
                 inputs = {CONDITION: condition, NAME: then, OTHERWISE: otherwise}
                 self._when.choices.append(passing_step(f"chosen_{name}" if name.isascii() else "chosen", inputs))
+                self._when.choices[-1].variable = name
                 return Placeholder(self._when.choices[-1])
         except MesonError:
             pass

@@ -154,7 +154,7 @@ def _content(value: object) -> dict[Any, Any]:
 def _kept(loop: Repeat, name: str, value: object) -> int:
     """Returns how many branches leave a variable with this value."""
     choices = [it for part in flow.parts_in(loop) if isinstance(part, When) for it in part.choices]
-    return sum(given is value for it in choices if it.name == f"chosen_{name}" for given in it.given.values())
+    return sum(given is value for it in choices if it.variable == name for given in it.given.values())
 
 
 def _users(loop: Repeat) -> list[Call | Carried]:

@@ -72,6 +72,8 @@ class Call(Source):
         # For `Function`.
         self.options = options or {}
         self.is_program = "kind" in step.fields
+        # The variable of the workflow, if this step chooses its value after a `when`.
+        self.variable = ""
         # Whether the step only passes an input on. See `returned`.
         self.is_passing = False
         # The workflow that the step runs.
