@@ -54,6 +54,9 @@ pub struct Settings {
     /// machine. Set by scenarios and tests.
     #[serde(skip)]
     pub kubernetes: Option<Vec<String>>,
+    /// Store artifacts and logs on an S3 server instead of in a folder. Set by a scenario.
+    #[serde(skip)]
+    pub s3: bool,
     /// Programs of the previous release, with which all coordinators start. `None`: they start with the
     /// current release. Set on the command line.
     #[serde(skip)]
@@ -193,6 +196,7 @@ impl Default for Settings {
             own_clocks: false,
             log: "warn,openraft=error,mesond=info,meson_engine=info".to_owned(),
             kubernetes: None,
+            s3: false,
             previous: None,
         }
     }

@@ -1,6 +1,7 @@
 //! Starts real processes for system tests: a coordinator with its agents, and the command line. Kills and
 //! restarts them. Every wait is for a state, with a deadline.
 
+pub mod azurite;
 pub mod kubernetes;
 pub mod needs;
 pub mod pool;

@@ -116,7 +116,7 @@ impl Pool {
             [[pool]]
             user = {:?}
             masters = {:?}
-            executor = {{ command = {executor:?}, memory = "measure" }}
+            executor = {{ command = {executor:?}, memory = "measure", cache = "" }}
             {SETTINGS}
             {settings}
             "#,
@@ -242,11 +242,23 @@ impl Pool {
 
     /// Restarts the coordinator with these keys in its table `[store]`.
     pub fn restart_coordinator_with_store(&mut self, store: &str) {
+        let folder = format!("url = \"file://{}/store\"", self.path().display());
+        self.restart_coordinator_replacing(&folder, store);
+    }
+
+    /// Restarts the coordinator with a lasting cache for its executors.
+    pub fn restart_coordinator_with_cache(&mut self, folder: &Path, size: &str) {
+        self.restart_coordinator_replacing(
+            "cache = \"\"",
+            &format!("cache = {folder:?}, cache_size = {size:?}"),
+        );
+    }
+
+    fn restart_coordinator_replacing(&mut self, old: &str, new: &str) {
         self.kill("coordinator");
         let file = self.path().join("node.toml");
         let config = std::fs::read_to_string(&file).expect("its configuration");
-        let folder = format!("url = \"file://{}/store\"", self.path().display());
-        std::fs::write(file, config.replace(&folder, store)).expect("a file");
+        std::fs::write(file, config.replace(old, new)).expect("a file");
         self.start_coordinator();
         wait_for("a session", READY, || {
             (self.view()?["connected"] == true).then_some(())

@@ -1,5 +1,6 @@
 //! A real S3 server, SeaweedFS, on free ports of the loopback address and with a folder of its own.
 
+use std::collections::BTreeMap;
 use std::io::Write;
 use std::net::TcpStream;
 use std::path::Path;
@@ -22,15 +23,21 @@ const PARTS: [&str; 4] = ["s3", "master", "volume", "filer"];
 
 /// A server that is killed when this value is dropped. It has the empty bucket `meson`.
 pub struct S3 {
+    command: Command,
     process: Child,
     ports: Vec<u16>,
     folder: tempfile::TempDir,
 }
 
 impl S3 {
+    /// Returns the folder with SeaweedFS, or `None` if it is not installed.
+    pub fn programs() -> Option<std::path::PathBuf> {
+        from_conda("MESON_SEAWEEDFS", "weed")
+    }
+
     /// Starts a server and waits until it accepts requests. Returns `None` if SeaweedFS is not installed.
     pub fn start() -> Option<Self> {
-        let programs = from_conda("MESON_SEAWEEDFS", "weed")?;
+        let programs = Self::programs()?;
         let folder = tempfile::tempdir().expect("a folder");
         let users = json!({"identities": [{
             "name": "test",
@@ -45,7 +52,7 @@ impl S3 {
         weed.args(["server", "-dir=.", "-filer", "-s3", "-s3.config=s3.json"])
             .args(["-ip=127.0.0.1", "-ip.bind=127.0.0.1"])
             .args(["-master.telemetry=false", "-s3.port.iceberg=0"])
-            .args(["-master.volumeSizeLimitMB=256", "-volume.max=100"])
+            .args(["-master.volumeSizeLimitMB=256", "-volume.max=200"])
             .args(["-s3.cert.file=s3.pem", "-s3.key.file=s3.key"])
             .arg(format!("-s3.port.https={}", ports[2 * PARTS.len()]))
             .args(["-filer.localSocket=filer.sock", "-s3.localSocket=s3.sock"]);
@@ -61,6 +68,7 @@ impl S3 {
             .spawn()
             .expect("weed is a program");
         let mut server = Self {
+            command: weed,
             process,
             ports,
             folder,
@@ -98,6 +106,49 @@ impl S3 {
             r#"url = "s3://meson/test"
             options = {{ endpoint = "https://127.0.0.1:{port}", region = "us-east-1", access_key_id = "{ACCESS_KEY}", secret_access_key = "{SECRET_KEY}", ca_file = {authority:?} }}"#
         )
+    }
+
+    /// Returns the variables with which clients of AWS reach this server over HTTPS.
+    pub fn variables(&self) -> BTreeMap<&'static str, String> {
+        BTreeMap::from([
+            (
+                "AWS_ENDPOINT_URL",
+                format!("https://127.0.0.1:{}", self.ports[2 * PARTS.len()]),
+            ),
+            (
+                "AWS_CA_BUNDLE",
+                self.folder.path().join("ca.pem").display().to_string(),
+            ),
+            ("AWS_REGION", "us-east-1".to_owned()),
+            ("AWS_ACCESS_KEY_ID", ACCESS_KEY.to_owned()),
+            ("AWS_SECRET_ACCESS_KEY", SECRET_KEY.to_owned()),
+        ])
+    }
+
+    /// Stores an object in the bucket, without a client of Meson.
+    pub fn put(&self, key: &str, content: &str) {
+        let file = self.folder.path().join("upload");
+        std::fs::write(&file, content).expect("a file");
+        // The filer has the objects of S3 as files, and needs no signature.
+        let url = format!("http://127.0.0.1:{}/buckets/meson/{key}", self.ports[6]);
+        let put = Command::new("curl")
+            .args(["--fail", "--silent", "--noproxy", "*", "--upload-file"])
+            .arg(file)
+            .arg(url)
+            .output();
+        let put = put.expect("curl is installed");
+        assert!(put.status.success(), "{}", text(&put));
+    }
+
+    /// Sends SIGKILL to the server.
+    pub fn kill(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+
+    /// Starts a killed server with its data. It accepts requests some seconds later.
+    pub fn restart(&mut self) {
+        self.process = self.command.spawn().expect("weed is a program");
     }
 
     /// Freezes the server, or lets it continue.
@@ -140,8 +191,7 @@ fn write_certificates(folder: &Path) {
 
 impl Drop for S3 {
     fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
+        self.kill();
         // The server has no option for the place of these sockets.
         for (part, pair) in PARTS.iter().zip(self.ports.chunks(2)) {
             let _ = std::fs::remove_file(format!("/tmp/seaweedfs-{part}-grpc-{}.sock", pair[1]));

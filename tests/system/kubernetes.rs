@@ -1,6 +1,7 @@
 //! A pool on a real Kubernetes cluster.
 
 use std::net::{SocketAddr, TcpListener};
+use std::os::unix::fs::PermissionsExt;
 
 use meson_tests::kubernetes::{Kubernetes, Spark};
 use meson_tests::{DEADLINE, Dev, find_step, text, wait_for};
@@ -229,4 +230,22 @@ with open(os.environ["MESON_OUTPUT"], "a") as outputs:
         "{count:#}"
     );
     leaves_nothing(&cluster);
+}
+
+#[test]
+fn later_pod_finds_its_input_in_the_cache_of_the_node() {
+    let Some(cluster) = Kubernetes::start() else {
+        return;
+    };
+    let cache = tempfile::tempdir().expect("a folder");
+    std::fs::set_permissions(&cache, PermissionsExt::from_mode(0o1777)).expect("our own folder");
+    let executor = format!("executor = {{ cache = {:?},", cache.path());
+    let pool = cluster
+        .pool("default", "default", "admin")
+        .replace("executor = {", &executor);
+    let mut dev = Dev::with_pools_at(&cluster.host(), &pool);
+    assert!(crate::store::downloads(&dev));
+    dev.stop();
+    dev.restart();
+    assert!(!crate::store::downloads(&dev));
 }

@@ -4,6 +4,7 @@ mod bad_input;
 mod bad_start;
 mod bulk;
 mod crash;
+mod data;
 mod documents;
 mod environments;
 mod examples;

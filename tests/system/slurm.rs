@@ -31,7 +31,7 @@ partition = "main"
 spool = "{shared}"
 slurm_conf = "{config}"
 poll_ms = 300
-executor = {{ command = "{executor}" }}
+executor = {{ command = "{executor}", cache = "" }}
 environment = {{ PATH = "{path}" }}
 # The first node has GPUs, and is often the only one.
 keep_gpus = false
@@ -496,4 +496,18 @@ workflow(name = "gang", flow = start >> train >> end)
     let on = |node: &str| lines.iter().filter(|line| line.ends_with(node)).count();
     assert_eq!((on("n1"), on("n2")), (2, 1), "{lines:?}");
     leaves_nothing(&slurm);
+}
+
+#[test]
+fn later_job_finds_its_input_in_the_cache_of_the_node() {
+    let Some(slurm) = Slurm::start(&[("n1", 2, 2000)]) else {
+        return;
+    };
+    let cache = tempfile::tempdir().expect("a folder");
+    let pool = pool(&slurm, "").replace("cache = \"\"", &format!("cache = {:?}", cache.path()));
+    let mut dev = Dev::with_pools(&pool);
+    assert!(crate::store::downloads(&dev));
+    dev.stop();
+    dev.restart();
+    assert!(!crate::store::downloads(&dev));
 }

@@ -8,6 +8,7 @@ use meson_artifacts::Digest;
 use meson_core::expression::ArtifactRef;
 use meson_core::ids::TaskId;
 use meson_protocol::token::ClusterSecret;
+use meson_tests::azurite::Azurite;
 use meson_tests::pool::Pool;
 use meson_tests::s3::S3;
 use meson_tests::{DEADLINE, Dev, find_step, text, wait_for};
@@ -96,7 +97,7 @@ workflow(name = "store", flow = start >> (secret | model) >> use >> end)
 }
 
 /// Starts a run with this flow, and returns its id.
-fn start(pool: &Pool, flow: &str, options: &[&str]) -> String {
+pub(crate) fn start(pool: &Pool, flow: &str, options: &[&str]) -> String {
     let file = pool.path().join("flow.star");
     std::fs::write(&file, flow).expect("a file");
     let started = pool.mesonctl(&[&["run", &file.display().to_string()], options].concat());
@@ -107,13 +108,26 @@ fn start(pool: &Pool, flow: &str, options: &[&str]) -> String {
 #[test]
 fn with_https_everywhere_no_artifact_passes_the_coordinator() {
     let Some(server) = S3::start() else { return };
+    passes_no_coordinator(&server.https_store());
+}
+
+#[test]
+fn with_azure_no_artifact_passes_the_coordinator() {
+    let Some(server) = Azurite::start() else {
+        return;
+    };
+    passes_no_coordinator(&server.store());
+}
+
+fn passes_no_coordinator(store: &str) {
     let mut pool = Pool::start_secure(1);
-    pool.restart_coordinator_with_store(&server.https_store());
+    pool.restart_coordinator_with_store(store);
     let flow = r#"
-make = command(run = "head -c 20000000 /dev/urandom > $MESON_ARTIFACT_BIG", produces = artifact("big", id = "1"))
-read = command(run = "test $(wc -c < ${{ make.big }}) = 20000000")
+make = command(run = "echo made; mkdir $MESON_ARTIFACT_BIG; head -c 20000000 /dev/urandom > $MESON_ARTIFACT_BIG/file", produces = artifact("big", id = "1"))
+read = command(run = "test $(wc -c < ${{ make.big }}/file) = 20000000")
 workflow(name = "direct", flow = make >> read)"#;
-    start(&pool, flow, &["--wait"]);
+    let run = start(&pool, flow, &["--wait"]);
+    assert_eq!(pool.mesonctl(&["logs", &run]).expect("a log"), "made\n");
     let metrics = Command::new("curl")
         .args([
             "--silent",
@@ -130,7 +144,7 @@ workflow(name = "direct", flow = make >> read)"#;
     for line in [
         "meson_store_detours_total 0",
         "meson_store_up 1",
-        r#"inputs/{digest}",method="GET",status="307"} 1"#,
+        r#"inputs/{digest}",method="GET",status="307"} 3"#,
     ] {
         assert!(metrics.contains(line), "{line} in {metrics}");
     }
@@ -155,19 +169,21 @@ fn run_ends_during_an_outage_of_the_store_and_its_log_follows() {
     });
 }
 
-#[test]
-fn cache_of_a_laptop_outlasts_its_executors() {
-    let mut dev = Dev::start(&[]);
+/// Returns whether a run downloads an input that is the same each time, or an earlier one since the coordinator started.
+pub(crate) fn downloads(dev: &Dev) -> bool {
     let flow = r#"
 make = command(run = "echo 7 > $MESON_ARTIFACT_SEVEN", produces = artifact("seven", id = "1"))
 workflow(name = "cached", flow = make >> command(run = "grep 7 ${{ make.seven }}", name = "read"))"#;
     let file = dev.workflow("cached", &[("cached.star", flow)]);
-    let downloads = |dev: &Dev| {
-        let run = dev.ended(&dev.submit(&file, &[]), DEADLINE);
-        assert_eq!(run["state"], "succeeded", "{run:#}");
-        let (_, metrics) = ask(dev, "", "GET", "/metrics", b"");
-        String::from_utf8_lossy(&metrics).contains("inputs/{digest}")
-    };
+    let run = dev.ended(&dev.submit(&file, &[]), DEADLINE);
+    assert_eq!(run["state"], "succeeded", "{run:#}");
+    let (_, metrics) = ask(dev, "", "GET", "/metrics", b"");
+    String::from_utf8_lossy(&metrics).contains("inputs/{digest}")
+}
+
+#[test]
+fn cache_of_a_laptop_outlasts_its_executors() {
+    let mut dev = Dev::start(&[]);
     assert!(downloads(&dev));
     dev.stop();
     dev.restart();
@@ -192,4 +208,71 @@ fn parts_of_a_running_log_are_merged() {
     let numbers: Vec<usize> = log.lines().map(|line| line.parse().expect(line)).collect();
     assert!(numbers.len() > 30, "{log}");
     assert_eq!(numbers, Vec::from_iter(1..=numbers.len()));
+}
+
+#[test]
+fn both_streams_are_printed_in_their_order() {
+    let dev = Dev::start(&["--agents", "1"]);
+    // The first step waits until the executor has each line.
+    let flow = r#"
+slow = command(run = """
+    for n in 1 2 3; do
+        echo o$n; until grep -q o$n ../../../logs/$MESON_TASK/stdout; do sleep 0.01; done
+        echo e$n >&2; until grep -q e$n ../../../logs/$MESON_TASK/stderr; do sleep 0.01; done
+    done""")
+fast = command(run = "for n in $(seq 3000); do echo o$n; echo e$n >&2; done", one_log = True)
+workflow(name = "order", flow = slow >> fast)"#;
+    let id = dev.submit(&dev.workflow("order", &[("order.star", flow)]), &[]);
+    assert_eq!(dev.ended(&id, DEADLINE)["state"], "succeeded");
+    for (step, count) in [("slow", 3), ("fast", 3000)] {
+        let expected: String = (1..=count).map(|n| format!("o{n}\ne{n}\n")).collect();
+        wait_for("the whole log", DEADLINE, || {
+            (text(&dev.mesonctl(&["logs", &id, step])) == expected).then_some(())
+        });
+    }
+    assert_eq!(
+        text(&dev.mesonctl(&["logs", &id, "slow", "--stream", "stderr"])),
+        "e1\ne2\ne3\n"
+    );
+}
+
+/// Waits until the first attempt of the step `talk` has this note.
+fn wait_for_note(pool: &Pool, run: &str, note: &str) {
+    let url = format!("{}/v1/tasks/{run}.talk.1/logs", pool.url());
+    wait_for(note, DEADLINE, || {
+        let listed = Command::new("curl")
+            .args(["--silent", "--noproxy", "*", &url])
+            .output();
+        text(&listed.expect("curl is installed"))
+            .contains(note)
+            .then_some(())
+    });
+}
+
+#[test]
+fn log_of_a_lost_executor_says_that_its_end_may_be_missing() {
+    let pool = Pool::start(1, "");
+    let flow =
+        r#"workflow(name = "lost", flow = command(run = "echo up; sleep 999", name = "talk"))"#;
+    let run = start(&pool, flow, &[]);
+    wait_for("the first line", DEADLINE, || {
+        (pool.mesonctl(&["logs", &run]).ok()? == "up\n").then_some(())
+    });
+    pool.left("meson-executor")
+        .into_iter()
+        .for_each(meson_tests::kill_hard);
+    wait_for_note(&pool, &run, "may be missing");
+}
+
+#[test]
+fn log_that_never_reaches_the_store_says_what_is_missing() {
+    let mut pool = Pool::start(1, "");
+    // A file in the place of the folder makes each write fail.
+    let logs = pool.path().join("store/logs");
+    std::fs::write(&logs, "").expect("a file");
+    let flow = r#"workflow(name = "late", flow = command(run = "echo 123456", name = "talk"))"#;
+    let run = start(&pool, flow, &["--wait"]);
+    pool.burn(1);
+    std::fs::remove_file(logs).expect("our own file");
+    wait_for_note(&pool, &run, "the last 7 bytes of this log are missing");
 }

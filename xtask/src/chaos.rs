@@ -54,6 +54,11 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     {
         chaos.env("MESON_KUBERNETES", programs);
     }
+    if wanted("store")
+        && let Some(programs) = setup::seaweedfs()?
+    {
+        chaos.env("MESON_SEAWEEDFS", programs);
+    }
     shell::run(&mut build)?;
     shell::run(&mut chaos)
 }

@@ -76,7 +76,7 @@ fn main() -> ExitCode {
 
 fn run(command: Command) -> anyhow::Result<()> {
     match command {
-        Command::Setup => web::install_provider().and_then(|()| setup::setup()),
+        Command::Setup => web::install_servers().and_then(|()| setup::setup()),
         Command::Demo(options) => demo::run(&options),
         Command::Test(options) => test::run(&options),
         Command::Web => web::build(),

@@ -178,10 +178,9 @@ pub(crate) fn tools() -> anyhow::Result<Tools> {
     )
     .with_context(|| format!("cannot copy {plugin}"))?;
     // The S3 server.
-    let seaweedfs = conda("seaweedfs-4.18", &["seaweedfs=4.18"], "weed")?;
     tools.conda = vec![
         ("MESON_KUBERNETES", kubernetes()?),
-        ("MESON_SEAWEEDFS", seaweedfs),
+        ("MESON_SEAWEEDFS", seaweedfs()?),
     ];
     Ok(tools)
 }
@@ -301,9 +300,18 @@ pub(crate) fn kubernetes() -> anyhow::Result<Option<PathBuf>> {
     conda("kubernetes-1.34", &KUBERNETES_PACKAGES, "kubelet")
 }
 
+/// Installs an S3 server. Returns `None` if micromamba is missing.
+pub(crate) fn seaweedfs() -> anyhow::Result<Option<PathBuf>> {
+    conda("seaweedfs-4.18", &["seaweedfs=4.18"], "weed")
+}
+
 /// Installs packages from conda-forge in a folder that all clones share, unless `last_program` of them is there. Returns
 /// the folder with the programs, or `None` if micromamba is missing. With `CI=true`, that is an error.
-fn conda(name: &str, packages: &[&str], last_program: &str) -> anyhow::Result<Option<PathBuf>> {
+pub(crate) fn conda(
+    name: &str,
+    packages: &[&str],
+    last_program: &str,
+) -> anyhow::Result<Option<PathBuf>> {
     let cache = std::env::var_os("XDG_CACHE_HOME").map(PathBuf::from);
     let cache = cache.or_else(|| Some(PathBuf::from(std::env::var_os("HOME")?).join(".cache")));
     let folder = cache.unwrap_or_default().join("meson").join(name);

@@ -52,7 +52,7 @@ fn prepare(options: &Options, phases: &Phases) -> anyhow::Result<Tools> {
     std::thread::scope(|scope| {
         let installing = scope.spawn(|| {
             phases.run("installation", || {
-                web::install_provider().and_then(|()| setup::tools())
+                web::install_servers().and_then(|()| setup::tools())
             })
         });
         phases.run("build of the web interface", web::build)?;

@@ -48,9 +48,10 @@ pub(crate) fn test() -> anyhow::Result<()> {
     run(npm(&root().join("web")).args(["run", "--silent", "test"]))
 }
 
-/// Installs the provider of OpenID Connect that the system tests start.
-pub(crate) fn install_provider() -> anyhow::Result<()> {
-    install(&root().join("tests/provider"))
+/// Installs the provider of OpenID Connect and the emulator of Azure that the system tests start.
+pub(crate) fn install_servers() -> anyhow::Result<()> {
+    install(&root().join("tests/provider"))?;
+    install(&root().join("tests/azurite"))
 }
 
 /// Installs Node.js if it is missing, and the packages of a folder if their list has changed.

@@ -1,4 +1,4 @@
-//! Promise 6: an acknowledged artifact can be read back with the right digest.
+//! Promise 6: an acknowledged artifact can be read back with the right digest. No transfer fails an attempt.
 
 use super::{Findings, Promise};
 use crate::history::History;
@@ -17,6 +17,14 @@ pub(super) fn check(history: &History) -> Findings {
             _ => {}
         }
     }
+    for (id, run) in &history.end.runs {
+        let is_transfer = |text: &str| {
+            text.contains("cannot store artifact") || text.contains("cannot fetch artifact")
+        };
+        for event in run.events.iter().filter(|it| is_transfer(&it.text)) {
+            findings.add(id, format!("event {}: {}", event.seq, event.text));
+        }
+    }
     findings
 }
 
@@ -29,6 +37,14 @@ mod tests {
     fn missing_artifact_is_reported() {
         broken(Promise::Artifacts, |history| {
             history.end.artifacts[0].found = None;
+        });
+    }
+
+    #[test]
+    fn failed_upload_is_reported() {
+        broken(Promise::Artifacts, |history| {
+            let run = history.end.runs.values_mut().next().unwrap();
+            run.events[0].text += ": cannot store artifact model";
         });
     }
 

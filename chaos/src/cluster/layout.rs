@@ -9,6 +9,7 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use meson_core::definition::Replication;
+use meson_tests::s3::S3;
 
 use super::ports;
 use crate::{proxy::Network, settings::Settings};
@@ -180,13 +181,19 @@ impl Layout {
     }
 
     /// Writes the configuration of a coordinator. `pool` is an additional part of it.
-    pub(super) fn write_config(&self, node: u64, network: &Network, pool: &str) -> Result<()> {
+    pub(super) fn write_config(
+        &self,
+        node: u64,
+        network: &Network,
+        store: Option<&S3>,
+        pool: &str,
+    ) -> Result<()> {
         let path = self.config(node);
-        let text = self.config_text(node, network)? + pool;
+        let text = self.config_text(node, network, store)? + pool;
         std::fs::write(&path, text).with_context(|| format!("write {}", path.display()))
     }
 
-    fn config_text(&self, node: u64, network: &Network) -> Result<String> {
+    fn config_text(&self, node: u64, network: &Network, server: Option<&S3>) -> Result<String> {
         let text = |path: &Path| format!("{:?}", path.display().to_string());
         let settings = &self.settings;
         let urls: Vec<String> = (1..=settings.nodes).map(|node| self.url(node)).collect();
@@ -225,7 +232,19 @@ impl Layout {
         let user = nix::unistd::User::from_uid(nix::unistd::Uid::effective())?
             .context("this user has no name")?
             .name;
-        writeln!(toml, "\n[store]\nurl = {store:?}")?;
+        match server.map(S3::https_store) {
+            Some(store) => writeln!(
+                toml,
+                "\n[retention]\nunused_files = \"1m\"\n[store]\n{store}"
+            )?,
+            None => writeln!(toml, "\n[store]\nurl = {store:?}")?,
+        }
+        // Each input must come from the store. The previous release has neither this option nor a lasting cache.
+        let cache = if settings.previous.is_some() {
+            ""
+        } else {
+            ", cache = \"\""
+        };
         // Release 0.1 has another name for this section.
         if settings.pool_per_region {
             writeln!(toml, "\n[failover]\nafter_ms = {}", settings.spill_ms)?;
@@ -236,7 +255,7 @@ impl Layout {
             write!(
                 toml,
                 "\n[[pool]]\nname = {name:?}\nregion = {region:?}\nmasters = [{:?}]\nrole = \"*\"\n\
-                 user = {user:?}\nexecutor = {{ command = {executor}, cpus = 0.1, mem = 64 }}\n\
+                 user = {user:?}\nexecutor = {{ command = {executor}, cpus = 0.1, mem = 64{cache} }}\n\
                  packing = \"spread\"\n",
                 self.master_url(index),
             )?;
@@ -298,7 +317,7 @@ mod tests {
         let addresses = Addresses::choose(settings, "127.0.0.1", 1).unwrap();
         let layout = Layout::new(folder.path(), folder.path(), addresses, settings).unwrap();
         let network = Network::open(&layout.mesh(), 1).await.unwrap();
-        let text = layout.config_text(2, &network).unwrap();
+        let text = layout.config_text(2, &network, None).unwrap();
         (text.parse().unwrap(), network)
     }
 

@@ -24,7 +24,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
-use meson_tests::kubernetes::Kubernetes;
+use meson_tests::{kubernetes::Kubernetes, s3::S3};
 use nix::{sys::signal::Signal, unistd::Pid};
 use tokio::{
     process::Command,
@@ -81,6 +81,7 @@ pub struct Cluster {
     masters: BTreeMap<usize, Process>,
     disk: Option<SmallDisk>,
     kubernetes: Option<Kubernetes>,
+    store: Option<S3>,
 }
 
 impl Cluster {
@@ -100,6 +101,10 @@ impl Cluster {
             Some(mounts) => Some(pods::start(folder, mounts).await?),
             None => None,
         };
+        let store = settings
+            .s3
+            .then(|| S3::start().context("SeaweedFS is missing"))
+            .transpose()?;
         let host = kubernetes.as_ref().map(Kubernetes::host);
         let host = host.as_deref().unwrap_or("127.0.0.1");
         let addresses = Addresses::choose(settings, host, seed)?;
@@ -130,6 +135,7 @@ impl Cluster {
             masters: BTreeMap::new(),
             disk: None,
             kubernetes,
+            store,
         };
         if let Some(node) = small_disk {
             cluster.disk = Some(SmallDisk::mount(&cluster.layout.data(node))?);
@@ -141,7 +147,9 @@ impl Cluster {
             .collect();
         for node in 1..=settings.nodes {
             let network = &cluster.network;
-            cluster.layout.write_config(node, network, &pool)?;
+            cluster
+                .layout
+                .write_config(node, network, cluster.store.as_ref(), &pool)?;
         }
         for pool in 0..settings.pools().len() {
             cluster.start_master(pool)?;
@@ -179,6 +187,11 @@ impl Cluster {
             );
         }
         Ok(())
+    }
+
+    /// Returns the S3 server, if the store is not a folder.
+    pub fn store(&mut self) -> Option<&mut S3> {
+        self.store.as_mut()
     }
 
     /// Returns addresses and files.

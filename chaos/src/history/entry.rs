@@ -35,6 +35,8 @@ pub enum FaultKind {
     Clock,
     /// A coordinator was replaced by one of another release.
     Upgrade,
+    /// SIGKILL for the object store.
+    Store,
 }
 
 impl FaultKind {
@@ -52,6 +54,7 @@ impl FaultKind {
             Self::Disk => "disk",
             Self::Clock => "clock",
             Self::Upgrade => "upgrade",
+            Self::Store => "store",
         }
     }
 }

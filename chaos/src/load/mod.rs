@@ -14,6 +14,7 @@ mod stream;
 mod submit;
 mod workload;
 
+pub(crate) use self::workload::DATA;
 pub use self::workload::Workload;
 pub(crate) use self::{
     automation::{Automated, AutomationPlan, is_automated},

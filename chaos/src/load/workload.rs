@@ -16,7 +16,11 @@ use crate::cluster::{Directory, Http};
 /// This workflow is large. It is only submitted if its name is given.
 pub(crate) const SWEEP: &str = "sweep";
 
-const FILES: [(&str, &str); 15] = [
+/// The same holds for this workflow with large files.
+pub(crate) const DATA: &str = "data";
+
+const FILES: [(&str, &str); 16] = [
+    ("data.star", include_str!("workflows/data.star")),
     ("traced.star", include_str!("workflows/traced.star")),
     ("pair.star", include_str!("workflows/pair.star")),
     ("chain.star", include_str!("workflows/chain.star")),
@@ -69,7 +73,7 @@ impl Workload {
         Ok(Self {
             chosen: definitions
                 .keys()
-                .filter(|name| *name != SWEEP)
+                .filter(|name| ![SWEEP, DATA].contains(&name.as_str()))
                 .cloned()
                 .collect(),
             definitions,
@@ -142,7 +146,7 @@ impl Workload {
         format!("{workflow}-{number}{sign}")
     }
 
-    /// Submits only these workflows. An empty list means all but the large one.
+    /// Submits only these workflows. An empty list means all but the large ones.
     ///
     /// # Errors
     /// There is no such workflow.

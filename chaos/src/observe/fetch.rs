@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use anyhow::{Context, Result, bail};
 use meson_core::definition::Definition;
-use meson_protocol::api::{ArtifactView, EventView, Page, ReplicasView, RunSummary};
+use meson_protocol::api::{ArtifactView, EventView, LogView, Page, ReplicasView, RunSummary};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
@@ -12,7 +12,7 @@ use tokio::time::sleep;
 
 use crate::cluster::{Answer, Directory, Http, Leaders};
 use crate::history::{ArtifactAtEnd, Effect, End, Replica, RunAtEnd, TaskAtEnd};
-use crate::load::{SCHEDULED, is_automated};
+use crate::load::{DATA, SCHEDULED, is_automated};
 
 /// Items per page.
 const PAGE: usize = 200;
@@ -141,6 +141,9 @@ impl Asker<'_> {
             if !done {
                 continue;
             }
+            if run.workflow == DATA && !step.produces.is_empty() {
+                found.push(self.log(id, &step.name).await?);
+            }
             for artifact in &step.produces {
                 // In the load, an artifact has the id of its run.
                 let path = format!("/v1/artifacts/{}/{id}", artifact.name);
@@ -148,8 +151,8 @@ impl Asker<'_> {
                 let content = self.any(&format!("{path}/content")).await?;
                 let read = (content.status == 200)
                     .then(|| format!("sha256:{}", hex::encode(Sha256::digest(&content.body))));
-                // The content is known too: it is the id of the run.
-                let right = content.body.as_ref() == id.as_bytes();
+                // The content is known too: it is the id of the run. A step checks that of `DATA`.
+                let right = run.workflow == DATA || content.body.as_ref() == id.as_bytes();
                 found.push(ArtifactAtEnd {
                     run: id.to_owned(),
                     id: format!("{}/{id}", artifact.name),
@@ -165,6 +168,34 @@ impl Asker<'_> {
             }
         }
         Ok(found)
+    }
+
+    /// Returns the log of the step that counts to 20,000, like an artifact. A log that states a missing end is right too.
+    async fn log(&self, run: &str, step: &str) -> Result<ArtifactAtEnd> {
+        let digest = |bytes: &[u8]| format!("sha256:{}", hex::encode(Sha256::digest(bytes)));
+        let expected: String = (1..=20_000).map(|number| format!("{number}\n")).collect();
+        let expected = digest(expected.as_bytes());
+        let logs: Vec<LogView> = self.ask(&format!("/v1/runs/{run}/logs")).await?;
+        let last = logs
+            .iter()
+            .filter(|it| it.step == step)
+            .max_by_key(|it| it.attempt);
+        let found = match last {
+            Some(log) if log.missing.is_some() => Some(expected.clone()),
+            Some(log) => Some(digest(
+                &self
+                    .any(&format!("/v1/tasks/{}/logs/stdout", log.task))
+                    .await?
+                    .body,
+            )),
+            None => None,
+        };
+        Ok(ArtifactAtEnd {
+            run: run.to_owned(),
+            id: format!("log of {step}"),
+            digest: Some(expected),
+            found,
+        })
     }
 
     /// Returns each node's copy of each shard. Repeats for a while if they differ, because the last entries

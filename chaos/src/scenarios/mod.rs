@@ -2,7 +2,7 @@
 //!
 //! * `run`: starts a cluster under load, injects faults round after round, and checks the history.
 //! * `stage`: the cluster and the random choices of a round.
-//! * `processes`, `networks`, `resources`, `kubernetes`, `regions`, `upgrades`: the rounds.
+//! * `processes`, `networks`, `resources`, `kubernetes`, `regions`, `store`, `upgrades`: the rounds.
 
 mod absence;
 mod kubernetes;
@@ -12,11 +12,13 @@ mod regions;
 mod resources;
 mod run;
 mod stage;
+mod store;
 mod upgrades;
 
 use meson_core::definition::Replication;
 use meson_tests::kubernetes::Kubernetes;
 
+use crate::load::DATA;
 use crate::settings::{Distance, Group, Settings, Snapshots, Timing};
 
 pub use self::run::{Outcome, Plan, run};
@@ -46,10 +48,11 @@ pub enum Scenario {
     Regions,
     Upgrade,
     Kubernetes,
+    Store,
 }
 
 impl Scenario {
-    pub const ALL: [Self; 21] = [
+    pub const ALL: [Self; 22] = [
         Self::LeaderKill,
         Self::RandomKill,
         Self::KillAll,
@@ -71,6 +74,7 @@ impl Scenario {
         Self::Regions,
         Self::Upgrade,
         Self::Kubernetes,
+        Self::Store,
     ];
 
     /// Scenarios that break the network between coordinators.
@@ -107,6 +111,7 @@ impl Scenario {
             Self::Regions => "regions",
             Self::Upgrade => "upgrade",
             Self::Kubernetes => "kubernetes",
+            Self::Store => "store",
         }
     }
 
@@ -173,6 +178,10 @@ impl Scenario {
                 "steps run on Kubernetes, while its API server does not answer, its node is drained, or the leader is \
                  killed: they continue, or are repeated without using their retries"
             }
+            Self::Store => {
+                "SIGKILL for an S3 server, the leader and executors in turn, while steps exchange large folders and the \
+                 retention runs: artifacts and logs stay whole, and no step runs again because of a transfer"
+            }
         }
     }
 
@@ -217,7 +226,7 @@ impl Scenario {
             settings.fault_ms = settings.fault_ms.max(5_000);
             settings.end_ms = settings.end_ms.max(120_000);
         }
-        if matches!(self, Self::Upgrade | Self::Kubernetes) {
+        if matches!(self, Self::Upgrade | Self::Kubernetes | Self::Store) {
             // These scenarios do not measure the speed of elections on a busy machine.
             let timing = &mut settings.timing;
             timing.heartbeat_ms = timing.heartbeat_ms.max(200);
@@ -245,6 +254,18 @@ impl Scenario {
             settings.fault_ms = settings.fault_ms.max(5_000);
             settings.recover_ms = settings.recover_ms.max(120_000);
             settings.end_ms = settings.end_ms.max(600_000);
+        }
+        if self == Self::Store {
+            settings.s3 = true;
+            settings.load.runs_per_second = settings.load.runs_per_second.min(0.5);
+            settings.load.most_open = settings.load.most_open.min(6);
+            settings.load.automation = false;
+            settings.load.runs_per_fault = settings.load.runs_per_fault.min(2);
+            if settings.load.workflows.is_empty() {
+                settings.load.workflows = vec![DATA.to_owned()];
+            }
+            settings.recover_ms = settings.recover_ms.max(120_000);
+            settings.end_ms = settings.end_ms.max(300_000);
         }
         if matches!(self, Self::LongAbsence | Self::PurgedAbsence) {
             // Catching up takes longer on a busy machine.
@@ -281,6 +302,7 @@ impl Scenario {
                                 | Self::Regions
                                 | Self::Upgrade
                                 | Self::Kubernetes
+                                | Self::Store
                         )
                     })
                     .collect(),
@@ -313,6 +335,11 @@ impl Scenario {
         if self == Self::Kubernetes && Kubernetes::programs().is_none() {
             return Some(
                 "Kubernetes is missing: use `cargo xtask chaos`, and install micromamba".to_owned(),
+            );
+        }
+        if self == Self::Store && std::env::var_os("MESON_SEAWEEDFS").is_none() {
+            return Some(
+                "SeaweedFS is missing: use `cargo xtask chaos`, and install micromamba".to_owned(),
             );
         }
         if mesh && settings.direct {

@@ -18,6 +18,7 @@ use super::{
     regions::regions,
     resources::{SMALL_DISK, agent_kill, disk_full, executor_kill, master_restart},
     stage::Stage,
+    store::store,
     upgrades::upgrade,
 };
 use crate::{
@@ -200,6 +201,7 @@ async fn one_round(scenario: Scenario, stage: &mut Stage) -> Result<()> {
         Scenario::Regions => regions(stage).await,
         Scenario::Upgrade => upgrade(stage).await,
         Scenario::Kubernetes => kubernetes(stage).await,
+        Scenario::Store => store(stage).await,
         Scenario::Partitions | Scenario::Mixed => {
             let mut possible = scenario.parts().unwrap_or_default();
             possible.retain(|one| one.impossible(&stage.settings).is_none());

@@ -52,6 +52,7 @@ impl Process {
         });
         let mib = spec.params.get("mib").and_then(Value::as_u64);
         let result = TaskResult {
+            late_log: None,
             outputs: outputs.chain(artifacts).collect(),
             failure: fails.then(|| Failure {
                 class: FailureClass::Step,

@@ -146,3 +146,12 @@ async fn clock_jump_does_not_affect_timeouts_and_retries() {
     assert!(seen(&outcome, Promise::Durable) > 10, "hardly any load");
     assert_eq!(seen(&outcome, Promise::Recovery), 2);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn artifacts_and_logs_survive_a_killed_store() {
+    if meson_tests::s3::S3::programs().is_none() {
+        return;
+    }
+    let outcome = rounds(Scenario::Store, 3, 34, Settings::default()).await;
+    assert!(Promise::Artifacts.evidence(&outcome.history) >= 4);
+}

@@ -1,20 +1,24 @@
-//! Artifacts: list, show, download.
+//! Artifacts: list, show, register, download.
 
-use actix_web::HttpResponse;
 use actix_web::http::StatusCode;
-use actix_web::web::{Data, Path, Query};
-use meson_artifacts::{Digest, Located};
+use actix_web::http::header::{HeaderName, HeaderValue};
+use actix_web::web::{Data, Json, Path, Query};
+use actix_web::{HttpRequest, HttpResponse};
+use meson_artifacts::Digest;
+use meson_core::expression::ArtifactRef;
 use meson_core::owner::Owner;
+use meson_core::units::Bytes;
 use meson_engine::EngineError;
-use meson_protocol::api::ArtifactView;
+use meson_protocol::api::{ArtifactView, RegisterArtifact};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
 use crate::access::{Caller, Sight};
+use crate::content::to_user;
 use crate::error::Refusal;
 use crate::options::ApiOptions;
 use crate::runs::coverage;
-use crate::transfers::digest as parse_digest;
+use crate::uploads::{chosen_owner, digest as parse_digest};
 use crate::whose::OwnerQuery;
 
 #[derive(Deserialize, IntoParams)]
@@ -81,6 +85,35 @@ pub(crate) async fn show(
     Ok(HttpResponse::Ok().json(find(&sight, &caller, path.into_inner(), &query).await?))
 }
 
+pub(crate) async fn register(
+    state: Data<ApiOptions>,
+    sight: Sight,
+    caller: Caller,
+    path: Path<(String, String)>,
+    body: Json<RegisterArtifact>,
+) -> Result<HttpResponse, Refusal> {
+    let ((name, id), digest) = (path.into_inner(), parse_digest(&body.digest)?);
+    let owner = chosen_owner(&caller, body.owner.as_ref())?;
+    let found = sight.locate(&state.blobs, &digest, &owner).await?;
+    let blob = ArtifactRef {
+        name,
+        digest: digest.to_string(),
+        bytes: Bytes(found.ok_or_else(|| no_such_file(&digest))?.bytes),
+        directory: body.directory,
+    };
+    Ok(HttpResponse::Ok().json(sight.engine.register_artifact(blob, &id, owner).await?))
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct ContentQuery {
+    /// Selects one of several owners that use the same name. Default: an owner of the token.
+    #[param(value_type = Option<String>)]
+    owner: Option<Owner>,
+    /// A file or folder in a folder. The response is then a part of the archive that contains it, and may contain more.
+    path: Option<String>,
+}
+
 /// Returns the stored content: a file, or a tar archive of a folder. The header `Meson-Kind` is `file` or
 /// `directory`. The client must check the digest in the header `Meson-Digest`.
 pub(crate) async fn content(
@@ -88,9 +121,13 @@ pub(crate) async fn content(
     sight: Sight,
     caller: Caller,
     path: Path<(String, String)>,
-    query: Query<OwnerQuery>,
+    query: Query<ContentQuery>,
+    request: HttpRequest,
 ) -> Result<HttpResponse, Refusal> {
-    let artifact = find(&sight, &caller, path.into_inner(), &query).await?;
+    let whose = OwnerQuery {
+        owner: query.owner.clone(),
+    };
+    let artifact = find(&sight, &caller, path.into_inner(), &whose).await?;
     let digest = artifact
         .digest
         .parse()
@@ -99,20 +136,24 @@ pub(crate) async fn content(
         })?;
     // A step can name any digest as its artifact.
     let found = sight.locate(&state.blobs, &digest, &artifact.owner).await?;
-    let Located { store, bytes } = found.ok_or_else(|| no_such_file(&digest))?;
-    let stream = store.stream(&digest, 0..bytes);
-    Ok(HttpResponse::Ok()
-        .content_type("application/octet-stream")
-        .insert_header(("Meson-Digest", artifact.digest))
-        .insert_header((
-            "Meson-Kind",
-            if artifact.directory {
-                "directory"
-            } else {
-                "file"
-            },
-        ))
-        .streaming(stream))
+    let found = found.ok_or_else(|| no_such_file(&digest))?;
+    let mut response = to_user(&found, query.path.as_deref(), &request).await?;
+    let kind = if artifact.directory {
+        "directory"
+    } else {
+        "file"
+    };
+    for (name, value) in [
+        ("meson-digest", artifact.digest.as_str()),
+        ("meson-kind", kind),
+    ] {
+        if let Ok(value) = HeaderValue::from_str(value) {
+            response
+                .headers_mut()
+                .insert(HeaderName::from_static(name), value);
+        }
+    }
+    Ok(response)
 }
 
 /// Returns a stored file, or the tar archive of a folder. Outputs of steps contain the digests of their files.
@@ -120,16 +161,13 @@ pub(crate) async fn file(
     state: Data<ApiOptions>,
     sight: Sight,
     digest: Path<String>,
+    request: HttpRequest,
 ) -> Result<HttpResponse, Refusal> {
     let digest = parse_digest(&digest)?;
     let found = sight
         .locate(&state.blobs, &digest, &Owner::default())
         .await?;
-    let Located { store, bytes } = found.ok_or_else(|| no_such_file(&digest))?;
-    Ok(HttpResponse::Ok()
-        .content_type("application/octet-stream")
-        .no_chunking(bytes)
-        .streaming(store.stream(&digest, 0..bytes)))
+    to_user(&found.ok_or_else(|| no_such_file(&digest))?, None, &request).await
 }
 
 /// The error is the same for the file of a private owner, so it does not show that this owner has some content.

@@ -25,10 +25,12 @@ mod access;
 mod artifacts;
 mod bundles;
 mod cluster;
+mod content;
 mod error;
 mod extractors;
 mod gates;
 mod headers;
+mod inputs;
 mod interface;
 mod limits;
 mod log_search;
@@ -57,7 +59,7 @@ mod tasks;
 #[cfg(test)]
 mod tests;
 mod tokens;
-mod transfers;
+mod uploads;
 mod whose;
 mod workflows;
 

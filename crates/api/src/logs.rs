@@ -2,9 +2,10 @@
 
 use actix_web::HttpResponse;
 use actix_web::web::{Data, Path, Payload, Query};
-use meson_artifacts::LogKey;
+use meson_artifacts::{Error, LogInfo, LogKey, LogStore};
 use meson_core::ids::{IdError, RunId, TaskId};
 use meson_protocol::api::LogView;
+use meson_protocol::logs::{END, LogEnd, ORDER};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -45,7 +46,7 @@ pub(crate) fn task_id(task: &str) -> Result<TaskId, Refusal> {
 
 pub(crate) fn key(task: &str, stream: &str) -> Result<LogKey, Refusal> {
     let task = task_id(task)?;
-    if !matches!(stream, "stdout" | "stderr") {
+    if !matches!(stream, "stdout" | "stderr" | ORDER) {
         return Err(Refusal::bad_request(
             format!("unknown stream {stream:?}"),
             "use stdout or stderr",
@@ -69,6 +70,10 @@ pub(crate) async fn append(
 ) -> Result<HttpResponse, Refusal> {
     let key = key(&path.0, &path.1)?;
     let bytes = read_body(body, MAX_LOG_BYTES, "a part of a log").await?;
+    // The previous release would list the stream, and refuse to read it.
+    if key.stream == ORDER && !state.engine.has_version_3().await? {
+        return Ok(HttpResponse::NoContent().finish());
+    }
     let stored = match query.merge {
         true => state.logs.merge(&key, query.offset, bytes).await,
         false => state.logs.append(&key, query.offset, bytes).await,
@@ -102,23 +107,58 @@ pub(crate) async fn list(
     run: Path<String>,
 ) -> Result<HttpResponse, Refusal> {
     let run = run_id(&run)?;
-    let logs = state
-        .logs
-        .list(run.as_str())
+    let listed = async { views(&state.logs, &run, &state.logs.list(run.as_str()).await?).await };
+    let logs = listed
         .await
         .map_err(|error| Refusal::store("list logs", &error))?;
-    let logs: Vec<LogView> = logs
-        .into_iter()
-        .map(|log| LogView {
-            task: task_of(&run, &log.key),
-            step: log.key.step,
-            iteration: log.key.iteration,
-            attempt: log.key.attempt,
-            stream: log.key.stream,
-            bytes: log.end_offset,
-        })
-        .collect();
     Ok(HttpResponse::Ok().json(logs))
+}
+
+pub(crate) async fn list_of_task(
+    state: Data<ApiOptions>,
+    task: Path<String>,
+) -> Result<HttpResponse, Refusal> {
+    let (run, key) = (task_id(&task)?.run, key(&task, "stdout")?);
+    let listed = async { views(&state.logs, &run, &state.logs.list_task(&key).await?).await };
+    let logs = listed
+        .await
+        .map_err(|error| Refusal::store("list logs", &error))?;
+    Ok(HttpResponse::Ok().json(logs))
+}
+
+/// Returns the streams of users, with the facts from the hidden ones. `logs` is sorted.
+async fn views(store: &LogStore, run: &RunId, logs: &[LogInfo]) -> Result<Vec<LogView>, Error> {
+    let mut views = Vec::new();
+    for of_task in logs.chunk_by(|a, b| task_of(run, &a.key) == task_of(run, &b.key)) {
+        let named = |name: &str| of_task.iter().find(|it| it.key.stream == name);
+        let mut streams = Vec::from_iter(
+            ["stderr", "stdout"]
+                .into_iter()
+                .filter_map(|name| Some((name, named(name)?.end_offset))),
+        );
+        let mut missing = None;
+        if let Some(end) = named(END) {
+            let end = serde_json::from_slice(&store.read(&end.key, 0, 1024).await?.bytes);
+            missing = end
+                .unwrap_or(LogEnd::Lost)
+                .missing(streams.iter().map(|it| it.1).sum());
+        }
+        if missing.is_some() && streams.is_empty() {
+            streams.push(("stderr", 0));
+        }
+        let key = &of_task[0].key;
+        views.extend(streams.into_iter().map(|(stream, bytes)| LogView {
+            task: task_of(run, key),
+            step: key.step.clone(),
+            iteration: key.iteration.clone(),
+            attempt: key.attempt,
+            stream: stream.to_owned(),
+            bytes,
+            has_order: named(ORDER).is_some(),
+            missing: missing.clone(),
+        }));
+    }
+    Ok(views)
 }
 
 fn task_of(run: &RunId, key: &LogKey) -> String {

@@ -13,7 +13,7 @@ use actix_web::{HttpRequest, HttpResponse, ResponseError, Route};
 use meson_core::definition::Definition;
 use meson_core::run::view::{FailureGroups, IterationPage, Matrix, StepProgress};
 use meson_protocol::api::*;
-use meson_protocol::task::{GangHosts, GangMember, TaskSecrets, UploadPlace};
+use meson_protocol::task::{GangHosts, GangMember, InputPieces, TaskSecrets, UploadPlace};
 use utoipa::openapi::path::ParameterIn;
 use utoipa::{IntoParams, ToSchema};
 
@@ -21,9 +21,9 @@ use crate::access::{Permission, Reads, authorize};
 use crate::error::Refusal;
 use crate::openapi::{BYTES, Body, JSON, Shape};
 use crate::{
-    artifacts, bundles, cluster, gates, interface, log_search, logs, openapi, owners, pause, pools,
-    reports, runs, secrets, sign_in, sign_on, slots, stream, sweeps, tasks, tokens, transfers,
-    whose, workflows,
+    artifacts, bundles, cluster, gates, inputs, interface, log_search, logs, openapi, owners,
+    pause, pools, reports, runs, secrets, sign_in, sign_on, slots, stream, sweeps, tasks, tokens,
+    uploads, whose, workflows,
 };
 
 const PUBLIC: Permission = Permission::Public;
@@ -96,14 +96,18 @@ pub(crate) fn table() -> Vec<Endpoint> {
         post("/v1/signals/{name}", AUTHOR, NO_OWNER, "Send a signal to waiting steps and triggers", to(gates::signal)).takes::<SendSignal>().returns::<SignalSent>(),
         get("/v1/approvals", VIEWER, FILTERED, "List the steps that wait for a decision", to(gates::approvals)).query::<gates::ApprovalsQuery>().returns::<Page<ApprovalView>>(),
         post("/v1/runs/{run}/steps/{step}/decision", AUTHOR, OF_RUN, "Approve or reject a step that waits for a decision", to(gates::decide)).takes::<DecideApproval>().returns::<Empty>(),
+        get("/v1/tasks/{task}/logs", VIEWER, OF_TASK, "List the logs of a task", to(logs::list_of_task)).lists::<LogView>(),
         get("/v1/tasks/{task}/logs/{stream}", VIEWER, OF_TASK, "Read a log from `offset` on", to(logs::read)).query::<logs::OffsetQuery>().returns_media(BYTES),
         post("/v1/tasks/{task}/logs/{stream}", TASK, NO_OWNER, "Append to a log", to(logs::append)).query::<logs::AppendQuery>().takes_media(BYTES).returns_nothing(204),
         get("/v1/tasks/{task}/logs/{stream}/search", VIEWER, OF_TASK, "Find a text, a regular expression or errors in a log", to(log_search::search)).query::<log_search::SearchQuery>().returns::<LogMatches>(),
         get("/v1/tasks/{task}/report/{file}", VIEWER, OF_TASK, "Read the report of a task, `report.md`, or one of its images", to(reports::get)).returns_media(BYTES),
         put("/v1/tasks/{task}/report/{file}", TASK, NO_OWNER, "Store a file of a report", to(reports::put)).takes_media(BYTES).returns_nothing(204),
-        get("/v1/tasks/{task}/inputs/{digest}", TASK, FILTERED, "Read an input of an attempt", to(transfers::input)).query::<transfers::InputQuery>().returns_media(BYTES).status(206).also(&[307, 410, 416]),
-        post("/v1/tasks/{task}/outputs/{digest}", TASK, FILTERED, "Get a signed URL for an output", to(transfers::upload_target)).query::<transfers::OutputQuery>().returns::<UploadPlace>(),
-        streamed(put("/v1/tasks/{task}/outputs/{digest}", TASK, FILTERED, "Store an output of an attempt", to(transfers::output))).query::<transfers::OutputQuery>().takes_media(BYTES).returns_nothing(204).also(&[422]),
+        get("/v1/tasks/{task}/inputs/{digest}", TASK, FILTERED, "Read an input of an attempt", to(inputs::read)).query::<inputs::InputQuery>().returns_media(BYTES).status(206).also(&[307, 410, 416]),
+        get("/v1/tasks/{task}/inputs/{digest}/pieces", TASK, FILTERED, "List the pieces of an input", to(inputs::pieces)).query::<inputs::GrantQuery>().returns::<InputPieces>().also(&[410]),
+        post("/v1/tasks/{task}/inputs/{digest}/check", TASK, FILTERED, "Search an input for damaged pieces", to(inputs::check)).query::<inputs::GrantQuery>().returns_nothing(204).also(&[410]),
+        post("/v1/tasks/{task}/outputs/{digest}", TASK, FILTERED, "Get a signed URL for an output", to(uploads::output_target)).query::<uploads::TargetQuery>().returns::<UploadPlace>(),
+        streamed(put("/v1/tasks/{task}/outputs/{digest}", TASK, FILTERED, "Store an output of an attempt", to(uploads::output))).query::<uploads::OutputQuery>().takes_media(BYTES).returns_nothing(204).also(&[422]),
+        streamed(put("/v1/tasks/{task}/outputs/{digest}/pieces", TASK, FILTERED, "Store the list of pieces of an output", to(uploads::output_list))).takes_media(BYTES).returns_nothing(204).also(&[409, 422]),
         post("/v1/tasks/{task}/messages", TASK, NO_OWNER, "Report progress or used resources of a running task", to(tasks::message)).takes_media(BYTES).returns_nothing(204),
         post("/v1/tasks/{task}/gang", TASK, NO_OWNER, "Report the address of a task of a gang, and get those of the others", to(tasks::join_gang)).takes::<GangMember>().returns::<GangHosts>(),
         get("/v1/tasks/{task}/secrets", TASK, NO_OWNER, "Read the secrets that the step of an attempt uses", to(secrets::of_task)).returns::<TaskSecrets>(),
@@ -119,9 +123,12 @@ pub(crate) fn table() -> Vec<Endpoint> {
         put("/v1/bundles/{digest}", AUTHOR, FILTERED, "Store the packed files of a workflow", to(bundles::put)).takes_media(BYTES).returns_nothing(204),
         get("/v1/artifacts", VIEWER, FILTERED, "List artifacts", to(artifacts::list)).query::<artifacts::ListQuery>().returns::<Page<ArtifactView>>(),
         get("/v1/artifacts/{name}/{id}", VIEWER, FILTERED, "Show an artifact", to(artifacts::show)).query::<whose::OwnerQuery>().returns::<ArtifactView>(),
-        get("/v1/artifacts/{name}/{id}/content", VIEWER, FILTERED, "Download an artifact", to(artifacts::content)).query::<whose::OwnerQuery>().returns_media(BYTES),
-        get("/v1/files/{digest}", VIEWER, FILTERED, "Download a file that an output of a step refers to", to(artifacts::file)).returns_media(BYTES),
-        streamed(put("/v1/files/{digest}", AUTHOR, FILTERED, "Store a file, or the tar archive of a folder, for a parameter", to(transfers::argument))).query::<transfers::ArgumentQuery>().takes_media(BYTES).returns_nothing(204).also(&[422]),
+        put("/v1/artifacts/{name}/{id}", AUTHOR, FILTERED, "Register a stored file as an artifact", to(artifacts::register)).takes::<RegisterArtifact>().returns::<ArtifactView>(),
+        get("/v1/artifacts/{name}/{id}/content", VIEWER, FILTERED, "Download an artifact; with the header `Range`, a part of it with status 206", to(artifacts::content)).query::<artifacts::ContentQuery>().returns_media(BYTES).also(&[410]),
+        get("/v1/files/{digest}", VIEWER, FILTERED, "Download a file that an output of a step refers to", to(artifacts::file)).returns_media(BYTES).also(&[410]),
+        post("/v1/files/{digest}", AUTHOR, FILTERED, "Ask whether a piece of a file needs an upload", to(uploads::argument_target)).query::<uploads::ArgumentQuery>().returns::<UploadPlace>(),
+        streamed(put("/v1/files/{digest}", AUTHOR, FILTERED, "Store a file, or the tar archive of a folder, for a parameter", to(uploads::argument))).query::<uploads::ArgumentQuery>().takes_media(BYTES).returns_nothing(204).also(&[422]),
+        streamed(put("/v1/files/{digest}/pieces", AUTHOR, FILTERED, "Store the list of pieces of a file", to(uploads::argument_list))).query::<uploads::ArgumentQuery>().takes_media(BYTES).returns_nothing(204).also(&[409, 422]),
         get("/v1/pools", VIEWER, NO_OWNER, "List pools with their state", to(pools::list)).lists::<PoolView>(),
         post("/v1/pools/{pool}/release", OPERATOR, NO_OWNER, "Resume launches that the circuit breaker has paused", to(pools::release)).returns::<PoolView>(),
         post("/v1/pools/{pool}/reset", OPERATOR, NO_OWNER, "Kill all tasks of a pool, and register it again with its resource manager", to(pools::reset)).returns::<PoolView>(),

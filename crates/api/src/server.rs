@@ -16,7 +16,7 @@ use crate::limits::{MAX_JSON_BYTES, UNREAD_TIMEOUT, check_url};
 use crate::options::ApiOptions;
 use crate::requests::{self, Requests};
 use crate::stream::Streams;
-use crate::transfers::{Detours, Uploads};
+use crate::uploads::{Detours, Uploads};
 use crate::{extractors, headers, routes};
 
 pub struct Api {

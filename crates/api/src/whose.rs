@@ -11,7 +11,7 @@ use crate::access::Caller;
 pub(crate) struct OwnerQuery {
     /// Selects one of several owners that use the same name. Default: an owner of the token.
     #[param(value_type = Option<String>)]
-    owner: Option<Owner>,
+    pub(crate) owner: Option<Owner>,
 }
 
 impl OwnerQuery {

@@ -12,7 +12,7 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, BufReader, Read, Write};
+use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt, symlink};
 use std::path::{Component, Path, PathBuf};
@@ -78,6 +78,12 @@ impl Links {
 
 /// Returns the relative paths of all files and folders below `root`, in the order of packing.
 pub(crate) fn walk(root: &Path, links: Links) -> Result<Vec<PathBuf>, Error> {
+    let found = walk_with_sizes(root, links)?;
+    Ok(found.into_iter().map(|(path, _)| path).collect())
+}
+
+/// Does the same, with the size of each file.
+pub(crate) fn walk_with_sizes(root: &Path, links: Links) -> Result<Vec<(PathBuf, u64)>, Error> {
     let mut found = Vec::new();
     let mut folders = vec![PathBuf::new()];
     while let Some(folder) = folders.pop() {
@@ -86,13 +92,14 @@ pub(crate) fn walk(root: &Path, links: Links) -> Result<Vec<PathBuf>, Error> {
         for entry in entries {
             let entry = entry.map_err(Error::io("list", &path))?;
             let relative = folder.join(entry.file_name());
-            if links.metadata(root, &relative)?.is_dir() {
+            let meta = links.metadata(root, &relative)?;
+            if meta.is_dir() {
                 folders.push(relative.clone());
             }
-            found.push(relative);
+            found.push((relative, if meta.is_file() { meta.len() } else { 0 }));
         }
     }
-    sort(&mut found);
+    found.sort_unstable_by(|a, b| a.0.as_os_str().as_bytes().cmp(b.0.as_os_str().as_bytes()));
     Ok(found)
 }
 
@@ -116,7 +123,8 @@ pub(crate) fn pack<W: Write>(
     tar.into_inner().map_err(Error::io("pack", root))
 }
 
-fn append<W: Write>(
+/// Adds one entry to a tar file.
+pub(crate) fn append<W: Write>(
     tar: &mut Builder<W>,
     root: &Path,
     entry: &Path,
@@ -161,7 +169,7 @@ fn append<W: Write>(
     // invalid.
     let mut exact = Exact {
         left: meta.len(),
-        inner: file,
+        inner: BufReader::with_capacity(buffer_for(meta.len()), file),
     };
     tar.append_data(&mut header, entry, &mut exact)
         .map_err(failed)?;
@@ -169,6 +177,11 @@ fn append<W: Write>(
         return Err(Error::Changed { path });
     }
     Ok(())
+}
+
+/// Returns the size of a buffer for copying a file.
+fn buffer_for(bytes: u64) -> usize {
+    bytes.min(BLOCK_BYTES as u64 / 4) as usize
 }
 
 /// Reads at most `left` bytes, and counts the missing ones.
@@ -234,14 +247,16 @@ pub(crate) fn unpack(
         match entry.header().entry_type() {
             EntryType::Directory => folders.push((path, mode)),
             EntryType::Regular => {
-                let mut file = OpenOptions::new()
+                let file = OpenOptions::new()
                     .write(true)
                     .create_new(true)
                     .mode(mode)
                     .open(&path)
                     .map_err(Error::io("create", &path))?;
                 allowed.set(entry.size());
-                io::copy(&mut entry, &mut file).map_err(Error::io("write", &path))?;
+                let mut file = BufWriter::with_capacity(buffer_for(entry.size()), file);
+                let copied = io::copy(&mut entry, &mut file).and_then(|_| file.flush());
+                copied.map_err(Error::io("write", &path))?;
                 // The umask of the process may have removed some permissions.
                 set_mode(&path, mode)?;
             }
@@ -297,7 +312,7 @@ pub(crate) fn digests(
 fn open<R: Read>(from: R) -> (tar::Archive<Metered<BufReader<R>>>, Rc<Cell<u64>>) {
     let allowed = Rc::new(Cell::new(0));
     let archive = tar::Archive::new(Metered {
-        inner: BufReader::with_capacity(BLOCK_BYTES, from),
+        inner: BufReader::with_capacity(BLOCK_BYTES / 16, from),
         allowed: Rc::clone(&allowed),
     });
     (archive, allowed)
@@ -340,7 +355,7 @@ impl<R: Read> Read for Metered<R> {
     }
 }
 
-fn set_mode(path: &Path, mode: u32) -> Result<(), Error> {
+pub(crate) fn set_mode(path: &Path, mode: u32) -> Result<(), Error> {
     fs::set_permissions(path, fs::Permissions::from_mode(mode))
         .map_err(Error::io("set the permissions of", path))
 }

@@ -8,24 +8,36 @@
 //! A blob gets into an area only by an upload of its content. So the areas of a blob show which owners have more than
 //! its digest.
 
-use futures::TryStreamExt;
+use std::ops::Range;
+use std::sync::Arc;
 
+use bytes::Bytes;
+use futures::stream::BoxStream;
+use futures::{StreamExt, TryStreamExt};
+
+use crate::blob::BlobRef;
 use crate::digest::Digest;
-use crate::error::Error;
-use crate::store::BlobStore;
+use crate::download::BlobSource;
+use crate::error::{Error, blocking};
+use crate::pieces::{FileEntry, Piece, PieceList};
+use crate::store::{BLOBS, BlobStore, LISTS};
 
 /// A blob that exists.
+#[derive(Clone)]
 pub struct Located {
     /// Reads the area with the blob.
     pub store: BlobStore,
+    pub digest: Digest,
     pub bytes: u64,
+    /// `None`: the blob is one object.
+    pub list: Option<Arc<PieceList>>,
 }
 
 impl BlobStore {
     /// Finds a blob in this area, in the common area, or in another area for which `allows` returns true.
     ///
     /// # Errors
-    /// An error of the store.
+    /// [`Error::List`], or an error of the store.
     pub async fn locate(
         &self,
         digest: &Digest,
@@ -33,21 +45,119 @@ impl BlobStore {
     ) -> Result<Option<Located>, Error> {
         let common = Some(self.in_area("")).filter(|_| !self.area.is_empty());
         for store in std::iter::once(self.clone()).chain(common) {
-            if let Some(bytes) = store.size(digest).await? {
-                return Ok(Some(Located { store, bytes }));
+            if let Some(found) = store.here(*digest).await? {
+                return Ok(Some(found));
             }
         }
-        let mut copies = self.backend.list(&Self::areas_of(digest), None);
-        while let Some(copy) = copies.try_next().await? {
-            let (_, area) = copy.path.rsplit_once('/').unwrap_or_default();
-            if allows(area) {
-                let store = self.in_area(area);
-                return Ok(Some(Located {
-                    store,
-                    bytes: copy.bytes,
-                }));
+        for folder in [BLOBS, LISTS] {
+            let mut copies = self.backend.list(&Self::areas_of(folder, digest), None);
+            while let Some(copy) = copies.try_next().await? {
+                let (_, area) = copy.path.rsplit_once('/').unwrap_or_default();
+                if allows(area)
+                    && let Some(found) = self.in_area(area).here(*digest).await?
+                {
+                    return Ok(Some(found));
+                }
             }
         }
         Ok(None)
+    }
+
+    async fn here(self, digest: Digest) -> Result<Option<Located>, Error> {
+        let whole = match self.lists.get(&self.object_in(LISTS, &digest)) {
+            Some(_) => None,
+            None => self.size(&digest).await?,
+        };
+        let list = match whole {
+            Some(_) => None,
+            None => self.read_list(&digest).await?,
+        };
+        let bytes = whole.or_else(|| list.as_ref().map(|list| list.bytes()));
+        Ok(bytes.map(|bytes| Located {
+            store: self,
+            digest,
+            bytes,
+            list,
+        }))
+    }
+}
+
+impl BlobSource for BlobStore {
+    fn stream(&self, blob: &BlobRef) -> BoxStream<'static, Result<Bytes, Error>> {
+        let (store, digest) = (self.clone(), blob.digest);
+        let found = async move {
+            Ok(match store.clone().here(digest).await? {
+                Some(found) => found.stream(0..u64::MAX),
+                // This stream has the error.
+                None => store.stream(&digest, 0..u64::MAX),
+            })
+        };
+        futures::stream::once(found).try_flatten().boxed()
+    }
+
+    fn location(&self, blob: &BlobRef) -> String {
+        self.backend.location(&self.object(&blob.digest))
+    }
+}
+
+impl Located {
+    /// Returns a part of the content. The final receiver verifies it.
+    #[must_use]
+    pub fn stream(&self, range: Range<u64>) -> BoxStream<'static, Result<Bytes, Error>> {
+        let Some(list) = &self.list else {
+            return self.store.stream(&self.digest, range);
+        };
+        let (store, parts) = (self.store.clone(), Vec::from_iter(list.covering(range)));
+        let read =
+            move |(_, piece, part): (u64, Piece, Range<u64>)| store.stream(&piece.digest, part);
+        futures::stream::iter(parts).flat_map(read).boxed()
+    }
+
+    /// Does the same, and verifies each piece: a browser cannot do that.
+    #[must_use]
+    pub fn verified(&self, range: Range<u64>) -> BoxStream<'static, Result<Bytes, Error>> {
+        let Some(list) = &self.list else {
+            return self.stream(range);
+        };
+        let (store, parts) = (self.store.clone(), Vec::from_iter(list.covering(range)));
+        let read = move |(_, piece, part): (u64, Piece, Range<u64>)| {
+            let store = store.clone();
+            async move {
+                let bytes = store.read_piece(piece).await?;
+                let within = |at: u64| bytes.len().min(at as usize);
+                Ok(bytes.slice(within(part.start)..within(part.end)))
+            }
+        };
+        futures::stream::iter(parts).map(read).buffered(2).boxed()
+    }
+
+    /// Returns the entries of a directory. Empty: it is a file, or it has no pieces.
+    ///
+    /// # Errors
+    /// [`Error::List`], [`Error::Mismatch`], or an error of the store.
+    pub async fn files(&self) -> Result<Vec<FileEntry>, Error> {
+        /// Enough for a million files. A list can name any number of pieces.
+        const MAX_PIECES: usize = 16;
+        let pieces = self
+            .list
+            .iter()
+            .map(|it| &it.files)
+            .filter(|it| it.len() <= MAX_PIECES);
+        let mut text = Vec::new();
+        for piece in pieces.flatten().copied().collect::<Vec<_>>() {
+            text.extend_from_slice(&self.store.read_piece(piece).await?);
+        }
+        blocking("read a list", move || FileEntry::decode_all(&text)).await
+    }
+
+    /// Searches for damaged pieces, and moves them away.
+    ///
+    /// # Errors
+    /// [`Error::Mismatch`] or [`Error::NotFound`] for the first one, or an error of the store.
+    pub async fn check(&self) -> Result<(), Error> {
+        match &self.list {
+            Some(list) => self.store.verify(&self.digest, list).await,
+            None => Ok(()),
+        }
     }
 }

@@ -1,4 +1,4 @@
-//! The connection to an object store. Only this file, `s3.rs`, `proxy.rs`, `upload.rs` and `signing.rs` use the `object_store` crate.
+//! The connection to an object store. Only this file, `clouds.rs`, `proxy.rs`, `upload.rs` and `signing.rs` use the `object_store` crate.
 
 use std::fs::DirBuilder;
 use std::ops::Range;
@@ -12,12 +12,11 @@ use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
-use object_store::signer::Signer;
 use object_store::{ObjectStore, ObjectStoreExt, PutMode, PutOptions, PutPayload};
 
+use crate::clouds::{Bucket, Signing};
 use crate::config::StoreConfig;
 use crate::error::Error;
-use crate::s3::S3;
 
 /// An entry of a listing.
 #[derive(Debug, Clone)]
@@ -32,9 +31,8 @@ pub(crate) struct Object {
 pub(crate) struct Backend {
     pub(crate) store: Arc<dyn ObjectStore>,
     /// `None`: the store has no signed requests, like a folder.
-    pub(crate) signer: Option<Arc<dyn Signer>>,
-    /// See [`S3`].
-    pub(crate) encryption: Vec<(&'static str, String)>,
+    pub(crate) signing: Option<Signing>,
+    /// See [`Bucket`].
     pub(crate) authority: Option<String>,
     prefix: Path,
     /// For error messages.
@@ -49,8 +47,7 @@ impl Backend {
         };
         let with = |store, prefix| Self {
             store,
-            signer: None,
-            encryption: Vec::new(),
+            signing: None,
             authority: None,
             prefix,
             url: config.url.trim_end_matches('/').to_owned(),
@@ -80,28 +77,17 @@ impl Backend {
                 .with_automatic_cleanup(true);
             return Ok(with(Arc::new(local), Path::default()));
         }
-        let Some(rest) = config.url.strip_prefix("s3://") else {
-            return Err(problem("it must start with file:// or s3://".into()));
-        };
-        let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
-        if bucket.is_empty() {
-            return Err(problem(
-                "the bucket is missing: write s3://bucket/prefix".into(),
-            ));
-        }
-        if bucket.contains('@') || (bucket.contains(':') && prefix.contains('@')) {
-            return Err(problem(
-                "it contains a key; use the options access_key_id and secret_access_key".into(),
-            ));
-        }
-        let prefix = Path::parse(prefix).map_err(|error| problem(error.to_string()))?;
-        let s3 = S3::open(bucket, &config.options).map_err(problem)?;
+        let (bucket, prefix) = Bucket::open(config, true).map_err(problem)?;
         Ok(Self {
-            signer: s3.signer,
-            encryption: s3.encryption,
-            authority: s3.authority,
-            ..with(s3.store, prefix)
+            signing: bucket.signing,
+            authority: bucket.authority,
+            ..with(bucket.store, prefix)
         })
+    }
+
+    /// Returns the folder of a `file://` store.
+    pub(crate) fn folder(&self) -> Option<&FsPath> {
+        self.url.strip_prefix("file://").map(FsPath::new)
     }
 
     /// Returns the URL of an object, for error messages.
@@ -204,7 +190,7 @@ impl Backend {
             Some(after) => self.store.list_with_offset(Some(&path), &self.path(after)),
             None => self.store.list(Some(&path)),
         };
-        let prefix = self.prefix.clone();
+        let (prefix, after) = (self.prefix.clone(), after.unwrap_or_default().to_owned());
         let (folder, store) = (folder.to_owned(), self.url.clone());
         listed
             .map_ok(move |meta| Object {
@@ -220,8 +206,8 @@ impl Backend {
                 bytes: meta.size,
                 modified: meta.last_modified.into(),
             })
-            // A folder that is deleted during the listing was empty.
-            .try_filter(|object| std::future::ready(!object.path.is_empty()))
+            // A folder that is deleted during the listing has no path. Some stores ignore `after`.
+            .try_filter(move |object| std::future::ready(object.path > after))
             .filter_map(move |listed| {
                 std::future::ready(match listed {
                     Err(object_store::Error::NotFound { .. }) => None,

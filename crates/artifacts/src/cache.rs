@@ -1,31 +1,37 @@
-//! A cache of blobs on the disk of an agent.
+//! A cache of files and unpacked directories on the disk of an agent. It belongs to one user.
 //!
 //! ```text
-//!  cache/sha256/ab/cdef…          a verified, read-only blob (for a directory: its tar file)
-//!  cache/sha256/ab/.cdef….part    an incomplete download
+//!  cache/KEY.BYTES/             an entry. It is locked while it is used, and its time is that of its last use
+//!  cache/KEY.BYTES/data/NAME    the read-only content
+//!  cache/KEY.BYTES/seal         see `seal.rs`
+//!  cache/.KEY.BYTES.….part      an incomplete entry
 //! ```
 //!
-//! Several processes may share a cache. An entry appears by a rename, so it is always complete. Another
-//! process may delete an entry to make room; it is then downloaded again.
+//! Several processes may share a cache. An entry appears and disappears by a rename, so it is always complete.
 
-use std::fs::{self, File};
+use std::fs::{self, DirBuilder, File};
 use std::io;
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use crate::archive;
-use crate::blob::{BlobKind, BlobRef};
-use crate::download::{BlobSource, cached_name, copy_hashed, download, fetch, verify};
+use crate::blob::BlobRef;
+use crate::digest::Digest;
+use crate::download::{BlobSource, fetch, verify_download};
 use crate::error::{Error, blocking};
-use crate::hashing::Hasher;
 use crate::locks::DigestLocks;
+use crate::seal::{Seal, protect_file};
 use crate::temporary::TemporaryPath;
 
-/// Incomplete downloads that have not grown for this time are deleted. Their process has died.
-const ABANDONED_AFTER: Duration = Duration::from_secs(24 * 3600);
+/// An incomplete entry without a lock is deleted after this time. Its process has died.
+const ABANDONED_AFTER: Duration = Duration::from_secs(60);
+/// Each new entry lists all others.
+const MAX_ENTRIES: usize = 4_000;
+const DATA: &str = "data";
+const SEAL: &str = "seal";
 
-/// A cache of limited size. If it is full, the least recently used blobs are deleted.
+/// A cache of limited size. If it is full, the least recently used entries are deleted.
 #[derive(Debug)]
 pub struct Cache {
     folder: PathBuf,
@@ -34,183 +40,322 @@ pub struct Cache {
     locks: DigestLocks,
 }
 
-impl Cache {
-    /// Opens the cache in `folder`, which is created if it is missing.
+/// What a cache is asked for.
+#[derive(Debug, Clone)]
+pub struct Wanted {
+    key: Digest,
+    name: String,
+    bytes: u64,
+    /// Whether a changed file makes the entry invalid. Python writes compiled modules into its environment.
+    pub must_be_unchanged: bool,
+}
+
+impl Wanted {
+    /// `name` must be a file name. `scope` is that of [`BlobSource::scope`].
+    #[must_use]
+    pub fn new(blob: &BlobRef, name: &str, scope: &str) -> Self {
+        let key = format!("{} {} {scope} {name}", blob.digest, blob.is_directory());
+        Self {
+            key: Digest::of(key.as_bytes()),
+            name: name.to_owned(),
+            bytes: blob.bytes,
+            must_be_unchanged: true,
+        }
+    }
+}
+
+/// An entry that is not deleted before this value is dropped.
+#[derive(Debug)]
+pub struct Cached {
+    path: PathBuf,
+    seal: Seal,
+    /// Closing the folder releases the lock.
+    _lock: File,
+}
+
+impl Cached {
+    /// Returns the read-only file or folder. It is the only one in its parent.
+    #[must_use]
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Creates a copy that a step may change.
     ///
     /// # Errors
     /// [`Error::Io`].
-    pub fn open(folder: &Path, limit_bytes: u64) -> Result<Self, Error> {
-        fs::create_dir_all(folder).map_err(Error::io("create the folder", folder))?;
-        Ok(Self {
+    pub async fn copy_to(self, target: &Path) -> Result<(), Error> {
+        let target = target.to_owned();
+        blocking("copy an input", move || self.seal.copy(&self.path, &target)).await
+    }
+}
+
+/// Creates a folder that only `user`, the user id of this process, can read.
+///
+/// # Errors
+/// [`Error::Io`], also if the folder exists and others can use it.
+pub fn create_private(folder: &Path, user: u32) -> Result<(), Error> {
+    let above = fs::create_dir_all(folder.parent().unwrap_or(folder));
+    let created = above.and_then(|()| DirBuilder::new().recursive(true).mode(0o700).create(folder));
+    created.map_err(Error::io("create the folder", folder))?;
+    let found = fs::symlink_metadata(folder).map_err(Error::io("read", folder))?;
+    if found.is_dir() && found.uid() == user && found.mode() & 0o077 == 0 {
+        return Ok(());
+    }
+    let problem = format!("it must be a private folder of user {user}; delete it");
+    Err(Error::io("use", folder)(io::Error::new(
+        io::ErrorKind::PermissionDenied,
+        problem,
+    )))
+}
+
+/// Downloads a blob past the cache. A file is read-only, like one from the cache.
+///
+/// # Errors
+/// See [`fetch`].
+pub async fn fetch_input(
+    source: &impl BlobSource,
+    blob: &BlobRef,
+    path: &Path,
+) -> Result<(), Error> {
+    fetch(source, blob, path).await?;
+    if blob.is_directory() {
+        Ok(())
+    } else {
+        protect_file(path)
+    }
+}
+
+impl Cache {
+    /// # Errors
+    /// See [`create_private`].
+    pub fn open(folder: &Path, user: u32, limit_bytes: u64) -> Result<Arc<Self>, Error> {
+        create_private(folder, user)?;
+        Ok(Arc::new(Self {
             folder: folder.to_owned(),
             limit_bytes,
             locks: DigestLocks::default(),
-        })
+        }))
     }
 
-    fn entry(&self, source: &impl BlobSource, blob: &BlobRef) -> PathBuf {
-        let name = cached_name(source, blob);
-        self.folder.join("sha256").join(&name[..2]).join(&name[2..])
+    /// Returns whether an entry of this size stays within the limit. Larger ones are accepted too.
+    #[must_use]
+    pub fn fits(&self, bytes: u64) -> bool {
+        bytes <= self.limit_bytes
     }
 
-    /// Copies a blob to `path`, as [`fetch`] does. Downloads the blob if the cache does not contain it. `now`
-    /// is stored as the time of its last use.
+    /// Returns a blob, and downloads it if it is missing. `now` is stored as the time of its last use.
     ///
     /// # Errors
     /// See [`fetch`].
-    pub async fn copy_to(
-        &self,
+    pub async fn get(
+        self: &Arc<Self>,
         source: &impl BlobSource,
         blob: &BlobRef,
-        path: &Path,
+        wanted: &Wanted,
         now: SystemTime,
-    ) -> Result<(), Error> {
-        let entry = self.entry(source, blob);
-        // The entry can be damaged, or another process can delete it before it is copied. After the second
-        // failure, the blob is downloaded without the cache.
-        for _ in 0..2 {
-            self.ensure(source, blob, &entry, now).await?;
-            let (from, to) = (entry.clone(), path.to_owned());
+    ) -> Result<Cached, Error> {
+        let fill = |path: PathBuf| async move {
+            let Some(file) = source
+                .local_file(blob)
+                .await
+                .filter(|it| fs::hard_link(it, &path).is_ok())
+            else {
+                return fetch(source, blob, &path).await;
+            };
             let blob = *blob;
-            let copied = blocking("copy a cached artifact", move || copy(&blob, &from, &to)).await;
-            match copied {
-                Err(Error::Io { path, source, .. })
-                    if path == entry && source.kind() == io::ErrorKind::NotFound => {}
-                Err(error @ Error::Mismatch { .. }) => {
-                    tracing::warn!(%error, "deleting a damaged cache entry");
-                    let entry = entry.clone();
-                    blocking("delete a cache entry", move || remove(&entry)).await?;
-                }
-                other => return other,
-            }
-        }
-        fetch(source, blob, path).await
+            blocking("hash a file", move || verify_download(&blob, &file)).await
+        };
+        self.get_with(wanted, now, fill).await
     }
 
-    /// Downloads the blob unless the entry exists.
-    async fn ensure(
-        &self,
-        source: &impl BlobSource,
-        blob: &BlobRef,
-        entry: &Path,
+    /// Returns an entry. If it is missing, `fill` must create its content at the given path.
+    ///
+    /// # Errors
+    /// The error of `fill`, or [`Error::Io`].
+    pub async fn get_with<F: Future<Output = Result<(), Error>>>(
+        self: &Arc<Self>,
+        wanted: &Wanted,
+        now: SystemTime,
+        fill: impl Fn(PathBuf) -> F,
+    ) -> Result<Cached, Error> {
+        let _alone = self.locks.lock(wanted.key).await;
+        let mut limit = self.limit_bytes;
+        loop {
+            let (cache, new) = (Arc::clone(self), wanted.clone());
+            let found = blocking("read the cache", move || match cache.find(&new, now) {
+                Some(found) => Ok(Ok(found)),
+                None => cache.prepare(&new, limit, now).map(Err),
+            });
+            let added = async {
+                let part = match found.await? {
+                    Ok(found) => return Ok(found),
+                    Err(part) => part,
+                };
+                fill(part.0.path().join(DATA).join(&wanted.name)).await?;
+                let (cache, new) = (Arc::clone(self), wanted.clone());
+                blocking("add a cache entry", move || cache.publish(&new, part, now)).await
+            };
+            match added.await {
+                Err(error) if error.is_disk_full() && limit > 0 => limit = 0,
+                added => return added,
+            }
+        }
+    }
+
+    /// Moves a file into the cache, which must be on the same file system. No other program may write to it.
+    ///
+    /// # Errors
+    /// [`Error::Io`].
+    pub async fn adopt(
+        self: &Arc<Self>,
+        wanted: Wanted,
+        file: PathBuf,
         now: SystemTime,
     ) -> Result<(), Error> {
-        let _lock = self.locks.lock(blob.digest).await;
-        let (path, bytes) = (entry.to_owned(), blob.bytes);
-        let exists = blocking("read the cache", move || Ok(touch(&path, bytes, now)));
-        if exists.await? {
-            return Ok(());
-        }
-        let part = download(source, blob, entry).await?;
-        let (path, folder, limit) = (entry.to_owned(), self.folder.clone(), self.limit_bytes);
+        let cache = Arc::clone(self);
         blocking("add a cache entry", move || {
-            let read_only = fs::Permissions::from_mode(0o444);
-            fs::set_permissions(part.path(), read_only)
-                .map_err(Error::io("set the permissions of", part.path()))?;
-            part.rename_to(&path)?;
-            touch(&path, bytes, now);
-            make_room(&folder, limit, &path, now)
+            // The store of this machine may share the new file, so the old one would be a second copy.
+            remove_unused(&cache.entry(&wanted));
+            let part = cache.prepare(&wanted, cache.limit_bytes, now)?;
+            let to = part.0.path().join(DATA).join(&wanted.name);
+            fs::rename(&file, to).map_err(Error::io("move", &file))?;
+            cache.publish(&wanted, part, now).map(drop)
         })
         .await
     }
-}
 
-/// Sets the time of last use. Returns false if the entry does not exist or has another size.
-fn touch(entry: &Path, bytes: u64, now: SystemTime) -> bool {
-    let Ok(file) = File::open(entry) else {
-        return false;
-    };
-    if !file.metadata().is_ok_and(|meta| meta.len() == bytes) {
-        return false;
+    fn entry(&self, wanted: &Wanted) -> PathBuf {
+        self.folder
+            .join(format!("{}.{}", &wanted.key.to_hex()[..32], wanted.bytes))
     }
-    // The entry can be used all the same. It is only deleted earlier.
-    if let Err(error) = file.set_modified(now) {
-        tracing::debug!(entry = %entry.display(), %error, "cannot set the time of last use");
-    }
-    true
-}
 
-/// Copies or unpacks an entry to `to`. A hard link would be faster, but a step that runs as root could then
-/// change the entry for all other steps.
-fn copy(blob: &BlobRef, entry: &Path, to: &Path) -> Result<(), Error> {
-    let part = TemporaryPath::beside(to)?;
-    let file = File::open(entry).map_err(Error::io("open", entry))?;
-    let location = || entry.display().to_string();
-    match blob.kind {
-        BlobKind::File => verify(blob, copy_hashed(file, part.path())?, location)?,
-        BlobKind::Directory => {
-            fs::create_dir(part.path()).map_err(Error::io("create the folder", part.path()))?;
-            let mut reader = Hasher::new(file);
-            // An error of a damaged archive does not matter: the digest is reported instead. Unpacking cannot
-            // write outside of the temporary folder.
-            let unpacked = archive::unpack(&mut reader, part.path(), None);
-            io::copy(&mut reader, &mut io::sink()).map_err(Error::io("read", entry))?;
-            verify(blob, reader.finish().0, location)?;
-            unpacked?;
+    /// Returns a valid entry, and removes an invalid one.
+    fn find(&self, wanted: &Wanted, now: SystemTime) -> Option<Cached> {
+        let entry = self.entry(wanted);
+        let lock = File::open(&entry).ok()?;
+        lock.lock_shared().ok()?;
+        if lock.metadata().ok()?.ino() != fs::metadata(&entry).ok()?.ino() {
+            return None;
         }
-    }
-    part.rename_to(to)
-}
-
-fn remove(entry: &Path) -> Result<(), Error> {
-    match fs::remove_file(entry) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            Err(Error::io("delete", entry)(error))
-        }
-        _ => Ok(()),
-    }
-}
-
-struct Entry {
-    path: PathBuf,
-    bytes: u64,
-    used: SystemTime,
-    /// A download that has not ended, or was interrupted.
-    incomplete: bool,
-}
-
-fn entries(folder: &Path) -> Result<Vec<Entry>, Error> {
-    let mut found = Vec::new();
-    let root = folder.join("sha256");
-    if !root.exists() {
-        return Ok(found);
-    }
-    for relative in archive::walk(&root, archive::Links::Keep)? {
-        let path = root.join(relative);
-        // Another process may have deleted it.
-        let Ok(meta) = fs::symlink_metadata(&path) else {
-            continue;
+        let path = entry.join(DATA).join(&wanted.name);
+        let seal = fs::read(entry.join(SEAL)).ok();
+        let seal = seal.and_then(|it| serde_json::from_slice::<Seal>(&it).ok());
+        let is_valid = |seal: &Seal| {
+            seal.is_of_this_boot() && (!wanted.must_be_unchanged || seal.is_intact(&path))
         };
-        if let (true, Ok(used)) = (meta.is_file(), meta.modified()) {
-            let name = path.file_name().unwrap_or_default();
-            found.push(Entry {
-                incomplete: name.as_encoded_bytes().starts_with(b"."),
-                bytes: meta.len(),
-                used,
-                path,
-            });
-        }
+        let Some(seal) = seal.filter(is_valid) else {
+            tracing::info!(entry = %entry.display(), "deleting an invalid cache entry");
+            remove(&entry);
+            return None;
+        };
+        // After an error, the entry is only deleted earlier.
+        let _ = lock.set_modified(now);
+        Some(Cached {
+            path,
+            seal,
+            _lock: lock,
+        })
     }
-    Ok(found)
+
+    /// Returns the locked folder of a new entry.
+    fn prepare(
+        &self,
+        wanted: &Wanted,
+        limit: u64,
+        now: SystemTime,
+    ) -> Result<(TemporaryPath, File), Error> {
+        self.make_room(limit.saturating_sub(wanted.bytes), now)?;
+        let part = TemporaryPath::beside(&self.entry(wanted))?;
+        let created =
+            fs::create_dir_all(part.path().join(DATA)).and_then(|()| File::open(part.path()));
+        let locked = created.and_then(|lock| lock.lock_shared().map(|()| lock));
+        Ok((
+            part,
+            locked.map_err(Error::io("write to the cache", &self.folder))?,
+        ))
+    }
+
+    fn publish(
+        &self,
+        wanted: &Wanted,
+        (part, lock): (TemporaryPath, File),
+        now: SystemTime,
+    ) -> Result<Cached, Error> {
+        let entry = self.entry(wanted);
+        let seal = Seal::apply(&part.path().join(DATA).join(&wanted.name))?;
+        let written = fs::write(
+            part.path().join(SEAL),
+            serde_json::to_vec(&seal).unwrap_or_default(),
+        );
+        written.map_err(Error::io("write to the cache", &self.folder))?;
+        let _ = lock.set_modified(now);
+        // The rename fails if another process was faster. Its entry may then be deleted before it is found.
+        for tries_left in (0..10).rev() {
+            match (fs::rename(part.path(), &entry), tries_left) {
+                (Ok(()), _) => break,
+                (Err(error), 0) => return Err(Error::io("replace", &entry)(error)),
+                (Err(_), _) => {}
+            }
+            if let Some(found) = self.find(wanted, now) {
+                return Ok(found);
+            }
+        }
+        let path = entry.join(DATA).join(&wanted.name);
+        Ok(Cached {
+            path,
+            seal,
+            _lock: lock,
+        })
+    }
+
+    /// Deletes unused entries until the rest fits, and abandoned ones.
+    fn make_room(&self, limit: u64, now: SystemTime) -> Result<(), Error> {
+        let used = |path: &PathBuf| fs::metadata(path).and_then(|it| it.modified()).ok();
+        let mut entries = Vec::new();
+        let listed = fs::read_dir(&self.folder).map_err(Error::io("list", &self.folder))?;
+        for path in listed.flatten().map(|entry| entry.path()) {
+            let is_old = |at| {
+                now.duration_since(at)
+                    .is_ok_and(|age| age > ABANDONED_AFTER)
+            };
+            match path
+                .extension()
+                .and_then(|it| it.to_str()?.parse::<u64>().ok())
+            {
+                Some(bytes) => entries.push((path, bytes)),
+                None if used(&path).is_some_and(is_old) => drop(remove_unused(&path)),
+                None => {}
+            }
+        }
+        let mut total = entries
+            .iter()
+            .fold(0, |sum, (_, bytes)| bytes.saturating_add(sum));
+        let mut count = entries.len();
+        if total <= limit && count < MAX_ENTRIES {
+            return Ok(());
+        }
+        entries.sort_by_cached_key(|(path, _)| used(path));
+        for (path, bytes) in entries {
+            if (total > limit || count > MAX_ENTRIES * 9 / 10) && remove_unused(&path) {
+                (total, count) = (total.saturating_sub(bytes), count - 1);
+            }
+        }
+        Ok(())
+    }
 }
 
-/// Deletes the least recently used entries until the rest fits, but never `keep`. Deletes abandoned
-/// downloads.
-fn make_room(folder: &Path, limit: u64, keep: &Path, now: SystemTime) -> Result<(), Error> {
-    let mut all = entries(folder)?;
-    let mut total: u64 = all.iter().map(|entry| entry.bytes).sum();
-    all.sort_by(|a, b| (a.used, &a.path).cmp(&(b.used, &b.path)));
-    for entry in all {
-        let surplus = if entry.incomplete {
-            now.duration_since(entry.used)
-                .is_ok_and(|age| age > ABANDONED_AFTER)
-        } else {
-            total > limit && entry.path != keep
-        };
-        if surplus {
-            remove(&entry.path)?;
-            total -= entry.bytes;
-        }
+/// Returns false if a task uses the entry.
+fn remove_unused(entry: &Path) -> bool {
+    let lock = File::open(entry)
+        .ok()
+        .filter(|lock| lock.try_lock().is_ok());
+    lock.inspect(|_| remove(entry)).is_some()
+}
+
+fn remove(entry: &Path) {
+    // After the rename, no task finds a half-deleted entry.
+    if let Ok(hidden) = TemporaryPath::beside(&entry.with_file_name("deleted")) {
+        let _ = fs::rename(entry, hidden.path());
     }
-    Ok(())
 }

@@ -13,6 +13,10 @@ use serde::{Deserialize, Deserializer, Serialize};
 ///   `access_key_id`, `secret_access_key`, `session_token`, `allow_http`, `virtual_hosted_style_request`,
 ///   `timeout` and others: <https://docs.rs/object_store/latest/object_store/aws/enum.AmazonS3ConfigKey.html>.
 ///   `ca_file` is the path of the store's certificate authorities. A missing option is read from its `AWS_*` variable, then from the role of the machine.
+/// * `gs://bucket/prefix`: Google Cloud Storage, with the options of
+///   <https://docs.rs/object_store/latest/object_store/gcp/enum.GoogleConfigKey.html> and `ca_file`.
+/// * `az://container/prefix`: Azure, with the options of
+///   <https://docs.rs/object_store/latest/object_store/azure/enum.AzureConfigKey.html> and `ca_file`.
 #[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct StoreConfig {

@@ -1,12 +1,13 @@
 //! Downloads of blobs. A blob appears at its path only when it is complete and has the right digest.
 
 use std::fs::{self, File};
-use std::io::{self, BufReader, Read};
-use std::path::Path;
+use std::io::{self, BufReader, Read, Write};
+use std::path::{Path, PathBuf};
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use futures::StreamExt;
 use futures::stream::BoxStream;
+use tokio::sync::mpsc;
 
 use crate::archive;
 use crate::blob::{BlobKind, BlobRef};
@@ -28,103 +29,131 @@ pub trait BlobSource: Sync {
     fn scope(&self) -> &str {
         ""
     }
-}
 
-/// Returns the name of a blob in a cache: its 64 digits, and the scope of its source.
-pub(crate) fn cached_name(source: &impl BlobSource, blob: &BlobRef) -> String {
-    match source.scope() {
-        "" => blob.digest.to_hex(),
-        scope => format!("{}-{scope}", blob.digest.to_hex()),
+    /// Returns the file of a blob if the store is on this machine.
+    fn local_file(&self, _blob: &BlobRef) -> impl Future<Output = Option<PathBuf>> + Send {
+        std::future::ready(None)
     }
 }
 
 /// Downloads a blob to `path`. A file replaces an existing file. The path of a directory must be free, or an
-/// empty directory. After an error, `path` is unchanged.
+/// empty directory. After an error, `path` is unchanged. Nothing is flushed to disk.
 ///
 /// # Errors
 /// [`Error::Mismatch`]; [`Error::Unsafe`] if the archive has entries outside of its folder; an error of the
 /// source or of the file system.
 pub async fn fetch(source: &impl BlobSource, blob: &BlobRef, path: &Path) -> Result<(), Error> {
-    let part = download(source, blob, path).await?;
-    let (path, kind) = (path.to_owned(), blob.kind);
-    blocking("save a download", move || match kind {
-        BlobKind::File => part.rename_to(&path),
-        BlobKind::Directory => unpack_to(part.path(), &path),
+    let (sender, blocks) = mpsc::channel(1);
+    let (target, kind) = (path.to_owned(), blob.kind);
+    let writing = blocking("save a download", move || save(blocks, kind, &target));
+    let receiving = async {
+        let sender = sender;
+        let cancelled = |_| Error::Cancelled {
+            action: "hash a download",
+        };
+        let mut hasher = BackgroundHasher::new(io::sink());
+        let mut content = source.stream(blob).fuse();
+        while let Some(block) = next_block(&mut content).await? {
+            hasher.write(block.clone()).await.map_err(cancelled)?;
+            if sender.send(block).await.is_err() {
+                // The writer has the error.
+                return Ok(());
+            }
+        }
+        let actual = hasher.finish().await.map_err(cancelled)?;
+        blob.digest.expect(actual, || source.location(blob))
+    };
+    let (received, written) = futures::join!(receiving, writing);
+    let path = path.to_owned();
+    // Also after an error, deleting the files blocks.
+    blocking("save a download", move || {
+        received.and(written)?.rename_to(&path)
     })
     .await
 }
 
-/// Downloads a blob to a temporary file beside `target`, and verifies it. The file is not flushed to disk:
-/// tasks do not outlive a power failure, and the cache verifies its entries.
-pub(crate) async fn download(
-    source: &impl BlobSource,
-    blob: &BlobRef,
+/// Writes a blob beside `target`.
+fn save(
+    mut blocks: mpsc::Receiver<Bytes>,
+    kind: BlobKind,
     target: &Path,
 ) -> Result<TemporaryPath, Error> {
-    let path = target.to_owned();
-    let (part, file) = blocking("prepare a download", move || {
-        let part = TemporaryPath::beside(&path)?;
-        let file = File::create_new(part.path()).map_err(Error::io("create", part.path()))?;
-        Ok((part, file))
-    })
-    .await?;
-    let mut file = BackgroundHasher::new(file);
-    let mut content = source.stream(blob).fuse();
-    while let Some(block) = next_block(&mut content).await? {
-        let written = file.write(block).await;
-        written.map_err(Error::io("write", part.path()))?;
+    if kind == BlobKind::File {
+        let part = TemporaryPath::beside(target)?;
+        let mut file = File::create_new(part.path()).map_err(Error::io("create", target))?;
+        while let Some(block) = blocks.blocking_recv() {
+            file.write_all(&block).map_err(Error::io("write", target))?;
+        }
+        return Ok(part);
     }
-    let actual = file.finish().await;
-    let actual = actual.map_err(Error::io("write", part.path()))?;
-    verify(blob, actual, || source.location(blob))?;
-    Ok(part)
+    let mut reader = BlockReader(blocks, Bytes::new());
+    let unpacked = unpack_beside(&mut reader, target);
+    let is_local =
+        matches!(&unpacked, Err(Error::Io { source, .. }) if source.raw_os_error().is_some());
+    // The digest tells a damaged archive from a wrong one.
+    while !is_local && reader.0.blocking_recv().is_some() {}
+    unpacked
 }
 
-pub(crate) fn verify(
-    blob: &BlobRef,
-    actual: Digest,
-    location: impl FnOnce() -> String,
-) -> Result<(), Error> {
-    if actual == blob.digest {
-        return Ok(());
+/// Reads blocks, of which it holds the current one.
+struct BlockReader(mpsc::Receiver<Bytes>, Bytes);
+
+impl Read for BlockReader {
+    fn read(&mut self, to: &mut [u8]) -> io::Result<usize> {
+        if self.1.is_empty() {
+            self.1 = self.0.blocking_recv().unwrap_or_default();
+        }
+        let count = to.len().min(self.1.len());
+        self.1.copy_to_slice(&mut to[..count]);
+        Ok(count)
     }
-    Err(Error::Mismatch {
-        expected: blob.digest,
-        actual,
-        location: location(),
-    })
 }
 
-/// Copies a file to a new file, and returns the digest of its content.
-pub(crate) fn copy_hashed(from: impl Read, to: &Path) -> Result<Digest, Error> {
-    let file = File::create_new(to).map_err(Error::io("create", to))?;
-    let mut hasher = Hasher::new(file);
-    let mut from = BufReader::with_capacity(BLOCK_BYTES, from);
-    io::copy(&mut from, &mut hasher).map_err(Error::io("write", to))?;
-    Ok(hasher.finish().0)
+/// Returns the digest of a file. Blocks the thread.
+pub(crate) fn hash_file(path: &Path) -> Result<(Digest, u64), Error> {
+    let file = File::open(path).map_err(Error::io("open", path))?;
+    let mut hasher = Hasher::new(io::sink());
+    let mut file = BufReader::with_capacity(BLOCK_BYTES / 4, file);
+    io::copy(&mut file, &mut hasher).map_err(Error::io("read", path))?;
+    Ok(hasher.finish())
 }
 
-/// Verifies a file with the content of a blob, which the caller has downloaded, and moves it to `target`. The
-/// tar file of a directory is unpacked there.
+/// Verifies a file with the content of a blob, which the caller has downloaded. Blocks the thread.
 ///
 /// # Errors
-/// [`Error::Mismatch`], [`Error::Unsafe`], or an error of the file system.
-pub fn finish_download(blob: &BlobRef, downloaded: &Path, target: &Path) -> Result<(), Error> {
-    let file = File::open(downloaded).map_err(Error::io("open", downloaded))?;
-    let mut hasher = Hasher::new(io::sink());
-    let mut file = BufReader::with_capacity(BLOCK_BYTES, file);
-    io::copy(&mut file, &mut hasher).map_err(Error::io("read", downloaded))?;
-    verify(blob, hasher.finish().0, || downloaded.display().to_string())?;
-    if blob.is_directory() {
-        return unpack_to(downloaded, target);
-    }
-    fs::rename(downloaded, target).map_err(Error::io("rename the download to", target))
+/// [`Error::Mismatch`], or an error of the file system.
+pub fn verify_download(blob: &BlobRef, downloaded: &Path) -> Result<(), Error> {
+    blob.digest.expect(hash_file(downloaded)?.0, || {
+        downloaded.display().to_string()
+    })
 }
 
-fn unpack_to(tar: &Path, target: &Path) -> Result<(), Error> {
+/// Unpacks a tar file to `target`. With `only`, `target` becomes this file or folder of the archive. Blocks the thread.
+///
+/// # Errors
+/// [`Error::Unsafe`], also if `only` is missing; an error of the file system.
+pub fn unpack_download(tar: &Path, only: Option<&Path>, target: &Path) -> Result<(), Error> {
     let file = File::open(tar).map_err(Error::io("open", tar))?;
+    let folder = unpack_beside(file, target)?;
+    let Some(only) = only else {
+        return folder.rename_to(target);
+    };
+    let refuse = |problem: &str| Error::Unsafe {
+        action: "unpack",
+        entry: only.display().to_string(),
+        problem: problem.to_owned(),
+    };
+    let wanted = folder.path().join(archive::inside(only).map_err(refuse)?);
+    match fs::symlink_metadata(&wanted) {
+        Err(_) => Err(refuse("the artifact has no such file")),
+        Ok(meta) if meta.is_symlink() => Err(refuse("it is a link; fetch its target")),
+        Ok(_) => fs::rename(wanted, target).map_err(Error::io("create", target)),
+    }
+}
+
+fn unpack_beside(tar: impl Read, target: &Path) -> Result<TemporaryPath, Error> {
     let folder = TemporaryPath::beside(target)?;
     fs::create_dir(folder.path()).map_err(Error::io("create the folder", folder.path()))?;
-    archive::unpack(file, folder.path(), None)?;
-    folder.rename_to(target)
+    archive::unpack(tar, folder.path(), None)?;
+    Ok(folder)
 }

@@ -60,6 +60,21 @@ pub enum Error {
         entry: String,
         problem: String,
     },
+    #[error("cannot read a list of pieces: {problem}; store the artifact again")]
+    List { problem: String },
+    #[error(
+        "cannot store a list of pieces: a piece is missing in the store ({digest}); send the pieces again"
+    )]
+    MissingPiece { digest: Digest },
+    #[error("cannot store a piece: this needs cluster version 3; run `mesonctl cluster upgrade`")]
+    NoPieces,
+    #[error("cannot read {url}: {problem}")]
+    External {
+        url: String,
+        /// The cause and the remedy.
+        problem: String,
+        is_temporary: bool,
+    },
     /// A file changed while it was stored.
     #[error(
         "cannot store {path}: it changed while it was read; write to it only before the step ends",
@@ -91,8 +106,22 @@ impl Error {
     pub fn is_retryable(&self) -> bool {
         matches!(
             self,
-            Self::Store { .. } | Self::Io { .. } | Self::Changed { .. } | Self::Cancelled { .. }
+            Self::Store { .. }
+                | Self::Io { .. }
+                | Self::Changed { .. }
+                | Self::Cancelled { .. }
+                | Self::MissingPiece { .. }
+                | Self::External {
+                    is_temporary: true,
+                    ..
+                }
         )
+    }
+
+    #[must_use]
+    pub fn is_disk_full(&self) -> bool {
+        use io::ErrorKind::{QuotaExceeded, StorageFull};
+        matches!(self, Self::Io { source, .. } if matches!(source.kind(), StorageFull | QuotaExceeded))
     }
 
     /// Returns a function that adds the action and the path to an error of the file system.
@@ -103,6 +132,23 @@ impl Error {
             path,
             source,
         }
+    }
+}
+
+impl Digest {
+    /// Compares this digest with that of the content at `location`.
+    ///
+    /// # Errors
+    /// [`Error::Mismatch`].
+    pub fn expect(self, actual: Self, location: impl FnOnce() -> String) -> Result<(), Error> {
+        if actual == self {
+            return Ok(());
+        }
+        Err(Error::Mismatch {
+            expected: self,
+            actual,
+            location: location(),
+        })
     }
 }
 

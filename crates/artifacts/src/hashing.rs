@@ -1,6 +1,6 @@
 //! Hashing of files and streams.
 
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 
 use bytes::{Bytes, BytesMut};
 use futures::TryStreamExt;
@@ -15,7 +15,7 @@ use crate::error::Error;
 /// switch of threads.
 pub(crate) const BLOCK_BYTES: usize = 1 << 20;
 
-/// Hashes and counts the bytes that are read or written through it.
+/// Hashes and counts the bytes that are written through it.
 pub(crate) struct Hasher<T> {
     inner: T,
     hash: Sha256,
@@ -31,7 +31,7 @@ impl<T> Hasher<T> {
         }
     }
 
-    fn update(&mut self, bytes: &[u8]) {
+    pub(crate) fn update(&mut self, bytes: &[u8]) {
         self.hash.update(bytes);
         self.bytes += bytes.len() as u64;
     }
@@ -51,14 +51,6 @@ impl<W: Write> Write for Hasher<W> {
 
     fn flush(&mut self) -> io::Result<()> {
         self.inner.flush()
-    }
-}
-
-impl<R: Read> Read for Hasher<R> {
-    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
-        let read = self.inner.read(buf)?;
-        self.update(&buf[..read]);
-        Ok(read)
     }
 }
 

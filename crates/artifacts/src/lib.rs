@@ -1,7 +1,7 @@
-//! Artifacts, bundles and logs in an object store, which is a folder or S3.
+//! Artifacts, bundles and logs in an object store: a folder, S3, Google Cloud Storage or Azure.
 //!
 //! ```text
-//!  file or folder ──► PendingUpload ──► BlobStore::put, receive ──► blobs/sha256/ab/cdef…
+//!  file or folder ──► send ──► BlobSink ──► blobs/sha256/ab/cdef…, or pieces there and a list in lists/…
 //!  input of a task ◄── fetch, Cache ◄── BlobSource: the store, or a coordinator
 //!  files of a workflow ──► bundle::pack ──► at most 16 MiB, the same bytes on every machine
 //!  output of a step ──► LogStore::append ──► logs/{run}/{step}/…/{offset:020}
@@ -10,13 +10,14 @@
 //! * **Durable before announced.** When a function that stores something returns, the content is on disk.
 //! * **Verified when read.** [`fetch()`] and [`Cache`] return content with the requested digest, or
 //!   [`Error::Mismatch`].
-//! * **An upload always writes**, even if the blob exists. This repairs a damaged blob. It also renews the
-//!   blob's age, so that the retention cannot delete the blob before the upload is announced.
+//! * **An upload always writes** a small blob or a list, even if it exists. This repairs it. It also renews its
+//!   age, so that the retention cannot delete it before the upload is announced. Only pieces are skipped.
 //!
 //! No type of the `object_store` crate is public.
 //!
-//! Imports point down this list: `reports`; `logs`, `areas`, `signing`, `cache`, `folders`; `store`; `upload`, `download`, `bundle`; `backend`,
-//! `archive`; `s3`; `blob`, `temporary`, `hashing`, `locks`, `proxy`; `error`, `config`; `digest`.
+//! Imports point down this list: `reports`, `external`; `logs`, `areas`, `signing`, `cache`, `linking`, `sending`; `lists`;
+//! `store`, `cutting`, `seal`; `upload`, `download`, `bundle`, `recent`; `backend`, `archive`, `pieces`; `clouds`; `blob`,
+//! `temporary`, `hashing`, `locks`, `proxy`; `error`, `config`; `digest`.
 
 mod archive;
 mod areas;
@@ -24,17 +25,24 @@ mod backend;
 mod blob;
 pub mod bundle;
 mod cache;
+mod clouds;
 mod config;
+mod cutting;
 mod digest;
 mod download;
 mod error;
-mod folders;
+mod external;
 mod hashing;
+mod linking;
+mod lists;
 mod locks;
 mod logs;
+mod pieces;
 mod proxy;
+mod recent;
 mod reports;
-mod s3;
+mod seal;
+mod sending;
 mod signing;
 mod store;
 mod temporary;
@@ -43,14 +51,18 @@ mod upload;
 pub use archive::Links;
 pub use areas::Located;
 pub use blob::{BlobInfo, BlobKind, BlobRef};
-pub use cache::Cache;
+pub use cache::{Cache, Cached, Wanted, create_private, fetch_input};
 pub use config::StoreConfig;
 pub use digest::{Digest, ParseDigestError};
-pub use download::{BlobSource, fetch, finish_download};
+pub use download::{BlobSource, fetch, unpack_download, verify_download};
 pub use error::Error;
-pub use folders::{SharedFolder, SharedFolders};
+pub use external::{Access, External};
+pub use linking::Linkable;
 pub use locks::DigestLocks;
 pub use logs::{LogChunk, LogInfo, LogKey, LogStore, MAX_SEGMENT_BYTES};
+pub use pieces::{FileEntry, MAX_LIST_BYTES, PIECE_BYTES, Piece, PieceList};
+pub use sending::{BlobSink, send};
 pub use signing::SignedRequest;
 pub use store::BlobStore;
+pub use temporary::remove_folder;
 pub use upload::PendingUpload;

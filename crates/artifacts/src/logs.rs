@@ -40,7 +40,7 @@ pub struct LogKey {
     pub attempt: u32,
     /// The number of the task in its gang. 0 without a gang.
     pub rank: u32,
-    /// `stdout` or `stderr`.
+    /// `stdout`, `stderr`, or a stream with facts about them.
     pub stream: String,
 }
 
@@ -224,8 +224,21 @@ impl LogStore {
     /// [`Error::Name`], or an error of the store.
     pub async fn list(&self, run: &str) -> Result<Vec<LogInfo>, Error> {
         let folder = format!("{FOLDER}/{}", encode("run", run)?);
+        self.list_folder(&folder).await
+    }
+
+    /// Lists all streams of the task of `key`.
+    ///
+    /// # Errors
+    /// [`Error::Name`], or an error of the store.
+    pub async fn list_task(&self, key: &LogKey) -> Result<Vec<LogInfo>, Error> {
+        self.list_folder(folder(key)?.rsplit_once('/').unwrap_or_default().0)
+            .await
+    }
+
+    async fn list_folder(&self, folder: &str) -> Result<Vec<LogInfo>, Error> {
         let mut logs = std::collections::BTreeMap::<LogKey, LogInfo>::new();
-        let mut objects = self.store.backend.list(&folder, None);
+        let mut objects = self.store.backend.list(folder, None);
         while let Some(object) = objects.try_next().await? {
             let Some((key, start)) = parse(&object.path) else {
                 tracing::debug!(

@@ -38,42 +38,55 @@ impl BlobStore {
     /// Returns whether executors can reach the store with signed requests.
     #[must_use]
     pub fn signs_requests(&self) -> bool {
-        self.backend.signer.is_some()
+        self.backend.signing.is_some()
     }
 
-    /// Signs a `GET` of one blob. Returns `None` if the store is a folder.
-    ///
-    /// # Errors
-    /// The credentials of the store are not available.
-    pub async fn signed_get(&self, digest: &Digest) -> Result<Option<SignedRequest>, Error> {
-        let options = SignedUrlOptions::default();
-        self.signed(Method::GET, digest, options).await
+    /// Signs a `GET` of one object. `None`: the store cannot sign it.
+    pub async fn signed_get(&self, digest: &Digest) -> Option<SignedRequest> {
+        let (object, options) = (self.object(digest), SignedUrlOptions::default());
+        logged(self.signed(Method::GET, &object, options).await)
     }
 
-    /// Signs a `PUT` of one blob. The store refuses content with another digest. Returns `None` if the store
-    /// is a folder, or if the blob is too large for one request.
+    /// Returns whether an upload of this object may go directly to the store. Only S3 refuses content with another
+    /// digest. In other stores, a signed request could replace an object with other content.
     ///
     /// # Errors
-    /// The credentials of the store are not available.
+    /// An error of the store.
+    pub async fn allows_signed_put(&self, digest: &Digest) -> Result<bool, Error> {
+        Ok(match &self.backend.signing {
+            Some(signing) => signing.binds_content || self.size(digest).await?.is_none(),
+            None => false,
+        })
+    }
+
+    /// Signs a `PUT` of one object. `None`: a coordinator must receive it.
+    ///
+    /// # Errors
+    /// An error of the store.
     pub async fn signed_put(
         &self,
         digest: &Digest,
         bytes: u64,
     ) -> Result<Option<SignedRequest>, Error> {
-        if bytes > MAX_PUT_BYTES {
+        let is_allowed = bytes <= MAX_PUT_BYTES && self.allows_signed_put(digest).await?;
+        let Some(signing) = self.backend.signing.as_ref().filter(|_| is_allowed) else {
             return Ok(None);
-        }
-        let checksum = BASE64_STANDARD.encode(digest.as_bytes());
-        let mut headers = vec![(CHECKSUM, checksum)];
-        headers.extend(self.backend.encryption.iter().cloned());
+        };
+        let mut headers = signing.headers.clone();
         let mut options = SignedUrlOptions::default();
-        for (name, value) in &headers {
-            let Ok(value) = HeaderValue::from_str(value) else {
-                return Ok(None);
-            };
-            options = options.with_signed_header(HeaderName::from_static(name), value);
+        if signing.binds_content {
+            headers.insert(0, (CHECKSUM, BASE64_STANDARD.encode(digest.as_bytes())));
+            for (name, value) in &headers {
+                let Ok(value) = HeaderValue::from_str(value) else {
+                    return Ok(None);
+                };
+                options = options.with_signed_header(HeaderName::from_static(name), value);
+            }
         }
-        let signed = self.signed(Method::PUT, digest, options).await?;
+        let signed = logged(
+            self.signed(Method::PUT, &self.object(digest), options)
+                .await,
+        );
         let headers = headers
             .into_iter()
             .map(|(name, value)| (name.to_owned(), value));
@@ -83,26 +96,41 @@ impl BlobStore {
         }))
     }
 
+    /// Google and Azure need a permission of their own for signatures.
+    pub(crate) async fn check_signing(&self, object: &str) -> Result<(), Error> {
+        self.signed(Method::GET, object, SignedUrlOptions::default())
+            .await
+            .map(drop)
+    }
+
     async fn signed(
         &self,
         method: Method,
-        digest: &Digest,
+        object: &str,
         options: SignedUrlOptions,
     ) -> Result<Option<SignedRequest>, Error> {
-        let Some(signer) = &self.backend.signer else {
+        let Some(signing) = &self.backend.signing else {
             return Ok(None);
         };
-        let object = self.object(digest);
-        let path = self.backend.path(&object);
-        let url = signer.signed_url_opts(method, &path, SIGNED_FOR, &options);
+        let path = self.backend.path(object);
+        let url = signing
+            .signer
+            .signed_url_opts(method, &path, SIGNED_FOR, &options);
         let url = url
             .await
-            .map_err(self.backend.failed("sign a request for", &object))?;
+            .map_err(self.backend.failed("sign a request for", object))?;
         Ok(Some(SignedRequest {
             url: url.into(),
             headers: Vec::new(),
         }))
     }
+}
+
+/// Without a signature, the data passes a coordinator.
+fn logged(signed: Result<Option<SignedRequest>, Error>) -> Option<SignedRequest> {
+    signed
+        .inspect_err(|error| tracing::warn!(%error, "cannot sign a request"))
+        .ok()?
 }
 
 #[cfg(test)]
@@ -142,7 +170,7 @@ mod tests {
             .option("secret_access_key", "hunter2");
         let store = BlobStore::open(&config).unwrap();
         let digest = Digest::of(b"abc");
-        let get = store.signed_get(&digest).await.unwrap().unwrap();
+        let get = store.signed_get(&digest).await.unwrap();
         let put = store.signed_put(&digest, 3).await.unwrap().unwrap();
         for request in [&get, &put] {
             let object = &digest.to_hex()[2..];

@@ -1,6 +1,7 @@
 //! The blob store.
 
 use std::ops::Range;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::SystemTime;
 
@@ -12,11 +13,12 @@ use crate::backend::Backend;
 use crate::blob::{BlobInfo, BlobKind, BlobRef};
 use crate::config::StoreConfig;
 use crate::digest::Digest;
-use crate::download::BlobSource;
 use crate::error::Error;
+use crate::recent::RecentLists;
 use crate::upload::{self, PendingUpload};
 
-const FOLDER: &str = "blobs/sha256";
+pub(crate) const BLOBS: &str = "blobs/sha256";
+pub(crate) const LISTS: &str = "lists/sha256";
 const AREAS: &str = ".areas";
 /// The size of the requests that [`BlobStore::stream`] sends to the store.
 const STREAM_BLOCK_BYTES: u64 = 4 << 20;
@@ -27,10 +29,11 @@ pub struct BlobStore {
     pub(crate) backend: Arc<Backend>,
     /// The [area](crate::areas) to read and write. Empty: the common area.
     pub(crate) area: String,
+    pub(crate) lists: Arc<RecentLists>,
 }
 
 impl BlobStore {
-    /// Opens a store. Creates the folder of a `file://` store. Sends no request to S3: see [`Self::check`].
+    /// Opens a store. Creates the folder of a `file://` store. Sends no request: see [`Self::check`].
     ///
     /// # Errors
     /// [`Error::Config`], or [`Error::Io`] if the folder cannot be created.
@@ -38,10 +41,12 @@ impl BlobStore {
         Ok(Self {
             backend: Arc::new(Backend::open(config)?),
             area: String::new(),
+            lists: Arc::default(),
         })
     }
 
-    /// Tests the store: creates, lists, reads and deletes a small object. Logs need the conditional write.
+    /// Tests the store: creates, lists, reads and deletes a small object, and signs a request. Logs need the conditional
+    /// write.
     ///
     /// # Errors
     /// An error of the store.
@@ -53,14 +58,14 @@ impl BlobStore {
         let all = 0..written.len() as u64;
         let read = self.backend.get_range(&object, all).await?;
         self.backend.delete(&object).await?;
-        if read == written {
-            return Ok(());
-        }
-        Err(Error::Mismatch {
-            expected: Digest::of(&written),
-            actual: Digest::of(&read),
-            location: self.backend.location(&object),
-        })
+        self.check_signing(&object).await?;
+        Digest::of(&written).expect(Digest::of(&read), || self.backend.location(&object))
+    }
+
+    /// Returns the file that has a blob, or would have it. `None`: the store is not a folder.
+    #[must_use]
+    pub fn file_of(&self, digest: &Digest) -> Option<PathBuf> {
+        Some(self.backend.folder()?.join(self.object(digest)))
     }
 
     /// Returns the certificate authorities of the store in PEM. `None`: it uses those of the system.
@@ -73,26 +78,30 @@ impl BlobStore {
     #[must_use]
     pub fn in_area(&self, key: &str) -> Self {
         Self {
-            backend: self.backend.clone(),
             area: key.to_owned(),
+            ..self.clone()
         }
     }
 
     pub(crate) fn object(&self, digest: &Digest) -> String {
+        self.object_in(BLOBS, digest)
+    }
+
+    pub(crate) fn object_in(&self, folder: &str, digest: &Digest) -> String {
         match self.area.as_str() {
-            "" => Self::common(digest),
-            area => format!("{}/{area}", Self::areas_of(digest)),
+            "" => Self::common(folder, digest),
+            area => format!("{}/{area}", Self::areas_of(folder, digest)),
         }
     }
 
-    /// Returns the folder with the copies of a blob outside of the common area.
-    pub(crate) fn areas_of(digest: &Digest) -> String {
-        Self::common(digest) + AREAS
+    /// Returns the folder with the copies of an object outside of the common area.
+    pub(crate) fn areas_of(folder: &str, digest: &Digest) -> String {
+        Self::common(folder, digest) + AREAS
     }
 
-    fn common(digest: &Digest) -> String {
+    fn common(folder: &str, digest: &Digest) -> String {
         let hex = digest.to_hex();
-        format!("{FOLDER}/{}/{}", &hex[..2], &hex[2..])
+        format!("{folder}/{}/{}", &hex[..2], &hex[2..])
     }
 
     /// Stores bytes. They are durable when this returns.
@@ -139,8 +148,8 @@ impl BlobStore {
         upload::store(&self.backend, &object, content, *digest, bytes).await
     }
 
-    /// Returns a part of a blob. `range` may end after the last byte. The content is not verified: the final
-    /// receiver does that, for example with [`finish_download`](crate::finish_download).
+    /// Returns a part of a blob without pieces; see [`Self::locate`] for others. `range` may end after the last byte.
+    /// The final receiver verifies the content.
     #[must_use]
     pub fn stream(
         &self,
@@ -167,7 +176,7 @@ impl BlobStore {
         .boxed()
     }
 
-    /// Returns the size of a blob, or `None` if it does not exist.
+    /// Returns the size of a blob without pieces, or `None` if it does not exist.
     ///
     /// # Errors
     /// An error of the store.
@@ -175,7 +184,7 @@ impl BlobStore {
         self.backend.size(&self.object(digest)).await
     }
 
-    /// Deletes a blob in all areas, except where it was uploaded after `since`, by the clock of the store. Returns
+    /// Deletes a blob or its list in all areas, except where it was uploaded after `since`, by the clock of the store. Returns
     /// whether a copy was deleted.
     ///
     /// # Errors
@@ -185,9 +194,12 @@ impl BlobStore {
         digest: &Digest,
         since: SystemTime,
     ) -> Result<bool, Error> {
-        let copies = self.backend.list(&Self::areas_of(digest), None);
-        let mut objects: Vec<String> = copies.map_ok(|copy| copy.path).try_collect().await?;
-        objects.push(Self::common(digest));
+        let mut objects = Vec::new();
+        for folder in [BLOBS, LISTS] {
+            let copies = self.backend.list(&Self::areas_of(folder, digest), None);
+            let copies: Vec<String> = copies.map_ok(|copy| copy.path).try_collect().await?;
+            objects.extend(copies.into_iter().chain([Self::common(folder, digest)]));
+        }
         let mut deleted = false;
         for object in objects {
             if self
@@ -197,24 +209,35 @@ impl BlobStore {
                 .is_some_and(|at| at <= since)
             {
                 self.backend.delete(&object).await?;
+                self.lists.set(&object, None);
                 deleted = true;
             }
         }
         Ok(deleted)
     }
 
-    /// Lists the blobs of all areas in no order. The 64 digits of each start with `prefix`.
+    /// Lists the blobs, pieces and lists of all areas in no order. The 64 digits of each start with `prefix`.
     #[must_use]
     pub fn list(&self, prefix: &str) -> BoxStream<'static, Result<BlobInfo, Error>> {
+        self.list_in(BLOBS, prefix)
+            .chain(self.list_in(LISTS, prefix))
+            .boxed()
+    }
+
+    fn list_in(
+        &self,
+        top: &'static str,
+        prefix: &str,
+    ) -> BoxStream<'static, Result<BlobInfo, Error>> {
         let folder = match prefix.get(..2) {
-            Some(first) => format!("{FOLDER}/{first}"),
-            None => FOLDER.to_owned(),
+            Some(first) => format!("{top}/{first}"),
+            None => top.to_owned(),
         };
         let prefix = prefix.to_owned();
         self.backend
             .list(&folder, None)
             .try_filter_map(move |object| {
-                let name = object.path.strip_prefix(FOLDER).unwrap_or("");
+                let name = object.path.strip_prefix(top).unwrap_or("");
                 let name = name.split_once(AREAS).map_or(name, |(name, _)| name);
                 let digits = name.replace('/', "");
                 // Other files are skipped, for example incomplete uploads.
@@ -228,15 +251,5 @@ impl BlobStore {
                 std::future::ready(Ok(blob))
             })
             .boxed()
-    }
-}
-
-impl BlobSource for BlobStore {
-    fn stream(&self, blob: &BlobRef) -> BoxStream<'static, Result<Bytes, Error>> {
-        self.stream(&blob.digest, 0..u64::MAX)
-    }
-
-    fn location(&self, blob: &BlobRef) -> String {
-        self.backend.location(&self.object(&blob.digest))
     }
 }

@@ -1,4 +1,4 @@
-//! Uploads of files and directories.
+//! Uploads of files and directories as one object, which every release can read. See `sending.rs` for pieces.
 //!
 //! The content is read twice: first for its digest, which is its name in the store, and then to be sent. The
 //! receiver hashes it again. If the two digests differ, nothing appears in the store. An upload needs no
@@ -25,8 +25,8 @@ use crate::hashing::{BLOCK_BYTES, BackgroundHasher, Hasher, next_block};
 const PART_BYTES: u64 = 5 << 20;
 /// S3 accepts 10,000 parts. The last one may be small.
 const MAX_PARTS: u64 = 9_000;
-/// Parts that are written while the next one is filled.
-const PARALLEL_PARTS: usize = 1;
+/// `object_store` waits until fewer parts are on their way: one is written while the next is filled.
+const PARALLEL_PARTS: usize = 2;
 
 /// A file or a directory that is about to be stored, with the digest of its content.
 #[derive(Debug, Clone)]
@@ -63,6 +63,11 @@ impl PendingUpload {
             Ok(Self { path, links, blob })
         })
         .await
+    }
+
+    #[must_use]
+    pub fn path(&self) -> &Path {
+        &self.path
     }
 
     /// Returns the blob that this becomes in the store.

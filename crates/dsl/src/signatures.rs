@@ -7,6 +7,7 @@ macro_rules! with_common {
             $($own,)* "name", "title", "env", "inputs", "outputs", "produces", "resources", "where", "prefer",
             "preemptible", "spread", "gang", "retries", "timeout", "unreachable", "deadline", "region", "pool",
             "owner", "files", "kind", "limits", "cache", "requirements", "lock", "cleanup",
+            "read_only_inputs", "one_log",
         ]
     };
 }
@@ -51,7 +52,7 @@ pub(crate) const WHEN: &[&str] = &["cond", "then", "otherwise"];
 pub(crate) const REPEAT: &[&str] = &["do", "until", "max_rounds", "carry"];
 
 /// Arguments that can be given by position come first.
-const SIGNATURES: [(&str, &[&str]); 30] = [
+const SIGNATURES: [(&str, &[&str]); 31] = [
     ("command", COMMAND),
     ("noop", NOOP),
     ("docker", DOCKER),
@@ -64,6 +65,7 @@ const SIGNATURES: [(&str, &[&str]); 30] = [
         with_common!("script", "args", "main_class", "version", "master", "conf"),
     ),
     ("hive", with_common!("query", "vars", "conf", "database")),
+    ("external", with_common!("url")),
     ("param", PARAM),
     ("artifact", ARTIFACT),
     ("auto", AUTO),

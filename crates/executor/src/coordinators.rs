@@ -104,6 +104,10 @@ struct Shared {
     client: Client,
     /// For signed requests to the artifact store.
     store: Client,
+    /// The number of failed requests to the store in a row, and of the detours after them.
+    store_failures: AtomicUsize,
+    /// The number of pieces that are on their way at a time.
+    parallel: usize,
     meter: Meter,
     urls: Vec<String>,
     /// The index of the coordinator that receives the next request first.
@@ -127,6 +131,9 @@ impl Coordinators {
         Ok(Self(Arc::new(Shared {
             client: trusting(&clients.cluster, &payload.authority)?,
             store: trusting(&clients.store, &payload.store_authority)?,
+            store_failures: AtomicUsize::new(0),
+            // The pieces use a part of the step's memory, which is free before and after its process.
+            parallel: (payload.spec.resources.mem.0 / (4 * (8 << 20))).clamp(2, 8) as usize,
             meter: Meter::default(),
             urls: urls
                 .map(|url| url.trim_end_matches('/').to_owned())
@@ -155,6 +162,26 @@ impl Coordinators {
     /// Returns the client for signed requests to the artifact store.
     pub(crate) fn store(&self) -> &Client {
         &self.0.store
+    }
+
+    pub(crate) fn store_answered(&self, has_succeeded: bool) {
+        match has_succeeded {
+            true => self.0.store_failures.store(0, Ordering::Relaxed),
+            false => drop(self.0.store_failures.fetch_add(1, Ordering::Relaxed)),
+        }
+    }
+
+    /// Returns whether a new transfer should try the store first. After many failures in a row, only a few do.
+    pub(crate) fn tries_store(&self) -> bool {
+        const MANY: usize = 16;
+        let failures = &self.0.store_failures;
+        failures.load(Ordering::Relaxed) < MANY
+            || failures.fetch_add(1, Ordering::Relaxed) % MANY == 1
+    }
+
+    /// Returns the number of pieces that are on their way at a time.
+    pub(crate) fn parallel(&self) -> usize {
+        self.0.parallel
     }
 
     /// Returns the progress of the attempt's downloads and uploads.

@@ -17,13 +17,13 @@
 //! * [`task`]: one worker per attempt, from its folder to its result. It uses [`environment`] and [`outputs`].
 //! * [`docker`], [`spark`], [`process`]: how containers, Spark applications and processes run. They receive
 //!   stop requests and report events through [`runner`].
-//! * [`storage`], [`transfers`], [`logs`], [`report`], [`coordinators`]: bundles, artifacts, logs and reports, and the requests to
+//! * [`storage`], [`downloads`], [`uploads`], [`logs`], [`report`], [`coordinators`]: bundles, artifacts, logs and reports, and the requests to
 //!   coordinators for them.
 //! * [`library`]: the Python package and the functions for R that steps can use. [`python`]: the packages of Python steps.
 //! * [`secrets`]: fetches the secrets of a step. [`masking`]: hides them in text.
 //! * [`settings`]: the configuration, from environment variables.
 //!
-//! Imports point down this list: `job`, `pod`; `agent`; `task`; `docker`, `spark`, `storage`; `logs`, `report`, `transfers`, `outputs`,
+//! Imports point down this list: `job`, `pod`; `agent`; `task`; `docker`, `spark`, `storage`; `downloads`, `uploads`; `logs`, `report`, `transfers`, `outputs`,
 //! `secrets`, `python`, `gang`; `environment`, `settings`, `coordinators`; `process`, `render`; `runner`, `layout`, `retry`; `machine`,
 //! `progress`; `failure`, `library`, `masking`.
 //!
@@ -33,6 +33,7 @@
 pub mod agent;
 pub mod coordinators;
 pub mod docker;
+pub mod downloads;
 pub mod environment;
 pub mod failure;
 #[cfg(test)]
@@ -59,4 +60,5 @@ pub mod settings;
 pub mod spark;
 pub mod storage;
 pub mod task;
-pub mod transfers;
+mod transfers;
+pub mod uploads;

@@ -51,13 +51,16 @@ impl Meter {
         }
     }
 
-    /// Records a failed request. An upload then starts again.
     pub(crate) fn failed(&self, problem: &str) {
         if let Some(transfer) = &mut *self.transfer() {
             transfer.problem = Some(problem.to_owned());
-            if transfer.direction == Direction::Up {
-                (transfer.done, transfer.started) = (0, Instant::now());
-            }
+        }
+    }
+
+    /// Ends a transfer whose size was an estimate.
+    pub(crate) fn finish(&self) {
+        if let Some(transfer) = &mut *self.transfer() {
+            (transfer.done, transfer.problem) = (transfer.total, None);
         }
     }
 

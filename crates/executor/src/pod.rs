@@ -6,6 +6,7 @@
 use std::path::Path;
 
 use anyhow::Context as _;
+use meson_artifacts::{BlobSink, Digest};
 use meson_mesos::types::{TaskInfo, TaskState, TaskStatus};
 use meson_protocol::folder::TaskFolder;
 use meson_protocol::pod::{EndState, PodEnd, PodResult};
@@ -13,8 +14,8 @@ use meson_protocol::task::{ExecutorMessage, TaskPayload};
 use tokio::sync::mpsc;
 
 use crate::coordinators::{Coordinators, REQUEST_TIMEOUT};
-use crate::storage;
 use crate::task::Context;
+use crate::uploads::Outputs;
 
 /// Kubernetes reads the message from this file.
 pub const TERMINATION_MESSAGE: &str = "/dev/termination-log";
@@ -66,18 +67,11 @@ async fn store(context: &Context, folder: &TaskFolder, result: &[u8]) -> anyhow:
     let payload = TaskPayload::decode(info.data.as_deref().unwrap_or_default())?;
     let coordinators = Coordinators::of(&context.http, &payload, &info.task_id.value);
     let coordinators = coordinators.map_err(|failure| anyhow::anyhow!(failure.0.message))?;
-    let file = folder.path().join("result");
-    std::fs::write(&file, result)?;
-    let stored = storage::upload(
-        &coordinators,
-        &payload.store,
-        "result",
-        &file,
-        meson_artifacts::Links::Keep,
-    )
-    .await;
-    let stored = stored.map_err(|failure| anyhow::anyhow!(failure.0.message))?;
-    Ok(stored.digest)
+    let digest = Digest::of(result);
+    Outputs(&coordinators)
+        .put(digest, result.to_vec().into())
+        .await?;
+    Ok(digest.to_string())
 }
 
 /// Sends messages to the coordinators until the returned sender is dropped.

@@ -16,6 +16,8 @@ pub struct LocalArtifacts {
     /// The parts of [long values](meson_core::expression::long). Their files are `{"$file": path}`, with the path for the
     /// process.
     pub parts: BTreeMap<(String, String), Value>,
+    /// The folders that the process shares with other steps, and must not change.
+    pub read_only: Vec<PathBuf>,
 }
 
 pub fn key(artifact: &ArtifactRef) -> (String, String) {
@@ -174,6 +176,7 @@ mod tests {
         let key = (model().digest, model().name);
         (
             LocalArtifacts {
+                read_only: Vec::new(),
                 paths: [(key, PathBuf::from("/t/in/it's a model"))].into(),
                 parts: BTreeMap::new(),
             },

@@ -23,8 +23,8 @@ pub struct Settings {
     /// A folder that outlasts the executor, with a private cache for each user (`MESON_EXECUTOR_CACHE`). It replaces
     /// `cache` if it can be used.
     pub lasting_cache: Option<PathBuf>,
-    /// The size of the cached artifacts, and that of the Python environments (`MESON_EXECUTOR_CACHE_BYTES`).
-    pub cache_bytes: u64,
+    /// The size of the cached inputs and Python environments (`MESON_EXECUTOR_CACHE_BYTES`). `None`: the default.
+    pub cache_bytes: Option<u64>,
     /// The size at which a log file is rotated (`MESON_EXECUTOR_LOG_BYTES`). One older file is kept.
     pub log_file_bytes: u64,
     /// Whether memory limits of steps are enforced (`MESON_EXECUTOR_MEMORY`).
@@ -33,6 +33,8 @@ pub struct Settings {
     pub mounts: AllowedMounts,
     /// The id of this executor process. It is a label of its containers.
     pub instance: String,
+    /// Whether this process runs only one attempt.
+    pub is_job: bool,
     /// Whether this process runs in a Kubernetes Pod of its own; see [`crate::pod`].
     pub in_pod: bool,
     /// The folder with the variables of the user's [shells](shell). Only set if all agents are on the user's machine.
@@ -42,7 +44,6 @@ pub struct Settings {
 const MEMORY: &str = "MESON_EXECUTOR_MEMORY";
 const MOUNTS: &str = "MESON_EXECUTOR_MOUNTS";
 pub const DEFAULT_IDLE: Duration = Duration::from_secs(60);
-const DEFAULT_CACHE_BYTES: u64 = 20 << 30;
 pub const DEFAULT_LOG_FILE_BYTES: u64 = 10 << 20;
 /// With smaller files, the executor would rotate logs all the time.
 const MIN_LOG_FILE_BYTES: u64 = 4 << 10;
@@ -87,7 +88,7 @@ impl Settings {
             idle: number("MESON_EXECUTOR_IDLE_SECS")?.map_or(DEFAULT_IDLE, Duration::from_secs),
             cache: get("MESON_CACHE_DIR").map_or_else(|| sandbox.join("cache"), PathBuf::from),
             lasting_cache: get("MESON_EXECUTOR_CACHE").map(PathBuf::from),
-            cache_bytes: number("MESON_EXECUTOR_CACHE_BYTES")?.unwrap_or(DEFAULT_CACHE_BYTES),
+            cache_bytes: number("MESON_EXECUTOR_CACHE_BYTES")?,
             log_file_bytes: number("MESON_EXECUTOR_LOG_BYTES")?
                 .unwrap_or(DEFAULT_LOG_FILE_BYTES)
                 .max(MIN_LOG_FILE_BYTES),
@@ -101,6 +102,7 @@ impl Settings {
             mounts: AllowedMounts::parse(&get(MOUNTS).unwrap_or_default()),
             sandbox,
             instance,
+            is_job: false,
             in_pod: false,
             shells: get(shell::VARIABLE).map(PathBuf::from),
         })
@@ -127,7 +129,10 @@ impl Settings {
             name if name.starts_with("MESOS_") => None,
             name => get(name),
         };
-        Self::read(get, instance)
+        Ok(Self {
+            is_job: true,
+            ..Self::read(get, instance)?
+        })
     }
 
     /// Returns the folder with the [library](crate::library) for steps.

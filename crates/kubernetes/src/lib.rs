@@ -22,6 +22,7 @@
 //! Imports go down this list.
 
 mod attempts;
+mod cache;
 mod cluster;
 pub mod nodes;
 mod objects;
@@ -71,6 +72,8 @@ pub struct KubernetesPool {
     pub executor_image: String,
     /// Memory that the executor uses in addition to its step, in MiB.
     pub executor_mib: u64,
+    /// The variables of the executor for its cache, with the folder of the node.
+    pub cache: Vec<(&'static str, String)>,
     /// The user and group id of steps.
     pub user: i64,
     /// Names of Secrets with credentials for image registries.

@@ -29,8 +29,8 @@ use meson_mesos::types::{Data, TaskInfo};
 use meson_protocol::task::TaskPayload;
 use sha2::{Digest, Sha256};
 
-use crate::KubernetesPool;
 use crate::nodes::NodeClass;
+use crate::{KubernetesPool, cache};
 
 /// Keeps an ended Pod until its result is stored.
 pub(crate) const FINALIZER: &str = "meson-workflows/result";
@@ -199,7 +199,7 @@ impl Objects {
             use_pods(conf, &self.pool.namespace, &image, &name(&task.task));
             account.clone_from(&self.pool.spark_account);
         }
-        let gang = payload.spec.gang.clone();
+        let (gang, owner) = (payload.spec.gang.clone(), payload.spec.owner.clone());
         let payload = payload.encode().map_err(|error| error.to_string())?;
         let info = TaskInfo {
             name: task.task.step.clone(),
@@ -229,6 +229,7 @@ impl Objects {
             ),
         ]);
         let mut spec = self.spec(&task.resources, image, name(&task.task), class);
+        cache::mount(&self.pool.cache, &owner, &mut spec);
         if account.is_some() {
             spec.automount_service_account_token = Some(true);
             spec.service_account_name = account;
@@ -470,6 +471,7 @@ mod tests {
                 image: "steps".to_owned(),
                 executor_image: "meson".to_owned(),
                 executor_mib: 64,
+                cache: Vec::new(),
                 user: 1000,
                 pull_secrets: Vec::new(),
                 service_account: None,

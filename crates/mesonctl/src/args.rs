@@ -539,7 +539,7 @@ pub(crate) enum ArtifactCommand {
         #[arg(long)]
         owner: Option<Owner>,
     },
-    /// Download an artifact.
+    /// Download an artifact. After an interruption, the same command continues.
     Fetch {
         /// Artifact name.
         name: String,
@@ -551,6 +551,22 @@ pub(crate) enum ArtifactCommand {
         /// File or folder to create. Default: the artifact's name, in the current folder.
         #[arg(long, value_name = "PATH", value_hint = ValueHint::AnyPath)]
         to: Option<PathBuf>,
+        /// Download only this file or subfolder of a folder. Its name is then the default of --to.
+        #[arg(long, value_name = "PATH")]
+        file: Option<PathBuf>,
+    },
+    /// Upload a file or folder as an artifact. Sends only the pieces that the store does not have.
+    Put {
+        /// Artifact name.
+        name: String,
+        /// Artifact id. An artifact with this name and id is replaced.
+        id: String,
+        /// File or folder to upload.
+        #[arg(value_hint = ValueHint::AnyPath)]
+        path: PathBuf,
+        /// Owner of the artifact. Default: the first owner of your token.
+        #[arg(long)]
+        owner: Option<Owner>,
     },
 }
 

@@ -12,6 +12,7 @@ use serde_json::Value;
 
 use crate::client::Client;
 use crate::failure::Failure;
+use crate::transfers::upload_known;
 
 #[derive(Default)]
 pub(crate) struct Arguments {
@@ -95,7 +96,7 @@ impl Arguments {
 
     pub(crate) async fn upload(&self, client: &Client, owner: &Owner) -> Result<(), Failure> {
         for file in &self.files {
-            client.put_file(file, owner).await?;
+            upload_known(client, file, owner).await?;
         }
         Ok(())
     }

@@ -1,18 +1,16 @@
-//! `mesonctl artifacts`: lists, shows and downloads artifacts.
+//! `mesonctl artifacts`: lists, shows, uploads and downloads artifacts.
 
-use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 
-use futures::StreamExt;
-use meson_artifacts::BlobRef;
+use meson_artifacts::{BlobRef, Digest, unpack_download, verify_download};
 use meson_core::owner::Owner;
-use meson_protocol::api::{ArtifactView, Page};
+use meson_protocol::api::{ArtifactView, Page, RegisterArtifact};
 
 use crate::args::ArtifactCommand;
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::paths::{owner_query, valid_name};
-use crate::show;
+use crate::{show, transfers};
 
 /// Artifacts per request.
 const PAGE: usize = 1_000;
@@ -35,7 +33,29 @@ pub(crate) async fn run(
             id,
             owner,
             to,
-        } => fetch(client, &name, &id, owner, to).await,
+            file,
+        } => fetch(client, &name, &id, owner, to, file).await,
+        ArtifactCommand::Put {
+            name,
+            id,
+            path: local,
+            owner,
+        } => {
+            let route = path(&name, &id)?;
+            let blob = transfers::upload(client, &local, owner.as_ref()).await?;
+            let (digest, directory) = (blob.digest.to_string(), blob.is_directory());
+            let stored: ArtifactView = client
+                .put_json(
+                    &route,
+                    &RegisterArtifact {
+                        digest,
+                        directory,
+                        owner,
+                    },
+                )
+                .await?;
+            show::print(json, &stored, show::artifact)
+        }
     }
 }
 
@@ -69,51 +89,73 @@ fn escape(text: &str) -> String {
         .collect()
 }
 
-/// Downloads an artifact to `to`, or to its name in the current folder, and checks its digest.
+/// Downloads an artifact, or its `file`, to `to` or to its name in the current folder.
 async fn fetch(
     client: &Client,
     name: &str,
     id: &str,
     owner: Option<Owner>,
     to: Option<PathBuf>,
+    file: Option<PathBuf>,
 ) -> Result<(), Failure> {
-    let query = owner_query(owner);
+    let mut query = owner_query(owner);
     let artifact: ArtifactView = client.get(&path(name, id)?, &query).await?;
-    let target = to.unwrap_or_else(|| PathBuf::from(name));
+    let blob = BlobRef::from_parts(&artifact.digest, artifact.bytes, artifact.directory);
+    let blob = blob.map_err(|error| {
+        Failure::unreachable(format!(
+            "the coordinator returned an invalid digest: {error}"
+        ))
+    })?;
+    let file: Option<PathBuf> = file.map(|it| {
+        it.components()
+            .filter(|it| *it != Component::CurDir)
+            .collect()
+    });
+    if file.is_some() && !artifact.directory {
+        return Err(Failure::input(format!(
+            "{name} {id} is a file, not a folder; remove --file"
+        )));
+    }
+    let own_name = file
+        .as_deref()
+        .and_then(Path::file_name)
+        .unwrap_or(name.as_ref());
+    let target = to.unwrap_or_else(|| own_name.into());
     if target.exists() {
         return Err(Failure::input(format!(
             "{} exists already; choose another path with --to",
             target.display()
         )));
     }
-    let folder = target
-        .parent()
-        .filter(|folder| !folder.as_os_str().is_empty())
-        .unwrap_or(Path::new("."));
-    let local = |error: std::io::Error| {
-        Failure::input(format!("cannot write {}: {error}", target.display()))
-    };
-    let mut file = tempfile::NamedTempFile::new_in(folder).map_err(local)?;
-    let (_, body) = client
-        .bytes(&format!("{}/content", path(name, id)?), &query)
-        .await?;
-    let mut body = std::pin::pin!(body);
-    while let Some(bytes) = body.next().await {
-        let bytes = bytes.map_err(|error| {
-            Failure::unreachable(format!("cannot download the artifact: {error}; try again"))
-        })?;
-        file.write_all(&bytes).map_err(local)?;
+    query.extend(
+        file.as_ref()
+            .map(|it| ("path", it.to_string_lossy().into_owned())),
+    );
+    // Only a download of the same content may continue this file.
+    let key = Digest::of(format!("{} {file:?}", blob.digest).as_bytes()).to_hex();
+    let part = target.with_file_name(format!(".meson-{}.part", &key[..16]));
+    let content = format!("{}/content", path(name, id)?);
+    if let Err(failure) = transfers::download(client, &content, &query, &part).await {
+        if part.metadata().is_ok_and(|it| it.len() == 0) {
+            let _ = std::fs::remove_file(&part);
+        }
+        return Err(failure);
     }
-    let downloaded = file.into_temp_path();
-    let blob = BlobRef::from_parts(&artifact.digest, artifact.bytes, artifact.directory).map_err(
-        |error| {
-            Failure::unreachable(format!(
-                "the coordinator returned an invalid digest: {error}"
-            ))
-        },
-    )?;
-    meson_artifacts::finish_download(&blob, &downloaded, &target)
-        .map_err(|error| Failure::unreachable(format!("cannot store {name} {id}: {error}")))?;
-    println!("{}", target.display());
-    Ok(())
+    // The coordinator has verified the pieces of a part.
+    let is_part = file.is_some() && part.metadata().is_ok_and(|it| it.len() < blob.bytes);
+    let verified = if is_part {
+        Ok(())
+    } else {
+        verify_download(&blob, &part)
+    };
+    let saved = verified
+        .map_err(|error| Failure::unreachable(format!("cannot store {name} {id}: {error}")));
+    let saved = saved.and_then(|()| match artifact.directory {
+        true => unpack_download(&part, file.as_deref(), &target)
+            .map_err(|error| Failure::input(error.to_string())),
+        false => std::fs::rename(&part, &target)
+            .map_err(|error| Failure::input(format!("cannot write {}: {error}", target.display()))),
+    });
+    let _ = std::fs::remove_file(&part);
+    saved.map(|()| println!("{}", target.display()))
 }

@@ -6,8 +6,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures::Stream;
-use meson_artifacts::PendingUpload;
-use meson_core::owner::Owner;
 use meson_protocol::api::{ErrorBody, MissingShard, Page};
 use reqwest::header::HeaderMap;
 use reqwest::{Method, RequestBuilder, Response, StatusCode};
@@ -178,25 +176,26 @@ impl Client {
             .map(drop)
     }
 
-    /// Uploads a file or folder for a run of `owner`. The time limit grows with its size.
-    pub(crate) async fn put_file(
+    /// Sends a request with a large body, or for one. The caller limits the time for the body of the response.
+    pub(crate) async fn transfer(
         &self,
-        content: &PendingUpload,
-        owner: &Owner,
-    ) -> Result<(), Failure> {
-        const SLOWEST_BYTES_PER_SECOND: u64 = 100_000;
-        let blob = content.blob();
-        let mut query = vec![("bytes", blob.bytes.to_string())];
-        query.extend((!owner.is_default()).then(|| ("owner", owner.to_string())));
-        let limit = self.timeout + Duration::from_secs(blob.bytes / SLOWEST_BYTES_PER_SECOND);
-        let body = || reqwest::Body::wrap_stream(content.stream());
-        let path = format!("/v1/files/{}", blob.digest);
-        self.for_slow_requests(limit)?
-            .send(Method::PUT, &path, |request| {
-                request.query(&query).body(body())
-            })
-            .await
-            .map(drop)
+        method: Method,
+        path: &str,
+        limit: Duration,
+        build: impl Fn(RequestBuilder) -> RequestBuilder,
+    ) -> Result<Response, Failure> {
+        let slow = Self {
+            http: self.http.clone(),
+            target: self.target.clone(),
+            urls: self.urls.clone(),
+            timeout: limit,
+            is_slow_request: limit > self.timeout,
+            current: AtomicUsize::new(self.current.load(Ordering::Relaxed)),
+        };
+        let sent = slow.send(method, path, build).await;
+        self.current
+            .store(slow.current.into_inner(), Ordering::Relaxed);
+        Ok(sent?.response)
     }
 
     /// Sends a `GET` and returns the body.

@@ -196,7 +196,8 @@ impl Workflow {
             } => {
                 for file in uploads {
                     let content = arguments::read(file).await?;
-                    client.put_file(&content, &self.definition.owner).await?;
+                    crate::transfers::upload_known(client, &content, &self.definition.owner)
+                        .await?;
                 }
                 std::fs::read(bundle).map_err(|error| failed(error.to_string()))?
             }

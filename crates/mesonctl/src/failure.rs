@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use meson_protocol::api::ErrorDetail;
 use reqwest::StatusCode;
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) enum Failure {
     /// The run ended without success. Exit code 1.
     RunFailed(String),
@@ -16,6 +16,14 @@ pub(crate) enum Failure {
     /// The cluster cannot be reached, or did not answer in time. Exit code 3.
     Unreachable(String),
 }
+
+impl std::fmt::Display for Failure {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(self.reason())
+    }
+}
+
+impl std::error::Error for Failure {}
 
 impl Failure {
     pub(crate) fn input(message: impl Into<String>) -> Self {

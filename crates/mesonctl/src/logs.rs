@@ -1,15 +1,14 @@
 //! `mesonctl logs`: prints the output of steps.
 
 use std::collections::BTreeMap;
-use std::io::Write;
 use std::time::Duration;
 
-use futures::StreamExt;
 use meson_protocol::api::{LogMatch, LogMatches, LogView, RunDetail};
 use serde_json::json;
 
 use crate::client::Client;
 use crate::failure::Failure;
+use crate::log_order::Printed;
 use crate::paths::run_path;
 use crate::show;
 
@@ -61,7 +60,7 @@ pub(crate) async fn print(
     follow: bool,
 ) -> Result<(), Failure> {
     let run_path = run_path(run)?;
-    let mut printed: BTreeMap<(String, String), u64> = BTreeMap::new();
+    let mut printed: BTreeMap<String, Printed> = BTreeMap::new();
     let mut last_header = None;
     let mut polls_left = POLLS_AFTER_END;
     loop {
@@ -82,33 +81,41 @@ pub(crate) async fn print(
         }
         let logs: Vec<LogView> = client.get(&format!("{run_path}/logs"), &[]).await?;
         let chosen = filter.select(logs);
-        let several = chosen
-            .iter()
-            .map(|log| &log.task)
-            .collect::<std::collections::BTreeSet<_>>()
-            .len()
-            > 1;
-        for log in chosen {
-            let offset = printed
-                .entry((log.task.clone(), log.stream.clone()))
-                .or_default();
-            while *offset < log.bytes {
-                if several && last_header.as_ref() != Some(&(log.task.clone(), log.stream.clone()))
-                {
-                    eprintln!("==> {} {}", log.task, log.stream);
-                    last_header = Some((log.task.clone(), log.stream.clone()));
-                }
-                let next = print_chunk(client, &log, *offset).await?;
-                if next <= *offset {
-                    break;
-                }
-                *offset = next;
-            }
-        }
         if !show::is_active(&detail.run.state) {
             polls_left -= 1;
         }
-        if !follow || polls_left == 0 {
+        let is_last = !follow || polls_left == 0;
+        let tasks: Vec<_> = chosen.chunk_by(|a, b| a.task == b.task).collect();
+        for logs in &tasks {
+            let LogView {
+                task,
+                has_order,
+                missing,
+                ..
+            } = &logs[0];
+            let size = |stream: &str| {
+                logs.iter()
+                    .find(|it| it.stream == stream)
+                    .map_or(0, |it| it.bytes)
+            };
+            let (sizes, printed) = (
+                ["stdout", "stderr"].map(size),
+                printed.entry(task.clone()).or_default(),
+            );
+            if printed.has_more(sizes) {
+                if tasks.len() > 1 && last_header.replace(task.clone()).as_ref() != Some(task) {
+                    let streams: Vec<_> = logs.iter().rev().map(|it| it.stream.as_str()).collect();
+                    eprintln!("==> {task} {}", streams.join(" and "));
+                }
+                printed
+                    .print(client, task, sizes, *has_order && logs.len() > 1)
+                    .await?;
+            }
+            if let Some(missing) = missing.as_ref().filter(|_| is_last) {
+                eprintln!("warning: {task}: {missing}");
+            }
+        }
+        if is_last {
             return Ok(());
         }
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -153,25 +160,4 @@ pub(crate) async fn search(
         show::print(true, &all, |_| String::new())?;
     }
     Ok(())
-}
-
-/// Prints the log from `offset` on. Returns the offset of the next chunk.
-async fn print_chunk(client: &Client, log: &LogView, offset: u64) -> Result<u64, Failure> {
-    let path = format!("/v1/tasks/{}/logs/{}", log.task, log.stream);
-    let (headers, body) = client
-        .bytes(&path, &[("offset", offset.to_string())])
-        .await?;
-    let mut body = std::pin::pin!(body);
-    let mut out = std::io::stdout();
-    while let Some(bytes) = body.next().await {
-        let bytes = bytes.map_err(|error| {
-            Failure::unreachable(format!("cannot read the log: {error}; try again"))
-        })?;
-        let _ = out.write_all(&bytes);
-    }
-    let _ = out.flush();
-    Ok(headers
-        .get("meson-next-offset")
-        .and_then(|value| value.to_str().ok()?.parse().ok())
-        .unwrap_or(offset))
 }

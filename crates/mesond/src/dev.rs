@@ -307,7 +307,7 @@ fn config(options: &Options, data: &Path, master: &MasterHandle) -> anyhow::Resu
                 uri: None,
                 cpus: 0.1,
                 mem: 64,
-                cache: Some(data.join("cache").display().to_string()),
+                cache: data.join("cache").display().to_string(),
                 cache_size: None,
                 // Without a value, the executor would take the limit of a container around `mesond dev` for
                 // its own.

@@ -166,6 +166,7 @@ fn slurm_pool(pool: &SlurmPool) -> Result<slurm::SlurmPool, ConfigError> {
         commands: pool.commands(),
         poll: pool.poll(),
         executor: pool.executor.command.display().to_string(),
+        executor_variables: pool.executor.cache_variables().map_err(wrong)?,
         executor_mib: pool.executor.mem,
         settings,
         seed: system::seed(),
@@ -195,6 +196,8 @@ fn kubernetes_pool(
         image: pool.image.clone(),
         executor_image: pool.executor.image.clone(),
         executor_mib: pool.executor.mem,
+        // `KubernetesPool::check` has validated them.
+        cache: pool.executor.cache_variables().unwrap_or_default(),
         user: pool.user.into(),
         pull_secrets: pool.pull_secrets.clone(),
         service_account: pool.service_account.clone(),

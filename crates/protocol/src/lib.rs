@@ -18,6 +18,7 @@ pub mod api;
 pub mod backup;
 pub mod files;
 pub mod folder;
+pub mod logs;
 pub mod notification;
 pub mod origin;
 pub mod pod;

@@ -149,6 +149,25 @@ pub struct UploadPlace {
     /// Headers that the signed request needs.
     #[serde(default)]
     pub headers: BTreeMap<String, String>,
+    /// For a piece: whether the cluster can store pieces. Otherwise, upload the whole content.
+    #[serde(default)]
+    pub takes_pieces: bool,
+    /// For a piece: whether the store has it and keeps it, so that it needs no upload.
+    #[serde(default)]
+    pub is_stored: bool,
+    /// The path in the store of `mesond dev`, where the executor can link its file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub file: Option<String>,
+}
+
+/// The response to `GET /v1/tasks/{task}/inputs/{digest}/pieces`.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
+pub struct InputPieces {
+    /// The size of each piece. Empty: the input is one object.
+    pub pieces: Vec<u64>,
+    /// The path of this object in the store of `mesond dev`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub file: Option<String>,
 }
 
 /// The body of `POST /v1/tasks/{task}/gang`: the address of one task of a gang.
@@ -189,6 +208,9 @@ pub struct TaskResult {
     /// `None`: the attempt succeeded.
     pub failure: Option<Failure>,
     pub usage: Usage,
+    /// The size of stdout and stderr together, if their upload has not ended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub late_log: Option<u64>,
 }
 
 /// A message from a running executor. Messages may be lost. The one with the highest sequence

@@ -13,6 +13,7 @@ from meson import (
     command,
     cron,
     docker,
+    external,
     for_each,
     gang,
     hive,
@@ -186,6 +187,7 @@ def with_programs(month: str = "2026-12") -> None:
     python("job.py", ["--fast", True], cache=True, name="job")
     scala("a.scala", name="old")
     noop(name="done")
+    external("s3://lake/a", read_only_inputs=True, one_log=True, name="lake")
     command(text("echo ", month), cleanup=True, name="tidy")
 
 

@@ -132,10 +132,11 @@ pack   = docker("packer", [month], mounts = ["/a:/b"], env = {"AT": "${{ run.sch
 job    = python("job.py", ["--fast", True], cache = True)
 old    = scala("a.scala")
 done   = noop()
+lake   = external("s3://lake/a", read_only_inputs = True, one_log = True)
 tidy   = command("echo ${{ params.month }}", cleanup = True)
 
 workflow(name = "with_programs", params = [month], flow = ready >> rows >> model >> fitted >> review
-    >> when('(review.choice == "yes")', pack) >> job >> old >> done >> tidy)
+    >> when('(review.choice == "yes")', pack) >> job >> old >> done >> lake >> tidy)
 """,
     "with_a_carried_value": """
 split   = call("split", inputs = {"month": "a"})

@@ -17,6 +17,7 @@ use meson_core::owner::Owner;
 use meson_engine::Engine;
 
 use super::Caller;
+use crate::content::unreadable;
 use crate::error::Refusal;
 
 /// The data of owners that a route reads or changes.
@@ -163,7 +164,7 @@ impl Sight {
             false => blobs.clone(),
         };
         let found = first.locate(digest, |area| !hidden.contains(area)).await;
-        found.map_err(|error| Refusal::store("read a file", &error))
+        found.map_err(|error| unreadable(&error))
     }
 
     /// Removes the names of similar secrets from an error, if they can be those of a hidden owner.

@@ -273,11 +273,11 @@ async fn an_invalid_store_url_is_reported_with_the_remedy() {
     for (config, hint) in [
         (
             StoreConfig::new("ftp://x"),
-            "must start with file:// or s3://",
+            "must start with file://, s3://, gs:// or az://",
         ),
         (
             StoreConfig::new("/tmp/x"),
-            "must start with file:// or s3://",
+            "must start with file://, s3://, gs:// or az://",
         ),
         (StoreConfig::new("file://x/y"), "file:///folder"),
         (
@@ -285,6 +285,14 @@ async fn an_invalid_store_url_is_reported_with_the_remedy() {
             "no option \"region\"",
         ),
         (StoreConfig::new("s3://"), "bucket is missing"),
+        (
+            StoreConfig::new("gs://b").option("region", "x"),
+            "Google Cloud Storage has no option",
+        ),
+        (
+            StoreConfig::new("az://c").option("region", "x"),
+            "Azure has no option",
+        ),
         (
             StoreConfig::new("s3://b").option("colour", "red"),
             "no option \"colour\"",

@@ -8,6 +8,7 @@ mod blobs;
 mod bundles;
 mod cache;
 mod common;
-mod folders;
 mod logs;
+mod pieces;
+mod readers;
 mod s3;

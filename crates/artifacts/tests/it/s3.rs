@@ -40,6 +40,7 @@ async fn blobs_in_s3_are_restored() {
     }
     signed_requests_need_no_credentials(&store).await;
     crate::areas::check(&store).await;
+    crate::pieces::check(&store.in_area("pieces")).await;
     let small = store.put_bytes(noise(100, 1)).await.unwrap();
     assert_eq!(read(&store, &small.digest).await.unwrap(), noise(100, 1));
 
@@ -82,7 +83,7 @@ async fn signed_requests_need_no_credentials(store: &BlobStore) {
         });
     let answer = request.body(content.clone()).send().await.unwrap();
     assert!(answer.status().is_success(), "{answer:?}");
-    let get = store.signed_get(&digest).await.unwrap().unwrap();
+    let get = store.signed_get(&digest).await.unwrap();
     let answer = http.get(&get.url).header("range", "bytes=5-9").send().await;
     let answer = answer.unwrap();
     assert_eq!(answer.status(), 206);

@@ -62,6 +62,8 @@ pub struct SlurmPool {
     pub spool: PathBuf,
     /// A local folder of each node, where steps work. `None`: they work in the shared folder.
     pub scratch: Option<PathBuf>,
+    /// Settings of the executor. An executor of an earlier release ignores those that it does not know.
+    pub executor_variables: Vec<(&'static str, String)>,
     pub commands: Commands,
     /// How often to ask Slurm for jobs and nodes.
     pub poll: Duration,

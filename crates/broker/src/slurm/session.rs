@@ -530,11 +530,18 @@ async fn submit(
         Err(error) => return SubmissionResult::NotWritten(error.to_string()),
     };
     let amounts = amounts(&info, pool.executor_mib);
-    let mut command = vec![
+    let variables = pool.executor_variables.iter();
+    let mut command: Vec<_> = variables
+        .map(|(name, value)| format!("{name}={value}"))
+        .collect();
+    if !command.is_empty() {
+        command.insert(0, "/usr/bin/env".to_owned());
+    }
+    command.extend([
         pool.executor.clone(),
         "--task-folder".to_owned(),
         path.display().to_string(),
-    ];
+    ]);
     if let Some(scratch) = &pool.scratch {
         command.extend(["--scratch".to_owned(), scratch.display().to_string()]);
     }

@@ -484,6 +484,10 @@ pub enum StepKind {
     },
 }
 
+/// The variable of a step that does not change its inputs. The executor then shares them instead of copying them.
+pub const READ_ONLY_INPUTS: &str = "MESON_READ_ONLY_INPUTS";
+/// The variable of a step whose stderr is a part of its stdout.
+pub const ONE_LOG: &str = "MESON_ONE_LOG";
 /// The input with the packages of a Python step. The executor adds them to the environment of the step.
 pub const PYTHON_ENVIRONMENT: &str = "python_environment";
 /// The step that reports the interpreter for these packages. For further packages, a number follows.

@@ -292,6 +292,10 @@ fn value_text(value: &Value) -> String {
         Some(artifact) => {
             let digest = artifact.digest.trim_start_matches("sha256:");
             let digest: String = digest.chars().take(12).collect();
+            // Such an artifact only describes the data of `external`.
+            if let Some(name) = artifact.name.strip_suffix(".external.json") {
+                return format!("{name} (version {digest})");
+            }
             format!(
                 "{} (sha256 {digest}, {} bytes)",
                 artifact.name, artifact.bytes.0

@@ -21,7 +21,7 @@ use crate::resources::Resources;
 use crate::units::{Duration, Timestamp};
 
 /// Maximum length of an artifact id, in bytes.
-const ARTIFACT_ID_BYTES: usize = 512;
+pub const ARTIFACT_ID_BYTES: usize = 512;
 /// Length of an artifact id that Meson derives, in hexadecimal digits.
 const DERIVED_ID_DIGITS: usize = 32;
 

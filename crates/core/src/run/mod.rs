@@ -71,6 +71,7 @@ pub use event::{LateReport, RunEvent};
 pub use gate::{AwaitedSignal, Decision, Gate, gate};
 pub use input::{Failure, FailureClass, Input, Outcome};
 pub use key::{Family, RecordKey, Scan};
+pub use launch::ARTIFACT_ID_BYTES;
 pub use launch::{Allocation, allocation, launch_spec};
 pub use output_cache::OutputCache;
 pub use plan::Plan;

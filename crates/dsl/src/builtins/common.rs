@@ -3,9 +3,10 @@
 use std::sync::OnceLock;
 
 use meson_core::definition::{
-    DEFAULT_RETRIES, ProducedArtifact, Step, StepKind, UnreachablePolicy,
+    DEFAULT_RETRIES, ONE_LOG, ProducedArtifact, READ_ONLY_INPUTS, Step, StepKind, UnreachablePolicy,
 };
 use meson_core::expression::Expression;
+use meson_core::expression::Template;
 use meson_core::matching::{Gang, Spread};
 use meson_core::units::Duration;
 use starlark::eval::Evaluator;
@@ -122,6 +123,13 @@ pub(super) fn step(
         pool,
         owner: args.string("owner")?.unwrap_or_default().into(),
     };
+    // As variables, they need no new field in a definition.
+    for (argument, variable) in [("read_only_inputs", READ_ONLY_INPUTS), ("one_log", ONE_LOG)] {
+        if args.boolean(argument)? {
+            step.env
+                .insert(variable.to_owned(), Template("1".to_owned()));
+        }
+    }
     let files = session.named.take();
     let extras = Extras {
         environment: environment(&args, &mut step, eval)?,

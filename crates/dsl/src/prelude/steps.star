@@ -1,4 +1,4 @@
-"""The step functions `python`, `r`, `scala` and `hive`, which call `command` and `spark`.
+"""The step functions `python`, `r`, `scala`, `hive` and `external`, which call `command` and `spark`.
 
 Every workflow file can use them without load(). To define a function with the same name, load the original from
 "@meson//steps.star".
@@ -117,6 +117,18 @@ def hive(query, vars = {}, conf = {}, database = None, outputs = [], **common):
         outputs = outputs,
         **_with("hive", common)
     )
+
+# The executor replaces this output by the present version of the data.
+_EXTERNAL = """printf 'data={"$external":%s}\\n' "$(cat "$MESON_INPUT_URL")" >> "$MESON_OUTPUT\""""
+
+def external(url, **common):
+    """Reads the version of data in a bucket or on shared storage. Steps that use the output `data` get its path."""
+    for name in ["cache", "inputs", "outputs", "produces"]:
+        if common.get(name):
+            fail_at(name, "external() cannot use `%s`: it reads the version in each run" % name, help = "remove `%s`" % name)
+    if type(url) == "string" and not url.startswith(("/", "s3://", "gs://", "az://", "${{")):
+        fail_at("url", "external() cannot read %r" % url, help = "write an absolute path, or a URL with s3://, gs:// or az://")
+    return command(argv = ["sh", "-c", _EXTERNAL], **(_with("external", common) | {"inputs": {"url": url}, "outputs": ["data"]}))
 
 def _with(kind, common):
     """Adds the name of the function to the common arguments, so that errors and the graph show it."""

@@ -91,6 +91,7 @@ fn reference_describes_all_functions_and_warnings() {
         "r",
         "scala",
         "hive",
+        "external",
         "param",
         "artifact",
         "auto",

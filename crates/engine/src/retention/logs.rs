@@ -1,4 +1,4 @@
-//! Merges the log of an ended attempt.
+//! Merges the log of an ended attempt, and marks a log whose end may be missing.
 //!
 //! Executors send new output every 300 ms, and each part is an object in the store. They merge most
 //! parts themselves, but not the last ones.
@@ -6,17 +6,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use meson_artifacts::{BlobStore, LogStore};
+use meson_artifacts::{LogKey, LogStore};
+use meson_core::version::ClusterVersion;
+use meson_protocol::logs::END;
 use tokio::sync::Mutex;
 
+use crate::foundation::layout::ShardKey;
+use crate::machine::require;
 use crate::runs::Node;
-use crate::runs::cleanup::EndedAttempts;
+use crate::runs::cleanup::{EndedAttempts, ShortLogs};
 
 /// Executors can send the last lines after the end of an attempt. Lines that come even later stay in parts.
 const LATE_OUTPUT: Duration = Duration::from_secs(15);
 
-pub(super) async fn run(node: Node, blobs: BlobStore, ended: Arc<Mutex<EndedAttempts>>) {
-    let logs = LogStore::new(&blobs);
+pub(super) async fn merge(node: Node, logs: LogStore, ended: Arc<Mutex<EndedAttempts>>) {
     let mut ended = ended.lock().await;
     loop {
         let (task, at) = tokio::select! {
@@ -36,5 +39,41 @@ pub(super) async fn run(node: Node, blobs: BlobStore, ended: Arc<Mutex<EndedAtte
         if let Err(error) = merged.await {
             tracing::warn!(%task, %error, "cannot merge a log, leaving it in pieces");
         }
+    }
+}
+
+/// Writes each mark when the store is available. A mark is lost if this coordinator stops before.
+pub(super) async fn mark(node: Node, logs: LogStore, short: Arc<Mutex<ShortLogs>>) {
+    let mut short = short.lock().await;
+    let all = async {
+        while let Some((task, end)) = short.recv().await {
+            // The previous release would list the mark as a stream.
+            let Some(shard) = node.shard_at(&ShardKey::cluster()) else {
+                continue;
+            };
+            if require(&shard, ClusterVersion::V3).await.is_err() {
+                continue;
+            }
+            let key = LogKey {
+                run: task.run.to_string(),
+                step: task.step.clone(),
+                iteration: task.path.to_string(),
+                attempt: task.attempt.0,
+                rank: task.rank,
+                stream: END.to_owned(),
+            };
+            let mark = bytes::Bytes::from(serde_json::to_vec(&end).unwrap_or_default());
+            while logs
+                .append(&key, 0, mark.clone())
+                .await
+                .is_err_and(|it| it.is_retryable())
+            {
+                tokio::time::sleep(LATE_OUTPUT).await;
+            }
+        }
+    };
+    tokio::select! {
+        () = node.closed() => {}
+        () = all => {}
     }
 }

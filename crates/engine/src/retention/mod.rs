@@ -8,7 +8,7 @@
 //!   once a day, on the leader of the first shard:
 //!     [`search`]  digests in all shards ──► unused definitions, bundles, blobs and artifacts
 //!   after the end of an attempt:
-//!     [`logs`]    merges the pieces of its log
+//!     [`logs`]    merges the parts of its log, or marks it as incomplete
 //! ```
 //!
 //! Only leaders delete data. A Delete command contains the state in which the leader saw the
@@ -28,6 +28,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use meson_artifacts::LogStore;
 use meson_consensus::Shard;
 use meson_core::units::Timestamp;
 use meson_core::version::ClusterVersion;
@@ -36,7 +37,7 @@ use tokio::time::Instant;
 
 use self::runs::LastSweep;
 pub(crate) use self::runs::{Delete, DeleteRun, ReadParent, active_parent};
-pub(crate) use self::search::{MarkIdle, ReadDigests};
+pub(crate) use self::search::{IsIdle, MarkIdle, ReadDigests};
 use crate::cluster::Cluster;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
@@ -49,11 +50,15 @@ const FIRST_SEARCH: Duration = Duration::from_secs(3_600);
 
 /// Starts the tasks of this module. They run until the engine shuts down.
 pub(crate) fn start(node: &Node) {
-    let ended = node.cleanup().take_ended_attempts();
-    if let (Some(ended), Some(blobs)) = (ended, node.options().blobs.clone()) {
-        let ended = Arc::new(Mutex::new(ended));
+    let receivers = node.cleanup().take_receivers();
+    if let (Some((ended, short)), Some(blobs)) = (receivers, &node.options().blobs) {
+        let (store, ended) = (LogStore::new(blobs), Arc::new(Mutex::new(ended)));
         node.supervise("merge logs", move |node| {
-            logs::run(node, blobs.clone(), Arc::clone(&ended))
+            logs::merge(node, store.clone(), Arc::clone(&ended))
+        });
+        let (store, short) = (LogStore::new(blobs), Arc::new(Mutex::new(short)));
+        node.supervise("mark incomplete logs", move |node| {
+            logs::mark(node, store.clone(), Arc::clone(&short))
         });
     }
     node.supervise("delete expired and unused data", run);

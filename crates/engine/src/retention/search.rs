@@ -9,6 +9,9 @@
 //! that was not read yet to a part that was, and be missed. For this reason data is deleted only if
 //! several searches over a longer time found no reference. A run that starts to use a definition or
 //! a bundle removes its mark. A blob that is uploaded again counts as new.
+//!
+//! Each list in the store refers to its pieces. An upload skips a piece only if it has no mark, so the piece stays for the
+//! whole idle time. The list of this upload exists long before.
 
 use std::collections::btree_map::{BTreeMap, Entry};
 use std::time::{Duration, SystemTime};
@@ -63,6 +66,22 @@ impl ShardCall for MarkIdle {
     }
 }
 
+/// Asks whether a blob is marked as idle. Needs cluster version 3.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct IsIdle {
+    pub(crate) digest: String,
+}
+
+impl ShardCall for IsIdle {
+    type Reply = bool;
+    const ACTION: &'static str = "look up a piece";
+    const NAMES: (&'static str, &'static str) = ("IsIdle", "IsIdle");
+
+    async fn serve(self, leader: Leader) -> Result<bool, EngineError> {
+        leader.read().await?.is_idle(&self.digest)
+    }
+}
+
 /// Reads the digests in a part of a shard's state.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct ReadDigests {
@@ -85,9 +104,11 @@ impl ShardCall for ReadDigests {
 pub(super) async fn run(node: &Node) -> Result<(), EngineError> {
     let mut from = Some(Digest::from_bytes([0; 32]));
     while let Some(first) = from {
-        let found = Found::read(node, first, IN_USE).await?;
+        let mut found = Found::read(node, first, IN_USE).await?;
+        let pieces = found.add_pieces(node).await;
         found.delete_artifacts(node).await?;
         found.delete_state(node).await?;
+        pieces?;
         if let Some(blobs) = &node.options().blobs {
             found.delete_blobs(node, blobs).await?;
         }
@@ -232,6 +253,17 @@ impl Found {
         Ok(found)
     }
 
+    async fn add_pieces(&mut self, node: &Node) -> Result<(), EngineError> {
+        let Some(blobs) = &node.options().blobs else {
+            return Ok(());
+        };
+        let mut lists = blobs.listed_pieces();
+        while let Some(pieces) = lists.try_next().await.map_err(failed)? {
+            pieces.into_iter().for_each(|it| self.in_use.add(it, false));
+        }
+        Ok(())
+    }
+
     /// Deletes old artifacts from the registry if no run refers to them. A run refers to the
     /// artifacts that it reused.
     async fn delete_artifacts(&self, node: &Node) -> Result<(), EngineError> {
@@ -305,10 +337,6 @@ impl Found {
     /// Marks and deletes blobs. The mark of a blob is in the same shard as a bundle with its digest.
     async fn delete_blobs(&self, node: &Node, blobs: &BlobStore) -> Result<(), EngineError> {
         let keep = node.options().retention.idle_blobs;
-        let failed = |error: meson_artifacts::Error| EngineError::Unavailable {
-            action: SEARCH,
-            reason: error.to_string(),
-        };
         let mut changes: BTreeMap<ShardId, Changes<'_>> = node
             .consensus()
             .shards()
@@ -337,7 +365,8 @@ impl Found {
                 (true, Some(_)) => changes.used.push(name),
                 (false, None) => changes.idle.push(name),
                 (false, Some(since)) if self.now.since(since) >= keep => {
-                    let unchanged_since = time(since).checked_sub(CLOCKS_APART);
+                    let unchanged_since =
+                        time(since).checked_sub(CLOCKS_APART.min(keep.to_std() / 2));
                     let unchanged_since = unchanged_since.unwrap_or(SystemTime::UNIX_EPOCH);
                     let old = blobs.delete_unchanged(&blob.digest, unchanged_since);
                     if old.await.map_err(failed)? {
@@ -367,6 +396,13 @@ impl Found {
             tracing::info!(blobs = deleted, bytes, "unused blobs deleted");
         }
         Ok(())
+    }
+}
+
+fn failed(error: meson_artifacts::Error) -> EngineError {
+    EngineError::Unavailable {
+        action: SEARCH,
+        reason: error.to_string(),
     }
 }
 

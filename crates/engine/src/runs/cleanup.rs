@@ -3,6 +3,7 @@
 use std::sync::{Mutex, PoisonError};
 
 use meson_core::ids::TaskId;
+use meson_protocol::logs::LogEnd;
 use tokio::sync::{Notify, mpsc};
 use tokio::time::Instant;
 
@@ -11,21 +12,25 @@ use tokio::time::Instant;
 const MAX_LOGS: usize = 16_384;
 
 pub(crate) type EndedAttempts = mpsc::Receiver<(TaskId, Instant)>;
+pub(crate) type ShortLogs = mpsc::Receiver<(TaskId, LogEnd)>;
 
 /// Notifies the retention tasks of deleted runs and ended attempts.
 pub(crate) struct CleanupQueue {
     work: Notify,
     ended: mpsc::Sender<(TaskId, Instant)>,
-    receiver: Mutex<Option<EndedAttempts>>,
+    short: mpsc::Sender<(TaskId, LogEnd)>,
+    receivers: Mutex<Option<(EndedAttempts, ShortLogs)>>,
 }
 
 impl CleanupQueue {
     pub(super) fn new() -> Self {
         let (ended, receiver) = mpsc::channel(MAX_LOGS);
+        let (short, short_logs) = mpsc::channel(MAX_LOGS);
         Self {
             work: Notify::new(),
             ended,
-            receiver: Mutex::new(Some(receiver)),
+            short,
+            receivers: Mutex::new(Some((receiver, short_logs))),
         }
     }
 
@@ -46,9 +51,18 @@ impl CleanupQueue {
         }
     }
 
-    /// Returns the receiver of ended attempts, once.
-    pub(crate) fn take_ended_attempts(&self) -> Option<EndedAttempts> {
-        let mut receiver = self.receiver.lock().unwrap_or_else(PoisonError::into_inner);
-        receiver.take()
+    /// Reports that the end of a log may never reach the store.
+    pub(crate) fn log_is_short(&self, task: TaskId, end: LogEnd) {
+        if let Err(error) = self.short.try_send((task, end)) {
+            tracing::debug!(task = %error.into_inner().0, "cannot note that a log may be incomplete");
+        }
+    }
+
+    /// Returns the receivers, once.
+    pub(crate) fn take_receivers(&self) -> Option<(EndedAttempts, ShortLogs)> {
+        self.receivers
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .take()
     }
 }

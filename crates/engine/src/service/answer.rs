@@ -27,7 +27,7 @@ use crate::cluster::wire::{self, LeaderAnswer, PeerAnswer, PeerCall};
 use crate::foundation::error::EngineError;
 use crate::pools::broker_connection;
 use crate::pools::messages::Opening;
-use crate::retention::{Delete, DeleteRun, MarkIdle, ReadDigests, ReadParent};
+use crate::retention::{Delete, DeleteRun, IsIdle, MarkIdle, ReadDigests, ReadParent};
 use crate::runs::artifacts::{FindArtifact, FindArtifacts, ListArtifacts, PutArtifact};
 use crate::runs::attempts::{
     HasEnded, IsWanted, JoinGang, MarkReport, ReadAccess, ReadUsedSecrets, TellStep,
@@ -94,6 +94,7 @@ shard_calls! {
     Events: ReadEvents,
     Failures: ListFailures,
     HasBundle: HasBundle,
+    IsIdle: IsIdle,
     IsWanted: IsWanted,
     Iterations: ListIterations,
     JoinGang: JoinGang,

@@ -1,15 +1,24 @@
 //! Reads artifacts, and stores and reads bundles.
 
+use std::time::Duration;
+
 use bytes::Bytes;
+use meson_core::expression::ArtifactRef;
 use meson_core::ids::TaskId;
+use meson_core::ids::is_name;
 use meson_core::owner::Owner;
+use meson_core::run::ARTIFACT_ID_BYTES;
+use meson_core::version::ClusterVersion;
 use meson_protocol::api::ArtifactView;
+use tokio::time::timeout;
 
 use super::Engine;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
-use crate::machine::ArtifactEntry;
-use crate::runs::artifacts::{FindArtifact, FindArtifacts};
+use crate::machine::{ArtifactEntry, codec, require};
+use crate::retention::IsIdle;
+use crate::runs::ShardCall;
+use crate::runs::artifacts::{FindArtifact, FindArtifacts, PutArtifact};
 use crate::runs::bundles::{self, ReadBundle};
 
 impl Engine {
@@ -39,6 +48,65 @@ impl Engine {
             only => Vec::from_iter(only),
         };
         Ok(found.into_iter().map(artifact_view).collect())
+    }
+
+    /// Registers stored content that no step has produced. It replaces an artifact with this name and id.
+    ///
+    /// # Errors
+    /// The name or the id is invalid, an upgrade is not finished, or the shard is unavailable.
+    pub async fn register_artifact(
+        &self,
+        blob: ArtifactRef,
+        id: &str,
+        owner: Owner,
+    ) -> Result<ArtifactView, EngineError> {
+        let (name, action) = (blob.name.clone(), PutArtifact::ACTION);
+        let is_id = !id.trim().is_empty()
+            && id.len() <= ARTIFACT_ID_BYTES
+            && !id.contains(char::is_control);
+        if !is_id || !is_name(&name) {
+            return Err(EngineError::BadInput {
+                action,
+                reason: "its name or its id is invalid".to_owned(),
+                remedy: format!(
+                    "use letters, digits, _ and - in the name, and one line of 1 to {ARTIFACT_ID_BYTES} bytes as the id"
+                ),
+            });
+        }
+        let key = ShardKey::artifact(&name, id);
+        if let Some(shard) = self.node.shard_at(&key) {
+            require(&shard, ClusterVersion::V3).await?;
+        }
+        let task: TaskId = "upload.upload.1".parse().map_err(codec)?;
+        let entry = ArtifactEntry {
+            outputs: [(name.clone(), blob.to_value())].into(),
+            name,
+            id: id.to_owned(),
+            blob,
+            run: task.run.clone(),
+            step: task.step.clone(),
+            task,
+            created_at: self.node.now(),
+            announced: false,
+            owner: Some(owner),
+            // Like the artifact of a scheduled run, it starts the workflows with its trigger.
+            depth: Some(0),
+        };
+        self.node
+            .call(&key, PutArtifact(Box::new(entry.clone())))
+            .await?;
+        Ok(artifact_view(entry))
+    }
+
+    /// Returns whether the retention leaves a stored piece alone until an upload that skips it has ended.
+    pub async fn keeps_piece(&self, digest: &str) -> bool {
+        let (key, digest) = (ShardKey::bundle(digest), digest.to_owned());
+        // Without a leader, it is faster to send the piece.
+        let is_idle = timeout(
+            Duration::from_secs(2),
+            self.node.call(&key, IsIdle { digest }),
+        );
+        matches!(is_idle.await, Ok(Ok(false)))
     }
 
     /// Returns whether `grant` allows the attempt to read the artifact with this digest.

@@ -44,16 +44,24 @@ impl Engine {
     /// # Errors
     /// The replica cannot be read.
     pub async fn area_of(&self, owner: &Owner) -> Result<String, EngineError> {
-        let shard = self.node.shard_at(&ShardKey::cluster());
-        let Some(shard) = shard.filter(|_| !owner.is_default()) else {
-            return Ok(String::new());
-        };
         // The previous release only reads the common area.
-        let version = stored_version(&shard).await?;
-        Ok(match version.is_none_or(|it| it >= ClusterVersion::V3) {
+        Ok(match !owner.is_default() && self.has_version_3().await? {
             true => owner.key(),
             false => String::new(),
         })
+    }
+
+    /// Returns whether all coordinators know areas and pieces in the store.
+    ///
+    /// # Errors
+    /// The state of this coordinator cannot be read.
+    pub async fn has_version_3(&self) -> Result<bool, EngineError> {
+        let Some(shard) = self.node.shard_at(&ShardKey::cluster()) else {
+            return Ok(false);
+        };
+        Ok(stored_version(&shard)
+            .await?
+            .is_none_or(|it| it >= ClusterVersion::V3))
     }
 
     /// Returns an engine that leaves out the data of these owners.

@@ -5,7 +5,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use meson_artifacts::{BlobRef, BlobStore, LogKey, LogStore, StoreConfig};
+use meson_artifacts::{
+    BlobRef, BlobStore, Digest, LogKey, LogStore, Piece, PieceList, StoreConfig,
+};
 use meson_consensus::Consistency;
 use meson_core::expression::ArtifactRef;
 use meson_core::units;
@@ -157,10 +159,24 @@ async fn data_without_a_reference_is_deleted() {
             .await
             .unwrap()
     };
-    let (model, unused) = (put("a model").await, put("unused").await);
-    for blob in [&model, &unused] {
+    let (piece, unused) = (put("a model").await, put("unused").await);
+    // Only its list refers to the piece.
+    let (digest, bytes) = (piece.digest, piece.bytes);
+    let list = PieceList {
+        content: vec![Piece { digest, bytes }; 2],
+        files: Vec::new(),
+    };
+    let model = BlobRef {
+        digest: Digest::of(b"a modela model"),
+        bytes: 2 * bytes,
+        ..piece
+    };
+    blobs.put_list(&model.digest, list.encode()).await.unwrap();
+    for (kind, blob) in [("lists", &model), ("blobs", &piece), ("blobs", &unused)] {
         let hex = blob.digest.to_hex();
-        let folder = dir.path().join("store/blobs/sha256").join(&hex[..2]);
+        let folder = dir
+            .path()
+            .join(format!("store/{kind}/sha256/{}", &hex[..2]));
         let file = std::fs::File::options()
             .write(true)
             .open(folder.join(&hex[2..]))
@@ -196,14 +212,24 @@ async fn data_without_a_reference_is_deleted() {
     let run = engine.submit(first).await.unwrap().id;
     assert_eq!(world.ended(&run).await.state, "succeeded");
 
-    let exists = async |blob: &BlobRef| blobs.size(&blob.digest).await.unwrap().is_some();
+    let exists = async |blob: &BlobRef| {
+        blobs
+            .locate(&blob.digest, |_| false)
+            .await
+            .unwrap()
+            .is_some()
+    };
+    // An upload must send a piece again if the retention is about to delete it.
+    let name = unused.digest.to_string();
+    until("a marked blob", async || !engine.keeps_piece(&name).await).await;
     until("a deleted blob", async || {
         later();
         !exists(&unused).await
     })
     .await;
     // The run refers to these.
-    assert!(exists(&model).await);
+    assert!(exists(&model).await && exists(&piece).await);
+    assert!(engine.keeps_piece(&piece.digest.to_string()).await);
     assert!(engine.has_bundle(&digest).await.unwrap());
     assert_eq!(
         engine
@@ -230,7 +256,7 @@ async fn data_without_a_reference_is_deleted() {
             ],
         )
         .await;
-        state.is_empty() && !exists(&model).await
+        state.is_empty() && !exists(&model).await && !exists(&piece).await
     })
     .await;
     world.close().await;

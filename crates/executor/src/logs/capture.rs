@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use meson_protocol::logs::{ORDER, Turn};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::sync::watch;
 
@@ -24,6 +25,8 @@ const BACKLOG_BYTES: u64 = 1 << 30;
 pub enum Stream {
     Stdout,
     Stderr,
+    /// See [`ORDER`].
+    Order,
 }
 
 impl Stream {
@@ -32,6 +35,7 @@ impl Stream {
         match self {
             Self::Stdout => "stdout",
             Self::Stderr => "stderr",
+            Self::Order => ORDER,
         }
     }
 }
@@ -57,6 +61,39 @@ struct State {
     dropped: usize,
     /// The output of this process that gets a copy.
     copy: Option<Stream>,
+    /// Where the changes between this stream and the other one are noted, and whether this one is stderr.
+    order: Option<(Arc<Order>, bool)>,
+}
+
+/// Notes each change between stdout and stderr in a log of its own.
+#[derive(Debug)]
+pub struct Order {
+    log: Log,
+    /// The stream with the last bytes, and its length.
+    last: Mutex<Option<Turn>>,
+}
+
+impl Order {
+    /// Starts to follow two streams.
+    pub fn record(log: Log, stdout: &Log, stderr: &Log) {
+        let order = Arc::new(Self {
+            log,
+            last: Mutex::default(),
+        });
+        stdout.state().order = Some((Arc::clone(&order), false));
+        stderr.state().order = Some((order, true));
+    }
+
+    fn add(&self, new: Turn) {
+        let last = self
+            .last
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .replace(new);
+        if let Some(ended) = last.filter(|it| it.is_stderr != new.is_stderr) {
+            self.log.append(ended.to_line().as_bytes());
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -105,6 +142,7 @@ impl Log {
             masker: Masker::default(),
             dropped: 0,
             copy: None,
+            order: None,
         };
         let (length, _) = watch::channel(LogLength::default());
         Ok(Self(Arc::new(Shared {
@@ -153,7 +191,7 @@ impl Log {
         let _ = match state.copy {
             Some(Stream::Stdout) => io::stdout().write_all(bytes),
             Some(Stream::Stderr) => io::stderr().write_all(bytes),
-            None => Ok(()),
+            Some(Stream::Order) | None => Ok(()),
         };
         if state.dropped > 0 {
             let count = state.dropped;
@@ -173,6 +211,12 @@ impl Log {
             }
         }
         let len = state.base + state.len;
+        if let Some((order, is_stderr)) = state.order.as_ref().filter(|_| !bytes.is_empty()) {
+            order.add(Turn {
+                is_stderr: *is_stderr,
+                end: len,
+            });
+        }
         drop(state);
         self.0.length.send_modify(|length| length.bytes = len);
     }

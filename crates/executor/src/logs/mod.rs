@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_util::task::TaskTracker;
 
-use self::capture::{Log, Stream};
+use self::capture::{Log, Order, Stream};
 use self::upload::Upload;
 use crate::coordinators::Coordinators;
 use crate::settings::Settings;
@@ -32,17 +32,20 @@ const KILLED_WAITS: Duration = Duration::from_millis(250);
 pub(crate) struct Logs {
     pub(crate) stdout: Log,
     pub(crate) stderr: Log,
+    /// `None`: both streams are one log.
+    order: Option<Log>,
     /// See [`Upload::is_working`]. Closed at the end of the upload.
     uploads: Vec<watch::Receiver<bool>>,
 }
 
 impl Logs {
-    /// Creates the files in the empty `folder`, and starts the uploads in `tracker`.
+    /// Creates the files in the empty `folder`, and starts the uploads in `tracker`. With `is_one`, stdout has both streams.
     pub(crate) fn create(
         folder: &Path,
         settings: &Settings,
         coordinators: &Coordinators,
         tracker: &TaskTracker,
+        is_one: bool,
     ) -> std::io::Result<Self> {
         let mut uploads = Vec::new();
         let mut create = |stream: Stream| {
@@ -71,26 +74,52 @@ impl Logs {
             }
             Ok::<_, std::io::Error>(log)
         };
+        let stdout = create(Stream::Stdout)?;
+        let (stderr, order) = match is_one {
+            true => (stdout.clone(), None),
+            false => (create(Stream::Stderr)?, Some(create(Stream::Order)?)),
+        };
+        if let Some(order) = &order {
+            Order::record(order.clone(), &stdout, &stderr);
+        }
         Ok(Self {
-            stdout: create(Stream::Stdout)?,
-            stderr: create(Stream::Stderr)?,
+            stdout,
+            stderr,
+            order,
             uploads,
         })
     }
 
     /// Ends the streams, and waits while their uploads make progress. So the log of an ended step is complete, but an
     /// outage does not delay its run. The end of a killed task waits only for a moment.
-    pub(crate) async fn close(self, is_killed: bool) {
-        self.stdout.close();
-        self.stderr.close();
-        let all =
-            futures::future::join_all(self.uploads.into_iter().map(|mut upload| async move {
-                while *upload.borrow_and_update()
-                    && matches!(timeout(STALLED_AFTER, upload.changed()).await, Ok(Ok(())))
-                {
-                }
-            }));
+    ///
+    /// Returns the size of the streams if an upload has not ended.
+    pub(crate) async fn close(mut self, is_killed: bool) -> Option<u64> {
+        let streams = [
+            Some(&self.stdout),
+            self.order.as_ref().map(|_| &self.stderr),
+        ];
+        streams
+            .iter()
+            .copied()
+            .chain([self.order.as_ref()])
+            .flatten()
+            .for_each(Log::close);
+        let all = futures::future::join_all(self.uploads.iter_mut().map(|upload| async move {
+            while *upload.borrow_and_update()
+                && matches!(timeout(STALLED_AFTER, upload.changed()).await, Ok(Ok(())))
+            {
+            }
+        }));
         let limit = if is_killed { KILLED_WAITS } else { RETRY_FOR };
         let _ = timeout(limit, all).await;
+        let is_late = self.uploads.iter().any(|it| it.has_changed().is_ok());
+        is_late.then(|| {
+            streams
+                .iter()
+                .flatten()
+                .map(|it| it.watch().borrow().bytes)
+                .sum()
+        })
     }
 }

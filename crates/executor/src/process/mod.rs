@@ -51,6 +51,10 @@ pub struct Program {
     pub secrets: BTreeMap<String, Secret>,
     /// The working directory.
     pub directory: PathBuf,
+    /// See [`sys::protect_folders`].
+    pub read_only: Vec<PathBuf>,
+    /// Whether stderr is the pipe of stdout. Only one pipe keeps the exact order of all writes.
+    pub has_one_pipe: bool,
 }
 
 /// The first process of a step, which stands for all its descendants too. They are killed if this is dropped before
@@ -98,6 +102,10 @@ impl StepProcess {
             .cgroup()
             .map(StepCgroup::open_processes)
             .transpose()?;
+        sys::protect_folders(&mut command, &program.read_only)?;
+        if program.has_one_pipe {
+            sys::join_pipes(&mut command);
+        }
         sys::use_new_session(&mut command, processes);
         let cgroup = memory.cgroup().map(|cgroup| cgroup.cgroup().clone());
         let mut child = children.spawn(&mut command, task, cgroup)?;

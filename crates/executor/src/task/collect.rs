@@ -6,31 +6,26 @@ use std::path::Path;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use meson_artifacts::External;
 use meson_core::expression::{ArtifactRef, long};
 use meson_protocol::files::open_file;
-use meson_protocol::task::{StoreLocation, TaskPayload};
 use serde_json::Value;
 
-use crate::coordinators::Coordinators;
+use super::results::Results;
+use super::{Attempt, external};
 use crate::environment::variable;
 use crate::failure::TaskFailure;
 use crate::layout::Layout;
-use crate::logs::capture::Log;
 use crate::outputs::{self, MAX_FILE_BYTES};
 use crate::secrets::Secrets;
-use crate::storage;
 
-/// Returns the outputs and artifacts by name. `layout` is that of the step. Warnings are written to `log`.
-///
-/// # Errors
-/// A declared output or artifact is missing or too large, an output contains a secret, or a file cannot be stored.
-pub async fn outputs(
-    coordinators: &Coordinators,
-    payload: &TaskPayload,
+/// Returns the outputs and artifacts by name. Fails if one is missing or too large, contains a secret, or cannot be stored.
+pub(super) async fn outputs(
+    attempt: &Attempt<'_>,
     secrets: &Secrets,
-    layout: &Layout,
-    log: &Log,
 ) -> Result<BTreeMap<String, Value>, TaskFailure> {
+    let (payload, log) = (attempt.payload, &attempt.logs.stderr);
+    let layout = &attempt.layout.of_step(&payload.spec);
     let spec = &payload.spec;
     if spec.task.rank > 0 {
         // Only the first task of a gang has outputs.
@@ -62,8 +57,12 @@ pub async fn outputs(
         log.note(warning);
     }
     let mut all = BTreeMap::new();
+    let mut results = Results::new(attempt, layout);
     for (name, value) in parsed.values {
-        let value = upload_files(coordinators, &payload.store, layout, &name, value).await?;
+        let value = match value.get(external::KEY).and_then(Value::as_str) {
+            Some(url) => store_version(attempt, secrets, &mut results, url).await?,
+            None => upload_files(&mut results, layout, &name, value).await?,
+        };
         all.insert(name, value);
     }
     for artifact in &spec.produces {
@@ -76,11 +75,45 @@ pub async fn outputs(
                 variable(name)
             )));
         };
-        let stored =
-            storage::upload(coordinators, &payload.store, name, &path, layout.links()).await?;
+        let stored = results.store(name, &path).await?;
         all.insert(name.clone(), stored.to_value());
     }
+    results.keep().await;
     Ok(all)
+}
+
+/// Reads the present version of external data, and returns the artifact with its description.
+async fn store_version(
+    attempt: &Attempt<'_>,
+    secrets: &Secrets,
+    results: &mut Results<'_>,
+    url: &str,
+) -> Result<Value, TaskFailure> {
+    let access = external::access(attempt, secrets);
+    if !access.is_on_agent {
+        return Err(TaskFailure::permanent(
+            "cannot read the version of external data for a container; use external()",
+        ));
+    }
+    let data = External::read(url, &access)
+        .await
+        .map_err(external::failure)?;
+    let file = attempt.layout.root().join("external");
+    std::fs::write(&file, serde_json::to_vec(&data).unwrap_or_default()).map_err(|error| {
+        TaskFailure::infrastructure(format!("cannot write {}: {error}", file.display()))
+    })?;
+    let stored = results
+        .store(&format!("{}{}", data.name(), External::ENDING), &file)
+        .await?;
+    let version = stored
+        .digest
+        .get("sha256:".len()..)
+        .and_then(|it| it.get(..12));
+    let (files, bytes, version) = (data.files, data.bytes, version.unwrap_or_default());
+    attempt.logs.stderr.note(&format!(
+        "{url} has {files} file(s) with {bytes} bytes, version {version}"
+    ));
+    Ok(stored.to_value())
 }
 
 fn contains_secret() -> TaskFailure {
@@ -122,8 +155,7 @@ fn can_be_stored(path: &Path) -> bool {
 
 /// Stores all files in an output, and returns the output with artifacts in their place.
 fn upload_files<'a>(
-    coordinators: &'a Coordinators,
-    store: &'a StoreLocation,
+    results: &'a mut Results<'_>,
     layout: &'a Layout,
     name: &'a str,
     value: Value,
@@ -144,7 +176,7 @@ fn upload_files<'a>(
             let file = path
                 .file_name()
                 .map_or_else(|| name.to_owned(), |file| file.to_string_lossy().into_owned());
-            let stored = storage::upload(coordinators, store, &file, &path, layout.links()).await?;
+            let stored = results.store(&file, &path).await?;
             let mut stored = stored.to_value();
             if let Some(outline) = value.get(outputs::OUTLINE_KEY) {
                 stored[ArtifactRef::KEY][long::OUTLINE] = outline.clone();
@@ -155,14 +187,14 @@ fn upload_files<'a>(
             Value::Array(items) => {
                 let mut uploaded = Vec::with_capacity(items.len());
                 for item in items {
-                    uploaded.push(upload_files(coordinators, store, layout, name, item).await?);
+                    uploaded.push(upload_files(results, layout, name, item).await?);
                 }
                 Value::Array(uploaded)
             }
             Value::Object(fields) => {
                 let mut uploaded = serde_json::Map::new();
                 for (key, field) in fields {
-                    let field = upload_files(coordinators, store, layout, name, field).await?;
+                    let field = upload_files(results, layout, name, field).await?;
                     uploaded.insert(key, field);
                 }
                 Value::Object(uploaded)

@@ -1,28 +1,30 @@
 //! Task workers. One worker runs one attempt, from the creation of its folder to its result.
 //!
-//! 1. [`prepare`] creates the folder, and downloads the files of the workflow and the inputs. Secrets are fetched last.
+//! 1. [`prepare`] creates the folder, and downloads the files of the workflow and the `inputs`.
 //! 2. [`process_runner`] runs the step as a process. Containers run in [`crate::docker`].
-//! 3. [`collect`] reads the outputs and uploads the artifacts.
+//! 3. `collect` reads the outputs, and `results` stores their files.
 //!
 //! The worker sends [`TaskEvent`](crate::runner::TaskEvent)s. After the last one, `Ended`, none of its processes is
 //! left.
 
-pub mod collect;
+mod collect;
+mod external;
+mod inputs;
 mod line_endings;
 mod parts;
 pub mod prepare;
 pub mod process_runner;
+mod results;
 mod retention;
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use meson_core::definition::ONE_LOG;
 use meson_core::run::LaunchKind;
 use meson_core::units::Duration as CoreDuration;
 use meson_protocol::task::{TaskPayload, TaskResult, Usage};
-use serde_json::Value;
 use tokio::time::{sleep, timeout};
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
@@ -103,7 +105,7 @@ pub async fn run(
             } else {
                 Ok(None)
             };
-            let outcome = match met {
+            let mut outcome = match met {
                 Ok(_membership) => {
                     let attempt = Attempt {
                         context: &context,
@@ -124,14 +126,25 @@ pub async fn run(
                 let reason = failure.message.lines().next().unwrap_or_default();
                 logs.stderr.note(reason);
             }
-            logs.close(matches!(outcome, Outcome::Killed(_))).await;
+            let late_log = logs.close(matches!(outcome, Outcome::Killed(_))).await;
+            if let Outcome::Completed(result) = &mut outcome {
+                result.late_log = late_log;
+            }
             outcome
         }
     };
     let succeeded = matches!(&outcome, Outcome::Completed(result) if result.failure.is_none());
     events.ended(outcome).await;
     let retention = &context.retention;
-    retention.task_ended(layout, logs_folder, succeeded).await;
+    let input_bytes = payload
+        .spec
+        .artifacts()
+        .iter()
+        .map(|it| it.bytes.0)
+        .fold(0, u64::saturating_add);
+    retention
+        .task_ended(layout, logs_folder, succeeded, input_bytes)
+        .await;
 }
 
 /// Creates the folders and the logs of an attempt.
@@ -151,6 +164,7 @@ fn open(
                 &context.settings,
                 &coordinators,
                 &context.log_uploads,
+                payload.spec.env.contains_key(ONE_LOG),
             )
         })
         .map_err(|error| {
@@ -191,28 +205,30 @@ impl Attempt<'_> {
     async fn run(&self, stop: &mut StopSignal) -> Outcome {
         let _transfers = self.report_transfers();
         let preparation = async {
-            let (payload, coordinators) = (self.payload, self.coordinators);
-            let (artifacts, packages) =
-                prepare::download(self.context, payload, self.layout, coordinators).await?;
-            let secrets = match payload.spec.uses_secrets {
-                true => Secrets::fetch(coordinators).await?,
+            let secrets = match self.payload.spec.uses_secrets {
+                true => Secrets::fetch(self.coordinators).await?,
                 false => Secrets::default(),
             };
-            Ok((artifacts, packages, secrets))
+            let provided = prepare::download(self, &secrets).await;
+            let provided = provided.map_err(|mut failure| {
+                failure.0.message = secrets.masker().mask(&failure.0.message);
+                failure
+            })?;
+            Ok((provided, secrets))
         };
         let limit = self.payload.spec.timeout.unwrap_or_default();
         let prepared = tokio::select! {
             prepared = prepare::within(limit.to_std().max(prepare::TIME_LIMIT), preparation) => prepared,
             _ = stop.requested() => return killed(Usage::default()),
         };
-        let (artifacts, _packages, secrets) = match prepared {
+        let (provided, secrets) = match prepared {
             Ok(prepared) => prepared,
             Err(failure) => return Outcome::failed(failure),
         };
         for log in [&self.logs.stdout, &self.logs.stderr] {
             log.hide(secrets.masker());
         }
-        let mut outcome = self.run_prepared(&artifacts, &secrets, stop).await;
+        let mut outcome = self.run_prepared(&provided.local, &secrets, stop).await;
         if let Outcome::Completed(result) = &mut outcome
             && let Some(failure) = &mut result.failure
         {
@@ -268,14 +284,14 @@ impl Attempt<'_> {
                     };
                 }
                 let collected = tokio::select! {
-                    collected = self.collect_outputs(secrets) => collected,
+                    collected = collect::outputs(self, secrets) => collected,
                     _ = stop.requested() => return killed(usage),
                 };
                 match collected {
                     Ok(outputs) => Outcome::Completed(Box::new(TaskResult {
                         outputs,
-                        failure: None,
                         usage,
+                        ..TaskResult::default()
                     })),
                     Err(failure) => failed(failure, usage),
                 }
@@ -333,15 +349,6 @@ impl Attempt<'_> {
             self.events,
         )
         .await
-    }
-
-    async fn collect_outputs(
-        &self,
-        secrets: &Secrets,
-    ) -> Result<BTreeMap<String, Value>, TaskFailure> {
-        let (payload, log) = (self.payload, &self.logs.stderr);
-        let layout = self.layout.of_step(&payload.spec);
-        collect::outputs(self.coordinators, payload, secrets, &layout, log).await
     }
 
     /// Reports long downloads and uploads until the handle is dropped.

@@ -1,28 +1,23 @@
 //! Prepares an attempt: creates its folder, and downloads the files of the workflow and the inputs.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::os::unix::fs::{PermissionsExt, lchown};
 use std::path::Path;
-use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
-use meson_artifacts::SharedFolder;
-use meson_core::expression::ArtifactRef;
-use meson_protocol::task::TaskPayload;
+use meson_artifacts::remove_folder;
 use nix::unistd::Uid;
 
-use super::{Context, parts};
-use crate::coordinators::Coordinators;
+use super::Attempt;
+use super::inputs::{Provided, provide};
 use crate::docker::ContainerUser;
 use crate::environment::{input_file, long_values, values_file};
 use crate::failure::TaskFailure;
 use crate::layout::Layout;
-use crate::python::{self, IMPORT_PATH};
-use crate::render::{LocalArtifacts, as_file, key, with_paths};
-use crate::storage::{blocking, open_directly};
-use crate::transfers::Inputs;
+use crate::python::IMPORT_PATH;
+use crate::render::{as_file, with_paths};
+use crate::secrets::Secrets;
 
 /// The time limit for the preparation, unless the timeout of the step is longer.
 pub const TIME_LIMIT: Duration = Duration::from_secs(3_600);
@@ -33,7 +28,7 @@ pub const TIME_LIMIT: Duration = Duration::from_secs(3_600);
 /// # Errors
 /// An error of the file system.
 pub fn empty_folder(path: &Path) -> io::Result<()> {
-    match fs::remove_dir_all(path) {
+    match remove_folder(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => fs::create_dir_all(path),
     }
@@ -96,17 +91,18 @@ fn change_owner(path: &Path, user: ContainerUser) -> io::Result<()> {
     Ok(())
 }
 
-/// Downloads the files of the workflow and the inputs. Returns the paths of the artifacts, and the Python packages if
-/// there are some. They must be kept until the end of the process.
-///
-/// # Errors
-/// A download failed.
-pub async fn download(
-    context: &Arc<Context>,
-    payload: &TaskPayload,
-    layout: &Layout,
-    coordinators: &Coordinators,
-) -> Result<(LocalArtifacts, Option<SharedFolder>), TaskFailure> {
+/// Downloads the files of the workflow and the inputs.
+pub(super) async fn download(
+    attempt: &Attempt<'_>,
+    secrets: &Secrets,
+) -> Result<Provided, TaskFailure> {
+    let Attempt {
+        context,
+        payload,
+        layout,
+        coordinators,
+        ..
+    } = attempt;
     let spec = &payload.spec;
     if let Some(digest) = &payload.bundle {
         context
@@ -119,16 +115,17 @@ pub async fn download(
             TaskFailure::infrastructure(format!("cannot prepare the files of the step: {error}"))
         })?;
     }
-    let (artifacts, shared) = download_artifacts(context, payload, layout, coordinators).await?;
+    let provided = provide(attempt, secrets).await?;
+    let artifacts = &provided.local;
     let step_layout = layout.of_step(spec);
-    let values = values_file(spec, &artifacts, &step_layout)?;
+    let values = values_file(spec, artifacts, &step_layout)?;
     let mut files = vec![(layout.values(), values)];
-    for (name, text) in long_values(spec, &artifacts, &step_layout)? {
+    for (name, text) in long_values(spec, artifacts, &step_layout)? {
         files.push((layout.inputs().join(name), text));
     }
     for (name, value) in &spec.inputs {
         if as_file(value).is_none() {
-            let json = with_paths(value, &artifacts, &step_layout)?.to_string();
+            let json = with_paths(value, artifacts, &step_layout)?.to_string();
             files.push((layout.inputs().join(input_file(name)), json));
         }
     }
@@ -137,7 +134,7 @@ pub async fn download(
             TaskFailure::infrastructure(format!("cannot write {}: {error}", file.display()))
         })?;
     }
-    Ok((artifacts, shared))
+    Ok(provided)
 }
 
 /// Deletes the other files below `folder`, so that the result of the step cannot depend on them. `at` is the path of
@@ -173,73 +170,8 @@ pub async fn within<T>(
     })
 }
 
-/// Downloads each artifact to its own folder, because two artifacts may have the same name.
-async fn download_artifacts(
-    context: &Arc<Context>,
-    payload: &TaskPayload,
-    layout: &Layout,
-    coordinators: &Coordinators,
-) -> Result<(LocalArtifacts, Option<SharedFolder>), TaskFailure> {
-    let inputs = Inputs::new(coordinators, &payload.grants, &payload.spec.owner);
-    let store = open_directly(&payload.store)?;
-    let mut local = LocalArtifacts::default();
-    #[expect(
-        clippy::disallowed_methods,
-        reason = "the cache compares this time with those of files, which come from the same clock"
-    )]
-    let now = SystemTime::now();
-    let (packages, mut shared) = (python::packages(&payload.spec), None);
-    let all = payload.spec.artifacts();
-    let whole = |it: &ArtifactRef| it.as_part().map_or_else(|| it.clone(), |(whole, _)| whole);
-    let files: BTreeMap<_, _> = all.iter().map(whole).map(|it| (key(&it), it)).collect();
-    for (index, artifact) in files.into_values().enumerate() {
-        let name = file_name(&artifact)?;
-        let path = layout.inputs().join(index.to_string()).join(name);
-        let storage = &context.storage;
-        if packages.as_ref() == Some(&artifact) {
-            let folder = match &store {
-                Some(store) => storage.share(store, &artifact, now).await?,
-                None => storage.share(&inputs, &artifact, now).await?,
-            };
-            local.paths.insert(key(&artifact), folder.path().to_owned());
-            shared = Some(folder);
-            continue;
-        }
-        match &store {
-            Some(store) => storage.fetch(store, &artifact, &path, now).await?,
-            None => storage.fetch(&inputs, &artifact, &path, now).await?,
-        }
-        local.paths.insert(key(&artifact), path);
-    }
-    for artifact in &all {
-        if let Some((whole, pointer)) = artifact.as_part() {
-            let (path, pointer) = (local.path(&whole)?.to_owned(), pointer.to_owned());
-            let for_step = layout.of_step(&payload.spec).for_step(&path);
-            let part = blocking(move || parts::read(&path, &for_step, &pointer)).await??;
-            local.parts.insert(key(artifact), part);
-        }
-    }
-    Ok((local, shared))
-}
-
-/// Returns the name of an artifact if it is a file name. The name may come from a step, so it must not lead to another
-/// folder.
-fn file_name(artifact: &ArtifactRef) -> Result<&str, TaskFailure> {
-    let name = artifact.name.as_str();
-    if Path::new(name).file_name().is_some_and(|file| file == name) && !name.contains('\0') {
-        Ok(name)
-    } else {
-        Err(TaskFailure::permanent(format!(
-            "cannot use artifact {name:?} ({}): its name is not a file name; rename it in the step that produces it",
-            artifact.digest
-        )))
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use meson_core::units::Bytes;
-
     use super::*;
 
     #[tokio::test(start_paused = true)]
@@ -248,20 +180,6 @@ mod tests {
         let failure = within(TIME_LIMIT, preparation).await.unwrap_err().0;
         assert_eq!(failure.class, meson_core::run::FailureClass::Infrastructure);
         assert!(failure.retryable && failure.message.contains("60 minutes"));
-    }
-
-    #[test]
-    fn artifact_names_cannot_lead_to_another_folder() {
-        let named = |name: &str| ArtifactRef {
-            name: name.to_owned(),
-            digest: String::new(),
-            bytes: Bytes(0),
-            directory: false,
-        };
-        assert_eq!(file_name(&named("model.bin")).unwrap(), "model.bin");
-        for bad in ["", ".", "..", "a/b", "../x", "/etc/passwd", "x/"] {
-            assert!(file_name(&named(bad)).is_err(), "{bad:?}");
-        }
     }
 
     #[test]

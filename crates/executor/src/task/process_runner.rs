@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use meson_core::definition::ONE_LOG;
 use meson_core::run::{LaunchKind, LaunchSpec};
 use meson_protocol::shell;
 use meson_protocol::task::Started;
@@ -212,6 +213,8 @@ async fn plan(
             env,
             secrets: BTreeMap::new(),
             directory: layout.work(),
+            read_only: artifacts.read_only.clone(),
+            has_one_pipe: spec.env.contains_key(ONE_LOG),
         },
         spark_port,
     })

@@ -176,3 +176,22 @@ async fn large_files_of_successful_steps_are_deleted() {
         .await;
     assert!(agent.sandbox.join("tasks/r-1.b.1/work/data").exists());
 }
+
+#[tokio::test]
+async fn large_output_reaches_release_0_2_after_an_expired_signature() {
+    let agent = Agent::start().await;
+    let coordinator = Coordinator::start().await;
+    coordinator.state.lock().unwrap().expired = Some(0);
+    let mut first = shell("r-1.a.1", "seq 1500000 > $MESON_ARTIFACT_LINES");
+    first.coordinators = vec![coordinator.server.url()];
+    first.spec.produces = vec![produces("lines")];
+    let made = agent.succeed(&first).await.outputs;
+    assert_eq!(coordinator.state.lock().unwrap().expired, Some(3));
+    // Another owner has another cache.
+    let mut second = shell("r-1.b.1", "seq 1500000 | cmp - $MESON_INPUT_LINES");
+    (second.coordinators, second.spec.inputs) = (first.coordinators, made);
+    second.spec.owner = "other".into();
+    coordinator.state.lock().unwrap().cut_after = Some(1000);
+    agent.succeed(&second).await;
+    assert_eq!(coordinator.state.lock().unwrap().cut_after, None);
+}

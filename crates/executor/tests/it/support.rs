@@ -62,6 +62,8 @@ pub(crate) struct CoordinatorState {
     pub(crate) secrets: BTreeMap<String, String>,
     /// Close the connection of the next download after this number of bytes.
     pub(crate) cut_after: Option<usize>,
+    /// The number of signed requests that were refused. `Some`: each upload gets one that has expired.
+    pub(crate) expired: Option<usize>,
     pub(crate) bundle_requests: usize,
     /// Return this status for every request.
     pub(crate) error: Option<u16>,
@@ -97,6 +99,10 @@ fn handler(state: Arc<Mutex<CoordinatorState>>) -> Handler {
         let mut state = state.lock().unwrap();
         if let Some(status) = state.error {
             return Response::Full(status, b"not today".to_vec());
+        }
+        if request.path == "/expired" {
+            state.expired = state.expired.map(|count| count + 1);
+            return Response::Full(403, b"Request has expired".to_vec());
         }
         if request.headers.get("authorization").map(String::as_str) != Some("Bearer secret") {
             return Response::Full(401, b"invalid token".to_vec());
@@ -134,7 +140,10 @@ fn handler(state: Arc<Mutex<CoordinatorState>>) -> Handler {
                 }
             }
             ("POST", ["v1", "tasks", _, "outputs", _]) => {
-                Response::Full(200, b"{\"url\":null}".to_vec())
+                let url = state
+                    .expired
+                    .map(|_| format!("http://{}/expired", request.headers["host"]));
+                Response::Full(200, serde_json::json!({ "url": url }).to_string().into())
             }
             ("PUT", ["v1", "tasks", _, "outputs", digest]) => {
                 assert_eq!(query, format!("bytes={}", request.body.len()));

@@ -75,6 +75,19 @@ pub(crate) struct KubernetesExecutor {
     /// Memory that each Pod requests for the executor itself, in MiB.
     #[serde(default = "executor_mem")]
     pub(crate) mem: u64,
+    /// Folder of each node that keeps inputs and Python environments for later Pods, like `"/var/tmp"`. It must have the
+    /// mode 1777, and the namespace must allow `hostPath`. With `""`, each Pod downloads its inputs.
+    #[serde(default)]
+    pub(crate) cache: String,
+    /// Size of the cache of one owner on one node, like `"100g"`. Default: 20 GiB, at most a quarter of the disk.
+    #[serde(default)]
+    pub(crate) cache_size: Option<String>,
+}
+
+impl KubernetesExecutor {
+    pub(crate) fn cache_variables(&self) -> Result<Vec<(&'static str, String)>, Problem> {
+        super::cache::variables(&self.cache, self.cache_size.as_deref())
+    }
 }
 
 /// Nodes of the same kind.
@@ -120,6 +133,7 @@ impl KubernetesPool {
 
     pub(super) fn check(&self) -> Result<(), Problem> {
         check_name(&self.name)?;
+        self.executor.cache_variables()?;
         for (key, value) in [
             ("pool.namespace", &self.namespace),
             ("pool.image", &self.image),

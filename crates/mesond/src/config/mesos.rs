@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use meson_broker::BreakerPolicy;
-use meson_core::units::{Bytes, Duration};
+use meson_core::units::Duration;
 use serde::Deserialize;
 
+use super::cache;
 use super::masters::{self, CredentialFile, MasterNames, MasterTls, PoolEncoding};
 use super::owners::{OwnerEntry, terms};
 use super::pools::check_name;
@@ -204,32 +205,18 @@ pub(crate) struct Executor {
     /// Default: `enforce` if the agent limits the memory of the executor, otherwise `measure`.
     #[serde(default)]
     pub(crate) memory: Option<MemoryMode>,
-    /// Folder on all agents that keeps inputs and Python environments for later executors. All users of steps must be
-    /// able to create a subfolder in it. Default: each executor has a cache in its sandbox.
-    #[serde(default)]
-    pub(crate) cache: Option<String>,
-    /// Size of the cached inputs of one user on one agent, like `"100g"`. Python environments can use as much again.
-    /// Default: 20 GiB.
+    /// Folder on all agents that keeps inputs and Python environments for later executors. Each user of steps must be
+    /// able to create a subfolder in it. With `""`, each executor has a cache in its sandbox.
+    #[serde(default = "cache::default_folder")]
+    pub(crate) cache: String,
+    /// Size of the cache of one user on one agent, like `"100g"`. Default: 20 GiB, at most a quarter of the disk.
     #[serde(default)]
     pub(crate) cache_size: Option<String>,
 }
 
 impl Executor {
-    /// Returns the environment variables for the cache.
     pub(crate) fn cache_variables(&self) -> Result<Vec<(&'static str, String)>, Problem> {
-        if self.cache.as_ref().is_some_and(|it| !it.starts_with('/')) {
-            let problem = "the path must be absolute, like \"/var/cache/meson\"";
-            return Err(("pool.executor.cache", problem.to_owned()));
-        }
-        let size = self
-            .cache_size
-            .as_deref()
-            .map(str::parse::<Bytes>)
-            .transpose();
-        let size = size.map_err(|error| ("pool.executor.cache_size", error.to_string()))?;
-        let folder = self.cache.clone().map(|it| ("MESON_EXECUTOR_CACHE", it));
-        let size = size.map(|it| ("MESON_EXECUTOR_CACHE_BYTES", it.0.to_string()));
-        Ok(folder.into_iter().chain(size).collect())
+        cache::variables(&self.cache, self.cache_size.as_deref())
     }
 }
 

@@ -7,6 +7,7 @@
 //! Imports: the libraries whose settings these types contain, and `system`.
 
 mod access;
+mod cache;
 mod cluster;
 mod failover;
 mod http;

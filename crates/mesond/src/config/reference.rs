@@ -16,9 +16,10 @@ use crate::reference::{check, row};
 #[derive(JsonSchema)]
 #[expect(dead_code, reason = "describes the keys of `StoreConfig`")]
 pub(super) struct Store {
-    /// `file:///path` for a folder that all coordinators share, or `s3://bucket/prefix`.
+    /// `file:///path` for a folder that all coordinators share, `s3://bucket/prefix`, `gs://bucket/prefix` or
+    /// `az://container/prefix`.
     url: String,
-    /// Options for S3: `endpoint`, `region`, `access_key_id`, `secret_access_key`, `session_token`,
+    /// Options of the cloud. For S3: `endpoint`, `region`, `access_key_id`, `secret_access_key`, `session_token`,
     /// `allow_http`, `virtual_hosted_style_request`, `timeout`, `ca_file`, `server_side_encryption`, `sse_kms_key_id`. Default: from the environment variables
     /// `AWS_*`, then from the role of the instance.
     #[serde(default)]

@@ -17,6 +17,9 @@ pub(crate) struct Retention {
     /// How long to keep an artifact after its creation, if no existing run has created or used it. Default:
     /// `"90d"`.
     artifacts: Option<String>,
+    /// How long to keep a stored file that nothing refers to. It must be longer than your longest upload or outage, and
+    /// than the age of a backup that you may restore. Default: `"7d"`.
+    unused_files: Option<String>,
 }
 
 impl Retention {
@@ -27,9 +30,11 @@ impl Retention {
 
     fn read(&self) -> Result<Kept, (&'static str, String)> {
         let mut kept = Kept::default();
+        let mut unused = Some(kept.idle_blobs);
         for (key, text, value) in [
             ("retention.runs", &self.runs, &mut kept.runs),
             ("retention.artifacts", &self.artifacts, &mut kept.artifacts),
+            ("retention.unused_files", &self.unused_files, &mut unused),
         ] {
             match text.as_deref() {
                 None => {}
@@ -48,6 +53,10 @@ impl Retention {
                 }
             }
         }
+        kept.idle_blobs = unused.unwrap_or(Duration(u64::MAX));
+        // Several searches must miss a reference before its file is deleted.
+        kept.search_every = kept.search_every.min(kept.idle_blobs.to_std() / 4);
+        kept.every = kept.every.min(kept.search_every);
         Ok(kept)
     }
 

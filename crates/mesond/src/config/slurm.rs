@@ -80,6 +80,19 @@ pub(crate) struct SlurmExecutor {
     /// Memory that each job requests for the executor itself, in MiB.
     #[serde(default = "executor_mem")]
     pub(crate) mem: u64,
+    /// Folder on a local disk of each node that keeps inputs and Python environments for later jobs. Each user of jobs
+    /// must be able to create a subfolder in it. With `""`, each job downloads its inputs.
+    #[serde(default = "super::cache::default_folder")]
+    pub(crate) cache: String,
+    /// Size of the cache of one user on one node, like `"100g"`. Default: 20 GiB, at most a quarter of the disk.
+    #[serde(default)]
+    pub(crate) cache_size: Option<String>,
+}
+
+impl SlurmExecutor {
+    pub(crate) fn cache_variables(&self) -> Result<Vec<(&'static str, String)>, Problem> {
+        super::cache::variables(&self.cache, self.cache_size.as_deref())
+    }
 }
 
 fn poll_ms() -> u64 {
@@ -133,6 +146,7 @@ impl SlurmPool {
 
     pub(super) fn check(&self) -> Result<(), Problem> {
         check_name(&self.name)?;
+        self.executor.cache_variables()?;
         if self.partition.is_empty() || self.partition.contains([',', ' ']) {
             return Err((
                 "pool.partition",

@@ -138,6 +138,19 @@ pub struct MissingShard {
     pub reason: String,
 }
 
+/// Registers an uploaded file or folder as an artifact.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct RegisterArtifact {
+    /// `sha256:` and 64 hexadecimal digits.
+    pub digest: String,
+    /// Whether the content is the tar archive of a folder.
+    #[serde(default)]
+    pub directory: bool,
+    /// Default: the first owner of the token.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub owner: Option<Owner>,
+}
+
 /// An artifact in the registry.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ArtifactView {
@@ -153,7 +166,7 @@ pub struct ArtifactView {
     pub bytes: u64,
     /// Whether the blob is a packed directory.
     pub directory: bool,
-    /// The run, step and attempt that produced the artifact.
+    /// The run, step and attempt that produced the artifact. Run and step are `upload` after `mesonctl artifacts put`.
     pub run: RunId,
     pub step: String,
     pub task: String,

@@ -292,4 +292,11 @@ pub struct LogView {
     pub stream: String,
     /// The size so far.
     pub bytes: u64,
+    /// Whether the stream `order` of this task has the changes between stdout and stderr. Each of its lines has `o` or
+    /// `e`, and the offset that this stream had reached.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_order: bool,
+    /// States that the end of the task's output is missing, or may be.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub missing: Option<String>,
 }

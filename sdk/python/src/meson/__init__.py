@@ -37,6 +37,7 @@ if TYPE_CHECKING:
     from .programs import approval as approval
     from .programs import command as command
     from .programs import docker as docker
+    from .programs import external as external
     from .programs import hive as hive
     from .programs import noop as noop
     from .programs import python as python
@@ -72,6 +73,7 @@ _NAMES = {
     "cron": ("meson.options", "cron"),
     "docker": ("meson.programs", "docker"),
     "every": ("meson.options", "every"),
+    "external": ("meson.programs", "external"),
     "for_each": ("meson.flow", "for_each"),
     "gang": ("meson.options", "gang"),
     "hive": ("meson.programs", "hive"),

@@ -38,6 +38,9 @@ def _downloaded(client: Client, value: object) -> object:
     if len(value) == 1 and isinstance(stored, dict):
         name, slash, pointer = stored["name"].partition("/")
         file = _download(client, {**stored, "name": name})
+        if name.endswith(".external.json"):
+            url = load(file)["url"]
+            return {FILE: url} if url.startswith("/") else url
         return _part(file, slash + pointer) if slash else {FILE: file}
     return {key: _downloaded(client, item) for key, item in value.items()}
 

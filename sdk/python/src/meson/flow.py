@@ -72,6 +72,7 @@ class Call(Source):
         # For `Function`.
         self.options = options or {}
         self.is_program = "kind" in step.fields
+        self.is_external = False
         # The variable of the workflow, if this step chooses its value after a `when`.
         self.variable = ""
         # Whether the step only passes an input on. See `returned`.

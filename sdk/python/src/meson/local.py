@@ -90,7 +90,7 @@ def _refuse_programs(recorded: Recorded) -> None:
     for call in calls(recorded.flow):
         if call.workflow:
             _refuse_programs(call.workflow)
-        elif call.is_program and not call.is_passing and call.fields["kind"] != "noop":
+        elif call.is_program and not call.is_passing and not call.is_external and call.fields["kind"] != "noop":
             raise MesonError(f"cannot run step {call.name}{call.place} with local(): it is not a function; use submit()")
 
 
@@ -98,6 +98,8 @@ class _Local:
     def __init__(self, files: Uploads) -> None:
         self.rows: dict[Call, list[Row]] = {}
         self._files = files
+        # The paths of `external`, which steps read in place.
+        self._external: set[str] = set()
         now = datetime.now(timezone.utc).isoformat(timespec="milliseconds").replace("+00:00", "Z")
         self._run: Known = {RUN_ID: "local", SCHEDULED: {OBJECT: {"type": "datetime", "value": now}}}
 
@@ -222,6 +224,8 @@ class _Local:
         try:
             if call.workflow:
                 row["outputs"] = dict.fromkeys(call.outputs, self.run_workflow(call.workflow, arguments))
+            elif call.is_external:
+                row["outputs"] = {"data": self._in_place(_text(call.arguments["url"], known))}
             elif call.is_program:
                 row["outputs"] = {name: chosen(arguments) for name in call.outputs}
             else:
@@ -232,6 +236,14 @@ class _Local:
             raise
         row["state"], row["seconds"] = "succeeded", time.perf_counter() - started
         known[call] = row["outputs"]
+
+    def _in_place(self, url: str) -> dict[str, str]:
+        if "://" in url:
+            raise MesonError(f"cannot read {url} with local(): it has no client for buckets; use submit(), or a path")
+        if not os.path.isabs(url) or not os.path.exists(url):
+            raise MesonError(f"cannot read {url}: it must be the absolute path of a file or folder")
+        self._external.add(url)
+        return {FILE: url}
 
     def _outputs(self, call: Call, arguments: dict[str, Any]) -> dict[str, Any]:
         step = call.step
@@ -255,6 +267,8 @@ class _Local:
     def _copied(self, value: Any) -> Any:
         """Returns JSON with copies of the files of the user."""
         if is_file(value):
+            if value[FILE] in self._external:
+                return value
             if value[FILE].endswith((ARRAY, TABLE, ".pickle")) and self._files.has(value[FILE]):
                 return value
             copy = self._files.new_path(os.path.basename(value[FILE]))

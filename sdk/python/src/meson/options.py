@@ -38,6 +38,8 @@ if TYPE_CHECKING:
         spread: Literal["agents", "zones"]
         preemptible: bool
         cleanup: bool
+        read_only_inputs: bool
+        one_log: bool
         gang: Setting
         limits: Mapping[str, int]
         retries: int
@@ -264,6 +266,8 @@ _STEP: dict[str, Callable[[str, object], dict[str, Any]]] = {
     "spread": _single("spread", _text),
     "preemptible": _single("preemptible", _truth),
     "cleanup": _single("cleanup", _truth),
+    "read_only_inputs": _single("read_only_inputs", _truth),
+    "one_log": _single("one_log", _truth),
     "gang": _single("gang", lambda name, value: _of("gang", name, value)),
     "limits": _single("limits", _mapping),
     "retries": _single("retries", _integer),
@@ -325,7 +329,11 @@ def step_fields(options: Mapping[str, object]) -> dict[str, Any]:
     """Returns the fields of a step in a definition, and `files`, `packages` and `cache`."""
     if options.get("requirements") and options.get("lock"):
         raise MesonError("a step takes either `requirements` or `lock`, not both; remove one of them")
-    return {"retries": 2, "resources": _DEFAULT_RESOURCES, **_fields("argument of step()", _STEP, options)}
+    fields = _fields("argument of step()", _STEP, options)
+    for name in ("read_only_inputs", "one_log"):
+        if fields.pop(name, False):
+            fields["env"] = {**fields.get("env", {}), f"MESON_{name.upper()}": "1"}
+    return {"retries": 2, "resources": _DEFAULT_RESOURCES, **fields}
 
 
 def workflow_fields(options: Mapping[str, object]) -> dict[str, Any]:

@@ -23,6 +23,8 @@ File = Union[str, "os.PathLike[str]"]
 
 # As `_CALL_R` in crates/dsl/src/prelude/steps.star.
 _CALL_R = 'source(file.path(Sys.getenv("MESON_LIB"), "meson.R")); meson_call(commandArgs(TRUE))'
+# As `_EXTERNAL` there.
+_EXTERNAL = """printf 'data={"$external":%s}\\n' "$(cat "$MESON_INPUT_URL")" >> "$MESON_OUTPUT\""""
 
 
 def program() -> None:
@@ -108,6 +110,20 @@ def scala(script: File, args: Words = (), **options: Any) -> Any:
         return spark(script, args, **{"kind": "scala", **options})
     argv = ["sh", "-c", _program("scala"), "scala", ProjectFile(os.fspath(script)), *_words("args", args)]
     return _run("scala", argv, options, script)
+
+
+def external(url: object, **options: Any) -> Any:
+    """Reads the version of data in a bucket or on shared storage. Steps that get the result get its path."""
+    for name in options.keys() & {"cache", "inputs", "outputs", "produces"}:
+        raise MesonError(f"external(){user_line()} reads the version in each run; remove `{name}`")
+    if isinstance(url, str) and "://" in url and not url.startswith(("s3://", "gs://", "az://")):
+        raise MesonError(f"external(){user_line()} cannot read {url}; use a path, or s3://, gs:// or az://")
+    if isinstance(url, os.PathLike) or (isinstance(url, str) and "://" not in url and not url.startswith("${{")):
+        url = os.path.abspath(url)
+    options = {**options, "inputs": {"url": word("url", url)}, "outputs": ["data"]}
+    call = add_step("external", {"command": {"argv": ["sh", "-c", _EXTERNAL]}}, options)
+    call.is_external = True
+    return Placeholder(call)["data"]
 
 
 def hive(

@@ -9,6 +9,7 @@ between its data and its footer, where other readers do not look: https://parque
 from __future__ import annotations
 
 import io
+import itertools
 import json
 import os
 import sys
@@ -26,6 +27,10 @@ TYPES = {"pandas": "DataFrame", "polars": "DataFrame", "pyarrow": "Table"}
 IMPORTED = "imported"
 
 _MARK = b"MESON1"
+_MAPPED_FROM_BYTES = 1 << 20
+# Each mapped array keeps a file open.
+_MAX_MAPPED = 128
+_mapped = itertools.count()
 
 
 def _is_exactly(value: object, module: str, name: str) -> bool:
@@ -199,11 +204,20 @@ def read_array(path: str, keys: list[str]) -> Any:
     except ImportError as error:
         raise _not_installed(path, error) from None
     if not keys:
-        return numpy.load(path)
+        return _whole_array(numpy, path)
     part = numpy.load(path, mmap_mode="r")
     for key in keys:
         part = part[int(key) if key.isdigit() else key]
     return numpy.array(part) if part.shape else part.item() if part.dtype.kind in "biufU" else part
+
+
+def _whole_array(numpy: Any, path: str) -> Any:
+    """Maps a large input of a step. Changes of the array stay in the memory of this process."""
+    file = os.stat(path)
+    # Only the inputs of a step are read-only. Other files may change.
+    if file.st_size < _MAPPED_FROM_BYTES or file.st_mode & 0o222 or next(_mapped) >= _MAX_MAPPED:
+        return numpy.load(path)
+    return numpy.asarray(numpy.load(path, mmap_mode="c"))
 
 
 def _not_installed(path: str, error: ImportError) -> MesonError:

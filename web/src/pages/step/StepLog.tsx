@@ -1,3 +1,4 @@
+import { api } from "../../api/client";
 import { Log } from "../../parts/log/Log";
 import type { Task } from "../../parts/report/files";
 import { useUrlValue } from "../../parts/url";
@@ -32,6 +33,13 @@ export function StepLog({ execution, task }: Props) {
         <option value="stdout">Standard output</option>
         <option value="stderr">Standard error</option>
       </select>
+      {!task.isLive && <MissingEnd task={task.id} />}
     </Log>
   );
+}
+
+function MissingEnd({ task }: { task: string }) {
+  const logs = api.useQuery("get", "/v1/tasks/{task}/logs", { params: { path: { task } } });
+  const missing = logs.data?.[0]?.missing;
+  return missing ? <span role="status">Note: {missing}.</span> : null;
 }

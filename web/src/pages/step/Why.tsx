@@ -30,10 +30,11 @@ export function Why(props: Props) {
   if (execution.error && ["failed", "timed_out", "killed"].includes(state)) return <Failure {...props} />;
   if (run.finished_at) return null;
   if (state === "approval") return <Approval run={run.id} step={step.name} iteration={execution.iteration} />;
-  if (WAITING.includes(state)) return <Waiting {...props} />;
   const attempt = run.live.find(
     (live) => live.step === step.name && (live.iteration ?? "") === (execution.iteration ?? ""),
   );
+  // A step downloads its inputs while it starts.
+  if (WAITING.includes(state) && !(state === "launching" && attempt?.message)) return <Waiting {...props} />;
   return attempt ? <Progress attempt={attempt} /> : null;
 }
 

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use meson_actors::crash;
 use meson_core::run::{Input, RunEvent, RunState};
 use meson_core::version::ClusterVersion;
+use meson_protocol::logs::LogEnd;
 use tokio::time::Instant;
 use tracing::{debug, error, warn};
 
@@ -107,6 +108,7 @@ impl RunActor {
                     }
                 }
             }
+            let lost = self.run.lost_by(&input.input);
             let events = match self.run.decide(&input.input, now) {
                 Ok(events) => events,
                 Err(rejected) => {
@@ -119,6 +121,9 @@ impl RunActor {
                     continue;
                 }
             };
+            if let Some(task) = lost.filter(|_| !events.is_empty()) {
+                self.seed.node.cleanup().log_is_short(task, LogEnd::Lost);
+            }
             for event in events {
                 match event.encode() {
                     Ok(bytes) => {

@@ -15,9 +15,9 @@ use meson_core::ids::{Attempt, Instance, RunId, TaskId};
 use meson_core::run::record::{StepPhase, StepRecord, Work};
 use meson_core::run::{
     Allocation, AttemptPlacement, Effect, Failure, FailureClass, Family, Gate, Input, LaunchSpec,
-    MemoryRecords, Plan, Record, Records, Rejected, ResultKey, RunEvent, RunHeader, RunState, Scan,
-    allocation, apply, decide, effects, gate, launch_spec, recover, result_key, status,
-    step_record,
+    MemoryRecords, Outcome, Plan, Record, Records, Rejected, ResultKey, RunEvent, RunHeader,
+    RunState, Scan, StepState, allocation, apply, decide, effects, gate, launch_spec, recover,
+    result_key, status, step_record,
 };
 use meson_core::units::Timestamp;
 use meson_core::version::ClusterVersion;
@@ -185,6 +185,27 @@ impl LoadedRun {
     fn live(&self, instance: &Instance, attempt: Attempt) -> Option<StepRecord> {
         self.step_record(instance)
             .filter(|step| step.attempt == attempt && step.phase == StepPhase::Attempt)
+    }
+
+    /// Returns the first task of an attempt that `input` ends without a result of its executor.
+    pub(super) fn lost_by(&self, input: &Input) -> Option<TaskId> {
+        let (instance, attempt, states): (_, _, &[_]) = match input {
+            Input::Ended {
+                instance,
+                attempt,
+                outcome: Outcome::Failed(failure),
+                usage: None,
+            } if failure.class == FailureClass::Infrastructure => (
+                instance,
+                *attempt,
+                &[StepState::Running, StepState::Unreachable],
+            ),
+            Input::Timer { instance, attempt } => (instance, *attempt, &[StepState::Unreachable]),
+            _ => return None,
+        };
+        self.live(instance, attempt)
+            .filter(|it| states.contains(&it.state))?;
+        Some(self.attempt(instance, attempt)?.0)
     }
 
     pub(super) fn is_live(&self, instance: &Instance, attempt: Attempt) -> bool {

@@ -238,6 +238,9 @@ impl Handler<Signal> for StepActor {
     type Result = ();
 
     fn handle(&mut self, signal: Signal, ctx: &mut Self::Context) {
+        if let Some((task, end)) = super::result::late_log(&signal) {
+            self.seed.node.cleanup().log_is_short(task, end);
+        }
         self.on(Event::Signal(signal), ctx);
     }
 }

@@ -3,8 +3,11 @@
 //! The executor's own result takes precedence over the state and the reason of the update. For
 //! example, only the executor knows whether a process was killed because of the step's timeout.
 
+use meson_broker::messages::{AttemptState, Signal};
+use meson_core::ids::TaskId;
 use meson_core::run::{Failure, FailureClass, Outcome};
 use meson_core::sizing::Usage;
+use meson_protocol::logs::LogEnd;
 use meson_protocol::task::TaskResult;
 
 /// Returns the outcome of a task that finished. `data` is the encoded result of the executor.
@@ -47,6 +50,19 @@ pub(super) fn failed(class: FailureClass, message: &str, data: &[u8]) -> Outcome
 pub(super) fn usage(data: &[u8]) -> Option<Usage> {
     let usage = TaskResult::decode(data).ok()?.usage;
     usage.is_measured().then_some(usage)
+}
+
+/// Returns a task that has ended before the upload of its log.
+pub(super) fn late_log(signal: &Signal) -> Option<(TaskId, LogEnd)> {
+    let Signal::Update(update) = signal else {
+        return None;
+    };
+    let (AttemptState::Finished { data } | AttemptState::Failed { data, .. }) = &update.state
+    else {
+        return None;
+    };
+    let bytes = TaskResult::decode(data).ok()?.late_log?;
+    Some((update.task.clone(), LogEnd::Late { bytes }))
 }
 
 fn succeeded(result: TaskResult) -> Outcome {

@@ -328,8 +328,19 @@ impl ShardCall for ShowUnfinished {
 }
 
 /// Returns a function that finds the pool of an attempt.
-fn pool_of(node: &Node, run: &RunId, plan: &Plan) -> impl Fn(&Step, &StepRecord) -> PoolStatus {
-    move |step: &Step, record: &StepRecord| {
+fn pool_of(
+    node: &Node,
+    run: &RunId,
+    plan: &Plan,
+) -> impl Fn(&Step, &IterPath, &StepRecord) -> PoolStatus {
+    move |step: &Step, path: &IterPath, record: &StepRecord| {
+        let task = TaskId {
+            run: run.clone(),
+            step: step.name.clone(),
+            path: path.clone(),
+            attempt: record.attempt,
+            rank: 0,
+        };
         let mut route = node.route(run, &step.pool, plan.regions_of(step));
         let place = record.place.as_deref();
         route.set_pool(place.map_or("", |place| place.pool.as_str()));
@@ -338,6 +349,7 @@ fn pool_of(node: &Node, run: &RunId, plan: &Plan) -> impl Fn(&Step, &StepRecord)
         PoolStatus {
             outage: route.explain(&outages, node.timing().pool_failover, launched),
             name: route.pool().to_owned(),
+            progress: node.progress().get(&task).unwrap_or_default().message,
         }
     }
 }

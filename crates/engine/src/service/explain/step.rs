@@ -76,6 +76,8 @@ pub(crate) struct PoolStatus {
     pub(crate) name: String,
     /// An explanation if the pool is unreachable.
     pub(crate) outage: Option<String>,
+    /// The last progress of the attempt's task, like that of a download. Empty: none is known.
+    pub(crate) progress: String,
 }
 
 /// Explains a step. Without an `iteration`, selects one that waits for resources, else one that is
@@ -86,7 +88,7 @@ pub(crate) fn step_status(
     header: &RunHeader,
     node: NodeId,
     iteration: Option<IterPath>,
-    pool_of: &dyn Fn(&Step, &StepRecord) -> PoolStatus,
+    pool_of: &dyn Fn(&Step, &IterPath, &StepRecord) -> PoolStatus,
 ) -> Result<StepStatus, EngineError> {
     let Some(step) = plan.step(node) else {
         return Err(EngineError::Internal {
@@ -144,9 +146,16 @@ pub(crate) fn step_status(
     }
     let needs_pool =
         record.phase == StepPhase::Attempt && record.attempt.0 > 0 && step.kind.has_task();
-    let pool = needs_pool.then(|| pool_of(step, &record));
+    let pool = needs_pool.then(|| pool_of(step, &instance.path, &record));
     if let Some(outage) = pool.as_ref().and_then(|pool| pool.outage.as_deref()) {
         text = format!("{text}; {outage}");
+    }
+    if let Some(progress) = pool
+        .as_ref()
+        .map(|it| &it.progress)
+        .filter(|it| !it.is_empty())
+    {
+        text = format!("{text}; {progress}");
     }
     if explains_all
         && record.state.is_ended()
@@ -187,7 +196,7 @@ pub(crate) fn unfinished_steps(
     records: &dyn Records,
     header: &RunHeader,
     limit: usize,
-    pool_of: &dyn Fn(&Step, &StepRecord) -> PoolStatus,
+    pool_of: &dyn Fn(&Step, &IterPath, &StepRecord) -> PoolStatus,
 ) -> Result<UnfinishedSteps, EngineError> {
     let state = status(records).map_or(RunState::Running, |status| status.state);
     let mut found = UnfinishedSteps {

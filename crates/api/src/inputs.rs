@@ -1,0 +1,140 @@
+//! Inputs of attempts. Executors have no credentials for the store, so they ask a coordinator, with the token of their
+//! attempt. If the store signs requests, the executor gets one and reads directly.
+
+use actix_web::http::StatusCode;
+use actix_web::http::header::LOCATION;
+use actix_web::web::{Data, Path, Query};
+use actix_web::{HttpRequest, HttpResponse};
+use meson_artifacts::Located;
+use meson_core::ids::{IdError, TaskId};
+use meson_protocol::task::InputPieces;
+use serde::Deserialize;
+use utoipa::IntoParams;
+
+use crate::access::{Caller, Sight};
+use crate::content::{partial, requested_range, send, unreadable};
+use crate::error::Refusal;
+use crate::options::ApiOptions;
+use crate::uploads::{Detours, digest, local_file, owner_of};
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct GrantQuery {
+    /// Proves that the artifact is an input of the attempt.
+    grant: String,
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct InputQuery {
+    /// Proves that the artifact is an input of the attempt.
+    grant: String,
+    /// Whether a redirect to the store is possible.
+    #[serde(default = "yes")]
+    direct: bool,
+    /// The range lies within one piece. A redirect then leads to this piece, instead of the whole content.
+    #[serde(default)]
+    piece: bool,
+}
+
+fn yes() -> bool {
+    true
+}
+
+async fn locate(
+    state: &ApiOptions,
+    caller: Caller,
+    sight: &Sight,
+    path: &(String, String),
+    grant: &str,
+) -> Result<Located, Refusal> {
+    let task: TaskId = path
+        .0
+        .parse()
+        .map_err(|error: IdError| Refusal::bad_request(error.to_string(), ""))?;
+    let digest = digest(&path.1)?;
+    if !state.engine.verify_input(&task, &digest.to_string(), grant) {
+        return Err(Refusal::new(
+            StatusCode::FORBIDDEN,
+            "not_an_input",
+            format!("{digest} is not an input of {task}"),
+            "add it to the inputs of the step",
+        ));
+    }
+    // The grant only shows that the run names the digest, for example in a parameter.
+    let found = sight
+        .locate(&state.blobs, &digest, &owner_of(caller))
+        .await?;
+    found.ok_or_else(|| {
+        Refusal::new(
+            StatusCode::GONE,
+            "no_such_artifact",
+            format!("the store does not contain {digest}"),
+            "run the step that created it again; a private owner must share its files with the owner of this run",
+        )
+    })
+}
+
+/// Returns a range of an input, or redirects to a signed URL for it.
+pub(crate) async fn read(
+    state: Data<ApiOptions>,
+    caller: Caller,
+    sight: Sight,
+    detours: Data<Detours>,
+    request: HttpRequest,
+    path: Path<(String, String)>,
+    query: Query<InputQuery>,
+) -> Result<HttpResponse, Refusal> {
+    let found = locate(&state, caller, &sight, &path, &query.grant).await?;
+    let range = requested_range(&request, found.bytes)?.unwrap_or(0..found.bytes);
+    let object = match (&found.list, query.piece) {
+        (None, false) => Some(found.digest),
+        (Some(list), true) => list
+            .covering(range.clone())
+            .next()
+            .map(|(_, piece, _)| piece.digest),
+        _ => None,
+    };
+    if let Some(object) = object.filter(|_| query.direct)
+        && let Some(signed) = found.store.signed_get(&object).await
+    {
+        return Ok(HttpResponse::TemporaryRedirect()
+            .insert_header((LOCATION, signed.url))
+            .finish());
+    }
+    detours.count(found.store.signs_requests());
+    send(
+        partial(&range, found.bytes),
+        range.end - range.start,
+        found.stream(range),
+    )
+    .await
+}
+
+pub(crate) async fn pieces(
+    state: Data<ApiOptions>,
+    caller: Caller,
+    sight: Sight,
+    path: Path<(String, String)>,
+    query: Query<GrantQuery>,
+) -> Result<HttpResponse, Refusal> {
+    let found = locate(&state, caller, &sight, &path, &query.grant).await?;
+    let pieces = found.list.iter().flat_map(|list| &list.content);
+    Ok(HttpResponse::Ok().json(InputPieces {
+        pieces: pieces.map(|piece| piece.bytes).collect(),
+        file: local_file(&state, &found.store, &found.digest).filter(|_| found.list.is_none()),
+    }))
+}
+
+/// Reads all pieces of an input whose content had a wrong digest.
+pub(crate) async fn check(
+    state: Data<ApiOptions>,
+    caller: Caller,
+    sight: Sight,
+    path: Path<(String, String)>,
+    query: Query<GrantQuery>,
+) -> Result<HttpResponse, Refusal> {
+    let found = locate(&state, caller, &sight, &path, &query.grant).await?;
+    found.check().await.map_err(|error| unreadable(&error))?;
+    Ok(HttpResponse::NoContent().finish())
+}

@@ -1,0 +1,151 @@
+//! Stores and reads the [lists of pieces](crate::pieces). A list and its pieces are in the same [area](crate::areas).
+//!
+//! ```text
+//!  lists/sha256/ab/cdef…      the list of the blob with this digest
+//!  damaged/sha256/ab/cdef…    a piece that did not have its digest
+//! ```
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::stream::BoxStream;
+use futures::{StreamExt, TryStreamExt};
+
+use crate::digest::Digest;
+use crate::error::{Error, blocking};
+use crate::hashing::BackgroundHasher;
+use crate::pieces::{Piece, PieceList};
+use crate::store::{BlobStore, LISTS};
+
+const DAMAGED: &str = "damaged/sha256";
+/// Small requests that are sent at a time.
+const PARALLEL: usize = 32;
+
+impl BlobStore {
+    /// Returns the list of a blob in this area, or `None` if it has none.
+    pub(crate) async fn read_list(&self, digest: &Digest) -> Result<Option<Arc<PieceList>>, Error> {
+        let object = self.object_in(LISTS, digest);
+        if let Some(list) = self.lists.get(&object) {
+            return Ok(Some(list));
+        }
+        let list = self.read_list_at(&object).await?.map(Arc::new);
+        self.lists.set(&object, list.clone());
+        Ok(list)
+    }
+
+    async fn read_list_at(&self, object: &str) -> Result<Option<PieceList>, Error> {
+        match self.backend.get(object).await {
+            Ok(bytes) => blocking("read a list", move || PieceList::decode(&bytes).map(Some)).await,
+            Err(Error::NotFound { .. }) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Stores the encoded list of a blob whose pieces are in this area.
+    ///
+    /// A sender can claim any digest. So the pieces are read first if the list would replace other content.
+    ///
+    /// # Errors
+    /// [`Error::List`], [`Error::MissingPiece`], [`Error::Mismatch`], or an error of the store.
+    pub async fn put_list(&self, digest: &Digest, encoded: Bytes) -> Result<(), Error> {
+        let list = blocking("read a list", move || PieceList::decode(&encoded)).await?;
+        let exists = |piece: Piece| async move {
+            match self.size(&piece.digest).await? == Some(piece.bytes) {
+                true => Ok(()),
+                false => Err(Error::MissingPiece {
+                    digest: piece.digest,
+                }),
+            }
+        };
+        let pieces: Vec<_> = list.all().map(Ok).collect();
+        futures::stream::iter(pieces)
+            .try_for_each_concurrent(PARALLEL, exists)
+            .await?;
+        let (object, encoded) = (self.object_in(LISTS, digest), list.encode());
+        let is_whole = self.size(digest).await?.is_some();
+        if is_whole {
+            self.verify(digest, &list).await?;
+        }
+        if !self.backend.create(&object, encoded.clone()).await? {
+            if !is_whole && self.backend.get(&object).await? != encoded {
+                self.verify(digest, &list).await?;
+            }
+            // Also renews its age.
+            self.backend.put(&object, encoded).await?;
+        }
+        self.lists.set(&object, None);
+        match is_whole {
+            // It may be damaged, and readers prefer it.
+            true => self.backend.delete(&self.object(digest)).await,
+            false => Ok(()),
+        }
+    }
+
+    /// Reads all pieces, and compares them with their digests and with that of the blob.
+    pub(crate) async fn verify(&self, digest: &Digest, list: &PieceList) -> Result<(), Error> {
+        let cancelled = |_| Error::Cancelled {
+            action: "hash a blob",
+        };
+        let mut hasher = BackgroundHasher::new(std::io::sink());
+        let mut damaged = None;
+        for piece in &list.content {
+            match self.read_piece(*piece).await {
+                Ok(bytes) => hasher.write(bytes).await.map_err(cancelled)?,
+                // One upload must repair all damaged pieces.
+                Err(error @ (Error::Mismatch { .. } | Error::NotFound { .. })) => {
+                    damaged = damaged.or(Some(error))
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        let actual = hasher.finish().await.map_err(cancelled)?;
+        let location = self.backend.location(&self.object_in(LISTS, digest));
+        damaged.map_or_else(|| digest.expect(actual, || location), Err)
+    }
+
+    /// Returns a verified piece. A damaged piece is moved away, so that the next upload does not skip it.
+    pub(crate) async fn read_piece(&self, Piece { digest, .. }: Piece) -> Result<Bytes, Error> {
+        let object = self.object(&digest);
+        let read = async || {
+            let bytes = self.backend.get(&object).await?;
+            blocking("hash a piece", move || Ok((Digest::of(&bytes), bytes))).await
+        };
+        let (mut actual, mut bytes) = read().await?;
+        if actual != digest {
+            // The damage may have happened on the way.
+            (actual, bytes) = read().await?;
+        }
+        if actual != digest {
+            let moved = self.object_in(DAMAGED, &digest);
+            tracing::error!(object, moved, "a piece in the store is damaged");
+            self.backend.put(&moved, bytes.clone()).await?;
+            self.backend.delete(&object).await?;
+        }
+        digest.expect(actual, || self.backend.location(&object))?;
+        Ok(bytes)
+    }
+
+    /// Returns the pieces of each list in each area. Leaves out a damaged list, which no download can use.
+    #[must_use]
+    pub fn listed_pieces(&self) -> BoxStream<'_, Result<Vec<Digest>, Error>> {
+        let read = move |object: crate::backend::Object| async move {
+            let list = match self.read_list_at(&object.path).await {
+                Err(error @ Error::List { .. }) => {
+                    tracing::error!(object = object.path, %error, "a list of pieces is damaged");
+                    None
+                }
+                read => read?,
+            };
+            Ok(list
+                .iter()
+                .flat_map(PieceList::all)
+                .map(|it| it.digest)
+                .collect())
+        };
+        self.backend
+            .list(LISTS, None)
+            .map_ok(read)
+            .try_buffer_unordered(PARALLEL / 4)
+            .boxed()
+    }
+}

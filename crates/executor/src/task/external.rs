@@ -1,0 +1,66 @@
+//! The rights and errors of an attempt for [data outside of the store](meson_artifacts::External).
+
+use std::io::Read;
+use std::path::Path;
+
+use meson_artifacts::{Access, Error, External};
+use meson_core::run::LaunchKind;
+use meson_protocol::shell;
+
+use super::Attempt;
+use crate::failure::TaskFailure;
+use crate::render::{LocalArtifacts, Quoting, render};
+use crate::secrets::Secrets;
+
+/// The key of an output for which the executor reads a version: `{"$external": URL}`.
+pub(super) const KEY: &str = "$external";
+const MAX_DESCRIPTION_BYTES: u64 = 64 << 10;
+
+pub(super) fn access(attempt: &Attempt<'_>, secrets: &Secrets) -> Access {
+    let spec = &attempt.payload.spec;
+    let is_on_agent = !matches!(spec.kind, LaunchKind::Docker { .. });
+    let mut variables = std::collections::BTreeMap::new();
+    if is_on_agent {
+        variables.extend(std::env::vars());
+        let shells = attempt.context.settings.shells.as_ref();
+        variables.extend(shells.iter().flat_map(|it| shell::read(it, &spec.task.run)));
+    }
+    for (name, text) in &spec.env {
+        // No key contains the path of an input.
+        let value = render(
+            text,
+            Quoting::Plain,
+            &LocalArtifacts::default(),
+            attempt.layout,
+        );
+        variables.extend(value.map(|value| (name.clone(), value)));
+    }
+    let secrets = secrets.variables().iter();
+    variables.extend(secrets.map(|(name, value)| (name.clone(), value.expose().to_owned())));
+    Access {
+        variables,
+        is_on_agent,
+    }
+}
+
+/// Reads a downloaded description.
+pub(super) fn read(path: &Path) -> Result<External, TaskFailure> {
+    let file = std::fs::File::open(path).ok();
+    let read = file.and_then(|it| serde_json::from_reader(it.take(MAX_DESCRIPTION_BYTES)).ok());
+    read.ok_or_else(|| {
+        let (name, ending) = (
+            path.file_name().unwrap_or_default().display(),
+            External::ENDING,
+        );
+        TaskFailure::permanent(format!(
+            "cannot use {name}: only external() may create a name with {ending}; rename the file"
+        ))
+    })
+}
+
+pub(super) fn failure(error: Error) -> TaskFailure {
+    match error.is_retryable() {
+        true => TaskFailure::infrastructure(error.to_string()),
+        false => TaskFailure::permanent(error.to_string()),
+    }
+}

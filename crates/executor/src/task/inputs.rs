@@ -1,0 +1,266 @@
+//! Provides the files that an attempt gets: as copies, or read-only from the cache.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+
+use meson_artifacts::{BlobRef, BlobSource, Cached, Error, External, Wanted, fetch_input};
+use meson_core::definition::READ_ONLY_INPUTS;
+use meson_core::expression::{ArtifactRef, Piece};
+use meson_core::run::{LaunchKind, LaunchSpec};
+
+use super::{Attempt, external, parts};
+use crate::downloads::Inputs;
+use crate::failure::TaskFailure;
+use crate::meter::Direction;
+use crate::process::sys::can_protect_folders;
+use crate::python;
+use crate::render::{LocalArtifacts, key};
+use crate::secrets::Secrets;
+use crate::storage::{SHARED_FROM_BYTES, blocking, now, open_directly};
+
+/// Each shared input needs an open file, and a mount if the step runs as root.
+const MAX_SHARED: usize = 64;
+/// The files that the package `meson` reads for a function, which does not get their paths.
+const READ_BY_LIBRARY: [&str; 2] = [".array.npy", ".table.parquet"];
+
+/// The inputs of an attempt on its agent.
+#[derive(Default)]
+pub(super) struct Provided {
+    pub(super) local: LocalArtifacts,
+    /// The entries of the cache that the step reads. They must be kept until the end of its process.
+    shared: Vec<Cached>,
+}
+
+/// Downloads each artifact to its own folder, because two artifacts may have the same name.
+pub(super) async fn provide(
+    attempt: &Attempt<'_>,
+    secrets: &Secrets,
+) -> Result<Provided, TaskFailure> {
+    let Attempt {
+        payload, layout, ..
+    } = attempt;
+    let inputs = Inputs::new(attempt.coordinators, payload);
+    let store = open_directly(&payload.store)?;
+    let mut provided = Provided::default();
+    let all = payload.spec.artifacts();
+    let whole = |it: &ArtifactRef| it.as_part().map_or_else(|| it.clone(), |(whole, _)| whole);
+    let files: BTreeMap<_, _> = all.iter().map(whole).map(|it| (key(&it), it)).collect();
+    for (index, artifact) in files.into_values().enumerate() {
+        let (name, folder) = (
+            file_name(&artifact)?,
+            layout.inputs().join(index.to_string()),
+        );
+        let failed = |error: String| {
+            TaskFailure::infrastructure(format!("cannot fetch artifact {name}: {error}"))
+        };
+        let blob = BlobRef::from_parts(&artifact.digest, artifact.bytes.0, artifact.directory);
+        let blob = blob.map_err(|error| failed(error.to_string()).retryable(false))?;
+        let path = match &store {
+            Some(store) => {
+                provided
+                    .add(attempt, store, &artifact, &blob, &folder)
+                    .await
+            }
+            None => {
+                provided
+                    .add(attempt, &inputs, &artifact, &blob, &folder)
+                    .await
+            }
+        };
+        let mut path = match path {
+            Ok(path) => path,
+            Err(error) => {
+                let is_damaged = store.is_none()
+                    && matches!(error, Error::Mismatch { .. } | Error::NotFound { .. });
+                let cause = if is_damaged {
+                    inputs.find_damage(&blob).await
+                } else {
+                    None
+                };
+                let remedy = if error.is_disk_full() {
+                    "; free some space on this agent, or request `disk`"
+                } else {
+                    ""
+                };
+                let message = cause.unwrap_or_else(|| format!("{error}{remedy}"));
+                return Err(failed(message).retryable(error.is_retryable()));
+            }
+        };
+        if name.ends_with(External::ENDING) {
+            let folder = layout.inputs().join(format!("{index}-data"));
+            path = provided
+                .add_external(attempt, secrets, &external::read(&path)?, &folder)
+                .await?;
+        }
+        provided.local.paths.insert(key(&artifact), path);
+    }
+    for artifact in &all {
+        if let Some((whole, pointer)) = artifact.as_part() {
+            // The executor would read a file that a container must not see.
+            if whole.name.ends_with(External::ENDING) {
+                return Err(TaskFailure::permanent(
+                    "cannot read a part of external data; pass all of it to the step",
+                ));
+            }
+            let (path, pointer) = (provided.local.path(&whole)?.to_owned(), pointer.to_owned());
+            let for_step = layout.of_step(&payload.spec).for_step(&path);
+            let part = blocking(move || parts::read(&path, &for_step, &pointer)).await??;
+            provided.local.parts.insert(key(artifact), part);
+        }
+    }
+    Ok(provided)
+}
+
+impl Provided {
+    /// Returns the path of an artifact for the step.
+    async fn add(
+        &mut self,
+        attempt: &Attempt<'_>,
+        source: &impl BlobSource,
+        artifact: &ArtifactRef,
+        blob: &BlobRef,
+        folder: &Path,
+    ) -> Result<PathBuf, Error> {
+        let (storage, path) = (&attempt.context.storage, folder.join(&artifact.name));
+        let mut wanted = Wanted::new(blob, &artifact.name, source.scope());
+        if python::packages(&attempt.payload.spec).as_ref() == Some(artifact) {
+            wanted.must_be_unchanged = false;
+            let packages = storage.cache.get(source, blob, &wanted, now()).await?;
+            let path = packages.path().to_owned();
+            self.shared.push(packages);
+            return Ok(path);
+        }
+        if storage.keeps(blob.bytes) || (storage.is_beside_store && !blob.is_directory()) {
+            match storage.cache.get(source, blob, &wanted, now()).await {
+                Ok(cached) => return self.place(attempt, cached, blob.bytes, path).await,
+                Err(error @ Error::Io { .. }) => tracing::warn!(%error, "cannot use the cache"),
+                Err(error) => return Err(error),
+            }
+        }
+        fetch_input(source, blob, &path).await.map(|()| path)
+    }
+
+    async fn add_external(
+        &mut self,
+        attempt: &Attempt<'_>,
+        secrets: &Secrets,
+        data: &External,
+        folder: &Path,
+    ) -> Result<PathBuf, TaskFailure> {
+        let access = external::access(attempt, secrets);
+        if let Some(path) = data.path() {
+            // A container sees the path only if it mounts it, and the executor may see other files there.
+            if access.is_on_agent {
+                let present = External::read(&data.url, &access).await;
+                present
+                    .and_then(|it| data.expect(&it))
+                    .map_err(external::failure)?;
+            }
+            return Ok(path.to_owned());
+        }
+        let (storage, meter) = (&attempt.context.storage, attempt.coordinators.meter());
+        let download = async |path: PathBuf| {
+            meter.start(Direction::Down, data.bytes);
+            let parallel = attempt.coordinators.parallel();
+            data.download(&access, &path, parallel, |bytes| meter.moved(bytes))
+                .await
+        };
+        let path = folder.join(data.name());
+        let placed = async {
+            if !storage.keeps(data.bytes) {
+                return download(path.clone()).await.map(|()| path);
+            }
+            let wanted = data.wanted(&crate::downloads::scope(attempt.payload));
+            let cached = storage.cache.get_with(&wanted, now(), &download).await?;
+            self.place(attempt, cached, data.bytes, path).await
+        };
+        placed.await.map_err(external::failure)
+    }
+
+    /// Makes an entry of the cache appear at `path`.
+    async fn place(
+        &mut self,
+        attempt: &Attempt<'_>,
+        cached: Cached,
+        bytes: u64,
+        path: PathBuf,
+    ) -> Result<PathBuf, Error> {
+        let is_shared = bytes >= SHARED_FROM_BYTES
+            && self.shared.len() < MAX_SHARED
+            && only_reads(&attempt.payload.spec, cached.path())
+            && can_protect_folders();
+        // The folder above is the link. So `cp -r` and `find` treat the input like a copy.
+        if let Some((entry, link)) = cached
+            .path()
+            .parent()
+            .zip(path.parent())
+            .filter(|_| is_shared)
+            && symlink(entry, link).is_ok()
+        {
+            self.local.read_only.push(entry.to_owned());
+            self.shared.push(cached);
+            return Ok(path);
+        }
+        cached.copy_to(&path).await.map(|()| path)
+    }
+}
+
+/// Returns whether a step does not change the file or folder at `path`.
+fn only_reads(spec: &LaunchSpec, path: &Path) -> bool {
+    let calls_function = match &spec.kind {
+        // A container has other users, and does not see the cache.
+        LaunchKind::Docker { .. } => return false,
+        LaunchKind::Argv(words) => words
+            .get(2)
+            .is_some_and(|it| it.0 == [Piece::Text("meson.call".to_owned())]),
+        _ => false,
+    };
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let is_value = |ending: &&str| match path.is_dir() {
+        // An artifact in `produces` has the file in a folder.
+        true => {
+            path.join(format!("{name}{ending}")).is_file()
+                && fs::read_dir(path).is_ok_and(|it| it.count() == 1)
+        }
+        false => name.ends_with(ending),
+    };
+    spec.env.contains_key(READ_ONLY_INPUTS)
+        || (calls_function && READ_BY_LIBRARY.iter().any(is_value))
+}
+
+/// Returns the name of an artifact if it is a file name. The name may come from a step, so it must not lead to another
+/// folder.
+fn file_name(artifact: &ArtifactRef) -> Result<&str, TaskFailure> {
+    let name = artifact.name.as_str();
+    if Path::new(name).file_name().is_some_and(|file| file == name) && !name.contains('\0') {
+        Ok(name)
+    } else {
+        Err(TaskFailure::permanent(format!(
+            "cannot use artifact {name:?} ({}): its name is not a file name; rename it in the step that produces it",
+            artifact.digest
+        )))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use meson_core::units::Bytes;
+
+    use super::*;
+
+    #[test]
+    fn artifact_names_cannot_lead_to_another_folder() {
+        let named = |name: &str| ArtifactRef {
+            name: name.to_owned(),
+            digest: String::new(),
+            bytes: Bytes(0),
+            directory: false,
+        };
+        assert_eq!(file_name(&named("model.bin")).unwrap(), "model.bin");
+        for bad in ["", ".", "..", "a/b", "../x", "/etc/passwd", "x/"] {
+            assert!(file_name(&named(bad)).is_err(), "{bad:?}");
+        }
+    }
+}

@@ -1,0 +1,239 @@
+//! Uploads and downloads of large files, with a progress bar. Both continue after an interruption.
+
+use std::fs::File;
+use std::io::{self, Seek, Write};
+use std::path::Path;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
+use meson_artifacts::{BlobRef, BlobSink, Digest, Error, Links, PIECE_BYTES, PendingUpload};
+use meson_core::owner::Owner;
+use meson_protocol::task::UploadPlace;
+use reqwest::header::RANGE;
+use reqwest::{Body, Method, StatusCode};
+use tokio::time::timeout;
+
+use crate::client::Client;
+use crate::connection::reason;
+use crate::failure::Failure;
+
+/// A slower request is cancelled.
+const SLOWEST_BYTES_PER_SECOND: u64 = 25_000;
+
+/// Returns a bar on standard error, if that is a terminal and the transfer is large.
+fn progress(verb: &'static str, bytes: u64) -> ProgressBar {
+    if bytes <= PIECE_BYTES {
+        return ProgressBar::hidden();
+    }
+    let template = "{msg} {wide_bar} {decimal_bytes} of {decimal_total_bytes}, {decimal_bytes_per_sec}, {eta} left";
+    let style =
+        ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar());
+    ProgressBar::new(bytes)
+        .with_style(style)
+        .with_message(verb)
+        .with_finish(ProgressFinish::AndClear)
+}
+
+/// Stores a file or folder. `owner` is `None` for the first owner of the token.
+pub(crate) async fn upload(
+    client: &Client,
+    path: &Path,
+    owner: Option<&Owner>,
+) -> Result<BlobRef, Failure> {
+    let sink = Files {
+        client,
+        owner: Vec::from_iter(owner.map(|it| ("owner", it.to_string()))),
+        bar: Mutex::new(ProgressBar::hidden()),
+    };
+    let sent = meson_artifacts::send(&sink, path, Links::FollowOutside).await;
+    sent.map_err(|error| {
+        let of_request =
+            std::error::Error::source(&error).and_then(|it| it.downcast_ref::<Failure>());
+        of_request
+            .cloned()
+            .unwrap_or_else(|| Failure::input(error.to_string()))
+    })
+}
+
+/// Stores a file or folder whose digest is in a request already.
+pub(crate) async fn upload_known(
+    client: &Client,
+    content: &PendingUpload,
+    owner: &Owner,
+) -> Result<(), Failure> {
+    let stored = upload(
+        client,
+        content.path(),
+        Some(owner).filter(|it| !it.is_default()),
+    )
+    .await?;
+    match stored == content.blob() {
+        true => Ok(()),
+        false => Err(Failure::input(content.changed().to_string())),
+    }
+}
+
+struct Files<'a> {
+    client: &'a Client,
+    owner: Vec<(&'static str, String)>,
+    bar: Mutex<ProgressBar>,
+}
+
+fn failed(failure: Failure) -> Error {
+    Error::Store {
+        action: "write",
+        object: "a file".to_owned(),
+        store: "the cluster".to_owned(),
+        source: Box::new(failure),
+    }
+}
+
+impl Files<'_> {
+    fn moved(&self, bytes: u64) {
+        self.bar
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .inc(bytes);
+    }
+
+    async fn put_body(
+        &self,
+        path: &str,
+        bytes: u64,
+        body: impl Fn() -> Body + Sync,
+    ) -> Result<(), Error> {
+        let limit = self.client.timeout() + Duration::from_secs(bytes / SLOWEST_BYTES_PER_SECOND);
+        let request = |it: reqwest::RequestBuilder| {
+            it.query(&self.owner)
+                .query(&[("bytes", bytes)])
+                .body(body())
+        };
+        self.client
+            .transfer(Method::PUT, path, limit, request)
+            .await
+            .map(drop)
+            .map_err(failed)
+    }
+}
+
+impl BlobSink for Files<'_> {
+    fn parallel(&self) -> usize {
+        4
+    }
+
+    fn begin(&self, bytes: u64) {
+        *self.bar.lock().unwrap_or_else(PoisonError::into_inner) = progress("uploading", bytes);
+    }
+
+    async fn put(&self, digest: Digest, content: Bytes) -> Result<(), Error> {
+        let (path, bytes) = (format!("/v1/files/{digest}"), content.len() as u64);
+        self.put_body(&path, bytes, || content.clone().into())
+            .await?;
+        self.moved(bytes);
+        Ok(())
+    }
+
+    async fn put_piece(&self, digest: Digest, content: Bytes) -> Result<(), Error> {
+        let (path, bytes) = (format!("/v1/files/{digest}"), content.len() as u64);
+        let request =
+            |it: reqwest::RequestBuilder| it.query(&self.owner).query(&[("bytes", bytes)]);
+        let place = match self
+            .client
+            .transfer(Method::POST, &path, self.client.timeout(), request)
+            .await
+        {
+            Ok(response) => response.json().await.unwrap_or_default(),
+            // The whole upload reports the error, unless the coordinator only lacks this route.
+            Err(Failure::Input(_)) => UploadPlace::default(),
+            Err(failure) => return Err(failed(failure)),
+        };
+        match place {
+            UploadPlace {
+                takes_pieces: false,
+                ..
+            } => Err(Error::NoPieces),
+            UploadPlace {
+                is_stored: false, ..
+            } => self.put(digest, content).await,
+            UploadPlace { .. } => {
+                self.moved(bytes);
+                Ok(())
+            }
+        }
+    }
+
+    async fn put_list(&self, blob: &BlobRef, list: Bytes) -> Result<(), Error> {
+        let path = format!("/v1/files/{}/pieces", blob.digest);
+        // The coordinator may have to read all pieces.
+        self.put_body(&path, blob.bytes, || list.clone().into())
+            .await
+    }
+
+    async fn put_whole(&self, content: &PendingUpload) -> Result<(), Error> {
+        let blob = content.blob();
+        let path = format!("/v1/files/{}", blob.digest);
+        self.put_body(&path, blob.bytes, || Body::wrap_stream(content.stream()))
+            .await
+    }
+}
+
+/// Downloads `path` to the file `part`, and continues after the bytes that it has.
+pub(crate) async fn download(
+    client: &Client,
+    path: &str,
+    query: &[(&str, String)],
+    part: &Path,
+) -> Result<(), Failure> {
+    let local =
+        |error: io::Error| Failure::input(format!("cannot write {}: {error}", part.display()));
+    let mut file = File::options()
+        .create(true)
+        .append(true)
+        .open(part)
+        .map_err(local)?;
+    if file
+        .try_lock()
+        .is_err_and(|error| matches!(error, std::fs::TryLockError::WouldBlock))
+    {
+        return Err(Failure::input(format!(
+            "cannot write {}: another process downloads this artifact; wait for it",
+            part.display()
+        )));
+    }
+    loop {
+        let mut start = file.seek(io::SeekFrom::End(0)).map_err(local)?;
+        let request =
+            |it: reqwest::RequestBuilder| it.query(query).header(RANGE, format!("bytes={start}-"));
+        let mut response = client
+            .transfer(Method::GET, path, client.timeout(), request)
+            .await?;
+        if response.status() != StatusCode::PARTIAL_CONTENT {
+            start = 0;
+            file.set_len(0).map_err(local)?;
+        }
+        let bar = progress(
+            "downloading",
+            start + response.content_length().unwrap_or(0),
+        )
+        .with_position(start);
+        bar.reset_eta();
+        let problem = loop {
+            match timeout(client.timeout(), response.chunk()).await {
+                Ok(Ok(Some(bytes))) => file
+                    .write_all(&bytes)
+                    .map(|()| bar.inc(bytes.len() as u64))
+                    .map_err(local)?,
+                Ok(Ok(None)) => return Ok(()),
+                Ok(Err(error)) => break reason(&error),
+                Err(_) => break "no data has arrived in time".to_owned(),
+            }
+        };
+        if bar.position() == start || response.status() != StatusCode::PARTIAL_CONTENT {
+            return Err(Failure::unreachable(format!(
+                "cannot download the artifact: {problem}; repeat the command to continue"
+            )));
+        }
+    }
+}

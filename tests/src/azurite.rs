@@ -1,0 +1,77 @@
+//! Azurite, Microsoft's emulator of Azure Storage, on a free port of the loopback address.
+
+use std::net::TcpStream;
+use std::process::{Child, Command, Stdio};
+
+use crate::needs::available;
+use crate::pool::free_port;
+use crate::{DEADLINE, root, text, wait_for};
+
+const ACCOUNT: &str = "mesontest";
+/// A made-up key, in base64.
+const KEY: &str = "dGVzdGtleQ==";
+
+/// A server that is killed when this value is dropped. It has the empty container `meson`.
+pub struct Azurite {
+    process: Child,
+    port: u16,
+    _folder: tempfile::TempDir,
+}
+
+impl Azurite {
+    /// Starts a server and waits until it accepts requests. Returns `None` if Azurite is not installed.
+    pub fn start() -> Option<Self> {
+        let packages = root().join("tests/azurite");
+        let program = packages.join("node_modules/azurite/dist/src/blob/main.js");
+        if !available("Azurite", program.is_file()) {
+            return None;
+        }
+        let (folder, port) = (tempfile::tempdir().expect("a folder"), free_port());
+        let process = Command::new("node")
+            .arg(program)
+            .args(["--blobHost", "127.0.0.1", "--blobPort", &port.to_string()])
+            .args(["--silent", "--disableTelemetry", "--skipApiVersionCheck"])
+            .env("AZURITE_ACCOUNTS", format!("{ACCOUNT}:{KEY}"))
+            .current_dir(&folder)
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .spawn()
+            .expect("node is installed");
+        let server = Self {
+            process,
+            port,
+            _folder: folder,
+        };
+        wait_for("Azurite accepts requests", DEADLINE, || {
+            TcpStream::connect(("127.0.0.1", port)).ok()
+        });
+        let endpoint = server.endpoint();
+        let create = Command::new("node")
+            .arg(packages.join("create.js"))
+            .args([&endpoint, ACCOUNT, KEY])
+            .output();
+        let create = create.expect("node is installed");
+        assert!(create.status.success(), "{}", text(&create));
+        Some(server)
+    }
+
+    fn endpoint(&self) -> String {
+        format!("http://127.0.0.1:{}/{ACCOUNT}", self.port)
+    }
+
+    /// Returns the table `[store]` of a coordinator.
+    pub fn store(&self) -> String {
+        format!(
+            r#"url = "az://meson/test"
+            options = {{ endpoint = "{}", account_name = "{ACCOUNT}", account_key = "{KEY}", allow_http = true }}"#,
+            self.endpoint()
+        )
+    }
+}
+
+impl Drop for Azurite {
+    fn drop(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}

@@ -1,0 +1,315 @@
+//! Large files: pieces, the cache, external data, and the commands for artifacts.
+
+use std::fs;
+use std::io::Read;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use meson_artifacts::{Digest, PIECE_BYTES};
+use meson_tests::needs::as_root;
+use meson_tests::pool::Pool;
+use meson_tests::s3::S3;
+use meson_tests::{DEADLINE, Dev, find_step, text};
+use serde_json::Value;
+
+fn random_file(path: &Path, bytes: u64) -> Vec<u8> {
+    let mut content = Vec::new();
+    let random = fs::File::open("/dev/urandom").expect("Linux has it");
+    random
+        .take(bytes)
+        .read_to_end(&mut content)
+        .expect("it has no end");
+    fs::create_dir_all(path.parent().expect("a folder")).expect("a folder");
+    fs::write(path, &content).expect("a file");
+    content
+}
+
+/// Runs a workflow to its end.
+fn run(dev: &Dev, flow: &str) -> Value {
+    let file = dev.workflow("flow", &[("flow.star", flow)]);
+    dev.ended(&dev.submit(&file, &[]), DEADLINE)
+}
+
+fn succeeds(dev: &Dev, flow: &str) -> Value {
+    let run = run(dev, flow);
+    assert_eq!(run["state"], "succeeded", "{run:#}");
+    run
+}
+
+/// Returns the megabytes below a folder. A file with several names counts once.
+fn megabytes(folder: &Path) -> u64 {
+    let printed = text(
+        &Command::new("du")
+            .arg("-sm")
+            .arg(folder)
+            .output()
+            .expect("du is installed"),
+    );
+    let line = printed.lines().find(|it| !it.starts_with("du:"));
+    line.and_then(|it| it.split('\t').next()?.parse().ok())
+        .expect(&printed)
+}
+
+fn stored(dev: &Dev, content: &[u8]) -> PathBuf {
+    let hex = Digest::of(content).to_hex();
+    dev.data()
+        .join(format!("store/blobs/sha256/{}/{}", &hex[..2], &hex[2..]))
+}
+
+#[test]
+fn array_is_on_the_disk_of_a_laptop_once_and_stays_unchanged() {
+    let dev = Dev::start(&[]);
+    let flow = r#"
+import numpy, meson
+
+@meson.step
+def make():
+    return numpy.ones(10_000_000)
+
+@meson.step
+def change(array, n):
+    assert type(array) is numpy.ndarray and isinstance(array.base, numpy.memmap)
+    array += n
+    return float(array.sum())
+
+@meson.workflow
+def arrays():
+    array = make()
+    return [change(array, 1), change(array, 2)]
+"#;
+    let file = dev.workflow("arrays", &[("arrays.py", flow)]);
+    for _ in 0..2 {
+        let run = dev.ended(&dev.submit(&file, &[]), DEADLINE);
+        assert_eq!(run["state"], "succeeded", "{run:#}");
+        assert!(run.to_string().contains("30000000.0"), "{run:#}");
+    }
+    let names = Command::new("find")
+        .arg(dev.data())
+        .args(["-size", "+70M", "-name", "*.npy"])
+        .output();
+    let names = text(&names.expect("find is installed"));
+    let files: Vec<_> = names
+        .lines()
+        .map(|it| fs::metadata(it).expect(it))
+        .collect();
+    // The other name is in the store.
+    assert!(files.len() == 1 && files[0].nlink() == 2, "{names}");
+}
+
+#[test]
+fn step_that_changes_its_input_harms_no_other_step() {
+    let dev = Dev::start(&["--agents", "1"]);
+    succeeds(
+        &dev,
+        r#"
+make = command(
+    run = "mkdir $MESON_ARTIFACT_DIR; head -c 9000000 /dev/zero | tee $MESON_ARTIFACT_DIR/a > $MESON_ARTIFACT_FILE",
+    produces = [artifact("dir", id = "1"), artifact("file", id = "1")],
+)
+both = {"dir": make.dir, "file": make.file}
+change = command(run = "set -e; for f in $MESON_INPUT_DIR/a $MESON_INPUT_FILE; do chmod u+w $f; echo x >> $f; done", inputs = both)
+shared = command(
+    run = """
+    set -e
+    test $(find $MESON_INPUT_DIR $MESON_INPUT_FILE -type f | wc -l) = 2
+    for f in $MESON_INPUT_DIR/a $MESON_INPUT_FILE; do
+        realpath $f | grep meson-cache
+        if (echo x >> $f); then exit 1; fi
+    done
+    """,
+    inputs = both,
+    read_only_inputs = True,
+)
+check = command(run = "test $(cat $MESON_INPUT_DIR/a $MESON_INPUT_FILE | wc -c) = 18000000", inputs = both)
+workflow(name = "inputs", flow = make >> change >> shared >> check)"#,
+    );
+}
+
+#[test]
+fn damaged_piece_fails_its_reader_until_it_is_stored_again() {
+    let dev = Dev::start(&["--agents", "1"]);
+    let file = dev.data().with_file_name("file");
+    let content = random_file(&file, 20 << 20);
+    let put = || dev.json(&["artifacts", "put", "file", "1", &file.display().to_string()]);
+    let artifact = serde_json::json!({"$artifact": {"name": "file", "digest": put()["digest"], "bytes": content.len()}});
+    let flow = format!(
+        r#"data = param(type = "any", default = {artifact})
+workflow(name = "read", params = [data], flow = command(run = "cmp $MESON_PARAM_DATA {}", name = "read"))"#,
+        file.display()
+    );
+    let piece = &content[..PIECE_BYTES as usize];
+    fs::write(stored(&dev, piece), vec![0; piece.len()]).expect("a file");
+    let error = run(&dev, &flow)["error"].to_string();
+    assert!(
+        error.contains(&Digest::of(piece).to_string()) && error.contains("damaged"),
+        "{error}"
+    );
+    put();
+    succeeds(&dev, &flow);
+}
+
+#[test]
+fn put_and_fetch_continue_and_select_a_file() {
+    let dev = Dev::start(&["--agents", "1"]);
+    let folder = dev.data().with_file_name("user");
+    let at = |name: &str| folder.join(name).display().to_string();
+    let large = random_file(&folder.join("data/large"), 30 << 20);
+    let small = random_file(&folder.join("data/sub/small"), 100);
+    let first = dev.json(&["artifacts", "put", "data", "v 1", &at("data")]);
+    assert_eq!(first["directory"], true);
+    let before = megabytes(&dev.data().join("store"));
+    random_file(&folder.join("data/new"), 100);
+    dev.json(&["artifacts", "put", "data", "v2", &at("data")]);
+    assert!(megabytes(&dev.data().join("store")) < before + 3);
+
+    let fetch = |arguments: &[&str]| dev.mesonctl(&[&["artifacts", "fetch"], arguments].concat());
+    let printed = text(&fetch(&[
+        "data",
+        "v 1",
+        "--file",
+        "./sub/small",
+        "--to",
+        &at("one"),
+    ]));
+    assert_eq!(fs::read(at("one")).expect(&printed), small);
+    let printed = text(&fetch(&[
+        "data",
+        "v 1",
+        "--file",
+        "new",
+        "--to",
+        &at("none"),
+    ]));
+    assert!(
+        printed.contains("no file \"new\"") && printed.contains("large, sub"),
+        "{printed}"
+    );
+
+    // The download ends at a piece that is away, and needs the earlier pieces only once.
+    dev.json(&["artifacts", "put", "file", "1", &at("data/large")]);
+    let pieces: Vec<_> = large
+        .chunks(PIECE_BYTES as usize)
+        .map(|it| stored(&dev, it))
+        .collect();
+    fs::rename(&pieces[3], at("away")).expect("a piece");
+    let failed = fetch(&["file", "1", "--to", &at("whole")]);
+    assert!(
+        !failed.status.success() && text(&failed).contains("again"),
+        "{}",
+        text(&failed)
+    );
+    fs::rename(at("away"), &pieces[3]).expect("a piece");
+    fs::remove_file(&pieces[0]).expect("a piece");
+    let printed = text(&fetch(&["file", "1", "--to", &at("whole")]));
+    assert!(fs::read(at("whole")).expect(&printed) == large);
+    let names = fs::read_dir(&folder).expect("our own folder").count();
+    assert_eq!(names, 3, "no part is left");
+}
+
+#[test]
+fn full_disk_of_the_cache_fails_no_step() {
+    if !as_root() {
+        return;
+    }
+    struct Mounted(PathBuf);
+    impl Drop for Mounted {
+        fn drop(&mut self) {
+            let _ = Command::new("umount").arg("--lazy").arg(&self.0).status();
+        }
+    }
+    let mut pool = Pool::start(1, "");
+    let cache = Mounted(pool.path().join("cache"));
+    fs::create_dir(&cache.0).expect("a folder");
+    let mount = Command::new("mount")
+        .args(["-t", "tmpfs", "-o", "size=5m", "none"])
+        .arg(&cache.0)
+        .status();
+    assert!(mount.expect("mount is installed").success());
+    pool.restart_coordinator_with_cache(&cache.0, "1g");
+    let flow = r#"
+make = command(run = "head -c 9000000 /dev/urandom > $MESON_ARTIFACT_BIG", produces = artifact("big", id = "1"))
+workflow(name = "full", flow = make >> command(run = "test $(wc -c < ${{ make.big }}) = 9000000", retries = 0, name = "read"))"#;
+    crate::store::start(&pool, flow, &["--wait"]);
+    assert!(megabytes(&cache.0) <= 1);
+}
+
+/// Returns the state of the step `read`, which is cached, and the lines that it has counted.
+fn count_lines(dev: &Dev, url: &str, env: &str) -> (String, Value) {
+    let run = succeeds(
+        dev,
+        &format!(
+            r#"
+raw = external("{url}", env = {env})
+read = command(run = "echo lines=$(find ${{{{ raw.data }}}} -type f -exec cat {{}} + | wc -l) >> $MESON_OUTPUT", outputs = ["lines"], cache = True, env = {env})
+workflow(name = "count", flow = raw >> read)"#
+        ),
+    );
+    let read = find_step(&run, "read").expect("the step");
+    (
+        read["state"].as_str().expect("a state").to_owned(),
+        read["outputs"]["lines"].clone(),
+    )
+}
+
+#[test]
+fn version_of_a_shared_folder_is_a_part_of_the_cache_key() {
+    let dev = Dev::start(&["--agents", "1"]);
+    let folder = dev.data().with_file_name("shared");
+    fs::create_dir(&folder).expect("a folder");
+    let count = || count_lines(&dev, &folder.display().to_string(), "{}");
+    fs::write(folder.join("a"), "1\n").expect("a file");
+    assert_eq!(count(), ("succeeded".into(), 1.into()));
+    assert_eq!(count(), ("memoized".into(), 1.into()));
+    fs::write(folder.join("a"), "\n\n").expect("a file");
+    assert_eq!(count(), ("succeeded".into(), 2.into()));
+
+    let folder = folder.display();
+    let changed = run(
+        &dev,
+        &format!(
+            r#"
+raw = external("{folder}")
+change = command(run = "touch {folder}/b")
+workflow(name = "late", flow = raw >> change >> command(run = "ls ${{{{ raw.data }}}}", name = "read"))"#
+        ),
+    );
+    assert!(
+        changed["error"].to_string().contains("has changed since"),
+        "{changed:#}"
+    );
+}
+
+#[test]
+fn objects_of_a_bucket_become_files_of_a_step() {
+    let Some(server) = S3::start() else { return };
+    let dev = Dev::start(&["--agents", "1"]);
+    let env = serde_json::to_string(&server.variables()).expect("texts");
+    server.put("raw/a.csv", "1\n");
+    server.put("raw/deep/b.csv", &"1\n".repeat(5_000_000));
+    server.put("raw-other", "1\n");
+    let count = |url: &str| count_lines(&dev, url, &env);
+    assert_eq!(
+        count("s3://meson/raw"),
+        ("succeeded".into(), 5_000_001.into())
+    );
+    assert_eq!(count("s3://meson/raw").0, "memoized");
+    server.put("raw/a.csv", "\n\n");
+    assert_eq!(
+        count("s3://meson/raw"),
+        ("succeeded".into(), 5_000_002.into())
+    );
+    assert_eq!(count("s3://meson/raw/a.csv").1, 2);
+    let missing = run(
+        &dev,
+        &format!(
+            r#"workflow(name = "no", flow = external("s3://meson/no", name = "no", env = {env}))"#
+        ),
+    );
+    assert!(
+        missing["error"]
+            .to_string()
+            .contains("no object has this name"),
+        "{missing:#}"
+    );
+}
