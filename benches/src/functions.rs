@@ -44,7 +44,8 @@ pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
     )
 }
 
-fn duration(run: &Value) -> anyhow::Result<Duration> {
+/// Returns the time from the start of a run to its end.
+pub(crate) fn duration(run: &Value) -> anyhow::Result<Duration> {
     let time = |field: &str| -> anyhow::Result<Timestamp> {
         let text = run[field].as_str().context("the run has no time")?;
         Ok(text.parse()?)

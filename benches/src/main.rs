@@ -5,12 +5,14 @@
 //! * [`engine`]: no-op steps in one process, with a real log.
 //! * [`launches`]: a step that does nothing, on Mesos and on Kubernetes.
 //! * [`functions`]: Python steps as scripts and as functions.
+//! * [`data`]: large inputs and outputs.
 //! * [`history`]: lists, new runs and a restart with many workflows and finished runs.
 //! * [`retention`]: many short runs that are deleted again. Disk usage and commit times must stay constant.
 //! * [`cluster`]: real coordinators: one, three and five of them, three regions, and the web interface in a browser.
 //! * [`peers`]: the same workloads on other engines.
 
 mod cluster;
+mod data;
 mod engine;
 mod figures;
 mod functions;
@@ -35,7 +37,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 #[derive(Parser)]
 struct Options {
     /// Measure only these parts.
-    #[arg(long, value_delimiter = ',', value_parser = ["matching", "offers", "scale", "engine", "launches", "functions", "history", "retention", "cluster", "memory", "regions", "interface", "peers"])]
+    #[arg(long, value_delimiter = ',', value_parser = ["matching", "offers", "scale", "engine", "launches", "functions", "data", "history", "retention", "cluster", "memory", "regions", "interface", "peers"])]
     only: Vec<String>,
     /// Show how long each stage of a commit on three coordinators takes, and each stage of a launch. Measures nothing else.
     #[arg(long)]
@@ -100,6 +102,9 @@ fn main() -> anyhow::Result<()> {
     }
     if wanted("functions") {
         functions::measure(&mut table)?;
+    }
+    if wanted("data") {
+        data::measure(&mut table, &plan)?;
     }
     if wanted("history") {
         history::measure(&mut table, options.data.as_deref(), options.runs)?;

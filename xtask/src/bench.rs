@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use anyhow::Context;
 use clap::Args;
 
 use crate::setup::{self, Need};
@@ -43,6 +44,23 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
         let python = cache()?.join("peers");
         setup::venv(&python, &["dbos==3.9.0", "prefect==3.9.8"])?;
         bench.env("MESON_PEERS", python.join("bin/python"));
+    }
+    if !selects || names("data") {
+        let peers = setup::conda(
+            "transfers",
+            &["rclone", "s5cmd", "python=3.12", "numpy"],
+            "s5cmd",
+        )?;
+        let found = setup::seaweedfs()?.zip(peers);
+        let (seaweedfs, peers) = found.context("the part `data` needs micromamba")?;
+        let path = std::env::var_os("PATH").unwrap_or_default();
+        let path = std::env::join_paths(
+            std::iter::once(peers.clone()).chain(std::env::split_paths(&path)),
+        )?;
+        bench
+            .env("MESON_SEAWEEDFS", seaweedfs)
+            .env("MESON_TRANSFERS", peers)
+            .env("PATH", path);
     }
     shell::run(bench.args(&options.arguments))
 }
