@@ -178,16 +178,15 @@ impl Site {
         self.pool.path().join(name)
     }
 
-    fn run(&self, step: &str, params: &[&str]) -> anyhow::Result<Value> {
+    fn run(&self, step: &str, data: &Value) -> anyhow::Result<Value> {
+        let data = data.to_string().replace(":true", ":True");
         let flow = format!(
-            "data = param(type = \"any\", default = 0)\nwork = {step}\nworkflow(name = \"data\", params = [data], flow = work)"
+            "data = param(type = \"any\", default = {data})\nwork = {step}\nworkflow(name = \"data\", params = [data], flow = work)"
         );
         fs::write(self.path("flow.star"), flow)?;
         succeed(&mut Command::new("sync"))?;
         let file = self.path("flow.star").display().to_string();
-        let printed = self
-            .pool
-            .mesonctl(&[&["run", &file, "--wait"], params].concat())?;
+        let printed = self.pool.mesonctl(&["run", &file, "--wait"])?;
         let id = printed.lines().next().unwrap_or_default().trim();
         Ok(serde_json::from_str(
             &self.pool.mesonctl(&["status", id, "--json"])?,
@@ -199,7 +198,7 @@ impl Site {
         let line = format!("echo 'data={{\"$file\":{path:?}}}' >> $MESON_OUTPUT");
         let run = self.run(
             &format!("command(run = {line:?}, outputs = [\"data\"])"),
-            &[],
+            &0.into(),
         )?;
         let step = find_step(&run, "work").context("the run has no step")?;
         Ok((step["outputs"]["data"].clone(), duration(&run)?))
@@ -207,7 +206,7 @@ impl Site {
 
     fn download(&self, artifact: &Value, options: &str) -> anyhow::Result<Duration> {
         let step = format!("command(run = \"test -e $MESON_PARAM_DATA\", {options})");
-        duration(&self.run(&step, &["--param", &format!("data={artifact}")])?)
+        duration(&self.run(&step, artifact)?)
     }
 
     /// Returns a peer with its default settings. It gets only the keys of this store.

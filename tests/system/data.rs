@@ -6,7 +6,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use meson_artifacts::{Digest, PIECE_BYTES};
+use meson_artifacts::Digest;
 use meson_tests::needs::as_root;
 use meson_tests::pool::Pool;
 use meson_tests::s3::S3;
@@ -138,7 +138,7 @@ fn damaged_piece_fails_its_reader_until_it_is_stored_again() {
 workflow(name = "read", params = [data], flow = command(run = "cmp $MESON_PARAM_DATA {}", name = "read"))"#,
         file.display()
     );
-    let piece = &content[..PIECE_BYTES as usize];
+    let piece = &content[..8 << 20];
     fs::write(stored(&dev, piece), vec![0; piece.len()]).expect("a file");
     let error = run(&dev, &flow)["error"].to_string();
     assert!(
@@ -188,10 +188,7 @@ fn put_and_fetch_continue_and_select_a_file() {
 
     // The download ends at a piece that is away, and needs the earlier pieces only once.
     dev.json(&["artifacts", "put", "file", "1", &at("data/large")]);
-    let pieces: Vec<_> = large
-        .chunks(PIECE_BYTES as usize)
-        .map(|it| stored(&dev, it))
-        .collect();
+    let pieces: Vec<_> = large.chunks(8 << 20).map(|it| stored(&dev, it)).collect();
     fs::rename(&pieces[3], at("away")).expect("a piece");
     let failed = fetch(&["file", "1", "--to", &at("whole")]);
     assert!(

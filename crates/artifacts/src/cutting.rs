@@ -20,6 +20,8 @@ use crate::pieces::{FileEntry, PIECE_BYTES};
 
 /// The mean size of a piece with small files. Larger files have their own pieces.
 const PACK_BYTES: u64 = 4 << 20;
+/// The pieces of a large file. Stores work with blocks of this size, and a few more bytes would need another one.
+const OF_FILE_BYTES: u64 = 8 << 20;
 const TAR_BLOCK: u64 = 512;
 
 /// A file or a directory before it is read.
@@ -68,10 +70,17 @@ impl Content {
 
     /// Reads the content once, and sends its pieces. Blocks the thread.
     pub(crate) fn cut(&self, pieces: mpsc::Sender<Bytes>) -> Result<Whole, Error> {
+        let is_large_file = self.entries.is_none() && self.expected_bytes > PIECE_BYTES;
+        let limit = if is_large_file {
+            OF_FILE_BYTES
+        } else {
+            PIECE_BYTES
+        };
         let mut cutter = Cutter {
             pieces,
             piece: Vec::new(),
-            capacity: self.expected_bytes.min(PIECE_BYTES) as usize,
+            limit: limit as usize,
+            capacity: self.expected_bytes.min(limit) as usize,
             cut_bytes: 0,
             hasher: Hasher::new(io::sink()),
         };
@@ -139,6 +148,8 @@ fn begins_piece(path: &Path, bytes: u64) -> bool {
 struct Cutter {
     pieces: mpsc::Sender<Bytes>,
     piece: Vec<u8>,
+    /// The size of a full piece.
+    limit: usize,
     /// The memory to reserve for a piece.
     capacity: usize,
     /// The size of the earlier pieces.
@@ -167,7 +178,7 @@ impl Cutter {
     }
 
     fn room(&self) -> usize {
-        PIECE_BYTES as usize - self.piece.len()
+        self.limit - self.piece.len()
     }
 
     /// Reads a file without a copy in between.

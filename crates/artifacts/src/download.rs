@@ -16,6 +16,9 @@ use crate::error::{Error, blocking};
 use crate::hashing::{BLOCK_BYTES, BackgroundHasher, Hasher, next_block};
 use crate::temporary::TemporaryPath;
 
+/// For larger writes, Linux takes huge pages for the file. In virtual machines, this can be several times slower.
+pub(crate) const WRITE_BYTES: usize = 256 << 10;
+
 /// Provides the content of blobs. The receiver verifies it.
 pub trait BlobSource: Sync {
     /// Returns the whole content, from the first byte to the last.
@@ -82,7 +85,10 @@ fn save(
         let part = TemporaryPath::beside(target)?;
         let mut file = File::create_new(part.path()).map_err(Error::io("create", target))?;
         while let Some(block) = blocks.blocking_recv() {
-            file.write_all(&block).map_err(Error::io("write", target))?;
+            let written = block
+                .chunks(WRITE_BYTES)
+                .try_for_each(|it| file.write_all(it));
+            written.map_err(Error::io("write", target))?;
         }
         return Ok(part);
     }

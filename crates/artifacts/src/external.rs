@@ -20,6 +20,7 @@ use crate::cache::Wanted;
 use crate::clouds::Bucket;
 use crate::config::StoreConfig;
 use crate::digest::Digest;
+use crate::download::WRITE_BYTES;
 use crate::error::{Error, blocking};
 use crate::hashing::Hasher;
 use crate::pieces::PIECE_BYTES;
@@ -173,7 +174,8 @@ impl External {
                     .truncate(false)
                     .write(true)
                     .open(&path)?;
-                file.write_all_at(&bytes, at)
+                let mut parts = bytes.chunks(WRITE_BYTES).zip((at..).step_by(WRITE_BYTES));
+                parts.try_for_each(|(part, at)| file.write_all_at(part, at))
             };
             let target = target.to_owned();
             blocking("save a download", move || {

@@ -17,7 +17,9 @@ def reading(url: str):
 
 def test_step_reads_a_folder_in_place(tmp_path):
     (tmp_path / "a").write_text("text")
-    assert reading.submit(url=str(tmp_path)).result == reading.local(url=str(tmp_path)).result == [str(tmp_path), "text"]
+    assert (
+        reading.submit(url=str(tmp_path)).result == reading.local(url=str(tmp_path)).result == [str(tmp_path), "text"]
+    )
 
 
 def test_local_run_refuses_a_bucket():

@@ -76,7 +76,7 @@ async fn located(store: &BlobStore, blob: &BlobRef) -> Located {
 pub(crate) async fn check(store: &BlobStore) {
     let (folder, piece) = (tempfile::tempdir().unwrap(), PIECE_BYTES as usize);
     let (path, back) = (folder.path().join("file"), folder.path().join("back"));
-    for (bytes, pieces) in [(0, 0), (piece, 0), (piece + 1, 2), (2 * piece, 2)] {
+    for (bytes, pieces) in [(0, 0), (piece, 0), (piece + 1, 2), (16 << 20, 2)] {
         let content = noise(bytes, bytes as u64);
         fs::write(&path, &content).unwrap();
         let blob = send(&sink(store), &path, Links::Keep).await.unwrap();
@@ -88,7 +88,7 @@ pub(crate) async fn check(store: &BlobStore) {
         assert_eq!(found.list.as_ref().map_or(0, |it| it.content.len()), pieces);
         fetch(store, &blob, &back).await.unwrap();
         assert!(fs::read(&back).unwrap() == content, "{bytes} bytes");
-        let from = bytes.min(piece - 5);
+        let from = bytes.min((8 << 20) - 5);
         for part in [
             found.stream(from as u64..u64::MAX),
             found.verified(from as u64..u64::MAX),

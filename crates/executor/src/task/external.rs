@@ -1,6 +1,6 @@
 //! The rights and errors of an attempt for [data outside of the store](meson_artifacts::External).
 
-use std::io::Read;
+use std::io::{BufReader, Read};
 use std::path::Path;
 
 use meson_artifacts::{Access, Error, External};
@@ -43,19 +43,11 @@ pub(super) fn access(attempt: &Attempt<'_>, secrets: &Secrets) -> Access {
     }
 }
 
-/// Reads a downloaded description.
-pub(super) fn read(path: &Path) -> Result<External, TaskFailure> {
-    let file = std::fs::File::open(path).ok();
-    let read = file.and_then(|it| serde_json::from_reader(it.take(MAX_DESCRIPTION_BYTES)).ok());
-    read.ok_or_else(|| {
-        let (name, ending) = (
-            path.file_name().unwrap_or_default().display(),
-            External::ENDING,
-        );
-        TaskFailure::permanent(format!(
-            "cannot use {name}: only external() may create a name with {ending}; rename the file"
-        ))
-    })
+/// Reads a description. `None`: it is another file.
+pub(super) fn read(path: &Path) -> Option<External> {
+    let is_description = path.to_string_lossy().ends_with(External::ENDING);
+    let file = is_description.then(|| std::fs::File::open(path).ok())??;
+    serde_json::from_reader(BufReader::new(file.take(MAX_DESCRIPTION_BYTES))).ok()
 }
 
 pub(super) fn failure(error: Error) -> TaskFailure {

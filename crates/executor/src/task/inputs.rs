@@ -88,10 +88,10 @@ pub(super) async fn provide(
                 return Err(failed(message).retryable(error.is_retryable()));
             }
         };
-        if name.ends_with(External::ENDING) {
+        if let Some(data) = external::read(&path) {
             let folder = layout.inputs().join(format!("{index}-data"));
             path = provided
-                .add_external(attempt, secrets, &external::read(&path)?, &folder)
+                .add_external(attempt, secrets, &data, &folder)
                 .await?;
         }
         provided.local.paths.insert(key(&artifact), path);

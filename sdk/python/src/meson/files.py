@@ -38,11 +38,19 @@ def _downloaded(client: Client, value: object) -> object:
     if len(value) == 1 and isinstance(stored, dict):
         name, slash, pointer = stored["name"].partition("/")
         file = _download(client, {**stored, "name": name})
-        if name.endswith(".external.json"):
-            url = load(file)["url"]
+        if name.endswith(".external.json") and (url := _external_url(file)):
             return {FILE: url} if url.startswith("/") else url
         return _part(file, slash + pointer) if slash else {FILE: file}
     return {key: _downloaded(client, item) for key, item in value.items()}
+
+
+def _external_url(file: str) -> str:
+    """Returns the place of the data that `external` has described. Empty: it is another file."""
+    try:
+        described = load(file)
+        return str(described["url"]) if described.keys() == {"url", "version", "bytes", "files"} else ""
+    except (AttributeError, OSError, ValueError):
+        return ""
 
 
 def _part(file: str, pointer: str) -> object:
