@@ -227,6 +227,8 @@ impl Objects {
                 "cluster-autoscaler.kubernetes.io/safe-to-evict".to_owned(),
                 "false".to_owned(),
             ),
+            // https://karpenter.sh/docs/concepts/disruption/#pod-level-controls
+            ("karpenter.sh/do-not-disrupt".to_owned(), "true".to_owned()),
         ]);
         let mut spec = self.spec(&task.resources, image, name(&task.task), class);
         cache::mount(&self.pool.cache, &owner, &mut spec);
@@ -324,6 +326,8 @@ impl Objects {
             fixed("SPARK_LOCAL_HOSTNAME", "$(MESON_POD_ADDRESS)"),
             // The image may not have a home folder for the user.
             fixed("HOME", WORK),
+            // The image may not know the user id. PyTorch then needs this name.
+            fixed("USER", "meson"),
         ];
         env.extend(
             pool.environment
@@ -345,7 +349,11 @@ impl Objects {
             termination_message_policy: Some("FallbackToLogsOnError".to_owned()),
             env: Some(env),
             resources: Some(requirements(resources, pool)),
-            volume_mounts: Some(vec![folder("work", WORK), folder("task", SECRET_FOLDER)]),
+            volume_mounts: Some(vec![
+                folder("work", WORK),
+                folder("task", SECRET_FOLDER),
+                folder("shared-memory", "/dev/shm"),
+            ]),
             security_context: Some(no_privileges()),
             ..Container::default()
         };
@@ -378,6 +386,18 @@ impl Objects {
                 Volume {
                     name: "work".to_owned(),
                     empty_dir: Some(EmptyDirVolumeSource::default()),
+                    ..Volume::default()
+                },
+                // The default of 64 MiB is too small for the data loaders of PyTorch. The step's limit includes it.
+                Volume {
+                    name: "shared-memory".to_owned(),
+                    empty_dir: Some(EmptyDirVolumeSource {
+                        medium: Some("Memory".to_owned()),
+                        size_limit: Some(Quantity(format!(
+                            "{}Mi",
+                            resources.mem.to_mib_ceil().max(64)
+                        ))),
+                    }),
                     ..Volume::default()
                 },
                 Volume {

@@ -76,8 +76,9 @@ impl KubernetesManager {
         let cluster = cluster::connect(pool).await?;
         cluster.check_rights().await?;
         let is_new = id.is_none();
-        let id = id
-            .unwrap_or_else(|| format!("meson-{}-{}", pool.name.to_lowercase(), self.random_id()));
+        // The id is the name of a ConfigMap, and the value of a label with at most 63 characters.
+        let name = pool.name.to_lowercase().replace(['_', '.'], "-");
+        let id = id.unwrap_or_else(|| format!("meson-{name:.40}-{}", self.random_id()));
         let session = self.random_id();
         let owner = cluster.open(&id, &session, is_new).await?;
         let known = match pool.nodes.is_empty() {

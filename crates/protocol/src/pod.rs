@@ -5,8 +5,9 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 
-/// Maximum size of a termination message, in bytes. Kubernetes cuts off the rest.
-pub const MAX_MESSAGE_BYTES: usize = 4096;
+/// Maximum size of a termination message, in bytes. Kubernetes divides 12 KiB among all containers of a Pod, and cuts off
+/// the rest. This leaves room for six injected containers.
+pub const MAX_MESSAGE_BYTES: usize = 1536;
 
 /// How an attempt ended.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -75,10 +76,10 @@ mod tests {
 
     #[test]
     fn message_has_room_for_a_small_result_only() {
-        let message = end(3000).to_message().unwrap();
-        assert_eq!(PodEnd::from_message(&message), Some(end(3000)));
-        assert_eq!(end(3100).to_message(), None);
-        for other in ["", "Killed", &message[..4000]] {
+        let message = end(1100).to_message().unwrap();
+        assert_eq!(PodEnd::from_message(&message), Some(end(1100)));
+        assert_eq!(end(1200).to_message(), None);
+        for other in ["", "Killed", &message[..1000]] {
             assert_eq!(PodEnd::from_message(other), None, "{other}");
         }
     }

@@ -115,6 +115,9 @@ impl Container {
         // The image may not contain a home directory for the user.
         env.entry("HOME".to_owned())
             .or_insert_with(|| inside.for_step(&inside.work()).display().to_string());
+        // Nor may it know the user id. PyTorch then needs this name.
+        env.entry("USER".to_owned())
+            .or_insert_with(|| "meson".to_owned());
         let mut labels = super::labels(settings);
         labels.extend(
             [
@@ -196,6 +199,8 @@ impl Container {
                 memory: limit(self.resources.mem.0),
                 // The sum of memory and swap. So the step cannot use swap.
                 memory_swap: limit(self.resources.mem.0),
+                // The default of 64 MiB is too small for the data loaders of PyTorch. The limit above includes it.
+                shm_size: limit(self.resources.mem.0.max(64 << 20)),
                 nano_cpus: limit(self.resources.cpus.0.saturating_mul(1_000_000)),
                 device_requests: gpus,
                 port_bindings: any_ports.then(|| ports().map(published).collect()),

@@ -122,6 +122,17 @@ async fn a_container_gets_its_secret_and_its_log_hides_it() {
 }
 
 #[tokio::test]
+async fn a_container_has_a_user_name_and_shared_memory() {
+    needs_docker!();
+    let mut payload = container(
+        "d-1.load.1",
+        "test -n \"$USER\" && head -c 100000000 /dev/zero > /dev/shm/batch",
+    );
+    payload.spec.resources.mem = meson_core::units::Bytes::from_mib(512);
+    Agent::start().await.succeed(&payload).await;
+}
+
+#[tokio::test]
 async fn a_container_has_inputs_outputs_mounts_and_limits() {
     needs_docker!();
     let extra = tempfile::tempdir().unwrap();
