@@ -249,3 +249,56 @@ fn later_pod_finds_its_input_in_the_cache_of_the_node() {
     dev.restart();
     assert!(!crate::store::downloads(&dev));
 }
+
+#[test]
+fn steps_run_on_a_tainted_gpu_node_within_quotas() {
+    let Some(cluster) = Kubernetes::start() else {
+        return;
+    };
+    let node = cluster.kubectl(&["get", "nodes", "-o", "name"]);
+    let gpus =
+        r#"{"status":{"capacity":{"nvidia.com/gpu":"2"},"allocatable":{"nvidia.com/gpu":"2"}}}"#;
+    cluster.kubectl(&[
+        "patch",
+        node.trim(),
+        "--subresource=status",
+        "--type=merge",
+        "--patch",
+        gpus,
+    ]);
+    for arguments in [
+        "taint nodes --all nvidia.com/gpu=present:NoSchedule",
+        "create quota q --hard=requests.cpu=100,requests.memory=100Gi,requests.nvidia.com/gpu=1",
+    ] {
+        cluster.kubectl(&arguments.split(' ').collect::<Vec<_>>());
+    }
+    let pool = cluster.pool("gpu_pool", "default", "admin") + "keep_gpus = false\n";
+    let dev = Dev::with_pools_at(&cluster.host(), &pool);
+    let submit = |gpus: u32| {
+        let flow = format!(
+            r#"load = command(run = "test -n $USER && head -c 100000000 /dev/zero > /dev/shm/batch", pool = "gpu_pool", resources = {{"cpus": 0.1, "mem": "512m", "gpus": {gpus}}})
+workflow(name = "load", flow = load)"#
+        );
+        dev.submit(&dev.workflow("load", &[("load.star", &flow)]), &[])
+    };
+    let succeeds = |run: String| {
+        let ended = dev.ended(&run, DEADLINE);
+        assert_eq!(ended["state"], "succeeded", "{ended:#}\n{}", dev.log());
+    };
+    succeeds(submit(1));
+    let above = submit(2);
+    wait_for("a remark about the quota", DEADLINE, || {
+        text(&dev.mesonctl(&["pool"]))
+            .contains("exceeded")
+            .then_some(())
+    });
+    succeeds(submit(0));
+    dev.json(&["cancel", &above]);
+    assert_eq!(dev.ended(&above, DEADLINE)["state"], "cancelled");
+
+    cluster.kubectl(&["create", "quota", "limits", "--hard=limits.cpu=100"]);
+    wait_for("a refusal", DEADLINE, || {
+        let ended = dev.ended(&submit(0), DEADLINE).to_string();
+        ended.contains("must specify limits.cpu").then_some(())
+    });
+}

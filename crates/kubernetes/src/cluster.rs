@@ -365,7 +365,12 @@ fn ignore_missing<T: Debug>(result: Result<T, Error>) -> Result<(), String> {
 fn not_created(error: Error) -> NotCreated {
     match &error {
         Error::Api(status) if is_temporary(status) => NotCreated::Unavailable(message(&error)),
-        Error::Api(status) if status.is_forbidden() && status.message.contains("quota") => {
+        // After "failed quota", the Pod lacks a value that the quota needs. Waiting does not help.
+        Error::Api(status)
+            if status.is_forbidden()
+                && status.message.contains("quota")
+                && !status.message.contains("failed quota") =>
+        {
             NotCreated::Quota(status.message.clone())
         }
         Error::Api(status) => NotCreated::Invalid(status.message.clone()),

@@ -26,6 +26,7 @@ mod cache;
 mod cluster;
 pub mod nodes;
 mod objects;
+mod quota;
 mod session;
 mod verdict;
 

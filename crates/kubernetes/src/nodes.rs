@@ -46,6 +46,8 @@ pub(crate) struct Use {
     pub(crate) waiting: BTreeMap<String, String>,
     /// Why containers do not start.
     pub(crate) problems: BTreeSet<String>,
+    /// Whether a quota allows no further GPU.
+    pub(crate) all_gpus: bool,
 }
 
 pub(crate) struct Nodes {
@@ -110,7 +112,10 @@ impl Nodes {
             for number in 1..=class.count {
                 let place = format!("{}-{number}", class.name);
                 let taken = used.places.get(&place).unwrap_or(&Resources::ZERO);
-                let rest = class.size.minus(taken).minus(&self.executor);
+                let mut rest = class.size.minus(taken).minus(&self.executor);
+                if used.all_gpus {
+                    rest.gpus = 0;
+                }
                 if rest.cpus.0 > 0 && rest.mem.0 > 0 {
                     free.insert(place, (rest, class));
                 }
@@ -175,7 +180,8 @@ impl Nodes {
     /// Returns why there is no capacity, for people.
     pub(crate) fn remarks(&self, used: &Use) -> Vec<String> {
         if self.classes.is_empty() {
-            return vec!["the Kubernetes cluster has no nodes for Pods".to_owned()];
+            let remark = "the Kubernetes cluster has no nodes for Pods; for nodes with taints, set `tolerations` in `[pool.nodes]`";
+            return vec![remark.to_owned()];
         }
         let waiting = used.waiting.iter();
         let remark = |(class, reason): (&String, &String)| {
@@ -188,15 +194,15 @@ impl Nodes {
     }
 }
 
-/// Groups nodes by type and size.
-pub(crate) fn classes(nodes: &[Node]) -> Vec<NodeClass> {
-    let mut classes: BTreeMap<String, NodeClass> = BTreeMap::new();
+/// Groups nodes by type, size and GPUs. By convention, nodes with GPUs have a taint with the name of this resource.
+pub(crate) fn classes(nodes: &[Node], gpu_resource: &str) -> Vec<NodeClass> {
+    let mut classes: BTreeMap<(String, u32), NodeClass> = BTreeMap::new();
     for node in nodes {
         let spec = node.spec.clone().unwrap_or_default();
         let taints = spec.taints.unwrap_or_default();
         let is_closed = taints
             .iter()
-            .any(|taint| taint.effect != "PreferNoSchedule");
+            .any(|taint| taint.effect != "PreferNoSchedule" && taint.key != gpu_resource);
         if spec.unschedulable == Some(true) || is_closed {
             continue;
         }
@@ -215,24 +221,39 @@ pub(crate) fn classes(nodes: &[Node]) -> Vec<NodeClass> {
             Some(zone) => format!("{name}-{zone}"),
             None => name,
         };
-        let class = classes.entry(name.clone()).or_insert(NodeClass {
-            name,
-            size,
-            count: 0,
-            labels,
-            tolerations: Vec::new(),
-        });
+        let class = classes
+            .entry((name.clone(), size.gpus))
+            .or_insert(NodeClass {
+                name,
+                size,
+                count: 0,
+                labels,
+                tolerations: Vec::new(),
+            });
         class.count += 1;
+        if taints.iter().any(|taint| taint.key == gpu_resource) {
+            class.tolerations = vec![Toleration {
+                key: Some(gpu_resource.to_owned()),
+                operator: Some("Exists".to_owned()),
+                ..Toleration::default()
+            }];
+        }
         // Nodes of one type can differ a little.
         class.size = Resources {
             cpus: class.size.cpus.min(size.cpus),
             mem: class.size.mem.min(size.mem),
             disk: class.size.disk.min(size.disk),
-            gpus: class.size.gpus.min(size.gpus),
             ..size
         };
     }
-    classes.into_values().collect()
+    let mut names = BTreeSet::new();
+    let with_own_name = |mut class: NodeClass| {
+        if !names.insert(class.name.clone()) {
+            class.name = format!("{}-{}gpu", class.name, class.size.gpus);
+        }
+        class
+    };
+    classes.into_values().map(with_own_name).collect()
 }
 
 fn size(allocatable: &BTreeMap<String, Quantity>) -> Resources {
@@ -377,10 +398,21 @@ mod tests {
             .unwrap()
         };
         let nodes = [node("1930m", false), node("2", false), node("2", true)];
-        let [class] = &classes(&nodes)[..] else {
-            panic!("expected one class")
+        // Its driver is not installed yet.
+        let mut new = node("2", false);
+        new.status
+            .as_mut()
+            .unwrap()
+            .allocatable
+            .as_mut()
+            .unwrap()
+            .remove("nvidia.com/gpu");
+        let [without, class] = &classes(&[&nodes[..], &[new]].concat(), "nvidia.com/gpu")[..]
+        else {
+            panic!("expected two classes")
         };
-        assert_eq!((class.name.as_str(), class.count), ("m5.large", 2));
+        assert_eq!((without.name.as_str(), without.size.gpus), ("m5.large", 0));
+        assert_eq!((class.name.as_str(), class.count), ("m5.large-2gpu", 2));
         assert_eq!(class.size.cpus, MilliCpus(1930));
         assert_eq!(
             (class.size.mem, class.size.gpus),

@@ -300,6 +300,14 @@ impl Objects {
                 "--install".to_owned(),
                 format!("{WORK}/bin"),
             ]),
+            // A quota needs resources for each container. Only the larger of the two containers counts.
+            resources: Some(requirements(
+                &Resources {
+                    gpus: 0,
+                    ..*resources
+                },
+                pool,
+            )),
             volume_mounts: Some(vec![folder("work", WORK)]),
             security_context: Some(no_privileges()),
             ..Container::default()

@@ -29,6 +29,7 @@ use crate::attempts::{Action, Attempts};
 use crate::cluster::{self, Cluster, NotCreated, SESSION};
 use crate::nodes::{Nodes, classes};
 use crate::objects::{Objects, POOL};
+use crate::quota::lacks_only_gpus;
 
 /// Most commands that wait. If there are more, the broker gives the session up.
 const BACKLOG: usize = 8192;
@@ -88,7 +89,7 @@ impl KubernetesManager {
                     "cannot read the nodes: {error}; describe them with `nodes` in the pool's configuration, or let the \
                      account list nodes"
                 ))
-            })?),
+            })?, &pool.gpu_resource),
         };
         let (commands, received) = mpsc::channel(BACKLOG);
         let own = watcher::Config::default().labels(&format!("{POOL}={id}"));
@@ -117,6 +118,8 @@ impl KubernetesManager {
             queue: VecDeque::new(),
             creating: 0,
             quota: None,
+            gpu_quota: None,
+            without_gpus: Vec::new(),
             work: JoinSet::new(),
             ready: VecDeque::new(),
             end: None,
@@ -176,6 +179,9 @@ struct Driver {
     creating: usize,
     /// The message of an exhausted quota, and when to try again.
     quota: Option<(String, Instant)>,
+    /// The same for a quota of GPUs, and the Pods that wait for it.
+    gpu_quota: Option<(String, Instant)>,
+    without_gpus: Vec<(Box<LaunchTask>, String)>,
     work: JoinSet<Completed>,
     /// Events for the broker.
     ready: VecDeque<Event>,
@@ -242,8 +248,12 @@ impl Driver {
         }
         let now = self.clock.now();
         self.attempts.decide(now, actions);
-        let used = self.attempts.used(now);
+        let mut used = self.attempts.used(now);
         let mut remarks = self.nodes.remarks(&used);
+        if let Some((quota, _)) = &self.gpu_quota {
+            remarks.push(format!("Kubernetes: {quota}"));
+            used.all_gpus = true;
+        }
         if let Some((quota, _)) = &self.quota {
             remarks.push(format!("Kubernetes: {quota}"));
             // Requests wait in the broker, which knows their order.
@@ -346,6 +356,13 @@ impl Driver {
 
     /// Creates Pods, but not too many at once.
     fn create_pods(&mut self) {
+        if self
+            .gpu_quota
+            .take_if(|(_, until)| Instant::now() >= *until)
+            .is_some()
+        {
+            self.queue.extend(self.without_gpus.drain(..));
+        }
         if let Some((_, until)) = &self.quota {
             if Instant::now() < *until {
                 return;
@@ -411,8 +428,16 @@ impl Driver {
                     Ok(pod) => drop(self.attempts.seen(&pod, now, actions)),
                     Err(NotCreated::Quota(message)) => {
                         tracing::warn!(task = %task.task, message, "the quota is exhausted");
-                        self.quota = Some((message, Instant::now() + QUOTA_PAUSE));
-                        self.queue.push_front((task, place));
+                        let is_about_gpus =
+                            lacks_only_gpus(&message, &self.objects.pool.gpu_resource);
+                        let quota = Some((message, Instant::now() + QUOTA_PAUSE));
+                        if is_about_gpus {
+                            self.gpu_quota = quota;
+                            self.without_gpus.push((task, place));
+                        } else {
+                            self.quota = quota;
+                            self.queue.push_front((task, place));
+                        }
                     }
                     Err(NotCreated::Unavailable(error)) => {
                         tracing::warn!(task = %task.task, error, "cannot create a Pod; trying again");
@@ -438,7 +463,9 @@ impl Driver {
             Completed::Forbidden(task, Ok(true)) => self.attempts.forbidden(&task, actions),
             Completed::Fetched(task, result) => self.attempts.fetched(&task, result),
             Completed::Removed(task, Ok(())) => self.attempts.gone(&task),
-            Completed::Nodes(Ok(nodes)) => self.nodes.update(classes(&nodes)),
+            Completed::Nodes(Ok(nodes)) => self
+                .nodes
+                .update(classes(&nodes, &self.objects.pool.gpu_resource)),
             // The watch reports the Pod.
             Completed::Forbidden(_, Ok(false)) | Completed::Deleted(_, Ok(())) => {}
             Completed::Nodes(Err(error)) => tracing::warn!(error, "cannot read the nodes"),
