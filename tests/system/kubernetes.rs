@@ -302,3 +302,29 @@ workflow(name = "load", flow = load)"#
         ended.contains("must specify limits.cpu").then_some(())
     });
 }
+
+#[test]
+fn steps_on_a_frozen_node_are_unreachable_and_can_be_cancelled() {
+    let Some((cluster, dev)) = start() else {
+        return;
+    };
+    let flow = r#"workflow(name = "long", flow = command(name = "train", run = "sleep 9999", unreachable = "1h"))"#;
+    let file = dev.workflow("long", &[("long.star", flow)]);
+    let runs = [0, 1].map(|_| dev.submit(&file, &[]));
+    runs.iter()
+        .for_each(|run| drop(dev.step_is(run, "train", "running", DEADLINE)));
+    cluster.kubectl(&[
+        "wait",
+        "--for=condition=Ready",
+        "pods",
+        "--all",
+        "--timeout=120s",
+    ]);
+    cluster.signal("kubelet", Signal::SIGSTOP);
+    runs.iter()
+        .for_each(|run| drop(dev.step_is(run, "train", "unreachable", DEADLINE)));
+    dev.json(&["cancel", &runs[0]]);
+    assert_eq!(dev.ended(&runs[0], DEADLINE)["state"], "cancelled");
+    cluster.signal("kubelet", Signal::SIGCONT);
+    dev.step_is(&runs[1], "train", "running", DEADLINE);
+}

@@ -20,6 +20,8 @@ use crate::verdict::{State, state};
 const REPORT_AGAIN: Duration = Duration::from_secs(10);
 /// How long Kubernetes may try to pull an image or to create a container.
 const START_WITHIN: Duration = Duration::from_secs(300);
+/// A kubelet ends a deleted Pod within its grace period of a minute. After this time, its node counts as unreachable.
+const END_WITHIN: Duration = Duration::from_secs(180);
 /// A class offers no capacity if one of its Pods waits longer than this for a node.
 const NODE_WITHIN: Duration = Duration::from_secs(3);
 
@@ -53,6 +55,8 @@ struct Attempt {
     /// Identifies the Pod.
     uid: Option<String>,
     killed: bool,
+    /// When this session first saw that the Pod is deleted.
+    deleted_at: Option<Timestamp>,
     /// The final update, until it is acknowledged.
     end: Option<TaskUpdate>,
     reported_at: Option<Timestamp>,
@@ -117,7 +121,13 @@ impl Attempts {
         if attempt.removed || attempt.end.is_some() {
             return Some(task);
         }
-        let state = state(pod);
+        if pod.metadata.deletion_timestamp.is_some() {
+            attempt.deleted_at.get_or_insert(now);
+        }
+        let state = match state(pod) {
+            State::Running | State::Starting(_) if attempt.is_overdue(now) => State::Unreachable,
+            state => state,
+        };
         if attempt.state.as_ref() == Some(&state) {
             return Some(task);
         }
@@ -265,6 +275,14 @@ impl Attempts {
                 };
                 attempt.ended(task, TaskReport::Failed(failure));
             }
+            if matches!(attempt.state, Some(State::Running | State::Starting(_)))
+                && attempt.end.is_none()
+                && !attempt.removed
+                && attempt.is_overdue(now)
+            {
+                attempt.state = Some(State::Unreachable);
+                actions.push(report(task, Some(attempt), TaskReport::Unreachable));
+            }
             let is_due = |at: Timestamp| now.since(at) >= REPORT_AGAIN;
             if let Some(end) = &attempt.end
                 && attempt.reported_at.is_none_or(is_due)
@@ -313,10 +331,16 @@ impl Attempt {
             since: now,
             uid: None,
             killed: false,
+            deleted_at: None,
             end: None,
             reported_at: None,
             removed: false,
         }
+    }
+
+    fn is_overdue(&self, now: Timestamp) -> bool {
+        self.deleted_at
+            .is_some_and(|at| now.since(at) >= END_WITHIN)
     }
 
     /// Returns the state of an attempt that has not ended.

@@ -110,9 +110,15 @@ pub(crate) fn state(pod: &Pod) -> State {
     }
     let current = container.and_then(|container| container.state.as_ref());
     if current.is_some_and(|state| state.running.is_some()) {
-        // The Pods have no readiness probes, so only the node can make them unready.
-        return match condition(status, "Ready") {
-            Some((false, "NodeNotReady", _)) => State::Unreachable,
+        // For a silent node, Kubernetes changes only `Ready`, and gives no reason. A readiness gate does the same.
+        let is = |name| condition(status, name).map(|(is_true, ..)| is_true);
+        let has_gates = pod
+            .spec
+            .iter()
+            .flat_map(|it| &it.readiness_gates)
+            .any(|it| !it.is_empty());
+        return match (is("ContainersReady"), is("Ready"), has_gates) {
+            (Some(true), Some(false), false) => State::Unreachable,
             _ => State::Running,
         };
     }
@@ -375,11 +381,7 @@ mod tests {
         };
         assert_eq!(problem.message, "ImagePullBackOff: i:1 ");
         assert!(!problem.permanent);
-        let mut running = container(json!({"running": {}}));
-        assert_eq!(at(running.clone()), State::Running);
-        running["conditions"] =
-            json!([{"type": "Ready", "status": "False", "reason": "NodeNotReady"}]);
-        assert_eq!(at(running), State::Unreachable);
+        assert_eq!(at(container(json!({"running": {}}))), State::Running);
     }
 
     #[test]
