@@ -61,7 +61,7 @@ fn stored(dev: &Dev, content: &[u8]) -> PathBuf {
 fn array_is_on_the_disk_of_a_laptop_once_and_stays_unchanged() {
     let dev = Dev::start(&[]);
     let flow = r#"
-import numpy, meson
+import mmap, numpy, meson
 
 @meson.step
 def make():
@@ -69,7 +69,11 @@ def make():
 
 @meson.step
 def change(array, n):
-    assert type(array) is numpy.ndarray and isinstance(array.base, numpy.memmap)
+    assert type(array) is numpy.ndarray and ".array.npy" in open("/proc/self/maps").read()
+    # joblib follows `base`, and lets its workers read the unchanged file of a map.
+    base = array
+    while (base := getattr(base, "base", None)) is not None:
+        assert not isinstance(base, (numpy.memmap, mmap.mmap))
     array += n
     return float(array.sum())
 
@@ -306,7 +310,19 @@ fn objects_of_a_bucket_become_files_of_a_step() {
     assert!(
         missing["error"]
             .to_string()
-            .contains("no object has this name"),
+            .contains("no object or folder has this name"),
         "{missing:#}"
     );
+    let env = env.replace("testsecret", "wrong");
+    let flow = format!(
+        r#"workflow(name = "key", flow = external("s3://meson/raw/", name = "key", env = {env}))"#
+    );
+    let refused = run(&dev, &flow);
+    assert!(
+        refused["error"]
+            .to_string()
+            .contains("SignatureDoesNotMatch; check"),
+        "{refused:#}"
+    );
+    assert_eq!(find_step(&refused, "key").expect("the step")["attempts"], 1);
 }

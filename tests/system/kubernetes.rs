@@ -276,8 +276,8 @@ fn steps_run_on_a_tainted_gpu_node_within_quotas() {
     let dev = Dev::with_pools_at(&cluster.host(), &pool);
     let submit = |gpus: u32| {
         let flow = format!(
-            r#"load = command(run = "test -n $USER && head -c 100000000 /dev/zero > /dev/shm/batch", pool = "gpu_pool", resources = {{"cpus": 0.1, "mem": "512m", "gpus": {gpus}}})
-workflow(name = "load", flow = load)"#
+            r#"fill = command(run = "test -n $USER && head -c 100000000 /dev/zero > /dev/shm/batch", pool = "gpu_pool", resources = {{"cpus": 0.1, "mem": "512m", "gpus": {gpus}}})
+workflow(name = "load", flow = fill)"#
         );
         dev.submit(&dev.workflow("load", &[("load.star", &flow)]), &[])
     };
@@ -308,11 +308,13 @@ fn steps_on_a_frozen_node_are_unreachable_and_can_be_cancelled() {
     let Some((cluster, dev)) = start() else {
         return;
     };
-    let flow = r#"workflow(name = "long", flow = command(name = "train", run = "sleep 9999", unreachable = "1h"))"#;
-    let file = dev.workflow("long", &[("long.star", flow)]);
-    let runs = [0, 1].map(|_| dev.submit(&file, &[]));
-    runs.iter()
-        .for_each(|run| drop(dev.step_is(run, "train", "running", DEADLINE)));
+    let [cancelled, patient] = ["1s", "1h"].map(|time| {
+        let flow = format!(r#"workflow(name = "long", flow = command(name = "train", run = "sleep 9999", unreachable = "{time}"))"#);
+        dev.submit(&dev.workflow("long", &[("long.star", &flow)]), &[])
+    });
+    for run in [&cancelled, &patient] {
+        dev.step_is(run, "train", "running", DEADLINE);
+    }
     cluster.kubectl(&[
         "wait",
         "--for=condition=Ready",
@@ -321,10 +323,9 @@ fn steps_on_a_frozen_node_are_unreachable_and_can_be_cancelled() {
         "--timeout=120s",
     ]);
     cluster.signal("kubelet", Signal::SIGSTOP);
-    runs.iter()
-        .for_each(|run| drop(dev.step_is(run, "train", "unreachable", DEADLINE)));
-    dev.json(&["cancel", &runs[0]]);
-    assert_eq!(dev.ended(&runs[0], DEADLINE)["state"], "cancelled");
+    dev.json(&["cancel", &cancelled]);
+    assert_eq!(dev.ended(&cancelled, DEADLINE)["state"], "cancelled");
+    dev.step_is(&patient, "train", "unreachable", DEADLINE);
     cluster.signal("kubelet", Signal::SIGCONT);
-    dev.step_is(&runs[1], "train", "running", DEADLINE);
+    dev.step_is(&patient, "train", "running", DEADLINE);
 }

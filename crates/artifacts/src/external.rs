@@ -212,7 +212,12 @@ impl External {
                 format!("{}.{}", meta.mtime(), meta.mtime_nsec()),
             )
         });
-        Ok(Self::of(&url, files))
+        let mut data = Self::of(&url, files);
+        // A link like `current` can change between folders whose files have fixed times.
+        if let Ok(target) = fs::read_link(root.components().as_path()) {
+            data.version = Digest::of(format!("{} {}", data.version, target.display()).as_bytes());
+        }
+        Ok(data)
     }
 
     fn of_objects(url: &str, objects: &Objects) -> Self {
@@ -263,17 +268,25 @@ fn changed(url: &str) -> Error {
 
 fn failed(url: &str, error: &object_store::Error) -> Error {
     use object_store::Error::{NotFound, PermissionDenied, Precondition, Unauthenticated};
-    let remedy = "check the URL, and the keys in `env` of this step";
-    match error {
-        Precondition { .. } => changed(url),
-        NotFound { .. } | PermissionDenied { .. } | Unauthenticated { .. } => {
-            refused(url, format!("{error}; {remedy}"))
-        }
-        _ => Error::External {
-            url: url.to_owned(),
-            problem: format!("{error}; {remedy}"),
-            is_temporary: true,
-        },
+    if matches!(error, Precondition { .. }) {
+        return changed(url);
+    }
+    // The error of a listing has its status only in the text.
+    let text = error.to_string();
+    let is_refused = matches!(
+        error,
+        NotFound { .. } | PermissionDenied { .. } | Unauthenticated { .. }
+    ) || ["400", "401", "403", "404"]
+        .iter()
+        .any(|it| text.contains(&format!("status code: {it}")));
+    let code = text
+        .split_once("<Code>")
+        .and_then(|(_, rest)| rest.split_once('<'));
+    let cause = code.map_or(text.as_str(), |(code, _)| code);
+    Error::External {
+        url: url.to_owned(),
+        problem: format!("{cause}; check the URL, and the keys in `env` of this step"),
+        is_temporary: !is_refused,
     }
 }
 
@@ -362,6 +375,27 @@ async fn list(url: &str, access: &Access) -> Result<(Bucket, Objects), Error> {
             ));
         }
     }
+    // A listing shows the mark of an empty folder, `name/`, like an empty file.
+    let empty = objects.iter().filter(|(_, it)| it.size == 0);
+    let empty: Vec<_> = empty
+        .map(|(name, it)| (name.clone(), it.location.clone()))
+        .collect();
+    let store = &bucket.store;
+    let look = |(name, location): (PathBuf, object_store::path::Path)| async move {
+        (name, store.head(&location).await)
+    };
+    let looked: Vec<_> = futures::stream::iter(empty)
+        .map(look)
+        .buffer_unordered(16)
+        .collect()
+        .await;
+    for (name, found) in looked {
+        match found {
+            Ok(_) => {}
+            Err(object_store::Error::NotFound { .. }) => drop(objects.remove(&name)),
+            Err(error) => return Err(failed(url, &error)),
+        }
+    }
     if objects.is_empty() {
         let found = bucket
             .store
@@ -372,7 +406,7 @@ async fn list(url: &str, access: &Access) -> Result<(Bucket, Objects), Error> {
         let found = found.ok_or_else(|| {
             refused(
                 url,
-                "no object has this name or prefix; correct the URL".to_owned(),
+                "no object or folder has this name; correct the URL".to_owned(),
             )
         })?;
         objects.insert(PathBuf::new(), found);

@@ -82,7 +82,8 @@ impl Meter {
                 let message = format!("{verb}ed {}", size(total));
                 return is_reported.then(|| progress(percent, message));
             }
-            None if seconds < 1.0 || done == 0.0 => return None,
+            None if seconds < 1.0 => return None,
+            None if done == 0.0 => format!("{verb}ing {object} of {}", size(total)),
             None => format!(
                 "{verb}ing {object}: {} of {}, {}/s, {:.0} s left",
                 size(done),
@@ -133,6 +134,17 @@ mod tests {
         meter.moved(3_500_000_000);
         assert_eq!(message().unwrap(), "downloaded 4.0 GB");
         assert_eq!(message(), None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn transfer_is_reported_before_its_first_piece() {
+        let meter = Meter::default();
+        meter.start(Direction::Up, 80_000_000);
+        tokio::time::advance(Duration::from_secs(2)).await;
+        assert_eq!(
+            meter.report().unwrap().message,
+            "uploading an output of 80 MB"
+        );
     }
 
     #[tokio::test]

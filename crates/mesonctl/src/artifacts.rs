@@ -70,6 +70,8 @@ async fn list(client: &Client, name: Option<String>, json: bool) -> Result<(), F
 }
 
 fn path(name: &str, id: &str) -> Result<String, Failure> {
+    // A URL cannot have these parts.
+    crate::paths::segment(name).and(crate::paths::segment(id))?;
     Ok(format!(
         "/v1/artifacts/{}/{}",
         valid_name(name)?,
@@ -148,8 +150,9 @@ async fn fetch(
     } else {
         verify_download(&blob, &part)
     };
-    let saved = verified
-        .map_err(|error| Failure::unreachable(format!("cannot store {name} {id}: {error}")));
+    let saved = verified.map_err(|_| {
+        Failure::unreachable(format!("cannot store {name} {id}: the download does not have the digest {}; repeat the command", blob.digest))
+    });
     let saved = saved.and_then(|()| match artifact.directory {
         true => unpack_download(&part, file.as_deref(), &target)
             .map_err(|error| Failure::input(error.to_string())),

@@ -216,8 +216,9 @@ pub(crate) async fn download(
         let bar = progress(
             "downloading",
             start + response.content_length().unwrap_or(0),
-        )
-        .with_position(start);
+        );
+        bar.set_position(start);
+        bar.tick();
         bar.reset_eta();
         let problem = loop {
             match timeout(client.timeout(), response.chunk()).await {

@@ -244,3 +244,33 @@ def test_tables_arrays_files_and_own_classes_are_arguments(project):
         }
     )
     project.run("python", "flow.py")
+
+
+@pytest.mark.parametrize(
+    "value",
+    [
+        "pyarrow.table({'d': pyarrow.array([1, 2, 1]).dictionary_encode()})",
+        "pyarrow.table([[1], [2]], names=['a', 'a'])",
+        "pyarrow.table({'a': [1, 2]}).select([])",
+        "numpy.zeros(3, dtype=[(f'column_{i}', 'f8') for i in range(500)])",
+        "numpy.asfortranarray(numpy.arange(300_000).reshape(600, 500))",
+        "numpy.arange(200_000).astype('datetime64[s]')",
+    ],
+)
+def test_unusual_table_or_array_arrives(project, value):
+    result = project.compare(f"""
+        import numpy, pyarrow
+
+        @step
+        def make():
+            return {value}
+
+        @step
+        def use(given):
+            return len(given) == len({value}) and bool(numpy.all(given == {value}))
+
+        @workflow
+        def flow():
+            return use(make())
+    """)
+    assert result == "True"

@@ -42,6 +42,9 @@ def write(encoder: Encoder, value: Any) -> dict[str, Any] | None:
     if _is_exactly(value, "numpy", "ndarray") or _is_exactly(value, "numpy", "memmap"):
         if value.dtype.hasobject or value.dtype.isbuiltin == 2 or value.dtype.metadata:
             return None
+        # The format loses the alignment, and numpy refuses to read a long header.
+        if value.dtype.isalignedstruct or (value.dtype.names and len(str(value.dtype.descr)) > 9000):
+            return None
         file = encoder.write(ARRAY, lambda path: sys.modules["numpy"].save(path, value, allow_pickle=False))
         if value.ndim:
             file[OUTLINE] = {"length": len(value)}
@@ -74,6 +77,11 @@ def _write_table(library: str, table: Any, path: str) -> dict[str, Any]:
         return {}
     if library == "pyarrow":
         parquet = import_module("pyarrow.parquet")
+        sample = io.BytesIO()
+        parquet.write_table(table.slice(0, 1), sample)
+        # Raises for a table that a step could not read, or that would lose its rows.
+        if len(parquet.read_table(sample).cast(table.schema)) != min(len(table), 1):
+            raise ValueError("the table has no columns")
         parquet.write_table(table, path)
         return {} if parquet.read_schema(path).equals(table.schema) else {"schema": table.schema}
     with warnings.catch_warnings():
@@ -217,7 +225,10 @@ def _whole_array(numpy: Any, path: str) -> Any:
     # Only the inputs of a step are read-only. Other files may change.
     if file.st_size < _MAPPED_FROM_BYTES or file.st_mode & 0o222 or next(_mapped) >= _MAX_MAPPED:
         return numpy.load(path)
-    return numpy.asarray(numpy.load(path, mmap_mode="c"))
+    mapped = numpy.load(path, mmap_mode="c")
+    # joblib must not find the map in `base`: its workers would open the file, and miss the changes of the step.
+    data = numpy.frombuffer(memoryview(mapped.base)[-mapped.nbytes :], numpy.uint8)
+    return numpy.ndarray(mapped.shape, mapped.dtype, data, strides=mapped.strides)
 
 
 def _not_installed(path: str, error: ImportError) -> MesonError:
