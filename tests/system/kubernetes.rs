@@ -304,15 +304,15 @@ workflow(name = "load", flow = fill)"#
 }
 
 #[test]
-fn steps_on_a_frozen_node_are_unreachable_and_can_be_cancelled() {
+fn step_on_a_frozen_node_is_replaced_or_continues_later() {
     let Some((cluster, dev)) = start() else {
         return;
     };
-    let [cancelled, patient] = ["1s", "1h"].map(|time| {
+    let [hasty, patient] = ["1s", "1h"].map(|time| {
         let flow = format!(r#"workflow(name = "long", flow = command(name = "train", run = "sleep 9999", unreachable = "{time}"))"#);
         dev.submit(&dev.workflow("long", &[("long.star", &flow)]), &[])
     });
-    for run in [&cancelled, &patient] {
+    for run in [&hasty, &patient] {
         dev.step_is(run, "train", "running", DEADLINE);
     }
     cluster.kubectl(&[
@@ -323,8 +323,9 @@ fn steps_on_a_frozen_node_are_unreachable_and_can_be_cancelled() {
         "--timeout=120s",
     ]);
     cluster.signal("kubelet", Signal::SIGSTOP);
-    dev.json(&["cancel", &cancelled]);
-    assert_eq!(dev.ended(&cancelled, DEADLINE)["state"], "cancelled");
+    wait_for("a second attempt", DEADLINE, || {
+        (find_step(&dev.run(&hasty), "train")?["attempts"].as_u64() > Some(1)).then_some(())
+    });
     dev.step_is(&patient, "train", "unreachable", DEADLINE);
     cluster.signal("kubelet", Signal::SIGCONT);
     dev.step_is(&patient, "train", "running", DEADLINE);

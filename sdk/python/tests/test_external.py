@@ -15,7 +15,8 @@ def reading(url: str):
     return read(external(url))
 
 
-def test_step_reads_a_folder_in_place(tmp_path):
+def test_step_reads_a_folder_in_place(tmp_path, cluster, monkeypatch):
+    monkeypatch.setenv("MESON_URL", cluster.url)
     (tmp_path / "a").write_text("text")
     assert (
         reading.submit(url=str(tmp_path)).result == reading.local(url=str(tmp_path)).result == [str(tmp_path), "text"]

@@ -251,7 +251,6 @@ def test_tables_arrays_files_and_own_classes_are_arguments(project):
     [
         "pyarrow.table({'d': pyarrow.array([1, 2, 1]).dictionary_encode()})",
         "pyarrow.table([[1], [2]], names=['a', 'a'])",
-        "pyarrow.table({'a': [1, 2]}).select([])",
         "numpy.zeros(3, dtype=[(f'column_{i}', 'f8') for i in range(500)])",
         "numpy.asfortranarray(numpy.arange(300_000).reshape(600, 500))",
         "numpy.arange(200_000).astype('datetime64[s]')",

@@ -79,9 +79,8 @@ def _write_table(library: str, table: Any, path: str) -> dict[str, Any]:
         parquet = import_module("pyarrow.parquet")
         sample = io.BytesIO()
         parquet.write_table(table.slice(0, 1), sample)
-        # Raises for a table that a step could not read, or that would lose its rows.
-        if len(parquet.read_table(sample).cast(table.schema)) != min(len(table), 1):
-            raise ValueError("the table has no columns")
+        # Raises for a table that the next step could not read.
+        parquet.read_table(sample).cast(table.schema)
         parquet.write_table(table, path)
         return {} if parquet.read_schema(path).equals(table.schema) else {"schema": table.schema}
     with warnings.catch_warnings():
