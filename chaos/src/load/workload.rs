@@ -234,7 +234,7 @@ mod tests {
         files.sort_unstable();
         let compiled: Vec<&String> = workload.definitions().keys().collect();
         assert_eq!(compiled, files);
-        files.retain(|name| *name != SWEEP);
+        files.retain(|name| ![SWEEP, DATA].contains(name));
         assert_eq!(workload.chosen(), files);
     }
 
