@@ -11,7 +11,7 @@
 //! * [`routes`].
 //! * Handlers: [`runs`], [`sweeps`] (iterations of loops), [`pause`], [`workflows`], [`gates`] (signals and approvals), [`artifacts`],
 //!   [`bundles`] (files of workflows), [`logs`], [`log_search`], [`reports`],
-//!   [`transfers`] (inputs and outputs of steps), [`tasks`] (progress, gangs), [`secrets`], [`owners`],
+//!   [`inputs`], [`uploads`], [`content`] (stored files), [`tasks`] (progress, gangs), [`secrets`], [`owners`],
 //!   [`slots`] (limits of steps), [`stream`] (changes as they happen), [`pools`], [`cluster`] (nodes, health,
 //!   metrics), [`tokens`], [`sign_in`] (cookies), [`sign_on`] (OpenID Connect).
 //! * [`headers`]: headers for browsers, compression. [`interface`]: files of the web interface.

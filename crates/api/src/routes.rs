@@ -59,7 +59,7 @@ pub(crate) struct Endpoint {
 pub(crate) fn table() -> Vec<Endpoint> {
     vec![
         get("/v1/runs", VIEWER, FILTERED, "List runs, newest first", to(runs::list)).query::<runs::ListQuery>().returns::<Page<RunSummary>>(),
-        post("/v1/runs", AUTHOR, FILTERED, "Submit a run", to(runs::submit)).takes::<SubmitRun>().creates::<RunAccepted>(),
+        post("/v1/runs", AUTHOR, FILTERED, "Submit a run", to(runs::submit)).takes::<SubmitRun>().creates::<RunAccepted>().also(&[404]),
         get("/v1/run-id", VIEWER, NO_OWNER, "Get an unused run id, so that a submission can be repeated safely", to(runs::draw_id)).query::<DrawRunId>().returns::<RunAccepted>(),
         get("/v1/runs/{run}", VIEWER, OF_RUN, "Show a run with its steps", to(runs::show)).returns::<RunDetail>(),
         delete("/v1/runs/{run}", AUTHOR, OF_RUN, "Delete a finished run with its history and logs", to(runs::delete)).returns::<Empty>(),

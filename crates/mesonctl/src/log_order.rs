@@ -73,8 +73,8 @@ async fn read(client: &Client, path: &str, offset: u64) -> Result<(Bytes, u64), 
 pub(crate) struct Printed {
     streams: [Cursor; 2],
     order: Cursor,
-    /// The stream of the bytes after the last turn.
-    current: usize,
+    /// The stream that the last turn has ended. The later bytes begin with the other one.
+    ended: usize,
 }
 
 impl Printed {
@@ -85,7 +85,7 @@ impl Printed {
             .any(|(it, size)| it.offset() < size)
     }
 
-    /// Prints the streams up to these sizes. Without `has_order`, stdout comes first.
+    /// Prints the streams up to these sizes. Without `has_order`, stderr comes first.
     pub(crate) async fn print(
         &mut self,
         client: &Client,
@@ -106,8 +106,8 @@ impl Printed {
         let mut turns: Vec<_> = turns
             .map(|it| (usize::from(it.is_stderr), it.end))
             .collect();
-        self.current = turns.last().map_or(self.current, |(stream, _)| 1 - stream);
-        turns.extend([(self.current, u64::MAX), (1 - self.current, u64::MAX)]);
+        self.ended = turns.last().map_or(self.ended, |(stream, _)| *stream);
+        turns.extend([(1 - self.ended, u64::MAX), (self.ended, u64::MAX)]);
         let (paths, mut out) = (["stdout", "stderr"].map(path), std::io::stdout());
         for (stream, end) in turns {
             self.streams[stream]
