@@ -17,7 +17,8 @@ bad = command(run = "exit 3", retries = 0)
 workflow(
     name = "sample",
     flow = start >> first >> for_each(over = {"x": [1, 2]}, do = each) >> bad >> end,
-    schedule = every("1h"),
+    # Rare, because schemathesis takes each event of a stream for a violation of its type "string".
+    schedule = cron("0 3 29 2 *"),
 )
 "#;
 
