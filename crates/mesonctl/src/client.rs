@@ -84,6 +84,17 @@ impl Client {
         Ok(client)
     }
 
+    /// Returns a client whose [transfers](Self::transfer) have only their own time limits. Nothing arrives while a body
+    /// is sent, so the usual limit for a silent connection would end a slow upload.
+    pub(crate) fn for_uploads(&self) -> Result<Self, Failure> {
+        const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
+        Ok(Self {
+            timeout: self.timeout,
+            is_slow_request: false,
+            ..self.for_slow_requests(YEAR)?
+        })
+    }
+
     pub(crate) async fn get<T: DeserializeOwned>(
         &self,
         path: &str,

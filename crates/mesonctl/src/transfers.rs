@@ -43,7 +43,7 @@ pub(crate) async fn upload(
     owner: Option<&Owner>,
 ) -> Result<BlobRef, Failure> {
     let sink = Files {
-        client,
+        client: &client.for_uploads()?,
         owner: Vec::from_iter(owner.map(|it| ("owner", it.to_string()))),
         bar: Mutex::new(ProgressBar::hidden()),
     };
@@ -137,8 +137,11 @@ impl BlobSink for Files<'_> {
 
     async fn put_piece(&self, digest: Digest, content: Bytes) -> Result<(), Error> {
         let (path, bytes) = (format!("/v1/files/{digest}"), content.len() as u64);
-        let request =
-            |it: reqwest::RequestBuilder| it.query(&self.owner).query(&[("bytes", bytes)]);
+        let request = |it: reqwest::RequestBuilder| {
+            it.query(&self.owner)
+                .query(&[("bytes", bytes)])
+                .timeout(self.client.timeout())
+        };
         let place = match self
             .client
             .transfer(Method::POST, &path, self.client.timeout(), request)
@@ -236,5 +239,38 @@ pub(crate) async fn download(
                 "cannot download the artifact: {problem}; repeat the command to continue"
             )));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+
+    use super::*;
+    use crate::connection::Target;
+
+    #[tokio::test]
+    async fn upload_may_take_longer_than_other_requests() {
+        const LIMIT: Duration = Duration::from_secs(1);
+        const BYTES: usize = 2_000_000;
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let target = Target {
+            urls: vec![format!("http://{}", listener.local_addr().unwrap())],
+            ..Target::default()
+        };
+        tokio::spawn(async move {
+            let (mut stream, _) = listener.accept().await?;
+            tokio::time::sleep(2 * LIMIT).await;
+            stream.read_exact(&mut vec![0; BYTES]).await?;
+            stream.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").await?;
+            stream.read_to_end(&mut Vec::new()).await
+        });
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, vec![7; BYTES]).unwrap();
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let client = Client::new(&target, LIMIT).unwrap();
+        let stored = upload(&client, file.path(), None).await.unwrap();
+        assert_eq!(stored.digest, Digest::of(&vec![7; BYTES]));
     }
 }
