@@ -6,7 +6,6 @@ use actix_web::http::header::LOCATION;
 use actix_web::web::{Data, Path, Query};
 use actix_web::{HttpRequest, HttpResponse};
 use meson_artifacts::Located;
-use meson_core::ids::{IdError, TaskId};
 use meson_protocol::task::InputPieces;
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -14,6 +13,7 @@ use utoipa::IntoParams;
 use crate::access::{Caller, Sight};
 use crate::content::{partial, requested_range, send, unreadable};
 use crate::error::Refusal;
+use crate::logs::task_id;
 use crate::options::ApiOptions;
 use crate::uploads::{Detours, digest, local_file, owner_of};
 
@@ -48,10 +48,7 @@ async fn locate(
     path: &(String, String),
     grant: &str,
 ) -> Result<Located, Refusal> {
-    let task: TaskId = path
-        .0
-        .parse()
-        .map_err(|error: IdError| Refusal::bad_request(error.to_string(), ""))?;
+    let task = task_id(&path.0)?;
     let digest = digest(&path.1)?;
     if !state.engine.verify_input(&task, &digest.to_string(), grant) {
         return Err(Refusal::new(

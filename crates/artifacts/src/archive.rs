@@ -99,14 +99,19 @@ pub(crate) fn walk_with_sizes(root: &Path, links: Links) -> Result<Vec<(PathBuf,
             found.push((relative, if meta.is_file() { meta.len() } else { 0 }));
         }
     }
-    found.sort_unstable_by(|a, b| a.0.as_os_str().as_bytes().cmp(b.0.as_os_str().as_bytes()));
+    found.sort_unstable_by(|a, b| by_bytes(&a.0, &b.0));
     Ok(found)
 }
 
 /// Sorts paths by their bytes and removes duplicates. A folder comes before its content.
 pub(crate) fn sort(paths: &mut Vec<PathBuf>) {
-    paths.sort_unstable_by(|a, b| a.as_os_str().as_bytes().cmp(b.as_os_str().as_bytes()));
+    paths.sort_unstable_by(|a, b| by_bytes(a, b));
     paths.dedup();
+}
+
+/// The order of packing. It is a part of each digest of a folder.
+fn by_bytes(a: &Path, b: &Path) -> std::cmp::Ordering {
+    a.as_os_str().as_bytes().cmp(b.as_os_str().as_bytes())
 }
 
 /// Writes a tar file. The entries must be sorted, and relative to `root`.
@@ -299,7 +304,7 @@ pub(crate) fn digests(
         check_total(total, Some(limit))?;
         if entry.header().entry_type() == EntryType::Regular {
             allowed.set(entry.size());
-            let mut hasher = Hasher::new(io::sink());
+            let mut hasher = Hasher::default();
             io::copy(&mut entry, &mut hasher).map_err(broken)?;
             let path = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
             digests.insert(path, hasher.finish().0);

@@ -1,4 +1,5 @@
-//! The connection to an object store. Only this file, `clouds.rs`, `proxy.rs`, `upload.rs` and `signing.rs` use the `object_store` crate.
+//! The connection to an object store. Only this file, `clouds.rs`, `external.rs`, `proxy.rs`, `upload.rs` and `signing.rs`
+//! use the `object_store` crate.
 
 use std::fs::DirBuilder;
 use std::ops::Range;

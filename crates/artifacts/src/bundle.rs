@@ -153,15 +153,7 @@ fn decompress(bytes: &[u8]) -> Box<dyn Read + '_> {
 /// [`Error::Mismatch`], or [`Error::TooLarge`] above [`MAX_BUNDLE_BYTES`].
 pub fn verify(expected: &Digest, bytes: &[u8]) -> Result<(), Error> {
     check_size(bytes.len() as u64)?;
-    let actual = Digest::of(bytes);
-    if actual != *expected {
-        return Err(Error::Mismatch {
-            expected: *expected,
-            actual,
-            location: "a coordinator".into(),
-        });
-    }
-    Ok(())
+    expected.expect(Digest::of(bytes), || "a coordinator".into())
 }
 
 /// Writes a bundle to a file, which appears only when it is complete: several processes may share it.

@@ -82,7 +82,7 @@ impl Content {
             limit: limit as usize,
             capacity: self.expected_bytes.min(limit) as usize,
             cut_bytes: 0,
-            hasher: Hasher::new(io::sink()),
+            hasher: Hasher::default(),
         };
         let mut files = Vec::new();
         let failed = || Error::io("read", &self.path);
@@ -154,7 +154,7 @@ struct Cutter {
     capacity: usize,
     /// The size of the earlier pieces.
     cut_bytes: u64,
-    hasher: Hasher<io::Sink>,
+    hasher: Hasher,
 }
 
 impl Cutter {

@@ -51,19 +51,16 @@ pub async fn fetch(source: &impl BlobSource, blob: &BlobRef, path: &Path) -> Res
     let writing = blocking("save a download", move || save(blocks, kind, &target));
     let receiving = async {
         let sender = sender;
-        let cancelled = |_| Error::Cancelled {
-            action: "hash a download",
-        };
-        let mut hasher = BackgroundHasher::new(io::sink());
+        let mut hasher = BackgroundHasher::new("hash a download");
         let mut content = source.stream(blob).fuse();
         while let Some(block) = next_block(&mut content).await? {
-            hasher.write(block.clone()).await.map_err(cancelled)?;
+            hasher.write(block.clone()).await?;
             if sender.send(block).await.is_err() {
                 // The writer has the error.
                 return Ok(());
             }
         }
-        let actual = hasher.finish().await.map_err(cancelled)?;
+        let actual = hasher.finish().await?;
         blob.digest.expect(actual, || source.location(blob))
     };
     let (received, written) = futures::join!(receiving, writing);
@@ -118,7 +115,7 @@ impl Read for BlockReader {
 /// Returns the digest of a file. Blocks the thread.
 pub(crate) fn hash_file(path: &Path) -> Result<(Digest, u64), Error> {
     let file = File::open(path).map_err(Error::io("open", path))?;
-    let mut hasher = Hasher::new(io::sink());
+    let mut hasher = Hasher::default();
     let mut file = BufReader::with_capacity(BLOCK_BYTES / 4, file);
     io::copy(&mut file, &mut hasher).map_err(Error::io("read", path))?;
     Ok(hasher.finish())

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io::Write;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
@@ -236,7 +236,7 @@ impl External {
     }
 
     fn of<'a>(url: &str, all: impl Iterator<Item = (&'a PathBuf, u64, String)>) -> Self {
-        let (mut hasher, mut bytes, mut files) = (Hasher::new(io::sink()), 0, 0);
+        let (mut hasher, mut bytes, mut files) = (Hasher::default(), 0, 0);
         for (name, size, tag) in all {
             hasher.update(name.as_os_str().as_bytes());
             let _ = writeln!(hasher, "\0{size} {tag}");

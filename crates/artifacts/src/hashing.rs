@@ -15,22 +15,14 @@ use crate::error::Error;
 /// switch of threads.
 pub(crate) const BLOCK_BYTES: usize = 1 << 20;
 
-/// Hashes and counts the bytes that are written through it.
-pub(crate) struct Hasher<T> {
-    inner: T,
+/// Hashes and counts the bytes that are written to it.
+#[derive(Default)]
+pub(crate) struct Hasher {
     hash: Sha256,
     bytes: u64,
 }
 
-impl<T> Hasher<T> {
-    pub(crate) fn new(inner: T) -> Self {
-        Self {
-            inner,
-            hash: Sha256::new(),
-            bytes: 0,
-        }
-    }
-
+impl Hasher {
     pub(crate) fn update(&mut self, bytes: &[u8]) {
         self.hash.update(bytes);
         self.bytes += bytes.len() as u64;
@@ -42,40 +34,51 @@ impl<T> Hasher<T> {
     }
 }
 
-impl<W: Write> Write for Hasher<W> {
+impl Write for Hasher {
     fn write(&mut self, buf: &[u8]) -> io::Result<usize> {
-        let written = self.inner.write(buf)?;
-        self.update(&buf[..written]);
-        Ok(written)
+        self.update(buf);
+        Ok(buf.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.inner.flush()
+        Ok(())
     }
 }
 
-/// Hashes blocks and writes them to `W` on threads for blocking work, while the next block arrives. It
-/// occupies no thread while it waits for a block.
-pub(crate) struct BackgroundHasher<W>(JoinHandle<io::Result<Hasher<W>>>);
+/// Hashes blocks on threads for blocking work, while the next block arrives. It occupies no thread while it waits for
+/// a block.
+pub(crate) struct BackgroundHasher {
+    /// The infinitive for [`Error::Cancelled`].
+    action: &'static str,
+    hashing: JoinHandle<Hasher>,
+}
 
-impl<W: Write + Send + 'static> BackgroundHasher<W> {
-    pub(crate) fn new(to: W) -> Self {
-        Self(spawn_blocking(|| Ok(Hasher::new(to))))
+impl BackgroundHasher {
+    pub(crate) fn new(action: &'static str) -> Self {
+        let hashing = spawn_blocking(Hasher::default);
+        Self { action, hashing }
     }
 
-    /// Starts to write a block when the one before is written. Returns the error of the one before.
-    pub(crate) async fn write(&mut self, block: Bytes) -> io::Result<()> {
-        let mut hasher = (&mut self.0).await??;
-        self.0 = spawn_blocking(move || {
-            hasher.write_all(&block)?;
-            Ok(hasher)
+    /// Starts to hash a block when the one before is hashed.
+    pub(crate) async fn write(&mut self, block: Bytes) -> Result<(), Error> {
+        let mut hasher = self.wait().await?;
+        self.hashing = spawn_blocking(move || {
+            hasher.update(&block);
+            hasher
         });
         Ok(())
     }
 
     /// Waits for the last block. Must be called once, after all calls of [`Self::write`].
-    pub(crate) async fn finish(&mut self) -> io::Result<Digest> {
-        Ok((&mut self.0).await??.finish().0)
+    pub(crate) async fn finish(&mut self) -> Result<Digest, Error> {
+        Ok(self.wait().await?.finish().0)
+    }
+
+    async fn wait(&mut self) -> Result<Hasher, Error> {
+        let action = self.action;
+        (&mut self.hashing)
+            .await
+            .map_err(|_| Error::Cancelled { action })
     }
 }
 

@@ -83,14 +83,11 @@ impl BlobStore {
 
     /// Reads all pieces, and compares them with their digests and with that of the blob.
     pub(crate) async fn verify(&self, digest: &Digest, list: &PieceList) -> Result<(), Error> {
-        let cancelled = |_| Error::Cancelled {
-            action: "hash a blob",
-        };
-        let mut hasher = BackgroundHasher::new(std::io::sink());
+        let mut hasher = BackgroundHasher::new("hash a blob");
         let mut damaged = None;
         for piece in &list.content {
             match self.read_piece(*piece).await {
-                Ok(bytes) => hasher.write(bytes).await.map_err(cancelled)?,
+                Ok(bytes) => hasher.write(bytes).await?,
                 // One upload must repair all damaged pieces.
                 Err(error @ (Error::Mismatch { .. } | Error::NotFound { .. })) => {
                     damaged = damaged.or(Some(error))
@@ -98,7 +95,7 @@ impl BlobStore {
                 Err(error) => return Err(error),
             }
         }
-        let actual = hasher.finish().await.map_err(cancelled)?;
+        let actual = hasher.finish().await?;
         let location = self.backend.location(&self.object_in(LISTS, digest));
         damaged.map_or_else(|| digest.expect(actual, || location), Err)
     }

@@ -1,7 +1,7 @@
 //! Makes an entry of the cache read-only, and notices later changes without reading its content.
 
 use std::fs::{self, File};
-use std::io::{self, Read, Write};
+use std::io::{Read, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::{Path, PathBuf};
@@ -46,7 +46,7 @@ fn entries(root: &Path) -> Result<Vec<(PathBuf, fs::Metadata)>, Error> {
 }
 
 fn stamp(root: &Path, entries: &[(PathBuf, fs::Metadata)]) -> Digest {
-    let mut hasher = Hasher::new(io::sink());
+    let mut hasher = Hasher::default();
     for (path, meta) in entries {
         hasher.update(
             path.strip_prefix(root)

@@ -52,7 +52,7 @@ impl PendingUpload {
             } else {
                 BlobKind::File
             };
-            let mut hasher = Hasher::new(io::sink());
+            let mut hasher = Hasher::default();
             write_content(&path, kind, links, &mut hasher)?;
             let (digest, bytes) = hasher.finish();
             let blob = BlobRef {
@@ -175,16 +175,13 @@ struct Announced<S> {
     digest: Digest,
     bytes: u64,
     received: u64,
-    hasher: BackgroundHasher<io::Sink>,
+    hasher: BackgroundHasher,
     location: String,
 }
 
 impl<S: FusedStream<Item = Result<Bytes, Error>> + Unpin> Announced<S> {
     /// Returns the next block, or `None` if the content is complete and correct.
     async fn next(&mut self) -> Result<Option<Bytes>, Error> {
-        let cancelled = |_| Error::Cancelled {
-            action: "hash an upload",
-        };
         if let Some(block) = next_block(&mut self.content).await? {
             self.received += block.len() as u64;
             if self.received > self.bytes {
@@ -195,19 +192,12 @@ impl<S: FusedStream<Item = Result<Bytes, Error>> + Unpin> Announced<S> {
                     name: "the announced length",
                 });
             }
-            let hashed = self.hasher.write(block.clone()).await;
-            hashed.map_err(cancelled)?;
+            self.hasher.write(block.clone()).await?;
             return Ok(Some(block));
         }
-        let actual = self.hasher.finish().await.map_err(cancelled)?;
-        if actual == self.digest {
-            return Ok(None);
-        }
-        Err(Error::Mismatch {
-            expected: self.digest,
-            actual,
-            location: self.location.clone(),
-        })
+        let actual = self.hasher.finish().await?;
+        self.digest.expect(actual, || self.location.clone())?;
+        Ok(None)
     }
 }
 
@@ -225,7 +215,7 @@ pub(crate) async fn store(
         digest,
         bytes,
         received: 0,
-        hasher: BackgroundHasher::new(io::sink()),
+        hasher: BackgroundHasher::new("hash an upload"),
         location: backend.location(object),
     };
     if bytes <= PART_BYTES {

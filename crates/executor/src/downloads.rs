@@ -36,6 +36,8 @@ pub struct Inputs<'a> {
     /// The permissions from the task description, by digest.
     grants: &'a BTreeMap<String, Secret>,
     scope: String,
+    /// Whether the store is a folder on this machine.
+    is_beside_store: bool,
 }
 
 /// Returns the [scope](BlobSource::scope) of an attempt. A step must not get the file of a private owner from the
@@ -50,11 +52,16 @@ pub fn scope(payload: &TaskPayload) -> String {
 }
 
 impl<'a> Inputs<'a> {
-    pub fn new(coordinators: &'a Coordinators, payload: &'a TaskPayload) -> Self {
+    pub fn new(
+        coordinators: &'a Coordinators,
+        payload: &'a TaskPayload,
+        is_beside_store: bool,
+    ) -> Self {
         Self {
             coordinators,
             grants: &payload.grants,
             scope: scope(payload),
+            is_beside_store,
         }
     }
 
@@ -115,10 +122,10 @@ impl BlobSource for Inputs<'_> {
     }
 
     async fn local_file(&self, blob: &BlobRef) -> Option<PathBuf> {
-        let input = self.input(blob);
-        if blob.is_directory() || blob.bytes <= PIECE_BYTES {
+        if !self.is_beside_store || blob.is_directory() || blob.bytes <= PIECE_BYTES {
             return None;
         }
+        let input = self.input(blob);
         let mut retry = TransferRetry::new(self.coordinators, "read", blob.digest, RETRY_FOR);
         input.pieces(&mut retry).await.ok()?.file.map(PathBuf::from)
     }

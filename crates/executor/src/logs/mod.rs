@@ -95,16 +95,13 @@ impl Logs {
     ///
     /// Returns the size of the streams if an upload has not ended.
     pub(crate) async fn close(mut self, is_killed: bool) -> Option<u64> {
-        let streams = [
-            Some(&self.stdout),
-            self.order.as_ref().map(|_| &self.stderr),
-        ];
-        streams
-            .iter()
-            .copied()
-            .chain([self.order.as_ref()])
-            .flatten()
-            .for_each(Log::close);
+        let streams: &[&Log] = match self.order {
+            Some(_) => &[&self.stdout, &self.stderr],
+            None => &[&self.stdout],
+        };
+        for log in streams.iter().copied().chain(&self.order) {
+            log.close();
+        }
         let all = futures::future::join_all(self.uploads.iter_mut().map(|upload| async move {
             while *upload.borrow_and_update()
                 && matches!(timeout(STALLED_AFTER, upload.changed()).await, Ok(Ok(())))
@@ -114,12 +111,6 @@ impl Logs {
         let limit = if is_killed { KILLED_WAITS } else { RETRY_FOR };
         let _ = timeout(limit, all).await;
         let is_late = self.uploads.iter().any(|it| it.has_changed().is_ok());
-        is_late.then(|| {
-            streams
-                .iter()
-                .flatten()
-                .map(|it| it.watch().borrow().bytes)
-                .sum()
-        })
+        is_late.then(|| streams.iter().map(|it| it.watch().borrow().bytes).sum())
     }
 }

@@ -41,7 +41,8 @@ pub(super) async fn provide(
     let Attempt {
         payload, layout, ..
     } = attempt;
-    let inputs = Inputs::new(attempt.coordinators, payload);
+    let is_beside_store = attempt.context.storage.is_beside_store;
+    let inputs = Inputs::new(attempt.coordinators, payload, is_beside_store);
     let store = open_directly(&payload.store)?;
     let mut provided = Provided::default();
     let all = payload.spec.artifacts();
