@@ -88,6 +88,28 @@ def test_table_of_pandas_keeps_its_index_and_types(table):
     assert found.attrs == table.attrs
 
 
+@pytest.mark.parametrize("kind", ["f4", "f8"])
+def test_nan_and_na_stay_different(kind):
+    values = pd.arrays.FloatingArray(np.array([1, np.nan, 3], kind), np.array([False, False, True]))
+    assert repr(list(travelled(pd.Series(values)).array)) == repr(list(values))
+    found = travelled(pd.DataFrame({"a": values}, index=pd.Index(values)))
+    assert found["a"].isna().tolist() == found.index.isna().tolist() == [False, False, True]
+
+
+def test_table_keeps_its_flags():
+    for table in [pd.DataFrame({"a": [1]}), pd.Series([1])]:
+        assert not travelled(table.set_flags(allows_duplicate_labels=False)).flags.allows_duplicate_labels
+
+
+@pytest.mark.parametrize("library", ["", "pandas", "polars", "pyarrow"])
+@pytest.mark.parametrize(
+    "table", [pa.table({"a": [1, 2, 3]}).select([]), pd.DataFrame(index=range(3)), pl.DataFrame(height=3)]
+)
+def test_table_without_columns_keeps_its_rows(table, library):
+    found = decode(FILES.encode("value", table, ""), library)
+    assert found.shape == (3, 0) and type(found).__module__.startswith(library or type(table).__module__)
+
+
 def test_other_programs_read_the_file_of_a_table():
     file = FILES.encode("value", TABLES[0], "")["$file"]
     assert file.endswith("value.table.parquet")
@@ -105,6 +127,11 @@ def test_table_keeps_its_library():
 )
 def test_array_keeps_its_type(array):
     assert repr(travelled(array)) == repr(array)
+
+
+@pytest.mark.parametrize("array", [np.array(1.5, "f4"), np.array("a"), np.array(None), np.ma.array(1, mask=True)])
+def test_array_without_dimensions_stays_an_array(array):
+    assert repr(travelled([array])) == repr([array])
 
 
 def test_sparse_matrix_stays_sparse():

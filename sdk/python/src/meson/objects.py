@@ -87,7 +87,9 @@ def _data(encoder: Encoder, value: Any, exact: bool) -> Any:
     if not hasattr(type(value), "shape"):
         return NO_VALUE
     is_time = getattr(getattr(value, "dtype", None), "kind", "") in ("M", "m", "V")
-    if not exact and not is_time and hasattr(type(value), "item") and value.shape == ():
+    # An array without dimensions is not a number: it has a type of its own, and may be masked.
+    is_array = is_a(value, "numpy", "ndarray")
+    if not (exact or is_time or is_array) and hasattr(type(value), "item") and value.shape == ():
         item = value.item()
         return encoder.encode(item) if type(item) is not type(value) else NO_VALUE
     from . import tables

@@ -66,7 +66,9 @@ def write(encoder: Encoder, value: Any) -> dict[str, Any] | None:
     except Exception:
         # Such as columns with several types, or a missing pyarrow.
         return None
-    _add_note(path, json.dumps({"library": library}).encode() + b"\n" + pickled.getvalue())
+    # Parquet counts the rows in the columns.
+    rows = {"rows": len(value)} if value.shape[1:] == (0,) else {}
+    _add_note(path, json.dumps({"library": library, **rows}).encode() + b"\n" + pickled.getvalue())
     return encoder.file(path)
 
 
@@ -88,11 +90,14 @@ def _write_table(library: str, table: Any, path: str) -> dict[str, Any]:
         warnings.simplefilter("ignore")
         frame = table.to_frame(str(table.name)) if table.ndim == 1 else table
         frame.to_parquet(path)
-        return {**_differences(frame), **({"series": table.name} if table.ndim == 1 else {})}
+        found = _differences(frame)
+        if not table.flags.allows_duplicate_labels:
+            found["unique"] = True
+        return {**found, **({"series": table.name} if table.ndim == 1 else {})}
 
 
 def _differences(table: Any) -> dict[str, Any]:
-    """Finds the losses with the first row. Only columns of objects and categories depend on the other rows."""
+    """Finds the losses with the first row. `_depends_on_rows` names the columns for which this is not enough."""
     pandas = sys.modules["pandas"]
     sample = table.iloc[:1]
     read = pandas.read_parquet(io.BytesIO(sample.to_parquet()))
@@ -118,6 +123,9 @@ def _differences(table: Any) -> dict[str, Any]:
 
 
 def _depends_on_rows(values: Any) -> bool:
+    if str(values.dtype) in ("Float32", "Float64"):
+        # pandas reads NaN in these columns as NA.
+        return bool(sys.modules["numpy"].isnan(values.to_numpy(dtype=float, na_value=0.0)).any())
     return str(values.dtype) in ("object", "category")
 
 
@@ -142,21 +150,22 @@ def _add_note(path: str, note: bytes) -> None:
         file.writelines([note, len(note).to_bytes(8, "little"), _MARK, footer])
 
 
-def _read_note(path: str) -> tuple[str, bytes]:
-    """Returns the library that wrote a table, and the pickle. Both are empty if another program wrote it."""
+def _read_note(path: str) -> tuple[dict[str, Any], bytes]:
+    """Returns the JSON and the pickle in the note of a table. Both are empty if another program wrote it."""
     with open(path, "rb") as file:
         end = file.seek(max(0, _footer_start(file) - 8 - len(_MARK)))
         length = int.from_bytes(file.read(8), "little")
         if file.read(len(_MARK)) != _MARK or length > end:
-            return "", b""
+            return {}, b""
         file.seek(end - length)
         header, _, pickled = file.read(length).partition(b"\n")
-    return json.loads(header)["library"], pickled
+    return json.loads(header), pickled
 
 
 def read(path: str, library: str, keys: list[str]) -> Any:
     """Returns a table of `library`, or its column in `keys`. Without a library, uses the one that wrote it."""
-    writer, pickled = _read_note(path)
+    header, pickled = _read_note(path)
+    writer = header.get("library", "")
     if library not in TYPES:
         order = sorted(TYPES, key=lambda name: name != writer)
         imported = [name for name in order if name in sys.modules and (library == IMPORTED or not writer)]
@@ -174,9 +183,20 @@ def read(path: str, library: str, keys: list[str]) -> Any:
         except (ImportError, AttributeError) as error:
             raise missing(TYPES[library], error) from None
         table = table.cast(differences["schema"]) if library == "pyarrow" else _repaired(table, differences)
+    if len(table) < header.get("rows", 0):
+        table = _without_columns(library, table, header["rows"])
     for key in keys:
         table = table[int(key) if key.isdigit() and key not in getattr(table, "columns", ()) else key]
     return table
+
+
+def _without_columns(library: str, empty: Any, rows: int) -> Any:
+    module = sys.modules[library]
+    if library == "pyarrow":
+        return module.table({"": module.nulls(rows)}, metadata=empty.schema.metadata).select([])
+    if library == "polars":
+        return module.select(module.repeat(None, rows).alias("row")).drop("row")
+    return empty.reindex(module.RangeIndex(rows))
 
 
 def _repaired(table: Any, differences: dict[str, Any]) -> Any:
@@ -196,6 +216,7 @@ def _repaired(table: Any, differences: dict[str, Any]) -> Any:
     if "series" in differences:
         table = table.iloc[:, 0]
         table.name = differences["series"]
+    table.flags.allows_duplicate_labels = "unique" not in differences
     return table
 
 
