@@ -32,6 +32,11 @@ fn workflow_errors_show_file_and_line() {
             &["a"],
         ),
         (
+            "cycle_of_data",
+            "a = command(run = \"x ${{ b.x }}\", outputs = [\"x\"])\nb = command(run = \"y ${{ a.x }}\", outputs = [\"x\"])\nworkflow(name = \"w\", flow = [a, b])\n",
+            &["cycle_of_data.star:2", "`b`, `a`, `b`"],
+        ),
+        (
             "duplicate",
             "a = noop(name = \"same\")\nb = noop(name = \"same\")\nworkflow(name = \"w\", flow = start >> a >> b >> end)\n",
             &["same"],

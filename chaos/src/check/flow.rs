@@ -88,6 +88,12 @@ impl<'a> Flow<'a> {
                     let earlier = children.iter().take_while(|other| **other != child);
                     before.extend(earlier.map(|other| (*other, around.clone())));
                 }
+                NodeKind::Graph(graph) => {
+                    let around = path.get(..depth).unwrap_or_default();
+                    let own = graph.children.iter().position(|other| *other == child);
+                    let earlier = own.into_iter().flat_map(|own| &graph.after[own]);
+                    before.extend(earlier.map(|other| (graph.children[*other], around.to_vec())));
+                }
                 NodeKind::Repeat { body, .. } => {
                     let round = path.get(depth.saturating_sub(1)).copied().unwrap_or(0);
                     depth = depth.saturating_sub(1);
@@ -117,6 +123,7 @@ impl<'a> Flow<'a> {
                     .and_then(|point| point.done)
             }
             NodeKind::Sequence(children) => self.last(children, path),
+            NodeKind::Graph(graph) => self.last(&graph.children, path),
             NodeKind::Parallel { branches, join } => match join {
                 Join::All => self.last(branches, path),
                 Join::Any => branches
@@ -190,6 +197,7 @@ impl<'a> Flow<'a> {
                     below.insert(step.name.as_str());
                 }
                 NodeKind::Sequence(children) => ahead.extend(children),
+                NodeKind::Graph(graph) => ahead.extend(&graph.children),
                 NodeKind::Parallel { branches, .. } => ahead.extend(branches),
                 NodeKind::When {
                     then, otherwise, ..
@@ -239,6 +247,16 @@ mod tests {
         assert!(late("diamond", done, ("join", &[], 7)));
         assert!(!late("diamond", done, ("join", &[], 9)));
         assert!(late("diamond", &done[..3], ("join", &[], 9)));
+    }
+
+    #[test]
+    fn child_of_a_graph_waits_for_its_edges_only() {
+        assert!(Workload::compile().unwrap().definitions()["lanes"].has_graphs());
+        let done: &[(&str, &[u32], u64)] = &[("read", &[], 2), ("ask", &[], 8)];
+        assert!(late("lanes", done, ("plot", &[], 1)));
+        assert!(!late("lanes", done, ("plot", &[], 3)));
+        assert!(late("lanes", done, ("fit", &[0], 7)));
+        assert!(!late("lanes", done, ("fit", &[0], 9)));
     }
 
     #[test]

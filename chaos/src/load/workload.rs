@@ -19,12 +19,13 @@ pub(crate) const SWEEP: &str = "sweep";
 /// The same holds for this workflow with large files.
 pub(crate) const DATA: &str = "data";
 
-const FILES: [(&str, &str); 16] = [
+const FILES: [(&str, &str); 17] = [
     ("data.star", include_str!("workflows/data.star")),
     ("traced.star", include_str!("workflows/traced.star")),
     ("pair.star", include_str!("workflows/pair.star")),
     ("chain.star", include_str!("workflows/chain.star")),
     ("diamond.star", include_str!("workflows/diamond.star")),
+    ("lanes.star", include_str!("workflows/lanes.star")),
     ("race.star", include_str!("workflows/race.star")),
     ("fan.star", include_str!("workflows/fan.star")),
     ("computed.star", include_str!("workflows/computed.star")),

@@ -46,9 +46,9 @@ const SHARDS: u16 = 2;
 const AGENTS: usize = 2;
 pub(super) const FAULTS: u32 = 6;
 /// Workflows of the load whose steps need no object store.
-const WORKFLOWS: [&str; 12] = [
-    "chain", "choice", "computed", "diamond", "fan", "flaky", "gang", "nested", "pair", "quick",
-    "race", "rounds",
+const WORKFLOWS: [&str; 13] = [
+    "chain", "choice", "computed", "diamond", "fan", "flaky", "gang", "lanes", "nested", "pair",
+    "quick", "race", "rounds",
 ];
 /// Time for the schedule to start the runs that it has missed.
 const CATCH_UP: Duration = Duration::from_secs(2);

@@ -156,6 +156,17 @@ pub struct Instance {
     pub path: IterPath,
 }
 
+impl Instance {
+    /// Returns the instance of another node in the same iteration.
+    #[must_use]
+    pub fn at(&self, node: NodeId) -> Self {
+        Self {
+            node,
+            path: self.path.clone(),
+        }
+    }
+}
+
 impl From<(NodeId, IterPath)> for Instance {
     fn from((node, path): (NodeId, IterPath)) -> Self {
         Self { node, path }

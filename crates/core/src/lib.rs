@@ -20,13 +20,14 @@
 //! * [`schedule`], [`trigger`]: when a registered workflow starts by itself.
 //! * [`resources`], [`sizing`]: the amounts that a step requests, and how measured usage changes
 //!   them.
+//! * [`order`]: which steps wait for which, and the simplest flow with these waits.
 //! * [`owner`]: owners, and what may pass between them.
 //! * [`ids`], [`units`]: types for names, ids, times and sizes.
 //! * [`json`]: stores JSON values in binary messages. [`clock`]: the interface to the wall clock.
 //! * [`version`]: the cluster version, which limits what may be written during an upgrade.
 //!
 //! Modules import each other in one direction only: `automation` uses `run`, `run` uses all others, `validate` uses
-//! `definition`, and `definition` uses `expression`, `matching` and `sizing`.
+//! `definition`, and `definition` uses `expression`, `matching`, `order` and `sizing`.
 
 pub mod alone;
 pub mod automation;
@@ -36,6 +37,7 @@ pub mod expression;
 pub mod ids;
 pub mod json;
 pub mod matching;
+pub mod order;
 pub mod owner;
 pub mod params;
 pub mod resources;

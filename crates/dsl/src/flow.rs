@@ -32,6 +32,8 @@ pub(crate) enum FlowKind {
     Step(Arc<StepDef>),
     Sequence(Chain),
     Parallel(Chain, Join),
+    /// Parts, and for each the positions of the earlier parts that it waits for. Only `order` creates this.
+    Graph(Chain, Vec<Vec<usize>>),
     ForEach {
         over: Vec<(String, Items)>,
         /// Whether iteration `n` gets the value `n` of each list.
@@ -177,7 +179,10 @@ impl Flow {
             FlowKind::Step(step) => Some(Arc::clone(step)),
             FlowKind::Sequence(chain) => chain.items().last()?.flow.last_step(),
             FlowKind::ForEach { body, .. } | FlowKind::Repeat { body, .. } => body.flow.last_step(),
-            FlowKind::Empty | FlowKind::Parallel(..) | FlowKind::When { .. } => None,
+            FlowKind::Empty
+            | FlowKind::Parallel(..)
+            | FlowKind::Graph(..)
+            | FlowKind::When { .. } => None,
         }
     }
 
@@ -185,7 +190,9 @@ impl Flow {
     pub(crate) fn functions_inside(&self, found: &mut Vec<Arc<Self>>) {
         let parts = match &self.kind {
             FlowKind::Empty | FlowKind::Step(_) => Vec::new(),
-            FlowKind::Sequence(chain) | FlowKind::Parallel(chain, _) => chain.items(),
+            FlowKind::Sequence(chain)
+            | FlowKind::Parallel(chain, _)
+            | FlowKind::Graph(chain, _) => chain.items(),
             FlowKind::ForEach { body, .. } | FlowKind::Repeat { body, .. } => vec![body.clone()],
             FlowKind::When {
                 then, otherwise, ..

@@ -25,14 +25,14 @@
 //! | `flow`, `model` | steps, parameters, flows, workflows |
 //! | `scripts` | read Python and R files |
 //! | `fault`, `suggest`, `signatures` | errors of calls, with suggestions |
-//! | `source`, `files`, `options`, `diagnostic`, `draw`, `arrange` | independent of the others |
+//! | `source`, `files`, `options`, `diagnostic`, `draw`, `edges` | independent of the others |
 
 mod arguments;
-mod arrange;
 mod builtins;
 mod compile;
 mod diagnostic;
 pub mod draw;
+mod edges;
 mod evaluate;
 mod fault;
 mod files;

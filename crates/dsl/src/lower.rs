@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use meson_core::definition::{
-    Cache, Definition, FORMAT, Items, Node, NodeKind, Param, SIGNAL, Step, StepKind,
+    Cache, Definition, FORMAT, Graph, Items, Node, NodeKind, Param, SIGNAL, Step, StepKind,
 };
 use meson_core::expression::{Expression, ExpressionError, Reference, Template};
 use meson_core::ids::NodeId;
@@ -269,6 +269,15 @@ impl Lowering<'_, '_> {
     fn visit_one(&mut self, child: &Child, parent: Option<NodeId>) -> NodeId {
         match &child.flow.kind {
             FlowKind::Step(step) => self.visit_step(step, child.at.as_ref(), parent),
+            FlowKind::Graph(parts, after) => {
+                let id = self.push(parent, NodeKind::Sequence(Vec::new()));
+                // Each part has an edge from its sources, so the scope may have all earlier parts.
+                let parts = parts.items();
+                let children = parts.iter().map(|it| self.visit(it, Some(id))).collect();
+                let after = after.clone();
+                self.set(id, NodeKind::Graph(Graph { children, after }));
+                id
+            }
             FlowKind::ForEach {
                 over,
                 zip,

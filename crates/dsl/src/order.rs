@@ -3,7 +3,7 @@
 //! ```text
 //!   flow ─► blocks: the flow itself, the bodies of loops, the branches of conditions
 //!        ─► steps that expressions read and the flow does not contain: add each to a block
-//!        ─► blocks in which a step would run before its sources: arrange them again
+//!        ─► blocks in which a step would run before its sources: add the edges
 //! ```
 //!
 //! An order that the file states with `>>` is always kept. If it contradicts the data, `lower` reports the step that
@@ -16,8 +16,8 @@ use std::sync::Arc;
 use meson_core::definition::{Carried, Items, Join};
 use meson_core::expression::{Expression, Reference};
 
-use crate::arrange::{Order, Tree};
 use crate::diagnostic::Diagnostic;
+use crate::edges::{Part, Use, with_uses};
 use crate::fault::{Fault, Focus};
 use crate::flow::{Chain, Child, Flow, FlowKind, WorkflowDef};
 use crate::locate::into_diagnostic;
@@ -27,6 +27,9 @@ use crate::session::Session;
 use crate::shape::{Shape, collect_steps, shape};
 use crate::source::CallSite;
 
+/// Number of items of a cycle that its error names.
+const NAMED: usize = 8;
+
 /// A part of the flow whose items run at most once for each run of the part.
 struct Block {
     /// The block and the item that contain it.
@@ -34,7 +37,7 @@ struct Block {
     repeated: Repeated,
     items: Vec<Item>,
     /// The order of the items.
-    tree: Tree,
+    tree: Part,
 }
 
 /// Whether a block can run several times, and which variables it then has.
@@ -104,8 +107,8 @@ pub(crate) fn order(
     ordering.block(&root, None, Repeated::No);
     let mut is_changed = ordering.add_missing();
     let mut problems = Vec::new();
-    for (block, pairs) in ordering.dependencies() {
-        is_changed |= ordering.arrange(block, &pairs, &mut problems);
+    for (block, uses) in ordering.uses() {
+        is_changed |= ordering.add_edges(block, uses, &mut problems);
     }
     if !problems.is_empty() {
         return Err(problems);
@@ -125,19 +128,19 @@ impl Ordering<'_, '_> {
             around,
             repeated,
             items: Vec::new(),
-            tree: Tree::Sequence(Vec::new()),
+            tree: Part::Sequence(Vec::new()),
         });
         self.blocks[block].tree = self.tree(child, block);
         block
     }
 
-    fn tree(&mut self, child: &Child, block: usize) -> Tree {
+    fn tree(&mut self, child: &Child, block: usize) -> Part {
         match shape(child) {
             Shape::Sequence(parts) => {
-                Tree::Sequence(parts.iter().map(|part| self.tree(part, block)).collect())
+                Part::Sequence(parts.iter().map(|part| self.tree(part, block)).collect())
             }
             Shape::Parallel(parts, Join::All) => {
-                Tree::Parallel(parts.iter().map(|part| self.tree(part, block)).collect())
+                Part::Parallel(parts.iter().map(|part| self.tree(part, block)).collect())
             }
             Shape::Parallel(parts, Join::Any) => {
                 let flow = Flow::inferred(FlowKind::Parallel(Chain::from(parts), Join::Any));
@@ -148,7 +151,7 @@ impl Ordering<'_, '_> {
         }
     }
 
-    fn item(&mut self, child: Child, block: usize) -> Tree {
+    fn item(&mut self, child: Child, block: usize) -> Part {
         let item = self.blocks[block].items.len();
         let flow = Arc::clone(&child.flow);
         self.blocks[block].items.push(Item {
@@ -208,10 +211,10 @@ impl Ordering<'_, '_> {
                     .map(|branch| self.block(branch, around, Repeated::No))
                     .collect()
             }
-            FlowKind::Empty | FlowKind::Sequence(_) => Vec::new(),
+            FlowKind::Empty | FlowKind::Sequence(_) | FlowKind::Graph(..) => Vec::new(),
         };
         self.blocks[block].items[item].blocks = blocks;
-        Tree::Item(item)
+        Part::Item(item)
     }
 
     fn read(
@@ -292,15 +295,15 @@ impl Ordering<'_, '_> {
             .collect();
         self.find_users(&mut missing, &sources);
         self.choose_blocks(&mut missing, &sources);
-        let mut trees: BTreeMap<usize, Vec<Tree>> = BTreeMap::new();
+        let mut trees: BTreeMap<usize, Vec<Part>> = BTreeMap::new();
         for found in missing.into_values() {
             let tree = self.tree(&found.child, found.block);
             trees.entry(found.block).or_default().push(tree);
         }
         for (block, mut trees) in trees {
             let tree = &mut self.blocks[block].tree;
-            trees.push(std::mem::replace(tree, Tree::Sequence(Vec::new())));
-            *tree = Tree::Parallel(trees);
+            trees.push(std::mem::replace(tree, Part::Sequence(Vec::new())));
+            *tree = Part::Parallel(trees);
         }
         true
     }
@@ -421,9 +424,9 @@ impl Ordering<'_, '_> {
         item
     }
 
-    /// Returns the pairs of items that must run in order, for each block. Each has the index of its expression.
-    fn dependencies(&self) -> BTreeMap<usize, Vec<(usize, usize, usize)>> {
-        let mut found: BTreeMap<usize, Vec<(usize, usize, usize)>> = BTreeMap::new();
+    /// Returns which items use which others, for each block.
+    fn uses(&self) -> BTreeMap<usize, Vec<Use>> {
+        let mut found: BTreeMap<usize, Vec<Use>> = BTreeMap::new();
         for (index, read) in self.reads.iter().enumerate() {
             let source = self.find(&read.reference);
             let Some(&(block, item)) = source.and_then(|step| self.places.get(&step)) else {
@@ -435,41 +438,37 @@ impl Ordering<'_, '_> {
             if let (Some(source), Some(user)) = (source, user)
                 && source != user
             {
-                found.entry(common).or_default().push((source, user, index));
+                let uses = found.entry(common).or_default();
+                uses.push(Use {
+                    source,
+                    user,
+                    read: index,
+                });
             }
         }
         found
     }
 
     /// Changes the order of a block if an item would run before its sources. Returns whether it has changed.
-    fn arrange(
-        &mut self,
-        block: usize,
-        pairs: &[(usize, usize, usize)],
-        problems: &mut Vec<Diagnostic>,
-    ) -> bool {
+    fn add_edges(&mut self, block: usize, uses: Vec<Use>, problems: &mut Vec<Diagnostic>) -> bool {
         let Block { items, tree, .. } = &self.blocks[block];
-        let stated = Order::of(tree, items.len());
-        let mut order = stated.clone();
-        let mut is_changed = false;
-        for (source, user, read) in pairs {
-            if order.is_before(*source, *user) || stated.is_before(*user, *source) {
-                continue;
+        let is_cleanup = |item: usize| matches!(&items[item].child.flow.kind, FlowKind::Step(step) if step.step.cleanup);
+        match with_uses(tree, uses, &is_cleanup) {
+            Ok(new) if new == *tree => false,
+            Ok(new) => {
+                self.blocks[block].tree = new;
+                true
             }
-            if order.is_before(*user, *source) {
-                problems.push(self.circle(&self.reads[*read]));
-                continue;
+            Err((closing, cycle)) => {
+                let cycle: Vec<&Item> = cycle.into_iter().map(|item| &items[item]).collect();
+                problems.push(self.cycle(&self.reads[closing.read], &cycle));
+                false
             }
-            order.add(*source, *user);
-            is_changed = true;
         }
-        if is_changed {
-            self.blocks[block].tree = order.tree();
-        }
-        is_changed
     }
 
-    fn circle(&self, read: &Read) -> Diagnostic {
+    /// Returns the error for an expression that closes a cycle. Each item waits for the next one.
+    fn cycle(&self, read: &Read, items: &[&Item]) -> Diagnostic {
         let user = match &read.step {
             Some(step) => format!("step `{}`", step.name().unwrap_or_default()),
             None => "this".to_owned(),
@@ -479,8 +478,17 @@ impl Ordering<'_, '_> {
         let source = steps.iter().find(|step| Some(step.id) == id);
         let source = source.and_then(|step| step.name()).unwrap_or_default();
         let message = format!("{user} uses an output of `{source}`, which itself waits for {user}");
+        let mut names: Vec<String> = items.iter().take(NAMED).map(|it| it.name()).collect();
+        if items.len() > NAMED {
+            names.push(format!("{} more", items.len() - NAMED));
+        }
+        names.extend(items.first().map(|it| it.name()));
+        let help = format!(
+            "remove one of the references, or change the order in the flow; each of these waits for the next: {}",
+            names.join(", ")
+        );
         let fault = Fault::new("order", message)
-            .help("remove one of the references, or change the order in the flow")
+            .help(help)
             .on(Focus::Text(source.to_owned()));
         into_diagnostic(fault, self.session, &read.site)
     }
@@ -508,11 +516,26 @@ impl Ordering<'_, '_> {
             FlowKind::Parallel(branches, _) => {
                 *branches = Chain::from(blocks.collect::<Vec<_>>());
             }
-            FlowKind::Empty | FlowKind::Step(_) | FlowKind::Sequence(_) => {}
+            FlowKind::Empty | FlowKind::Step(_) | FlowKind::Sequence(_) | FlowKind::Graph(..) => {}
         }
         Child {
             flow: Flow::inferred(kind),
             at: item.child.at.clone(),
+        }
+    }
+}
+
+impl Item {
+    fn name(&self) -> String {
+        let mut steps = Vec::new();
+        collect_steps(&self.child, &mut steps);
+        let first = steps.first().and_then(|it| it.name()).unwrap_or_default();
+        match self.child.flow.kind {
+            FlowKind::Step(_) => format!("`{first}`"),
+            FlowKind::ForEach { .. } | FlowKind::Repeat { .. } => {
+                format!("the loop with `{first}`")
+            }
+            _ => format!("the branches with `{first}`"),
         }
     }
 }
@@ -544,12 +567,13 @@ impl Repeated {
     }
 }
 
-fn flow(tree: &Tree, items: &[Child]) -> Child {
-    let all = |parts: &[Tree]| -> Vec<Child> { parts.iter().map(|it| flow(it, items)).collect() };
+fn flow(tree: &Part, items: &[Child]) -> Child {
+    let all = |parts: &[Part]| -> Vec<Child> { parts.iter().map(|it| flow(it, items)).collect() };
     let kind = match tree {
-        Tree::Item(item) => return items[*item].clone(),
-        Tree::Sequence(parts) => FlowKind::Sequence(Chain::from(all(parts))),
-        Tree::Parallel(parts) => FlowKind::Parallel(Chain::from(all(parts)), Join::All),
+        Part::Item(item) => return items[*item].clone(),
+        Part::Sequence(parts) => FlowKind::Sequence(Chain::from(all(parts))),
+        Part::Parallel(parts) => FlowKind::Parallel(Chain::from(all(parts)), Join::All),
+        Part::Graph(parts, after) => FlowKind::Graph(Chain::from(all(parts)), after.clone()),
     };
     Child {
         flow: Flow::inferred(kind),
@@ -593,7 +617,7 @@ fn all_reads(child: &Child, found: &mut Vec<Reference>) {
     match &child.flow.kind {
         FlowKind::Empty => {}
         FlowKind::Step(step) => found.extend(step.step.references()),
-        FlowKind::Sequence(parts) | FlowKind::Parallel(parts, _) => {
+        FlowKind::Sequence(parts) | FlowKind::Parallel(parts, _) | FlowKind::Graph(parts, _) => {
             parts.items().iter().for_each(|part| all_reads(part, found));
         }
         FlowKind::ForEach { body, .. } | FlowKind::Repeat { body, .. } => {

@@ -67,7 +67,7 @@ pub(crate) fn collect_steps(child: &Child, steps: &mut Vec<Arc<StepDef>>) {
     match &child.flow.kind {
         FlowKind::Empty => {}
         FlowKind::Step(step) => steps.push(Arc::clone(step)),
-        FlowKind::Sequence(chain) | FlowKind::Parallel(chain, _) => {
+        FlowKind::Sequence(chain) | FlowKind::Parallel(chain, _) | FlowKind::Graph(chain, _) => {
             chain
                 .items()
                 .iter()

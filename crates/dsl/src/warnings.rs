@@ -16,7 +16,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use meson_core::definition::{Command, Definition, NodeKind, Step, StepKind};
+use meson_core::definition::{Command, Definition, Graph, NodeKind, Step, StepKind};
 use meson_core::expression::Template;
 use meson_core::ids::NodeId;
 use meson_core::resources::Resources;
@@ -296,27 +296,9 @@ impl<'d> DataFlow<'d> {
     }
 
     fn steps_below(&self, node: NodeId, into: &mut Vec<&'d Step>) {
-        match &self.definition.node(node).kind {
-            NodeKind::Step(step) => into.push(step),
-            NodeKind::Sequence(children)
-            | NodeKind::Parallel {
-                branches: children, ..
-            } => {
-                children
-                    .iter()
-                    .for_each(|child| self.steps_below(*child, into));
-            }
-            NodeKind::ForEach { body, .. } | NodeKind::Repeat { body, .. } => {
-                self.steps_below(*body, into)
-            }
-            NodeKind::When {
-                then, otherwise, ..
-            } => {
-                self.steps_below(*then, into);
-                otherwise
-                    .iter()
-                    .for_each(|child| self.steps_below(*child, into));
-            }
+        into.extend(self.definition.step(node));
+        for child in self.definition.node(node).kind.children() {
+            self.steps_below(child, into);
         }
     }
 
@@ -328,7 +310,9 @@ impl<'d> DataFlow<'d> {
             | NodeKind::When { .. }
             | NodeKind::Parallel { .. }
             | NodeKind::ForEach { .. } => false,
-            NodeKind::Sequence(children) => children.iter().any(|child| self.has_repeat(*child)),
+            NodeKind::Sequence(children) | NodeKind::Graph(Graph { children, .. }) => {
+                children.iter().any(|child| self.has_repeat(*child))
+            }
         }
     }
 
@@ -340,6 +324,14 @@ impl<'d> DataFlow<'d> {
             match &self.definition.node(parent).kind {
                 NodeKind::Sequence(children) => {
                     for earlier in children.iter().take_while(|other| **other != child) {
+                        protected |= self.has_repeat(*earlier);
+                        self.steps_below(*earlier, &mut steps);
+                    }
+                }
+                NodeKind::Graph(graph) => {
+                    let own = graph.children.iter().position(|other| *other == child);
+                    let all = graph.children.iter().zip(graph.earlier(own.unwrap_or(0)));
+                    for (earlier, _) in all.filter(|(_, is_earlier)| *is_earlier) {
                         protected |= self.has_repeat(*earlier);
                         self.steps_below(*earlier, &mut steps);
                     }

@@ -7,7 +7,9 @@ use std::path::{Path, PathBuf};
 use meson_artifacts::Digest;
 use meson_artifacts::bundle::{self, Packing};
 use meson_core::definition::{Definition, Step, StepKind};
+use meson_core::version::ClusterVersion;
 use meson_dsl::{Compiled, History, Options, Warning, compile_path};
+use meson_protocol::api::ClusterView;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -120,6 +122,24 @@ fn packed((answer, folder): (Answer, TempDir)) -> Workflow {
             _folder: folder,
         },
     }
+}
+
+/// Returns a definition that the cluster can read. Coordinators of release 0.2 do not know graphs.
+pub(crate) async fn readable(
+    client: &Client,
+    definition: Definition,
+) -> Result<Definition, Failure> {
+    if !definition.has_graphs() {
+        return Ok(definition);
+    }
+    let cluster: ClusterView = client.get("/v1/cluster", &[]).await?;
+    if cluster.version.is_none_or(|it| it >= ClusterVersion::V3.0) {
+        return Ok(definition);
+    }
+    eprintln!(
+        "warning: some steps wait longer than necessary, because the cluster needs version 3 for graphs; ask its operator to run `mesonctl cluster upgrade`"
+    );
+    Ok(definition.without_graphs())
 }
 
 /// Checks the definition as a coordinator does.

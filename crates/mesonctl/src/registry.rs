@@ -43,7 +43,7 @@ pub(crate) async fn deploy(
     Shell::of(client).await?.give_to_all(&compiled.definition)?;
     let bundle = compiled.upload(client).await?;
     let request = DeployWorkflow {
-        definition: compiled.definition,
+        definition: crate::compile::readable(client, compiled.definition).await?,
         bundle,
         note,
     };

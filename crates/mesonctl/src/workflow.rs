@@ -185,7 +185,7 @@ pub(crate) async fn send(
         tags: options.tags.clone(),
         key: options.key.clone(),
         pause_before: options.pause_before.clone(),
-        ..SubmitRun::new(compiled.definition)
+        ..SubmitRun::new(crate::compile::readable(client, compiled.definition).await?)
     };
     let accepted: RunAccepted = client.post("/v1/runs", &request).await?;
     if request.id.is_none() {

@@ -2,12 +2,14 @@
 //! follows it.
 //!
 //! The flow is a tree of [`Node`]s, stored as one flat list. Leaves are steps. Inner nodes define
-//! the order of their children. Each step is in the tree once, so a node and the enclosing
+//! the order of their children, which can be any graph. Each step is in the tree once, so a node and the enclosing
 //! iterations identify every execution of a step.
 //!
 //! Release 0.1 stored definitions, and clients read them from `GET /v1/runs/{run}/definition`. So
 //! fields that were renamed since keep their old names in JSON.
 
+mod downgrade;
+mod graph;
 mod notify;
 mod templates;
 
@@ -17,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
 
+pub use self::graph::Graph;
 pub use self::notify::NotifyOn;
 use crate::expression::{Expression, Template};
 use crate::ids::NodeId;
@@ -152,6 +155,8 @@ pub enum NodeKind {
     Sequence(Vec<NodeId>),
     /// Runs all branches at the same time.
     Parallel { branches: Vec<NodeId>, join: Join },
+    /// Runs each child when the children that it waits for have succeeded.
+    Graph(Graph),
     /// Runs the body once for each combination of the values of the loop variables, or with `zip` once
     /// for each position in their lists.
     ForEach {
@@ -264,8 +269,8 @@ pub struct Step {
     /// use a retry. Only such steps use revocable resources.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub preemptible: bool,
-    /// Whether the step also runs if the earlier nodes of its sequence fail or are cancelled. Its own failure does not
-    /// fail the sequence.
+    /// Whether the step also runs if the earlier nodes of its sequence or graph fail or are cancelled. Its own failure
+    /// does not fail the flow.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub cleanup: bool,
     /// How to distribute the iterations of the step, if there is a choice.
@@ -513,6 +518,7 @@ impl NodeKind {
             Self::Step(_) => Vec::new(),
             Self::Sequence(children) => children.clone(),
             Self::Parallel { branches, .. } => branches.clone(),
+            Self::Graph(graph) => graph.children.clone(),
             Self::ForEach { body, .. } | Self::Repeat { body, .. } => vec![*body],
             Self::When {
                 then, otherwise, ..
@@ -563,11 +569,20 @@ impl Definition {
     /// condition or parallel branches.
     pub fn last_step(&self) -> Option<(NodeId, &Step)> {
         let mut node = self.root;
-        while let NodeKind::Sequence(children) = &self.nodes.get(node.0 as usize)?.kind {
-            let last = children.iter().rfind(|child| !self.is_cleanup(**child));
-            node = *last.filter(|last| **last > node)?;
+        loop {
+            let is_work = |child: &NodeId| !self.is_cleanup(*child);
+            let last = match &self.nodes.get(node.0 as usize)?.kind {
+                NodeKind::Sequence(children) => children.iter().copied().rfind(is_work),
+                NodeKind::Graph(graph) => {
+                    let last = graph.children.iter().rposition(is_work)?;
+                    let mut others = graph.children[..last].iter().zip(graph.earlier(last));
+                    let waits = others.all(|(child, is_earlier)| is_earlier || !is_work(child));
+                    waits.then_some(graph.children[last])
+                }
+                _ => return Some((node, self.step(node)?)),
+            };
+            node = last.filter(|last| *last > node)?;
         }
-        Some((node, self.step(node)?))
     }
 
     pub fn is_cleanup(&self, id: NodeId) -> bool {
@@ -601,6 +616,7 @@ impl Definition {
     pub fn needs(&self) -> ClusterVersion {
         let needs = |node: &Node| match &node.kind {
             NodeKind::Step(step) => step.needs(),
+            NodeKind::Graph(_) => ClusterVersion::V3,
             NodeKind::ForEach { zip: true, .. } => ClusterVersion::V2,
             NodeKind::Repeat { carry, .. } if !carry.is_empty() => ClusterVersion::V3,
             _ => ClusterVersion::V1,

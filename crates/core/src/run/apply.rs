@@ -7,8 +7,8 @@ use super::event::RunEvent;
 use super::input::FailureClass;
 use super::key::RecordKey;
 use super::record::{
-    FlowEnd, GroupProgress, GroupRecord, GroupState, KillReason, PartialRetry, Record, Resets,
-    RunHeader, RunState, RunStatus, StepPhase, StepRecord, StepState, StepSummary,
+    EdgeCount, FlowEnd, GroupProgress, GroupRecord, GroupState, KillReason, PartialRetry, Record,
+    Resets, RunHeader, RunState, RunStatus, StepPhase, StepRecord, StepState, StepSummary,
 };
 use super::records::RecordsMut;
 use super::state::{self, RecordValidity};
@@ -58,12 +58,16 @@ pub fn apply(records: &mut dyn RecordsMut, event: &RunEvent) {
             instance,
             succeeded,
             failed,
-        } => with_group(records, instance, |group| {
-            group.kind = GroupProgress::Parallel {
-                succeeded: *succeeded,
-                failed: *failed,
-            };
-        }),
+        } => count_branches(records, instance, *succeeded, *failed),
+        RunEvent::GraphMoved {
+            instance,
+            succeeded,
+            failed,
+            next,
+        } => {
+            count_branches(records, instance, *succeeded, *failed);
+            count_edges(records, instance, next);
+        }
         RunEvent::RoundStarted {
             instance,
             round,
@@ -198,6 +202,28 @@ fn with_group(
     if let Some(mut group) = state::group(records, instance).map(Cow::into_owned) {
         change(&mut group);
         records.put(RecordKey::Instance(instance.clone()), Record::Group(group));
+    }
+}
+
+fn count_branches(records: &mut dyn RecordsMut, instance: &Instance, succeeded: u32, failed: u32) {
+    with_group(records, instance, |group| {
+        group.kind = GroupProgress::Parallel { succeeded, failed };
+    });
+}
+
+fn count_edges(
+    records: &mut dyn RecordsMut,
+    graph: &Instance,
+    next: &[(NodeId, u32, Option<NodeId>)],
+) {
+    let generation = generation(records);
+    for &(node, ended, failure) in next {
+        let count = EdgeCount {
+            generation,
+            ended,
+            failure,
+        };
+        records.put(RecordKey::Edges(graph.at(node)), Record::Edges(count));
     }
 }
 

@@ -60,6 +60,17 @@ pub enum RunEvent {
         /// Number of branches that have failed so far.
         failed: u32,
     },
+    /// A child of a graph ended, or cannot start because of a failure.
+    GraphMoved {
+        instance: Instance,
+        /// Number of children that have succeeded so far.
+        succeeded: u32,
+        /// Number of children that have failed so far, or cannot start.
+        failed: u32,
+        /// The children that wait for it, with `ended` and `failure` of their new
+        /// [`EdgeCount`](super::record::EdgeCount).
+        next: Vec<(NodeId, u32, Option<NodeId>)>,
+    },
     /// The next round of a `repeat` started.
     RoundStarted {
         instance: Instance,
@@ -309,6 +320,7 @@ impl RunEvent {
     #[must_use]
     pub fn needs(&self) -> ClusterVersion {
         match self {
+            Self::GraphMoved { .. } => ClusterVersion::V3,
             Self::Retried { only: Some(_), .. }
             | Self::Paused { .. }
             | Self::Resumed { .. }
@@ -366,6 +378,7 @@ impl RunEvent {
             | Self::ItemsStored { instance, .. }
             | Self::LoopMoved { instance, .. }
             | Self::BranchEnded { instance, .. }
+            | Self::GraphMoved { instance, .. }
             | Self::RoundStarted { instance, .. }
             | Self::GroupEnded { instance, .. }
             | Self::StepReady { instance, .. }

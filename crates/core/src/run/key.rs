@@ -29,6 +29,8 @@ pub enum RecordKey {
     Samples(NodeId),
     /// The retries that repeated some iterations of a loop.
     PartialRetries,
+    /// How many edges into a child of a graph the run has followed.
+    Edges(Instance),
 }
 
 /// Keys with an instance. Their records can be [scanned](super::Records::scan).
@@ -139,7 +141,8 @@ impl RecordKey {
             | Self::Outputs(instance)
             | Self::Items(instance, _)
             | Self::Live(instance)
-            | Self::Todo(instance) => Some(instance),
+            | Self::Todo(instance)
+            | Self::Edges(instance) => Some(instance),
         }
     }
 
@@ -159,6 +162,7 @@ impl RecordKey {
             Self::Todo(_) => Family::Todo.tag(),
             Self::Samples(_) => 9,
             Self::PartialRetries => 10,
+            Self::Edges(_) => 11,
         });
         if let Self::Summary(node) | Self::Samples(node) = self {
             bytes.extend_from_slice(&node.0.to_be_bytes());
@@ -206,6 +210,7 @@ impl RecordKey {
             8 => instance(numbers).map(Self::Todo),
             9 if numbers.len() == 1 => Some(Self::Samples(NodeId(numbers[0]))),
             10 if bare => Some(Self::PartialRetries),
+            11 => instance(numbers).map(Self::Edges),
             _ => None,
         }
     }
@@ -241,6 +246,7 @@ mod tests {
                 ] {
                     keys.push(family.key(instance(node, &[index, 3])));
                 }
+                keys.push(RecordKey::Edges(instance(node, &[index])));
                 keys.push(RecordKey::Items(instance(node, &[index]), index));
             }
         }

@@ -12,7 +12,7 @@ pub const CHUNK_BYTES: usize = 64 << 10;
 pub const LISTED_BYTES: usize = 1 << 20;
 /// Maximum number of iterations that one transition starts.
 pub const STARTS: u32 = 256;
-/// An iteration counts once more against [`STARTS`] for each group of this many nodes in its body.
+/// An iteration counts once more against [`STARTS`] for each group of this many nodes and edges in its body.
 pub const NODES_PER_START: usize = 16;
 /// Maximum number of iterations that one transition checks after a retry, to find those that are
 /// not done.

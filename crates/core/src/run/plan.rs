@@ -2,12 +2,13 @@
 //! used by every transition.
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use super::{limits, scope};
-use crate::definition::{Definition, Items, Node, NodeKind, Step, StepKind};
+use crate::definition::{Definition, Graph, Items, Node, NodeKind, Step, StepKind};
 use crate::expression::{Compiled, CompiledTemplate, EvalError, Expression, Template};
 use crate::ids::{Instance, IterPath, NodeId};
+use crate::order::Order;
 use crate::validate::{Problem, validate, validate_structure};
 
 /// A definition that is ready to run.
@@ -34,6 +35,10 @@ struct NodePosition {
     weight: u32,
     /// For a `for_each`: the number of enclosing loops that its lists depend on.
     lists_depth: usize,
+    /// For a child of a graph: the children that wait for it.
+    successors: Vec<NodeId>,
+    /// For a graph: the order of its children. Most runs never need it.
+    order: OnceLock<Option<Order>>,
 }
 
 impl Plan {
@@ -82,6 +87,13 @@ impl Plan {
                     ..NodePosition::default()
                 };
             }
+            if let NodeKind::Graph(graph) = &node.kind {
+                for (position, child) in graph.children.iter().enumerate() {
+                    for earlier in graph.waits_of(position) {
+                        plan.positions[earlier.0 as usize].successors.push(*child);
+                    }
+                }
+            }
             for expression in expressions(node) {
                 let compiled = expression.compile().map_err(|error| unreadable(&error))?;
                 plan.expressions.insert(expression.0.clone(), compiled);
@@ -98,7 +110,8 @@ impl Plan {
         for (id, node) in (0u32..).map(NodeId).zip(&definition.nodes) {
             if let NodeKind::ForEach { body, .. } = &node.kind {
                 let mut learners = plan.subtree(*body);
-                let extra = u32::try_from(learners.len() / limits::NODES_PER_START);
+                let edges: usize = learners.iter().map(|it| plan.successors(*it).len()).sum();
+                let extra = u32::try_from((learners.len() + edges) / limits::NODES_PER_START);
                 learners.retain(|node| plan.step(*node).is_some_and(|step| step.auto.is_some()));
                 let lists_depth = expressions(node)
                     .into_iter()
@@ -210,6 +223,38 @@ impl Plan {
             .map_or(0, |position| position.position as usize)
     }
 
+    /// Returns the graph of which a node is a child.
+    pub(super) fn graph_around(&self, node: NodeId) -> Option<&Graph> {
+        match self.kind(self.definition.node(node).parent?) {
+            NodeKind::Graph(graph) => Some(graph),
+            _ => None,
+        }
+    }
+
+    /// Returns the children of a graph that wait directly for this one.
+    pub(super) fn successors(&self, node: NodeId) -> &[NodeId] {
+        self.positions
+            .get(node.0 as usize)
+            .map_or(&[], |position| &position.successors)
+    }
+
+    /// Returns whether a child of a graph waits for another one, directly or indirectly. False for other parents.
+    pub(super) fn is_before(&self, first: NodeId, then: NodeId) -> bool {
+        let parent = self.definition.node(first).parent;
+        let (Some(parent), Some(graph)) = (parent, self.graph_around(first)) else {
+            return false;
+        };
+        let order = &self.positions[parent.0 as usize].order;
+        let order = order.get_or_init(|| graph.order().ok()).as_ref();
+        order.is_some_and(|order| order.is_before(self.position(first), self.position(then)))
+    }
+
+    /// Returns the child of `parent` that is `inside`, or contains it.
+    pub(super) fn child_with(&self, parent: NodeId, inside: NodeId) -> Option<NodeId> {
+        let above = |node: &NodeId| self.definition.node(*node).parent;
+        std::iter::successors(Some(inside), above).find(|node| above(node) == Some(parent))
+    }
+
     /// Returns the parent of an instance. `None`: it is the root.
     pub(super) fn parent(&self, instance: &Instance) -> Option<Instance> {
         let node = self.definition.node(instance.node).parent?;
@@ -277,6 +322,6 @@ fn expressions(node: &Node) -> Vec<&Expression> {
             StepKind::Signal { condition, .. } => condition.iter().collect(),
             _ => Vec::new(),
         },
-        NodeKind::Sequence(_) | NodeKind::Parallel { .. } => Vec::new(),
+        NodeKind::Sequence(_) | NodeKind::Parallel { .. } | NodeKind::Graph(_) => Vec::new(),
     }
 }

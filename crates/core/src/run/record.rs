@@ -39,6 +39,7 @@ pub enum Record {
     Todo(Todo),
     Samples(Box<Samples>),
     PartialRetries(Vec<PartialRetry>),
+    Edges(EdgeCount),
 }
 
 /// Maximum length of the name and the value of a tag, in bytes.
@@ -323,7 +324,7 @@ pub struct PartialRetry {
 pub enum StepState {
     /// The run has not reached the step yet.
     Waiting,
-    /// The step waits for a parallel node, and some branches of that node have succeeded.
+    /// The step waits for several branches, and some of them have succeeded.
     Activated,
     /// The registry is searched for the step's artifacts, or the next attempt is about to start.
     Ready,
@@ -556,7 +557,7 @@ pub enum GroupState {
 pub enum GroupProgress {
     /// The records of the children show which one is running.
     Sequence,
-    /// Number of ended branches.
+    /// Number of ended branches, or of ended children of a graph.
     Parallel {
         succeeded: u32,
         failed: u32,
@@ -574,6 +575,18 @@ pub enum GroupProgress {
         /// rounds again.
         base: u32,
     },
+}
+
+/// The state of the edges into a child of a graph.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EdgeCount {
+    /// The generation of the run. A retry follows all edges again.
+    pub generation: u32,
+    /// How many of the children that it waits for have ended, or cannot start.
+    pub ended: u32,
+    /// A child that has failed, and that this one waits for, directly or indirectly.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure: Option<NodeId>,
 }
 
 /// The progress of a `for_each`.

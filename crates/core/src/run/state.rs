@@ -5,8 +5,8 @@ use std::borrow::Cow;
 use super::key::RecordKey;
 use super::plan::Plan;
 use super::record::{
-    GroupProgress, GroupRecord, GroupState, PartialRetry, Record, Reset, RunHeader, RunState,
-    RunStatus, StepRecord, StepSummary,
+    EdgeCount, GroupProgress, GroupRecord, GroupState, PartialRetry, Record, Reset, RunHeader,
+    RunState, RunStatus, StepRecord, StepSummary,
 };
 use super::records::Records;
 use super::selection::Selection;
@@ -199,16 +199,32 @@ impl<'a> State<'a> {
     }
 
     /// Returns whether the last retry repeats some iterations of a loop on another branch of the
-    /// same parallel node. Then an unsuccessful branch is not entered again.
+    /// same parallel node or graph. Then an unsuccessful branch is not entered again.
     pub(super) fn is_left_out(&self, branch: &Instance) -> bool {
+        let (plan, own) = (self.plan, branch.node);
         let Some(of) = self.selection().map(|selection| &selection.of) else {
             return false;
         };
-        self.plan
-            .parent(branch)
-            .is_some_and(|parallel| self.plan.encloses(&parallel, of))
-            && !self.plan.encloses(branch, of)
+        let parent = plan.parent(branch).filter(|it| plan.encloses(it, of));
+        let is_apart = |with_loop| {
+            with_loop != own && !plan.is_before(with_loop, own) && !plan.is_before(own, with_loop)
+        };
+        parent
+            .and_then(|parent| plan.child_with(parent.node, of.node))
+            .is_some_and(is_apart)
             && !self.is_done(branch)
+    }
+
+    /// Returns the state of the edges into a child of a graph, since the last retry.
+    pub(super) fn edges(&self, child: &Instance) -> EdgeCount {
+        match self
+            .records
+            .get(&RecordKey::Edges(child.clone()))
+            .as_deref()
+        {
+            Some(Record::Edges(count)) if count.generation == self.generation => *count,
+            _ => EdgeCount::default(),
+        }
     }
 
     /// Returns whether a retry has not invalidated a record of this generation.

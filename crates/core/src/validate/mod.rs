@@ -1,7 +1,7 @@
 //! Checks a definition before a run starts.
 //!
 //! ```text
-//!   tree: do the nodes form a tree?
+//!   tree: do the nodes form a tree, and do its graphs have no cycle?
 //!   nodes, steps: are names, numbers and sizes valid?
 //!   references: do expressions parse, and refer to finished steps?
 //! ```
@@ -27,6 +27,8 @@ pub use self::nodes::is_reserved;
 
 /// Maximum number of nodes.
 pub const MAX_NODES: usize = 10_000;
+/// Maximum number of edges of all graphs. After a retry or a failure, one transition may follow all of them.
+pub const MAX_EDGES: usize = 100_000;
 /// Maximum number of iterations of one `for_each`.
 pub const MAX_ITERATIONS: u32 = 1_000_000;
 /// Maximum depth of nested nodes.

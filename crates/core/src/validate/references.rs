@@ -7,6 +7,7 @@ use super::Problems;
 use crate::definition::{Carried, Command, Definition, Items, NodeKind, SIGNAL, Step, StepKind};
 use crate::expression::{BUILT_IN, Expression, ExpressionError, Reference};
 use crate::ids::NodeId;
+use crate::order::Order;
 use crate::suggest::hint;
 
 /// Variables in `where` and `prefer`.
@@ -27,6 +28,10 @@ struct Checker<'p, 'a> {
     problems: &'p mut Problems<'a>,
     definition: &'a Definition,
     steps: BTreeMap<&'a str, NodeId>,
+    /// For each node: its index among the children of its parent.
+    positions: Vec<usize>,
+    /// The order of the children of each graph.
+    orders: BTreeMap<NodeId, Order>,
 }
 
 pub(super) fn check(problems: &mut Problems<'_>) {
@@ -35,10 +40,22 @@ pub(super) fn check(problems: &mut Problems<'_>) {
         .steps()
         .map(|(id, step)| (step.name.as_str(), id))
         .collect();
+    let mut positions = vec![0; definition.nodes.len()];
+    let mut orders = BTreeMap::new();
+    for (id, node) in (0u32..).map(NodeId).zip(&definition.nodes) {
+        for (position, child) in node.kind.children().into_iter().enumerate() {
+            positions[child.0 as usize] = position;
+        }
+        if let NodeKind::Graph(graph) = &node.kind {
+            orders.extend(graph.order().map(|order| (id, order)));
+        }
+    }
     let mut checker = Checker {
         problems,
         definition,
         steps,
+        positions,
+        orders,
     };
     for (id, node) in (0u32..).map(NodeId).zip(&definition.nodes) {
         match &node.kind {
@@ -61,7 +78,7 @@ pub(super) fn check(problems: &mut Problems<'_>) {
                 checker.expression(EvaluatedAt::After(id), "until", until);
                 checker.carry(id, carry);
             }
-            NodeKind::Sequence(_) | NodeKind::Parallel { .. } => {}
+            NodeKind::Sequence(_) | NodeKind::Parallel { .. } | NodeKind::Graph(_) => {}
         }
     }
 }
@@ -335,15 +352,13 @@ impl<'a> Checker<'_, 'a> {
                 EvaluatedAt::Before(_) => Err("is inside the node that this expression controls"),
             };
         };
+        let [left, right] = [left, right].map(|node| self.positions[node.0 as usize]);
+        let is_before = |order: &Order| order.is_before(left, right);
         match &self.definition.node(meeting).kind {
-            NodeKind::Sequence(children) => {
-                let place = |node| children.iter().position(|child| child == node);
-                if place(left) < place(right) {
-                    Ok(())
-                } else {
-                    Err("comes later in the flow")
-                }
-            }
+            NodeKind::Sequence(_) if left < right => Ok(()),
+            NodeKind::Sequence(_) => Err("comes later in the flow"),
+            NodeKind::Graph(_) if self.orders.get(&meeting).is_some_and(is_before) => Ok(()),
+            NodeKind::Graph(_) => Err("has no edges that lead here"),
             NodeKind::Parallel { .. } => Err("is in another parallel branch"),
             NodeKind::When { .. } => Err("is on the other branch of a `when`"),
             _ => Err("does not run before this"),

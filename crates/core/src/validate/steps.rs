@@ -247,7 +247,14 @@ impl Checker<'_, '_> {
     fn cleanup(&mut self) {
         let definition = self.problems.definition;
         let parent = definition.node(self.id).parent;
-        let follows = |parent: NodeId| matches!(&definition.node(parent).kind, NodeKind::Sequence(all) if all.first() != Some(&self.id));
+        let follows = |parent: NodeId| match &definition.node(parent).kind {
+            NodeKind::Sequence(all) => all.first() != Some(&self.id),
+            NodeKind::Graph(graph) => {
+                let mut all = graph.children.iter().zip(&graph.after);
+                all.any(|(child, after)| *child == self.id && !after.is_empty())
+            }
+            _ => false,
+        };
         if self.step.cleanup && !parent.is_some_and(follows) {
             let message = "a cleanup step must directly follow other steps";
             let remedy = "put it behind them in a sequence, outside of their parallel branches, loops and conditions";

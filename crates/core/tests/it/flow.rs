@@ -1,7 +1,7 @@
 //! Builds definitions for tests.
 
 use meson_core::definition::{
-    Automation, Command, Definition, FORMAT, Items, Join, Node, NodeKind, Param, ParamType,
+    Automation, Command, Definition, FORMAT, Graph, Items, Join, Node, NodeKind, Param, ParamType,
     ProducedArtifact, Replication, Step, StepKind,
 };
 use meson_core::expression::{Expression, Template};
@@ -15,6 +15,8 @@ pub(crate) enum Flow {
     Step(Box<Step>),
     Sequence(Vec<Flow>),
     Parallel(Join, Vec<Flow>),
+    /// Children, each with the positions of those that it waits for.
+    Graph(Vec<(Flow, Vec<usize>)>),
     ForEach {
         over: Vec<(String, Items)>,
         max_parallel: Option<u32>,
@@ -59,6 +61,10 @@ pub(crate) fn all(flows: impl IntoIterator<Item = Flow>) -> Flow {
 
 pub(crate) fn any(flows: impl IntoIterator<Item = Flow>) -> Flow {
     Flow::Parallel(Join::Any, flows.into_iter().collect())
+}
+
+pub(crate) fn graph<const N: usize>(children: [(Flow, &[usize]); N]) -> Flow {
+    Flow::Graph(children.map(|(flow, after)| (flow, after.to_vec())).into())
 }
 
 pub(crate) fn each(name: &str, items: Items, body: Flow) -> Flow {
@@ -200,6 +206,10 @@ fn lower(flow: Flow, parent: Option<NodeId>, nodes: &mut Vec<Node>) -> NodeId {
             branches: flows.into_iter().map(below).collect(),
             join,
         },
+        Flow::Graph(flows) => {
+            let (children, after) = flows.into_iter().map(|it| (below(it.0), it.1)).unzip();
+            NodeKind::Graph(Graph { children, after })
+        }
         Flow::ForEach {
             over,
             max_parallel,

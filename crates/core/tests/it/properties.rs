@@ -30,6 +30,8 @@ enum Shape {
     /// A flow with a cleanup step behind it.
     Cleaned(Box<Shape>),
     Parallel(bool, Vec<Shape>),
+    /// Children, each with one bit for each earlier child that it waits for. `None`: a cleanup step.
+    Graph(Vec<(Option<Shape>, u8)>),
     ForEach {
         lists: Vec<Option<usize>>,
         max_parallel: Option<u32>,
@@ -52,6 +54,7 @@ fn shapes() -> impl Strategy<Value = Shape> {
         prop_oneof![
             3 => several.clone().prop_map(Shape::Sequence),
             1 => inner.clone().prop_map(|work| Shape::Cleaned(Box::new(work))),
+            3 => prop::collection::vec((prop::option::weighted(0.85, inner.clone()), any::<u8>()), 2..6).prop_map(Shape::Graph),
             2 => (any::<bool>(), several).prop_map(|(any, flows)| Shape::Parallel(any, flows)),
             2 => (
                 prop::collection::vec(prop::option::of(0usize..5), 1..3),
@@ -136,6 +139,30 @@ impl Namer {
                     })
                     .collect();
                 Flow::Parallel(if *any { Join::Any } else { Join::All }, flows)
+            }
+            Shape::Graph(children) => {
+                let outer = before.clone();
+                let mut steps: Vec<Vec<String>> = Vec::new();
+                let mut flows = Vec::new();
+                for (position, (shape, bits)) in children.iter().enumerate() {
+                    let after: Vec<usize> =
+                        (0..position).filter(|it| bits >> it & 1 == 1).collect();
+                    let mut inside = outer.clone();
+                    inside.extend(after.iter().flat_map(|it| steps[*it].clone()));
+                    let known = inside.len();
+                    let flow = match shape {
+                        Some(shape) => self.finish(shape, &mut inside),
+                        None => {
+                            self.steps += 1;
+                            step(&format!("s{}", self.steps))
+                                .with(|it| it.cleanup = !after.is_empty())
+                        }
+                    };
+                    steps.push(inside.split_off(known));
+                    flows.push((flow, after));
+                }
+                before.extend(steps.concat());
+                Flow::Graph(flows)
             }
             Shape::ForEach {
                 lists,

@@ -1,4 +1,4 @@
-//! Tests that the cost of a transition does not depend on the width of a loop.
+//! Tests that the cost of a transition does not depend on the width of a loop or a graph.
 
 use std::borrow::Cow;
 use std::cell::Cell;
@@ -296,4 +296,47 @@ fn history_of_an_iteration_is_small_at_any_width() {
             "{width} iterations, {most} at once: {transitions} transitions, {bytes} bytes"
         );
     }
+}
+
+/// Returns the maximum number of records that the end of a step uses, in lanes that use each other and then join.
+fn cost_in_a_graph(lanes: usize) -> usize {
+    let first = (0..lanes).map(|lane| (noop(&format!("a{lane}")), Vec::new()));
+    let second = (1..lanes).map(|lane| (noop(&format!("b{lane}")), vec![lane - 1, lane]));
+    let join = (noop("join"), (lanes..2 * lanes - 1).collect());
+    let world = World::new(Flow::Graph(first.chain(second).chain([join]).collect()).define());
+    let mut records = Counted {
+        records: world.records,
+        touched: Cell::new(0),
+    };
+    let mut most = 0;
+    let mut pending = vec![Input::Start];
+    while let Some(input) = pending.pop() {
+        records.touched.set(0);
+        for event in decide(&world.plan, &records, &input, world.now).unwrap() {
+            apply(&mut records, &event);
+            if let RunEvent::AttemptStarted {
+                instance, attempt, ..
+            } = event
+            {
+                let outputs = BTreeMap::new();
+                pending.push(Input::Ended {
+                    instance,
+                    attempt,
+                    outcome: Outcome::Succeeded { outputs },
+                    usage: None,
+                });
+            }
+        }
+        if !matches!(input, Input::Start) {
+            most = most.max(records.touched.get());
+        }
+    }
+    let status = meson_core::run::status(&records).unwrap();
+    assert_eq!(status.state, RunState::Succeeded);
+    most
+}
+
+#[test]
+fn cost_in_a_graph_depends_on_own_edges_only() {
+    assert_eq!(cost_in_a_graph(2_000), cost_in_a_graph(5));
 }

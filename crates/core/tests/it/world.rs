@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use meson_core::definition::{Definition, Join, NodeKind};
+use meson_core::definition::{Definition, Graph, Join, NodeKind};
 use meson_core::ids::{Attempt, Instance, IterPath, NodeId};
 use meson_core::params::bind;
 use meson_core::run::record::{GroupProgress, GroupRecord, GroupState, StepRecord};
@@ -314,6 +314,7 @@ impl World {
                 branches,
                 join: Join::Any,
             } => branches.iter().any(|b| self.is_done(*b, path)),
+            NodeKind::Graph(graph) => graph.children.iter().all(|it| self.is_done(*it, path)),
             NodeKind::When {
                 then, otherwise, ..
             } => match self.group_record(&instance).map(|group| group.kind) {
@@ -345,7 +346,7 @@ impl World {
         }
     }
 
-    /// Checks that all earlier nodes of the enclosing sequences are done, apart from those of a cleanup step.
+    /// Checks that all earlier nodes of the enclosing sequences and graphs are done, apart from those of a cleanup step.
     fn check_dependencies(&self, instance: &Instance) {
         let definition = self.plan.definition();
         let (mut below, mut path) = (instance.node, instance.path.clone());
@@ -363,8 +364,52 @@ impl World {
                     );
                 }
             }
+            if let NodeKind::Graph(graph) = kind {
+                let own = graph.children.iter().position(|it| *it == below).unwrap();
+                let earlier = graph.children.iter().zip(graph.earlier(own));
+                for (before, _) in earlier.filter(|(_, is_earlier)| *is_earlier) {
+                    let is_active = self.step_record(&at(before.0, &path.0));
+                    let is_active = is_active.is_some_and(|it| !it.state.is_ended());
+                    assert!(
+                        !is_active && (is_cleanup || self.is_done(*before, &path)),
+                        "{instance:?} began before {before:?} was done"
+                    );
+                }
+            }
             below = above;
         }
+    }
+
+    /// Checks that each step of an active graph has started if all children before it have succeeded.
+    fn check_nothing_waits(&self, instance: &Instance, graph: &Graph) {
+        let generation = self.status().generation;
+        let is_step_done = |node: NodeId| {
+            let record = self.step_record(&instance.at(node));
+            record.is_some_and(|it| it.state.is_success() && it.generation == generation)
+        };
+        for (position, child) in graph.children.iter().enumerate() {
+            let mut earlier = graph.children.iter().zip(graph.earlier(position));
+            if self.plan.step(*child).is_some()
+                && earlier.all(|(it, is_earlier)| !is_earlier || is_step_done(*it))
+            {
+                let child = instance.at(*child);
+                assert!(self.step_record(&child).is_some(), "{child:?} still waits");
+            }
+        }
+    }
+
+    fn is_in_a_race(&self, node: NodeId) -> bool {
+        let definition = self.plan.definition();
+        let mut around = std::iter::successors(Some(node), |it| definition.node(*it).parent);
+        around.any(|it| {
+            matches!(
+                definition.node(it).kind,
+                NodeKind::Parallel {
+                    join: Join::Any,
+                    ..
+                }
+            )
+        })
     }
 
     /// Checks the invariants.
@@ -384,6 +429,13 @@ impl World {
             let (RecordKey::Instance(instance), Record::Group(group)) = (key, record) else {
                 continue;
             };
+            if let NodeKind::Graph(graph) = &self.plan.definition().node(instance.node).kind
+                && status.generation == 0
+                && !status.is_ending()
+                && !self.is_in_a_race(instance.node)
+            {
+                self.check_nothing_waits(instance, graph);
+            }
             let NodeKind::ForEach {
                 max_parallel: Some(most),
                 ..

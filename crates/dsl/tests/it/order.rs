@@ -2,6 +2,7 @@
 
 use std::fmt::Write as _;
 
+use meson_core::definition::{Node, NodeKind};
 use meson_dsl::{DrawOptions, draw};
 use proptest::prelude::*;
 
@@ -75,10 +76,116 @@ fn parallel_steps_wait_for_the_data_that_they_use() {
     assert_same(&all, "[a, b, c, d]", "(a >> b | c) >> d");
     // `fit` uses data of one chain, and itself belongs to the other.
     let chains = steps(&[("read", ""), ("plot", ""), ("ask", ""), ("fit", "read")]);
-    assert_same(
-        &chains,
-        "[read >> plot, ask >> fit]",
-        "(read | ask) >> (plot | fit)",
+    assert_eq!(
+        waits(&chains, "[read >> plot, ask >> fit]"),
+        "read; plot: read; ask; fit: read ask"
+    );
+}
+
+/// Returns the children of the only graph of a flow, each with those that it waits for.
+fn waits(steps: &str, flow: &str) -> String {
+    let definition = definition(&format!("{steps}workflow(name = \"w\", flow = {flow})\n"));
+    let mut graphs = definition.nodes.iter().filter_map(|node| match &node.kind {
+        NodeKind::Graph(graph) => Some(graph),
+        _ => None,
+    });
+    let (Some(graph), None) = (graphs.next(), graphs.next()) else {
+        panic!("{flow}")
+    };
+    let name = |node| definition.step(node).map_or("box", |step| &step.name);
+    let child = |(position, child): (usize, &_)| {
+        let earlier: Vec<&str> = graph.waits_of(position).map(name).collect();
+        let text = format!("{}: {}", name(*child), earlier.join(" "));
+        text.trim_end_matches([':', ' ']).to_owned()
+    };
+    let children: Vec<String> = graph.children.iter().enumerate().map(child).collect();
+    children.join("; ")
+}
+
+#[test]
+fn graph_has_only_the_steps_that_need_it() {
+    let all = steps(&[
+        ("s", ""),
+        ("a", "s"),
+        ("b", "s"),
+        ("c", "a"),
+        ("d", "s a b"),
+        ("e", "c d"),
+        ("z", ""),
+    ]);
+    assert_eq!(waits(&all, "[e, z]"), "a; b; c: a; d: a b");
+    let each = "for_each({\"region\": [1, 2]}, a)";
+    assert_eq!(
+        waits(&all, &format!("s >> [{each}, b, c, d]")),
+        "box; b; c: box; d: box b"
+    );
+}
+
+#[test]
+fn cleanup_step_keeps_its_sequence_in_a_graph() {
+    let all =
+        steps(&[("rent", ""), ("train", ""), ("ask", "rent")]) + "release = noop(cleanup = True)\n";
+    assert_eq!(
+        waits(&all, "[rent >> train >> release, ask]"),
+        "rent; train: rent; release: rent train; ask: rent"
+    );
+}
+
+#[test]
+fn large_groups_get_one_join_in_a_graph() {
+    let text = "x = python(script = \"a.py\", outputs = [\"x\"])\n\
+                y = python(script = \"a.py\", args = [x.x])\n\
+                first = [noop(name = \"a%d\" % n) for n in range(400)]\n\
+                then = [noop(name = \"b%d\" % n) for n in range(400)]\n\
+                z = python(script = \"a.py\", args = [x.x])\n\
+                workflow(name = \"w\", flow = [parallel(*first) >> (then + [y]), z])\n";
+    let edges = |node: &Node| match &node.kind {
+        NodeKind::Graph(graph) => graph.edges(),
+        _ => 0,
+    };
+    assert_eq!(definition(text).nodes.iter().map(edges).sum::<usize>(), 803);
+}
+
+#[test]
+fn edges_of_a_graph_are_drawn() {
+    let all = steps(&[
+        ("a", ""),
+        ("b", ""),
+        ("c", ""),
+        ("d", "a c"),
+        ("e", "a b"),
+        ("f", "b d"),
+    ]);
+    let flow = "[a, b, c, for_each({\"n\": [1]}, d), e, f]";
+    let text = format!("{all}workflow(name = \"w\", flow = {flow})\n");
+    assert_eq!(
+        draw(&definition(&text), &DrawOptions::default()),
+        "w
+└─ as a graph
+   ●      a     python  → x
+   │ ●    b     python  → x
+   │ │ ●  c     python  → x
+   ├─│─●  for each n in [1]  after a, c
+   │ │ │  └─ d  python  → x
+   ●─┤ │  e     python  → x  after a, b
+     ●─┘  f     python  → x  after b, the loop with d
+"
+    );
+}
+
+#[test]
+fn error_names_the_steps_of_a_cycle() {
+    let found = error_at(
+        "a = command(run = \"echo ${{ c.x }}\", outputs = [\"x\"])\n\
+         b = command(run = \"true\", outputs = [\"x\"])\n\
+         c = command(run = \"echo ${{ «b».x }}\", outputs = [\"x\"])\n\
+         workflow(name = \"w\", flow = [a >> b, c])\n",
+    );
+    assert_error(
+        &found,
+        "order",
+        "which itself waits for step `c`",
+        "`c`, `b`, `a`, `c`",
     );
 }
 

@@ -27,6 +27,7 @@ use crate::machine::{Command, Response, digest_of, require, to_bytes, version_of
 /// Attempts to create a run with a generated id. Two collisions of 60 random bits do not happen.
 const ID_ATTEMPTS: usize = 3;
 /// A run to create.
+#[derive(Clone)]
 pub(crate) struct Submission {
     /// `None`: an id is generated.
     pub(crate) id: Option<RunId>,
@@ -74,6 +75,20 @@ impl Submission {
 /// Creates a run and returns its id. When this returns, the run is durable. A repeated submission
 /// with the same id has no effect and returns the same result.
 pub(crate) async fn submit(node: &Node, submission: Submission) -> Result<RunId, EngineError> {
+    let with_graphs = submission.definition.has_graphs();
+    let again = with_graphs.then(|| submission.clone());
+    match (Box::pin(create(node, submission)).await, again) {
+        // The first submission may have come before cluster version 3.
+        (Err(error), Some(mut again)) if error.code() == "run_exists" && again.id.is_some() => {
+            again.definition = again.definition.without_graphs();
+            let repeated = Box::pin(create(node, again)).await;
+            repeated.map_err(|other| if other.is_transient() { other } else { error })
+        }
+        (result, _) => result,
+    }
+}
+
+async fn create(node: &Node, submission: Submission) -> Result<RunId, EngineError> {
     let Submission {
         id,
         definition,
@@ -88,7 +103,7 @@ pub(crate) async fn submit(node: &Node, submission: Submission) -> Result<RunId,
         started_by,
         pause_before,
     } = submission;
-    let (bytes, digest, plan) = validate(node, definition)?;
+    let (bytes, digest, plan) = accept(node, definition).await?;
     let definition = plan.definition();
     if let Some(shard) = node.shard_at(&ShardKey::cluster()) {
         require(&shard, definition.needs()).await?;
@@ -200,8 +215,28 @@ pub(crate) async fn check_bundle(node: &Node, digest: Option<&str>) -> Result<()
     }
 }
 
+/// Checks a definition, and returns it as [`validate`] does. Below cluster version 3, it replaces its graphs.
+pub(crate) async fn accept(
+    node: &Node,
+    definition: Definition,
+) -> Result<(Bytes, String, Arc<Plan>), EngineError> {
+    let (bytes, digest, plan) = validate(node, definition)?;
+    let definition = plan.definition();
+    if definition.has_graphs()
+        && let Some(shard) = node.shard_at(&ShardKey::cluster())
+        && let Err(error) = require(&shard, ClusterVersion::V3).await
+    {
+        let is_old = matches!(error, EngineError::ClusterVersion { .. });
+        return match is_old.then(|| definition.without_graphs()) {
+            Some(definition) if !definition.has_graphs() => validate(node, definition),
+            _ => Err(error),
+        };
+    }
+    Ok((bytes, digest, plan))
+}
+
 /// Checks a definition. Returns it as bytes, with their digest, and as a plan. The plan is cached.
-pub(crate) fn validate(
+fn validate(
     node: &Node,
     definition: Definition,
 ) -> Result<(Bytes, String, Arc<Plan>), EngineError> {

@@ -54,6 +54,7 @@ fn node_name(definition: &Definition, instance: &Instance) -> String {
         Some(NodeKind::Step(step)) => return step.name.clone(),
         Some(NodeKind::Sequence(_)) => "sequence",
         Some(NodeKind::Parallel { .. }) => "parallel",
+        Some(NodeKind::Graph(_)) => "graph",
         Some(NodeKind::ForEach { .. }) => "for_each",
         Some(NodeKind::When { .. }) => "when",
         Some(NodeKind::Repeat { .. }) => "repeat",
@@ -112,6 +113,13 @@ fn describe(event: &RunEvent) -> (&'static str, Option<Attempt>, String) {
             "branch_ended",
             None,
             format!("{succeeded} branches succeeded, {failed} failed"),
+        ),
+        RunEvent::GraphMoved {
+            succeeded, failed, ..
+        } => (
+            "graph_moved",
+            None,
+            format!("{succeeded} parts succeeded, {failed} failed or cannot start"),
         ),
         RunEvent::RoundStarted { round, .. } => (
             "round_started",

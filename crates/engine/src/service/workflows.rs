@@ -54,7 +54,7 @@ impl Engine {
         check_note(Deploy::ACTION, &note)?;
         self.check_targets(&definition)?;
         let workflow = definition.name.clone();
-        let (bytes, _, plan) = submit::validate(&self.node, definition)?;
+        let (bytes, _, plan) = submit::accept(&self.node, definition).await?;
         let definition = plan.definition();
         let schedule = definition.automation.schedule.as_ref();
         if let Some(shard) = self.node.shard_at(&ShardKey::cluster()) {

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import type { Definition, Node } from "../../api/schema";
-import { type Box, draw } from "./layout";
+import { type Box, type Point, draw } from "./layout";
 
 const step = (name: string): Node["kind"] => ({ step: { name, kind: "noop" } });
 
@@ -67,4 +67,36 @@ test("both cases of a condition have the same width", () => {
   const [yes, wide, no, small] = boxes;
   expect(no!.width).toBe(yes!.width);
   expect(contains(yes!, wide!) && contains(no!, small!)).toBe(true);
+});
+
+/** Draws a graph of steps. By default, one edge passes two layers. */
+function drawGraph(width: number, after = [[], [], [0], [0, 1], [2], [1, 3, 4]]) {
+  const children = after.map((_, i) => i + 1);
+  const nodes = [{ kind: { graph: { children, after } } }, ...children.map((i) => ({ kind: step(`s${i}`) }))];
+  return { after, ...draw({ ...WORKFLOW, nodes } as unknown as Definition, width, false) };
+}
+
+const isIn = ({ x, y, width, height }: Box, [px, py]: Point, margin: number) =>
+  px > x - margin && px < x + width + margin && py > y - margin && py < y + height + margin;
+
+test.each([900, 400])("each edge of a graph joins its steps and avoids others in %i px", (room) => {
+  const { after, boxes, arrows, width, height } = drawGraph(room);
+  expect(width).toBeLessThanOrEqual(room);
+  const at = (point: Point) => boxes.findIndex((box) => isIn(box, point, 2));
+  const edges = after.flatMap((earlier, i) => earlier.map((from) => [from, i]));
+  expect(arrows.map((arrow) => [at(arrow[0]!), at(arrow.at(-1)!)])).toEqual(edges);
+  expect(arrows.flat().filter((point) => boxes.some((box) => isIn(box, point, 0)))).toEqual([]);
+  for (const box of boxes) {
+    expect(contains({ ...box, x: 0, y: 0, width, height }, box)).toBe(true);
+    const overlaps = ({ x, y, width, height }: Box) =>
+      x < box.x + box.width && box.x < x + width && y < box.y + box.height && box.y < y + height;
+    expect(boxes.filter(overlaps)).toEqual([box]);
+  }
+});
+
+test("graph with many long edges is drawn with few points", () => {
+  const after = Array.from({ length: 4000 }, (_, i) => (i < 2000 ? [] : [i - 2000, ...(i > 2000 ? [i - 1] : [])]));
+  const { arrows } = drawGraph(900, after);
+  expect(arrows).toHaveLength(3999);
+  expect(arrows.flat().length).toBeLessThan(20_000);
 });

@@ -1,4 +1,5 @@
 import type { Definition, Node, Step } from "../../api/schema";
+import { arrange } from "./layers";
 
 /** A box of the drawing. Coordinates are in pixels, from the top left corner. */
 export interface Box {
@@ -52,6 +53,11 @@ export function draw(definition: Definition, width: number, isNarrow: boolean): 
         isNarrow,
       );
     if ("parallel" in kind) return branches(kind.parallel.branches.map((child) => drawNode(child, inside)));
+    if ("graph" in kind) {
+      const children = kind.graph.children.map((child) => drawNode(child, inside));
+      const drawing = graph(children, kind.graph.after, id === root ? room : inside);
+      return id === root ? drawing : branches([drawing]);
+    }
     const body = (child: number, label: string) => frame(drawNode(child, inside), inside, node, label);
     if ("for_each" in kind) {
       const { over, zip } = kind.for_each;
@@ -164,6 +170,21 @@ function widen({ boxes, arrows, height, width: before }: Drawing, width: number)
   const [outer, ...rest] = boxes;
   const inner = move({ boxes: rest, arrows, width, height }, (width - before) / 2, 0);
   return join(width, height, [{ boxes: [{ ...outer!, width }], arrows: [] }, inner]);
+}
+
+/** Draws children with their edges from left to right. If they do not fit, draws them downwards if that is narrower. */
+function graph(children: Drawing[], after: number[][], room: number): Drawing {
+  function oriented(isDown: boolean): Drawing {
+    const turned = ([a, b]: Point): Point => (isDown ? [b, a] : [a, b]);
+    const sizes = children.map(({ width, height }) => turned([width, height]));
+    const { size, corners, edges } = arrange(sizes, after);
+    const parts = children.map((child, i) => move(child, ...turned(corners[i]!)));
+    return join(...turned(size), [...parts, { boxes: [], arrows: edges.map((edge) => edge.map(turned)) }]);
+  }
+
+  const right = oriented(false);
+  const down = right.width > room ? oriented(true) : right;
+  return down.width < right.width ? down : right;
 }
 
 /** Brackets around branches that run at the same time. */

@@ -35,6 +35,7 @@ export function stepsIn({ nodes }: Definition, { kind }: Node): string[] {
   if ("step" in kind) return [kind.step.name];
   if ("sequence" in kind) return inside(...kind.sequence);
   if ("parallel" in kind) return inside(...kind.parallel.branches);
+  if ("graph" in kind) return inside(...kind.graph.children);
   if ("for_each" in kind) return inside(kind.for_each.body);
   if ("repeat" in kind) return inside(kind.repeat.body);
   return inside(kind.when.then, kind.when.otherwise);

@@ -3,9 +3,11 @@
 //! * After a success or a failure, the sequence enters its cleanup step, and then ends with the result of the other nodes.
 //! * After a cancellation, or if another branch has won, nothing waits for the sequence any more. The end of its last active
 //!   step starts the cleanup step. The run ends only when no step is active.
+//!
+//! In a graph, a cleanup step follows the children that it waits for. It runs if at least one of them has started.
 
 use super::{NodeResult, Transition};
-use crate::definition::NodeKind;
+use crate::definition::{Graph, NodeKind};
 use crate::ids::{Instance, NodeId};
 use crate::run::key::{Family, Scan};
 use crate::run::record::{GroupState, Record, RunState};
@@ -17,15 +19,21 @@ impl Transition<'_> {
     pub(super) fn result_before(&self, cleanup: &Instance) -> NodeResult {
         let state = self.state();
         let mut work = self.work_before(cleanup).into_iter();
-        let Some(failed) = work.find(|instance| !state.is_done(instance)) else {
-            return Ok(());
-        };
-        if let Some(step) = state.step(&failed) {
-            return Err(self.cause(&failed, step.state, step.failure.as_deref()));
+        match work.find(|instance| !state.is_done(instance)) {
+            Some(failed) => Err(self.error_of(&failed)),
+            None => Ok(()),
         }
-        match state.group(&failed).map(|group| group.state.clone()) {
-            Some(GroupState::Failed(error)) => Err(error),
-            _ => Err("an earlier step did not end".into()),
+    }
+
+    /// Returns why a node has not succeeded.
+    pub(super) fn error_of(&self, failed: &Instance) -> Box<str> {
+        let state = self.state();
+        if let Some(step) = state.step(failed) {
+            return self.cause(failed, step.state, step.failure.as_deref());
+        }
+        match state.group(failed).map(|group| group.state.clone()) {
+            Some(GroupState::Failed(error)) => error,
+            _ => "an earlier step did not end".into(),
         }
     }
 
@@ -44,6 +52,9 @@ impl Transition<'_> {
             && !self.state().is_awaited(&below)
             && let Some(above) = plan.parent(&below)
         {
+            if let NodeKind::Graph(graph) = plan.kind(above.node) {
+                self.clean_up_graph(&above, graph);
+            }
             let next = self
                 .siblings(&below)
                 .skip(plan.position(below.node) + 1)
@@ -58,7 +69,37 @@ impl Transition<'_> {
         }
     }
 
-    /// Does the same for loops that wait for their next iterations, before the run ends. They have no step that would end.
+    /// Starts the cleanup steps of a graph before which nothing is active.
+    fn clean_up_graph(&mut self, instance: &Instance, graph: &Graph) {
+        let plan = self.plan;
+        if !self.state().is_current(instance) {
+            return;
+        }
+        for (position, &node) in graph.children.iter().enumerate() {
+            let Some(step) = plan.step(node).filter(|step| step.cleanup) else {
+                continue;
+            };
+            let cleanup = instance.at(node);
+            let is_due = self.is_pending_cleanup(&cleanup)
+                && self.has_work_to_clean_up(&cleanup)
+                && (!self.state().is_done(&cleanup) || self.must_clean_up_again(&cleanup));
+            let is_busy = |earlier: &NodeId| {
+                plan.is_before(*earlier, node) && self.is_active(&instance.at(*earlier))
+            };
+            if is_due && !graph.children[..position].iter().rev().any(is_busy) {
+                self.enter_step(cleanup, step);
+            }
+        }
+    }
+
+    /// Returns whether a child of a graph that this cleanup step waits for has started.
+    pub(super) fn has_work_to_clean_up(&self, cleanup: &Instance) -> bool {
+        let state = self.state();
+        let has_started = |work: &Instance| state.is_current(work) || state.is_done(work);
+        self.work_before(cleanup).iter().any(has_started)
+    }
+
+    /// Starts the cleanup steps behind loops that wait for their next iterations, before the run ends. They have no step that would end.
     pub(super) fn clean_up_idle_loops(&mut self) {
         let is_last_chance = self.plan.has_cleanups()
             && status(&self.records).is_some_and(|status| {
@@ -97,8 +138,12 @@ impl Transition<'_> {
         })
     }
 
-    /// Returns the earlier nodes of the sequence, without cleanup steps.
+    /// Returns the earlier nodes of the sequence, without cleanup steps. In a graph: the children that the step waits for.
     fn work_before(&self, cleanup: &Instance) -> Vec<Instance> {
+        if let Some(graph) = self.plan.graph_around(cleanup.node) {
+            let earlier = graph.waits_of(self.plan.position(cleanup.node));
+            return earlier.map(|node| cleanup.at(node)).collect();
+        }
         let earlier = self
             .siblings(cleanup)
             .take(self.plan.position(cleanup.node));

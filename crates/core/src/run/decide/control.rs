@@ -265,9 +265,11 @@ impl Transition<'_> {
         let mut below = step;
         while let Some(above) = self.plan.definition().node(below).parent {
             reopened.push(above);
-            if let NodeKind::Sequence(children) = self.plan.kind(above) {
-                for later in children.iter().skip(self.plan.position(below) + 1) {
-                    fresh.extend(self.plan.subtree(*later));
+            let is_sequence = matches!(self.plan.kind(above), NodeKind::Sequence(_));
+            let later = self.plan.kind(above).children().into_iter();
+            for later in later.skip(self.plan.position(below) + 1) {
+                if is_sequence || self.plan.is_before(below, later) {
+                    fresh.extend(self.plan.subtree(later));
                 }
             }
             below = above;

@@ -1,5 +1,5 @@
-//! Controls the order of nodes: sequences, parallel branches and conditions. Loops have their own
-//! files.
+//! Controls the order of nodes: sequences, parallel branches and conditions. Loops and graphs have
+//! their own files.
 
 use super::{NodeResult, Task, Transition, truncate};
 use crate::definition::{Join, NodeKind};
@@ -66,6 +66,7 @@ impl Transition<'_> {
                     });
                 }
             }
+            NodeKind::Graph(graph) => self.enter_graph(&instance, graph),
             NodeKind::ForEach { .. } => self.enter_loop(instance, known),
             NodeKind::When {
                 cond,
@@ -173,6 +174,9 @@ impl Transition<'_> {
                     }
                     Join::All | Join::Any => {}
                 }
+            }
+            (NodeKind::Graph(graph), GroupProgress::Parallel { succeeded, failed }) => {
+                self.child_ended(parent, graph, (succeeded, failed), child, end);
             }
             (NodeKind::When { .. }, _) => self.end(parent, end),
             (NodeKind::ForEach { .. }, GroupProgress::ForEach(progress)) => {

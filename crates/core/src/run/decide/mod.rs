@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   input ──► attempt or control ──► queue of tasks: enter a node, continue its parent
-//!                                      └──► flow, for_each, repeat, step ──► events
+//!                                      └──► flow, graph, for_each, repeat, step ──► events
 //! ```
 //!
 //! One input can end and start a long chain of nodes. A transition has a queue of [`Task`]s for
@@ -16,6 +16,7 @@ mod cleanup;
 mod control;
 mod flow;
 mod for_each;
+mod graph;
 mod items;
 mod outputs;
 mod pause;

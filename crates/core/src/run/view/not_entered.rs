@@ -3,7 +3,7 @@
 
 use std::borrow::Cow;
 
-use crate::definition::NodeKind;
+use crate::definition::{Graph, NodeKind};
 use crate::ids::{Instance, NodeId};
 use crate::run::plan::Plan;
 use crate::run::record::{GroupProgress, GroupRecord, GroupState, LoopProgress, StepState};
@@ -21,6 +21,12 @@ pub enum NotEntered {
         /// Whether that node is parallel, and some of its branches have succeeded.
         joining: bool,
     },
+    /// The step waits for these children of a graph.
+    WaitsForEdges {
+        nodes: Vec<NodeId>,
+        /// Whether other children that it waits for have succeeded.
+        joining: bool,
+    },
     /// The loop has not started this iteration yet.
     WaitsForIteration {
         progress: LoopProgress,
@@ -30,7 +36,7 @@ pub enum NotEntered {
     Next,
     /// The step is on a branch that was not taken, or an enclosing node succeeded without it.
     Skipped,
-    /// An enclosing node failed with this error.
+    /// An enclosing node, or an earlier child of a graph, failed with this error.
     UpstreamFailed(Box<str>),
 }
 
@@ -38,11 +44,14 @@ impl NotEntered {
     /// Returns the state of the step for views.
     pub fn state(&self) -> StepState {
         match self {
-            Self::WaitsFor { joining: true, .. } => StepState::Activated,
+            Self::WaitsFor { joining: true, .. } | Self::WaitsForEdges { joining: true, .. } => {
+                StepState::Activated
+            }
             Self::Skipped => StepState::Skipped,
             Self::UpstreamFailed(_) => StepState::UpstreamFailed,
             Self::NotStarted
             | Self::WaitsFor { .. }
+            | Self::WaitsForEdges { .. }
             | Self::WaitsForIteration { .. }
             | Self::Next => StepState::Waiting,
         }
@@ -85,13 +94,19 @@ fn explain(state: &State<'_>, instance: &Instance) -> NotEntered {
             if matches!(reason, NotEntered::Skipped | NotEntered::UpstreamFailed(_)) {
                 return reason;
             }
-            if let NotEntered::WaitsFor { joining, .. } = &mut reason {
+            if let NotEntered::WaitsFor { joining, .. }
+            | NotEntered::WaitsForEdges { joining, .. } = &mut reason
+            {
                 *joining &= first;
             }
             found.get_or_insert(reason);
         }
-        first &= !matches!(state.plan.kind(above.node), NodeKind::Sequence(_))
-            || state.plan.position(below.node) == 0;
+        let position = state.plan.position(below.node);
+        first &= match state.plan.kind(above.node) {
+            NodeKind::Sequence(_) => position == 0,
+            NodeKind::Graph(graph) => graph.waits_of(position).next().is_none(),
+            _ => true,
+        };
         below = above;
     }
     found.unwrap_or(NotEntered::NotStarted)
@@ -130,7 +145,35 @@ fn explain_child(
             progress: *progress,
             max_parallel: *max_parallel,
         },
+        (GroupState::Active, NodeKind::Graph(graph), _) => explain_edges(state, graph, child),
         (GroupState::Active, ..) => NotEntered::Next,
+    }
+}
+
+/// Explains why an active graph has not entered one of its children.
+fn explain_edges(state: &State<'_>, graph: &Graph, child: &Instance) -> NotEntered {
+    let (plan, edges) = (state.plan, state.edges(child));
+    let earlier = || graph.waits_of(plan.position(child.node));
+    let is_reached = edges.ended as usize == earlier().count();
+    match edges.failure {
+        // A cleanup step may still run.
+        Some(failed) if is_reached || !plan.is_cleanup(child.node) => {
+            let group = state.group(&child.at(failed));
+            NotEntered::UpstreamFailed(
+                match (group.map(|it| it.state.clone()), plan.step(failed)) {
+                    (Some(GroupState::Failed(error)), _) => error,
+                    (_, Some(step)) => format!("step {} failed", step.name).into(),
+                    _ => "it was not a part of the last retry".into(),
+                },
+            )
+        }
+        _ if is_reached => NotEntered::Next,
+        failure => NotEntered::WaitsForEdges {
+            nodes: earlier()
+                .filter(|it| !state.is_done(&child.at(*it)))
+                .collect(),
+            joining: edges.ended > 0 && failure.is_none(),
+        },
     }
 }
 

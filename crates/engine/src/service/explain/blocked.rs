@@ -28,14 +28,8 @@ pub(super) fn why_not_started(
     let reason = not_entered(plan, records, instance);
     let text = match &reason {
         NotEntered::NotStarted => "the run has not started".to_owned(),
-        NotEntered::WaitsFor { node, .. } => {
-            let names = unfinished(plan.definition(), records, *node);
-            if names.is_empty() {
-                "waiting for the previous steps".to_owned()
-            } else {
-                format!("waiting for {}", names.join(", "))
-            }
-        }
+        NotEntered::WaitsFor { node, .. } => waiting_for(plan.definition(), records, &[*node]),
+        NotEntered::WaitsForEdges { nodes, .. } => waiting_for(plan.definition(), records, nodes),
         NotEntered::WaitsForIteration {
             progress,
             max_parallel,
@@ -63,10 +57,10 @@ pub(super) fn why_not_started(
     (reason.state(), text)
 }
 
-/// Returns the names of the unfinished steps below a node.
-fn unfinished(definition: &Definition, records: &dyn Records, node: NodeId) -> Vec<String> {
+/// Names the unfinished steps below these nodes.
+fn waiting_for(definition: &Definition, records: &dyn Records, nodes: &[NodeId]) -> String {
     let mut names = Vec::new();
-    for leaf in leaves(definition, node) {
+    for leaf in nodes.iter().flat_map(|node| leaves(definition, *node)) {
         let Some(step) = definition.step(leaf) else {
             continue;
         };
@@ -88,7 +82,10 @@ fn unfinished(definition: &Definition, records: &dyn Records, node: NodeId) -> V
         names.truncate(NAMED);
         names.push(format!("and {more} more"));
     }
-    names
+    if names.is_empty() {
+        return "waiting for the previous steps".to_owned();
+    }
+    format!("waiting for {}", names.join(", "))
 }
 
 fn leaves(definition: &Definition, node: NodeId) -> Vec<NodeId> {

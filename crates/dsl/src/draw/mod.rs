@@ -14,10 +14,23 @@
 //! └─ publish             docker
 //! ```
 //!
-//! Steps with `├─` run in order, branches with `╞═` at the same time.
+//! Steps with `├─` run in order, branches with `╞═` at the same time. The steps of a graph have their edges:
+//!
+//! ```text
+//! └─ as a graph
+//!    ●    read   python
+//!    │ ●  ask    python
+//!    ├─●  fit    python  after read, ask
+//!    ●    plot   python  after read
+//! ```
 
-use meson_core::definition::{Definition, Items, Join, NodeKind, Step, StepKind};
+mod lanes;
+
+use meson_core::definition::{Definition, Graph, Items, Join, NodeKind, Step, StepKind};
 use meson_core::ids::NodeId;
+
+/// Number of predecessors that a child of a graph names.
+const NAMED: usize = 6;
 
 #[derive(Debug, Clone, Default)]
 pub struct DrawOptions {
@@ -95,8 +108,17 @@ impl Canvas {
     ) {
         let lead = format!("{indent}{}", forks[usize::from(last)]);
         let below = format!("{indent}{}", if last { "   " } else { "│  " });
+        self.part(definition, node, lead, below);
+    }
+
+    /// Draws a node. `lead` is the beginning of its first line, and `below` that of the others.
+    fn part(&mut self, definition: &Definition, node: NodeId, lead: String, below: String) {
         match &definition.node(node).kind {
             NodeKind::Step(step) => self.step(step, lead, &below),
+            NodeKind::Graph(graph) => {
+                self.lines.push(Line::Text(format!("{lead}as a graph")));
+                self.graph(definition, graph, &below);
+            }
             NodeKind::Sequence(items) => {
                 let text = if items.is_empty() {
                     "no steps"
@@ -182,6 +204,29 @@ impl Canvas {
         }
     }
 
+    fn graph(&mut self, definition: &Definition, graph: &Graph, indent: &str) {
+        let rows = lanes::rows(&graph.after);
+        for (position, (child, row)) in graph.children.iter().zip(rows).enumerate() {
+            let first = self.lines.len();
+            let [lead, below] = row.map(|edges| format!("{indent}{edges}"));
+            self.part(definition, *child, lead, below);
+            let earlier = graph.waits_of(position).take(NAMED);
+            let mut names: Vec<String> = earlier.map(|it| name(definition, it)).collect();
+            match graph.after[position].len() {
+                0 => continue,
+                all if all > NAMED => names.push(format!("and {} more", all - NAMED)),
+                _ => {}
+            }
+            let after = format!("after {}", names.join(", "));
+            match &mut self.lines[first] {
+                Line::Step { note, .. } if note.is_empty() => *note = after,
+                Line::Text(text) | Line::Step { note: text, .. } => {
+                    *text = format!("{text}  {after}");
+                }
+            }
+        }
+    }
+
     fn step(&mut self, step: &Step, lead: String, below: &str) {
         let made: Vec<&str> = step
             .outputs
@@ -239,6 +284,18 @@ impl Canvas {
             out.push('\n');
         }
         out
+    }
+}
+
+/// Names a child of a graph, with its first step if it has several.
+fn name(definition: &Definition, node: NodeId) -> String {
+    let first = |node: &NodeId| definition.node(*node).kind.children().first().copied();
+    let step = std::iter::successors(Some(node), first).find_map(|it| definition.step(it));
+    match (&definition.node(node).kind, step) {
+        (_, None) => "the join".to_owned(),
+        (NodeKind::Step(_), Some(step)) => step.name.clone(),
+        (kind, Some(step)) if kind.is_loop() => format!("the loop with {}", step.name),
+        (_, Some(step)) => format!("the branches with {}", step.name),
     }
 }
 
