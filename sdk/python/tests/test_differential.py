@@ -89,6 +89,7 @@ flows = st.recursive(
     st.sampled_from([("step",), ("map",), ("cleanup",)]),
     lambda inner: st.one_of(
         st.tuples(st.sampled_from(["sequence", "parallel", "when"]), inner, inner),
+        st.tuples(st.just("graph"), inner, inner),
         st.tuples(st.sampled_from(["for_each", "repeat"]), inner),
     ),
     max_leaves=5,
@@ -114,6 +115,15 @@ def build(shape, seen, salts):
             with sequence():
                 right = build(inner[1], seen, salts)
         return mix({"z": left, "a": right}, next(salts))
+    if kind == "graph":
+        with parallel():
+            with sequence():
+                left = build(inner[0], seen, salts)
+            other = mix(seen, next(salts))
+            with sequence():
+                right = build(inner[1], mix([left, other], next(salts)), salts)
+            alone = mix(left, next(salts))
+        return mix([right, alone], next(salts))
     if kind == "when":
         with when(mix(seen, next(salts)) > 3):
             left = build(inner[0], seen, salts)

@@ -150,10 +150,10 @@ def test_value_that_cannot_be_stored_is_an_error() -> None:
         wrong.local()
 
 
-def test_branches_cannot_use_results_of_each_other() -> None:
+def test_branches_of_a_race_cannot_use_each_other() -> None:
     @workflow
     def wrong() -> None:
-        with parallel():
+        with parallel("any"):
             first = join(1)
             join(first)
 

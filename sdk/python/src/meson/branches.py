@@ -11,7 +11,7 @@ from types import FrameType
 from typing import Any
 
 from . import MesonError, flow, frames
-from .flow import Block, Call, Repeat, Unclear, When
+from .flow import Block, Call, Unclear, When
 from .placeholders import Computed, Placeholder, has_placeholder, keys_of, placeholders_in, source_of
 from .programs import passing_step
 from .returned import CONDITION, NAME, OTHERWISE
@@ -64,7 +64,7 @@ class Branches:
         try:
             own = flow.calls(self._when)
             for used in placeholders_in([then, otherwise]):
-                # In `parallel()`, the steps of this block would count as another branch.
+                # In `parallel("any")`, the steps of this block would count as another branch.
                 if source_of(used) not in own or not keys_of(used):
                     flow.check_known(used)
             if _is_data(then) and _is_data(otherwise):
@@ -110,17 +110,11 @@ def add_choices(root: Block) -> None:
     unused = {choice for part in parts if isinstance(part, When) for choice in part.choices}
     left = [part for part in parts if part not in unused]
     while left and unused:
-        used = unused.intersection(map(source_of, placeholders_in(_uses(left.pop()))))
+        used = unused.intersection(map(source_of, placeholders_in(flow.uses(left.pop()))))
         unused -= used
         left += used
     for block in (part for part in parts if isinstance(part, Block)):
         block.parts = [_with_choices(it, unused) if isinstance(it, When) else it for it in block.parts]
-
-
-def _uses(part: Call | Block) -> object:
-    if isinstance(part, Repeat):
-        return [part.condition, [carried.arguments for carried in part.carried]]
-    return [part.arguments, part.fields] if isinstance(part, Call) else part.uses()
 
 
 def _with_choices(when: When, unused: set[Call]) -> Block:

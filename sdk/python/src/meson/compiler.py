@@ -55,6 +55,11 @@ class Compiled(NamedTuple):
                 "cannot pass values that are not JSON: the cluster needs version 3 for them; ask its operator to run "
                 "`mesonctl cluster upgrade`, or create the values in a step"
             )
+        if cluster.get("version", 3) < 3 and _has_graph(self.definition):
+            raise MesonError(
+                "cannot run steps that use each other in `with parallel():`: the cluster needs version 3 for them; "
+                "ask its operator to run `mesonctl cluster upgrade`, or use the results after the block"
+            )
         for file_digest, file in files.items():
             client.put_file(file_digest, file, self.definition.get("owner", ""))
         if self.bundle.files:
@@ -77,6 +82,11 @@ def compile(workflow: Workflow, given: dict[str, object]) -> Compiled:
     compiler.complete(definition)
     nulls = {parameter.name: None for parameter, _ in declared if parameter.is_null}
     return Compiled(definition, compiler.project.bundle, uploads, params, nulls)
+
+
+def _has_graph(definition: dict[str, Any]) -> bool:
+    inner = [step["kind"]["workflow"]["definition"] for step in steps_of(definition) if "workflow" in step["kind"]]
+    return any("graph" in node["kind"] for it in [definition, *inner] for node in it["nodes"])
 
 
 def _all_calls(recorded: Recorded) -> list[Call]:

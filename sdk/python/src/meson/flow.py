@@ -1,10 +1,11 @@
 """The flow of a workflow: the parts that a workflow function creates, and the blocks `parallel`, `for_each`, `when` and so on.
 
-Steps run in the order of their calls. Blocks say everything else:
+Steps run in the order of their calls. Blocks say everything else. In `parallel()`, a step waits only for what it uses:
 
     with parallel():
-        report(models)
-        publish(models)
+        model = fit(rows)
+        plot(rows)
+        publish(model)
 """
 
 from __future__ import annotations
@@ -283,7 +284,10 @@ def sequence() -> Block:
 
 
 def parallel(join: Literal["all", "any"] = "all") -> Block:
-    """Runs the steps in the block at the same time. With "any", waits for the first that succeeds, and kills the others."""
+    """Runs each step in the block as soon as the results that it uses exist.
+
+    With "any", runs all at the same time, waits for the first that succeeds, and kills the others.
+    """
     return Parallel(join)
 
 
@@ -363,7 +367,8 @@ def _check_source(source: Source, flow: list[Block]) -> None:
     ):
         problem = "it only has a value in the block of its loop; write the call there"
     for block, inner in zip(flow, [*flow[1:], None]):
-        others = [part for part in block.parts if part is not inner] if isinstance(block, Parallel) else []
+        is_race = isinstance(block, Parallel) and block.join != "all"
+        others = [part for part in block.parts if part is not inner] if is_race else []
         if isinstance(block, Otherwise):
             others = block.then
         if any(source in calls(part) for part in others):
@@ -432,6 +437,18 @@ def parts_in(part: Part) -> list[Part]:
     return [part, *(found for inner in parts for found in parts_in(inner))]
 
 
+def flat(parts: list[Part]) -> list[Part]:
+    """Returns the parts of a sequence with those of the sequences in it, as a definition has them."""
+    return [inner for part in parts for inner in (flat(part.parts) if type(part) is Block else [part])]
+
+
+def uses(part: Part) -> object:
+    """Returns the values that a part reads itself, without those of the parts in it."""
+    if isinstance(part, Repeat):
+        return [part.condition, [carried.arguments for carried in part.carried]]
+    return [part.arguments, part.fields] if isinstance(part, Call) else part.uses()
+
+
 def calls(part: Part) -> list[Call]:
     """Returns all calls in a part of the flow, in order."""
     return [inner for inner in parts_in(part) if isinstance(inner, Call)]
@@ -442,14 +459,16 @@ def name_calls(flow: Block) -> list[Call]:
     found = calls(flow)
     # Expressions cannot name a step like `run`.
     taken = set(KEYWORDS)
+    numbers: dict[str, int] = {}
     for call in found:
-        call.name = free_name(call.step.name, taken)
+        number = numbers[call.step.name] = numbers.get(call.step.name, 0) + 1
+        call.name = free_name(call.step.name, taken, max(number, 2))
         taken.add(call.name)
     return found
 
 
-def free_name(name: str, taken: set[str]) -> str:
-    free, number = name, 2
+def free_name(name: str, taken: set[str], number: int = 2) -> str:
+    free = name
     while free in taken:
         free, number = f"{name}_{number}", number + 1
     return free

@@ -14,9 +14,9 @@ from contextlib import contextmanager
 from datetime import datetime, timezone
 from itertools import product
 
-from . import MesonError, long, parameters, targets
+from . import MesonError, edges, long, parameters, targets
 from .encoding import ARRAY, FILE, FLOAT, OBJECT, PART, TABLE, Encoder, decode, is_file
-from .flow import Block, Call, ForEach, LoopVariable, Parallel, Parameter, Recorded, Repeat, When, calls, name_calls, parts_in
+from .flow import Call, ForEach, LoopVariable, Parallel, Parameter, Recorded, Repeat, When, calls, flat, name_calls, parts_in
 from .functions import Function
 from .placeholders import RUN_ID, SCHEDULED, Computed, Placeholder, Source, Text, keys_of, source_of
 from .recording import record
@@ -100,6 +100,8 @@ class _Local:
         self._files = files
         # The paths of `external`, which steps read in place.
         self._external: set[str] = set()
+        # Whether a loop around the running step has `max_failures`.
+        self._allows_failures = False
         now = datetime.now(timezone.utc).isoformat(timespec="milliseconds").replace("+00:00", "Z")
         self._run: Known = {RUN_ID: "local", SCHEDULED: {OBJECT: {"type": "datetime", "value": now}}}
 
@@ -113,8 +115,10 @@ class _Local:
         """Runs a part of the flow, and adds its results to `known`."""
         if isinstance(part, Call):
             self._call(part, known)
+        elif isinstance(part, Parallel) and part.join == "all":
+            self._graph(edges.graph(part), known)
         elif isinstance(part, Parallel):
-            self._parallel(part, known)
+            self._race(part, known)
         elif isinstance(part, ForEach):
             self._for_each(part, known)
         elif isinstance(part, When):
@@ -129,21 +133,48 @@ class _Local:
 
     def _sequence(self, parts: list[Part], known: Known) -> None:
         failure: BaseException | None = None
-        for part in _flat(parts):
-            is_cleanup = isinstance(part, Call) and "cleanup" in part.fields
+        for part in flat(parts):
             _skip(part, known)
-            try:
-                if failure is None or is_cleanup:
-                    self.run(part, known)
-            except BaseException as error:
-                if is_cleanup and isinstance(error, Exception):
-                    print(f"a cleanup step failed: {type(error).__name__}: {error}", file=sys.stderr)
-                else:
-                    failure = error
+            if failure is None or edges.is_cleanup(part):
+                error = self._try(part, known)
+                failure = failure if error is None else error
         if failure is not None:
             raise failure
 
-    def _parallel(self, part: Parallel, known: Known) -> None:
+    def _graph(self, graph: edges.Graph, known: Known) -> None:
+        errors: list[BaseException] = []
+        started: set[int] = set()
+        stopped: set[int] = set()
+        for position, (part, after) in enumerate(zip(*graph)):
+            _skip(part, known)
+            if stopped.intersection(after):
+                stopped.add(position)
+            if edges.is_cleanup(part):
+                may_start = not started.isdisjoint(after) or not (after or errors)
+            else:
+                # If a loop allows the failure, later steps can read the results of the other parts.
+                is_over = any(not (self._allows_failures and isinstance(it, Exception)) for it in errors)
+                may_start = position not in stopped and not is_over
+            if may_start:
+                started.add(position)
+                error = self._try(part, known)
+                if error is not None:
+                    errors.append(error)
+                    stopped.add(position)
+        if errors:
+            raise errors[0] if isinstance(errors[-1], Exception) else errors[-1]
+
+    def _try(self, part: Part, known: Known) -> BaseException | None:
+        """Runs a part, and returns its exception. That of a cleanup step is only printed."""
+        try:
+            self.run(part, known)
+        except BaseException as error:
+            if not (edges.is_cleanup(part) and isinstance(error, Exception)):
+                return error
+            print(f"a cleanup step failed: {type(error).__name__}: {error}", file=sys.stderr)
+        return None
+
+    def _race(self, part: Parallel, known: Known) -> None:
         ended: Known = {}
         errors = []
         for branch in part.parts:
@@ -151,13 +182,10 @@ class _Local:
             try:
                 self.run(branch, inner)
             except Exception as error:
-                if part.join == "all":
-                    raise
                 errors.append(error)
                 continue
             ended.update({call: inner[call] for call in calls(branch)})
-            if part.join == "any":
-                break
+            break
         if errors and not ended:
             raise errors[0]
         _skip(part, known)
@@ -178,7 +206,9 @@ class _Local:
         iterations: list[Known] = []
         errors = []
         rounds = combinations(lists, loop.zip)
+        around = self._allows_failures
         for items in rounds:
+            self._allows_failures = around or loop.max_failures > 0
             inner = dict(known)
             inner.update(zip((variable for variable, _ in loop.over), items))
             try:
@@ -187,6 +217,8 @@ class _Local:
                 errors.append(error)
                 if len(errors) > loop.max_failures * len(rounds):
                     raise
+            finally:
+                self._allows_failures = around
             iterations.append(inner)
         for call in steps:
             results = [inner.get(call, {}) for inner in iterations]
@@ -311,11 +343,6 @@ def _text(value: object, known: Known) -> str:
         return _text(Placeholder(sources[match[1]]), known) if match[1] in sources else match[0]
 
     return re.sub(r"(?<!\$)\$\{\{\s*([\w.]+)\s*\}\}", replace, str(value)).replace("$${{", "${{")
-
-
-def _flat(parts: list[Part]) -> list[Part]:
-    """Returns the parts of a sequence with those of the sequences in it, as a definition has them."""
-    return [inner for part in parts for inner in (_flat(part.parts) if type(part) is Block else [part])]
 
 
 def combinations(lists: list[Any], zipped: bool) -> list[tuple[Any, ...]]:

@@ -5,6 +5,7 @@ The flow becomes a tree, stored as a flat list. A parent comes before its childr
 
 from __future__ import annotations
 
+from . import MesonError, edges
 from .flow import Block, Call, ForEach, Parallel, Parameter, Repeat, When, free_name, name_calls
 from .functions import Function
 from .objects import DEFAULT
@@ -18,10 +19,19 @@ if TYPE_CHECKING:
     from .compiler import Compiler
     from .flow import Part
 
+# See `MAX_NODES` in crates/core/src/validate/mod.rs.
+_MAX_NODES = 10_000
+
 
 def nodes(flow: Block, params: list[Parameter], compiler: Compiler) -> list[dict[str, Any]]:
     """Returns the nodes of a definition. The first one is the root."""
-    lowering = _Lowering({call.name for call in name_calls(flow)}, params, compiler)
+    names = {call.name for call in name_calls(flow)}
+    if len(names) >= _MAX_NODES:
+        raise MesonError(
+            f"cannot compile {len(names):,} steps: a workflow has at most {_MAX_NODES:,} steps and blocks; use map() for "
+            "steps that do the same, or move a part into a workflow of its own"
+        )
+    lowering = _Lowering(names, params, compiler)
     lowering.visit(_normal(flow), None)
     return lowering.nodes
 
@@ -70,6 +80,9 @@ class _Lowering:
         self.nodes.append(node)
         if isinstance(part, Call):
             node["kind"] = {"step": self._step(part)}
+        elif isinstance(part, Parallel) and edges.is_graph(part):
+            parts, after = edges.graph(part)
+            node["kind"] = {"graph": {"children": [self.visit(inner, number) for inner in parts], "after": after}}
         elif isinstance(part, Parallel):
             node["kind"] = {
                 "parallel": {"branches": [self.visit(inner, number) for inner in part.parts], "join": part.join}

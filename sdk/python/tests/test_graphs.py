@@ -1,0 +1,144 @@
+"""Steps in `with parallel():` that use each other's results."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+import samples
+
+from meson import MesonError, for_each, parallel, repeat, sequence, step, when, workflow
+from meson.workflows import Workflow
+
+
+@pytest.fixture(autouse=True)
+def address(cluster: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("MESON_URL", cluster.url)
+
+
+@step(resources=samples.SMALL, retries=0)
+def echo(seen: object = None) -> object:
+    if seen == "bad":
+        raise ValueError("bad value")
+    return seen
+
+
+@step(resources=samples.SMALL, retries=0, timeout="2m")
+def meet(folder: str, write: str = "", wait: str = "", seen: object = None) -> str:
+    import time
+
+    while wait and not Path(folder, wait).exists():
+        time.sleep(0.02)
+    Path(folder, write).write_text(repr(seen))
+    return write
+
+
+def waits(flow: Workflow) -> list[tuple[str, list[int]]]:
+    """Returns the kinds of the children of the only graph, each with the positions that it waits for."""
+    nodes = flow.definition()["nodes"]
+    (graph,) = [node["kind"]["graph"] for node in nodes if "graph" in node["kind"]]
+    return [(next(iter(nodes[child]["kind"])), after) for child, after in zip(graph["children"], graph["after"])]
+
+
+def test_step_waits_for_its_results_and_its_sequence() -> None:
+    @workflow
+    def lanes() -> None:
+        before = echo(0)
+        with parallel():
+            with sequence():
+                first = echo(before)
+                with parallel():
+                    pass
+                second = echo()
+            with sequence():
+                echo()
+                echo(first)
+            echo([first, second])
+
+    assert [after for _, after in waits(lanes)] == [[], [0], [], [0, 2], [1]]
+
+
+def test_loops_and_conditions_stay_whole() -> None:
+    @workflow
+    def boxes() -> object:
+        with parallel():
+            items, limit = echo([1, 2]), echo(2)
+            each = echo.map(items)
+            with repeat() as loop:
+                rounds = echo(loop.round)
+                loop.until(loop.round >= limit)
+            chosen = "none"
+            with when(rounds == 2):
+                chosen = echo(each)
+            return echo(chosen)
+
+    kinds = [
+        ("step", []),
+        ("step", []),
+        ("for_each", [0]),
+        ("repeat", [1]),
+        ("when", [2, 3]),
+        ("step", [4]),
+        ("step", [5]),
+    ]
+    assert waits(boxes) == kinds
+    assert boxes.local().result == boxes.submit().result == [1, 2]
+
+
+def test_fast_lane_does_not_wait_for_the_slow_one(tmp_path: Path) -> None:
+    @workflow
+    def lanes(folder: str) -> object:
+        with parallel():
+            fast = meet(folder, "fast")
+            # In phases, this step would never end.
+            slow = meet(folder, "slow", wait="next")
+            meet(folder, "next", seen=fast)
+            return echo([fast, slow])
+
+    assert lanes.submit(folder=str(tmp_path)).result == ["fast", "slow"]
+
+
+def test_allowed_failure_keeps_the_results_of_other_steps() -> None:
+    @workflow
+    def sweep() -> object:
+        with for_each(item=["good", "bad"], max_failures=0.5) as item, parallel():
+            first = echo(item)
+            other = echo(1)
+            both = echo([first, other])
+            alone = echo(other)
+        return echo([both, alone])
+
+    assert sweep.local().result == sweep.submit().result == [[["good", 1], None], [1, 1]]
+
+
+@pytest.mark.parametrize("where", ["local", "submit"])
+def test_cleanup_runs_if_its_sequence_has_started(tmp_path: Path, where: str) -> None:
+    release = meet.with_options(cleanup=True)
+
+    @workflow
+    def rented(folder: str) -> None:
+        with parallel():
+            with sequence():
+                machine = echo("machine")
+                data = echo("bad")
+                release(folder, "started", seen=machine)
+            with sequence():
+                echo(data)
+                release(folder, "not started")
+
+    with pytest.raises(Exception, match="bad value"):
+        _ = getattr(rented, where)(folder=str(tmp_path)).result
+    assert {file.name: file.read_text() for file in tmp_path.iterdir()} == {"started": "'machine'"}
+
+
+def test_too_many_steps_are_refused_with_the_limit() -> None:
+    @workflow
+    def large() -> None:
+        with parallel():
+            results = [echo()]
+            while len(results) < 10_000:
+                results.append(echo(results[-10:]))
+
+    with pytest.raises(MesonError, match="at most 10,000 steps and blocks; use map"):
+        large.submit()
