@@ -5,6 +5,7 @@
 //! * [`engine`]: no-op steps in one process, with a real log.
 //! * [`launches`]: a step that does nothing, on Mesos and on Kubernetes.
 //! * [`functions`]: Python steps as scripts and as functions.
+//! * [`graphs`]: graphs of steps beside their critical path.
 //! * [`data`]: large inputs and outputs.
 //! * [`history`]: lists, new runs and a restart with many workflows and finished runs.
 //! * [`retention`]: many short runs that are deleted again. Disk usage and commit times must stay constant.
@@ -16,6 +17,7 @@ mod data;
 mod engine;
 mod figures;
 mod functions;
+mod graphs;
 mod history;
 mod launches;
 mod matching;
@@ -37,7 +39,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 #[derive(Parser)]
 struct Options {
     /// Measure only these parts.
-    #[arg(long, value_delimiter = ',', value_parser = ["matching", "offers", "scale", "engine", "launches", "functions", "data", "history", "retention", "cluster", "memory", "regions", "interface", "peers"])]
+    #[arg(long, value_delimiter = ',', value_parser = ["matching", "offers", "scale", "engine", "launches", "functions", "graphs", "data", "history", "retention", "cluster", "memory", "regions", "interface", "peers"])]
     only: Vec<String>,
     /// Show how long each stage of a commit on three coordinators takes, and each stage of a launch. Measures nothing else.
     #[arg(long)]
@@ -60,6 +62,9 @@ struct Options {
     /// How long `memory` keeps up its load, and `interface` keeps a page open.
     #[arg(long, default_value_t = 1)]
     minutes: u32,
+    /// For `graphs`: the folder `nextflow` of a copy of github.com/wfcommons/WfInstances.
+    #[arg(long, value_name = "DIR")]
+    graphs: Option<PathBuf>,
     /// Folder with mesond, mesonctl, minimesos and meson-executor [default: the folder of this program].
     #[arg(long, value_name = "DIR")]
     bin: Option<PathBuf>,
@@ -102,6 +107,9 @@ fn main() -> anyhow::Result<()> {
     }
     if wanted("functions") {
         functions::measure(&mut table)?;
+    }
+    if wanted("graphs") {
+        graphs::measure(&mut table, options.graphs.as_deref())?;
     }
     if wanted("data") {
         data::measure(&mut table, &plan)?;
