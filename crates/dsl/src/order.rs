@@ -77,7 +77,8 @@ struct Missing {
 
 struct Ordering<'s, 'a> {
     session: &'s Session<'a>,
-    file: &'s Path,
+    /// The steps of the workflow's file, by name. `None`: several have this name.
+    defined: HashMap<String, Option<u32>>,
     blocks: Vec<Block>,
     /// The block and the item of each step.
     places: HashMap<u32, (usize, usize)>,
@@ -97,7 +98,7 @@ pub(crate) fn order(
     };
     let mut ordering = Ordering {
         session,
-        file: &workflow.file,
+        defined: defined(session, &workflow.file),
         blocks: Vec::new(),
         places: HashMap::new(),
         names: HashMap::new(),
@@ -114,6 +115,18 @@ pub(crate) fn order(
         return Err(problems);
     }
     Ok(if is_changed { ordering.build(0) } else { root })
+}
+
+/// Returns the steps of a file by name. Another workflow of this compilation can have steps with the same names.
+fn defined(session: &Session<'_>, file: &Path) -> HashMap<String, Option<u32>> {
+    let mut defined = HashMap::new();
+    for step in &*session.steps.borrow() {
+        if let Some(name) = step.name().filter(|_| step.site.is_in(file)) {
+            let entry = defined.entry(name.to_owned());
+            entry.and_modify(|id| *id = None).or_insert(Some(step.id));
+        }
+    }
+    defined
 }
 
 impl Ordering<'_, '_> {
@@ -247,13 +260,7 @@ impl Ordering<'_, '_> {
         if self.loop_variables.contains(name) {
             return None;
         }
-        // Another workflow of this compilation can have a step with this name.
-        let steps = self.session.steps.borrow();
-        let mut named = steps
-            .iter()
-            .filter(|step| step.name() == Some(name) && step.site.is_in(self.file));
-        let step = named.next()?;
-        named.next().is_none().then_some(step.id)
+        self.defined.get(name).copied().flatten()
     }
 
     /// Adds the steps that expressions read and the flow does not contain. Returns whether there are any.
