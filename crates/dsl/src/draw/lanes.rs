@@ -15,11 +15,14 @@ pub(super) fn rows(after: &[Vec<usize>]) -> Vec<[String; 2]> {
     // The child whose line is in each column.
     let mut lanes: Vec<Option<usize>> = Vec::new();
     let mut rows = Vec::new();
+    let mut above = None;
     for (child, earlier) in after.iter().enumerate() {
         let ends = |lane: &Option<usize>| lane.is_some_and(|it| last_user[it] == Some(child));
-        let free = lanes.iter().position(Option::is_none);
-        let own = lanes.iter().position(ends).or(free).unwrap_or(lanes.len());
-        if own == MAX_LANES {
+        // Directly below another child, it would seem to wait for that one.
+        let is_free = |at: &usize| lanes.get(*at).is_none_or(Option::is_none) && above != Some(*at);
+        let own = lanes.iter().position(ends).or_else(|| (0..).find(is_free));
+        let own = *above.insert(own.unwrap_or(MAX_LANES));
+        if own >= MAX_LANES {
             return vec![["● ".to_owned(), "  ".to_owned()]; after.len()];
         }
         lanes.resize(lanes.len().max(own + 1), None);

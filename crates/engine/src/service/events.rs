@@ -119,7 +119,7 @@ fn describe(event: &RunEvent) -> (&'static str, Option<Attempt>, String) {
         } => (
             "graph_moved",
             None,
-            format!("{succeeded} parts succeeded, {failed} failed or cannot start"),
+            format!("{succeeded} succeeded, {failed} failed or cannot start"),
         ),
         RunEvent::RoundStarted { round, .. } => (
             "round_started",
