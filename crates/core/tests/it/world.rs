@@ -382,10 +382,14 @@ impl World {
 
     /// Checks that each step of an active graph has started if all children before it have succeeded.
     fn check_nothing_waits(&self, instance: &Instance, graph: &Graph) {
-        let generation = self.status().generation;
         let is_step_done = |node: NodeId| {
-            let record = self.step_record(&instance.at(node));
-            record.is_some_and(|it| it.state.is_success() && it.generation == generation)
+            let step = instance.at(node);
+            // If a user skips a step that has failed, the run continues behind it only after a retry.
+            let is_failure = |event: &RunEvent| matches!(event, RunEvent::StepEnded { instance, state, .. } if *instance == step && state.has_failed());
+            self.step_record(&step).is_some_and(|it| {
+                it.state.is_success()
+                    && (it.skipped_by.is_none() || !self.log.iter().any(is_failure))
+            })
         };
         for (position, child) in graph.children.iter().enumerate() {
             let mut earlier = graph.children.iter().zip(graph.earlier(position));
