@@ -1,4 +1,4 @@
-import { useMemo } from "react";
+import { useEffect, useMemo, useRef } from "react";
 import { Link, useSearchParams } from "wouter";
 import type { Definition, Iterations, Node, RunDetail, StepView } from "../../api/schema";
 import { StateStrip } from "../../parts/StateStrip";
@@ -23,8 +23,13 @@ export function Flow({ definition, run, selected }: Props) {
   const [frame, width] = useWidth<HTMLDivElement>();
   const drawing = useMemo(() => draw(definition, width, width < NARROW_PX), [definition, width]);
   const steps = new Map(run.steps.map((step) => [step.name, step]));
+  const panel = useRef<HTMLDivElement>(null);
+  const isLarge = width > 0 && drawing.width > width;
+  useEffect(() => {
+    if (isLarge && panel.current) reveal(panel.current);
+  }, [isLarge, selected]);
   return (
-    <div className="flow">
+    <div ref={panel} className={isLarge ? "flow large" : "flow"}>
       <div ref={frame} />
       <div className="drawing" style={{ width: drawing.width, height: drawing.height }}>
         {width > 0 &&
@@ -41,6 +46,19 @@ export function Flow({ definition, run, selected }: Props) {
         </svg>
       </div>
     </div>
+  );
+}
+
+/** Scrolls a large drawing to the selected step, or else to the first one. The page itself does not move. */
+function reveal(panel: HTMLElement): void {
+  const step = panel.querySelector(".step[aria-current]") ?? panel.querySelector(".step");
+  if (!step) return;
+  const [outer, inner] = [panel.getBoundingClientRect(), step.getBoundingClientRect()];
+  if (inner.left >= outer.left && inner.right <= outer.right && inner.top >= outer.top && inner.bottom <= outer.bottom)
+    return;
+  panel.scrollBy(
+    (inner.left + inner.right - outer.left - outer.right) / 2,
+    (inner.top + inner.bottom - outer.top - outer.bottom) / 2,
   );
 }
 

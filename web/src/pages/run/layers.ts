@@ -32,12 +32,15 @@ const PASSES = 7;
 /** If edges need more places, they are straight lines. */
 const MAX_PASSAGES = 20_000;
 
-/** `after` has for each box the earlier boxes that it waits for. */
-export function arrange(sizes: Pair[], after: number[][]): Layers {
+/** `after` has for each box the earlier boxes that it waits for. If a layer is `full` across, a box moves to a later one. */
+export function arrange(sizes: Pair[], after: number[][], full = Infinity): Layers {
+  const filled: number[] = [];
   const boxes: Cell[] = [];
   const lastLayers = sizes.map(() => 0);
   sizes.forEach((size, i) => {
-    const layer = after[i]!.reduce((most, earlier) => Math.max(most, boxes[earlier]!.layer + 1), 0);
+    let layer = after[i]!.reduce((most, earlier) => Math.max(most, boxes[earlier]!.layer + 1), 0);
+    while (filled[layer] && filled[layer]! + size[1] > full) layer++;
+    filled[layer] = (filled[layer] ?? 0) + size[1] + CELL_GAP;
     for (const earlier of after[i]!) lastLayers[earlier] = Math.max(lastLayers[earlier]!, layer);
     boxes.push({ layer, size, middle: 0, before: [], behind: [] });
   });
@@ -59,12 +62,10 @@ export function arrange(sizes: Pair[], after: number[][]): Layers {
   boxes.forEach((box, i) => after[i]!.forEach((earlier) => connect(wayTo(box, earlier).at(-1)!, box)));
   for (const cell of ways.flat()) (layers[cell.layer] ??= []).push(cell);
 
+  const across = Math.max(...layers.map(extent));
   for (let pass = 0; pass < PASSES; pass++) {
-    for (const layer of pass % 2 ? [...layers].reverse() : layers) align(layer, pass % 2 ? "behind" : "before");
+    for (const layer of pass % 2 ? [...layers].reverse() : layers) align(layer, pass % 2 ? "behind" : "before", across);
   }
-  const cells = layers.flat();
-  const first = cells.reduce((least, cell) => Math.min(least, cell.middle - cell.size[1] / 2), Infinity);
-  for (const cell of cells) cell.middle = Math.round(cell.middle - first);
 
   const starts: number[] = [];
   const ends: number[] = [];
@@ -81,7 +82,7 @@ export function arrange(sizes: Pair[], after: number[][]): Layers {
     [starts[to.layer]! - 1, to.middle],
   ];
   return {
-    size: [ends.at(-1)!, cells.reduce((most, cell) => Math.max(most, cell.middle + cell.size[1] / 2), 0)],
+    size: [ends.at(-1)!, across],
     corners: boxes.map((box) => [starts[box.layer]!, box.middle - box.size[1] / 2]),
     edges: boxes.flatMap((box, i) => after[i]!.map((earlier) => edge(wayTo(box, earlier), box))),
   };
@@ -92,8 +93,12 @@ function connect(from: Cell, to: Cell): void {
   to.before.push(from);
 }
 
-/** Moves the cells of a layer as near to their neighbors on one side as they can be without overlapping. */
-function align(layer: Cell[], side: "before" | "behind"): void {
+function extent(layer: Cell[]): number {
+  return layer.reduce((sum, cell) => sum + cell.size[1] + CELL_GAP, -CELL_GAP);
+}
+
+/** Moves the cells of a layer as near to their neighbors on one side as they can be within `across`, without overlapping. */
+function align(layer: Cell[], side: "before" | "behind", across: number): void {
   for (const cell of layer.filter((cell) => cell[side].length > 0)) {
     cell.middle = cell[side].reduce((sum, other) => sum + other.middle, 0) / cell[side].length;
   }
@@ -115,7 +120,10 @@ function align(layer: Cell[], side: "before" | "behind"): void {
     groups.push(group);
     return middle;
   });
-  const shifts = groups.flatMap(({ shift, count }) => Array<number>(count).fill(shift));
+  const free = across - extent(layer);
+  const shifts = groups.flatMap(({ shift, count }) =>
+    Array<number>(count).fill(Math.min(Math.max(Math.round(shift), 0), free)),
+  );
   layer.forEach((cell, i) => (cell.middle = packed[i]! + shifts[i]!));
 }
 

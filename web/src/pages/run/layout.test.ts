@@ -79,7 +79,7 @@ function drawGraph(width: number, after = [[], [], [0], [0, 1], [2], [1, 3, 4]])
 const isIn = ({ x, y, width, height }: Box, [px, py]: Point, margin: number) =>
   px > x - margin && px < x + width + margin && py > y - margin && py < y + height + margin;
 
-test.each([900, 400])("each edge of a graph joins its steps and avoids others in %i px", (room) => {
+test.each([900, 400, 200])("each edge of a graph joins its steps and avoids others in %i px", (room) => {
   const { after, boxes, arrows, width, height } = drawGraph(room);
   expect(width).toBeLessThanOrEqual(room);
   const at = (point: Point) => boxes.findIndex((box) => isIn(box, point, 2));

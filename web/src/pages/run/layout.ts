@@ -172,19 +172,24 @@ function widen({ boxes, arrows, height, width: before }: Drawing, width: number)
   return join(width, height, [{ boxes: [{ ...outer!, width }], arrows: [] }, inner]);
 }
 
-/** Draws children with their edges from left to right. If they do not fit, draws them downwards if that is narrower. */
+/** Draws children with their edges from left to right, or else downwards. If nothing fits, it is the first of these. */
 function graph(children: Drawing[], after: number[][], room: number): Drawing {
-  function oriented(isDown: boolean): Drawing {
+  function oriented(isDown: boolean, full?: number): Drawing {
     const turned = ([a, b]: Point): Point => (isDown ? [b, a] : [a, b]);
     const sizes = children.map(({ width, height }) => turned([width, height]));
-    const { size, corners, edges } = arrange(sizes, after);
+    const { size, corners, edges } = arrange(sizes, after, full);
     const parts = children.map((child, i) => move(child, ...turned(corners[i]!)));
     return join(...turned(size), [...parts, { boxes: [], arrows: edges.map((edge) => edge.map(turned)) }]);
   }
 
   const right = oriented(false);
-  const down = right.width > room ? oriented(true) : right;
-  return down.width < right.width ? down : right;
+  if (right.width <= room) return right;
+  // Edges that pass a row need room too.
+  for (const share of [1, 0.85, 0.7]) {
+    const down = oriented(true, share * room);
+    if (down.width <= room) return down;
+  }
+  return right;
 }
 
 /** Brackets around branches that run at the same time. */
