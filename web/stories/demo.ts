@@ -11,13 +11,14 @@ export interface Place {
 
 /** Runs the workflows in `demo/` and returns all pages of the interface. More seeds make a larger loop. */
 export function prepare(runs = 2, seeds = 2): Place[] {
-  for (const name of ["churn", "import", "recommendations", "sweep"]) {
+  for (const name of ["churn", "import", "lanes", "recommendations", "sweep"]) {
     mesonctl("deploy", fileURLToPath(new URL(`demo/${name}.star`, import.meta.url)));
   }
   const run = (...args: string[]) => mesonctl("run", ...args).split("\n")[0]!;
   run("import-orders");
   const forecast = run("forecast", "--param", `seeds=${seeds}`);
   const review = run("recommendations");
+  const graph = run("scores");
   const good = Array.from({ length: runs }, (_, i) => run("churn", "--wait", "--param", `day=2026-12-${10 + i}`)).at(
     -1,
   )!;
@@ -27,6 +28,7 @@ export function prepare(runs = 2, seeds = 2): Place[] {
     { name: "workflow", path: "/workflows/churn", shows: "growth" },
     { name: "runs", path: "/runs", shows: "forecast" },
     { name: "run", path: `/runs/${review}`, shows: /Publish the model of December/ },
+    { name: "graph", path: `/runs/${graph}`, shows: /Use the scores of 2 regions/ },
     { name: "failed-run", path: `/runs/${bad}`, shows: /cannot allocate the feature matrix/ },
     { name: "step", path: `/runs/${good}/steps/train?tab=log`, shows: /epoch 30/ },
     { name: "report", path: `/runs/${good}/steps/train?tab=report`, shows: "Churn in the next month" },
