@@ -200,12 +200,22 @@ fn put_and_fetch_continue_and_select_a_file() {
         "{}",
         text(&failed)
     );
+    assert!(text(&failed).contains(".part has the first"));
     fs::rename(at("away"), &pieces[3]).expect("a piece");
     fs::remove_file(&pieces[0]).expect("a piece");
     let printed = text(&fetch(&["file", "1", "--to", &at("whole")]));
     assert!(fs::read(at("whole")).expect(&printed) == large);
     let names = fs::read_dir(&folder).expect("our own folder").count();
     assert_eq!(names, 3, "no part is left");
+
+    fs::write(at("tool"), "#!/bin/sh\necho works\n").expect("our own folder");
+    dev.json(&["artifacts", "put", "tool", "1", &at("tool")]);
+    fetch(&["tool", "1", "--to", &at("fetched")]);
+    let is_executable = |name| {
+        let permissions = fs::metadata(at(name)).expect("a download").permissions();
+        std::os::unix::fs::PermissionsExt::mode(&permissions) & 0o100 != 0
+    };
+    assert!(is_executable("fetched") && !is_executable("whole"));
 }
 
 #[test]

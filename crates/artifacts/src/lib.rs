@@ -61,6 +61,7 @@ pub use linking::Linkable;
 pub use locks::DigestLocks;
 pub use logs::{LogChunk, LogInfo, LogKey, LogStore, MAX_SEGMENT_BYTES};
 pub use pieces::{FileEntry, MAX_LIST_BYTES, PIECE_BYTES, Piece, PieceList};
+pub use seal::is_program;
 pub use sending::{BlobSink, send};
 pub use signing::SignedRequest;
 pub use store::BlobStore;

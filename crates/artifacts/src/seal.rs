@@ -66,13 +66,17 @@ fn stamp(root: &Path, entries: &[(PathBuf, fs::Metadata)]) -> Digest {
     hasher.finish().0
 }
 
-/// Makes a downloaded file read-only. The store keeps no permissions for single files, so its content decides whether
-/// it can be run.
-pub(crate) fn protect_file(path: &Path) -> Result<(), Error> {
+/// Returns whether a downloaded file can be run. The store keeps no permissions for single files, so the content decides.
+#[must_use]
+pub fn is_program(path: &Path) -> bool {
     let mut start = [0; 4];
     let read = File::open(path).and_then(|mut file| file.read_exact(&mut start));
-    let is_program = read.is_ok() && (start.starts_with(b"#!") || start == *b"\x7fELF");
-    set_mode(path, if is_program { 0o555 } else { 0o444 })
+    read.is_ok() && (start.starts_with(b"#!") || start == *b"\x7fELF")
+}
+
+/// Makes a downloaded file read-only.
+pub(crate) fn protect_file(path: &Path) -> Result<(), Error> {
+    set_mode(path, if is_program(path) { 0o555 } else { 0o444 })
 }
 
 impl Seal {

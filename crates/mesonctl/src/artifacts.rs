@@ -1,8 +1,9 @@
 //! `mesonctl artifacts`: lists, shows, uploads and downloads artifacts.
 
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Component, Path, PathBuf};
 
-use meson_artifacts::{BlobRef, Digest, unpack_download, verify_download};
+use meson_artifacts::{BlobRef, Digest, is_program, unpack_download, verify_download};
 use meson_core::owner::Owner;
 use meson_protocol::api::{ArtifactView, Page, RegisterArtifact};
 
@@ -137,12 +138,7 @@ async fn fetch(
     let key = Digest::of(format!("{} {file:?}", blob.digest).as_bytes()).to_hex();
     let part = target.with_file_name(format!(".meson-{}.part", &key[..16]));
     let content = format!("{}/content", path(name, id)?);
-    if let Err(failure) = transfers::download(client, &content, &query, &part).await {
-        if part.metadata().is_ok_and(|it| it.len() == 0) {
-            let _ = std::fs::remove_file(&part);
-        }
-        return Err(failure);
-    }
+    let _lock = transfers::download(client, &content, &query, &part).await?;
     // The coordinator has verified the pieces of a part.
     let is_part = file.is_some() && part.metadata().is_ok_and(|it| it.len() < blob.bytes);
     let verified = if is_part {
@@ -156,9 +152,19 @@ async fn fetch(
     let saved = saved.and_then(|()| match artifact.directory {
         true => unpack_download(&part, file.as_deref(), &target)
             .map_err(|error| Failure::input(error.to_string())),
-        false => std::fs::rename(&part, &target)
+        false => save_file(&part, &target)
             .map_err(|error| Failure::input(format!("cannot write {}: {error}", target.display()))),
     });
     let _ = std::fs::remove_file(&part);
     saved.map(|()| println!("{}", target.display()))
+}
+
+/// Gives a download its name. A program becomes executable, as for a step.
+fn save_file(part: &Path, target: &Path) -> std::io::Result<()> {
+    if is_program(part) {
+        // The permissions to read follow the umask.
+        let mode = part.metadata()?.permissions().mode();
+        std::fs::set_permissions(part, PermissionsExt::from_mode(mode | (mode & 0o444) >> 2))?;
+    }
+    std::fs::rename(part, target)
 }

@@ -182,20 +182,20 @@ impl BlobSink for Files<'_> {
     }
 }
 
-/// Downloads `path` to the file `part`, and continues after the bytes that it has.
+/// Downloads `path` to the file `part`, and continues after the bytes that it has. Returns the file with its lock.
+///
+/// After a failure, the file stays if it has content, and a note on standard error names it.
 pub(crate) async fn download(
     client: &Client,
     path: &str,
     query: &[(&str, String)],
     part: &Path,
-) -> Result<(), Failure> {
-    let local =
-        |error: io::Error| Failure::input(format!("cannot write {}: {error}", part.display()));
+) -> Result<File, Failure> {
     let mut file = File::options()
         .create(true)
         .append(true)
         .open(part)
-        .map_err(local)?;
+        .map_err(|error| unwritable(part, &error))?;
     if file
         .try_lock()
         .is_err_and(|error| matches!(error, std::fs::TryLockError::WouldBlock))
@@ -205,6 +205,31 @@ pub(crate) async fn download(
             part.display()
         )));
     }
+    let Err(failure) = append(client, path, query, part, &mut file).await else {
+        return Ok(file);
+    };
+    match file.metadata().map_or(0, |it| it.len()) {
+        0 => drop(std::fs::remove_file(part)),
+        bytes => eprintln!(
+            "note: {} has the first {bytes} bytes; repeat the command to continue, or delete this file",
+            part.display()
+        ),
+    }
+    Err(failure)
+}
+
+fn unwritable(part: &Path, error: &io::Error) -> Failure {
+    Failure::input(format!("cannot write {}: {error}", part.display()))
+}
+
+async fn append(
+    client: &Client,
+    path: &str,
+    query: &[(&str, String)],
+    part: &Path,
+    file: &mut File,
+) -> Result<(), Failure> {
+    let local = |error: io::Error| unwritable(part, &error);
     loop {
         let mut start = file.seek(io::SeekFrom::End(0)).map_err(local)?;
         let request =
