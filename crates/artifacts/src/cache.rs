@@ -85,8 +85,17 @@ impl Cached {
     /// # Errors
     /// [`Error::Io`].
     pub async fn copy_to(self, target: &Path) -> Result<(), Error> {
+        self.copy_some(target, None).await
+    }
+
+    /// Creates a copy of a folder with `only` these entries at its top. `None`: with all of them.
+    ///
+    /// # Errors
+    /// [`Error::Io`].
+    pub async fn copy_some(self, target: &Path, only: Option<Vec<PathBuf>>) -> Result<(), Error> {
         let target = target.to_owned();
-        blocking("copy an input", move || self.seal.copy(&self.path, &target)).await
+        let copy = move || self.seal.copy(&self.path, &target, only.as_deref());
+        blocking("copy an input", copy).await
     }
 }
 

@@ -109,14 +109,27 @@ impl Seal {
     }
 
     /// Copies the content with its original permissions. File systems like XFS and Btrfs share the blocks.
-    pub(crate) fn copy(&self, content: &Path, target: &Path) -> Result<(), Error> {
+    /// With `only`, leaves out the other entries at the top of a folder.
+    pub(crate) fn copy(
+        &self,
+        content: &Path,
+        target: &Path,
+        only: Option<&[PathBuf]>,
+    ) -> Result<(), Error> {
         let copy = TemporaryPath::beside(target)?;
-        let entries = entries(content)?;
+        let is_wanted = |path: &Path| {
+            let below = path.strip_prefix(content).unwrap_or(path);
+            let top = below.iter().next();
+            only.zip(top)
+                .is_none_or(|(only, top)| only.iter().any(|it| it == top))
+        };
+        let entries = entries(content)?.into_iter().zip(&self.modes);
+        let entries: Vec<_> = entries.filter(|((path, _), _)| is_wanted(path)).collect();
         let place = |path: &Path| match path.strip_prefix(content) {
             Ok(below) if path != content => copy.path().join(below),
             _ => copy.path().to_owned(),
         };
-        for (path, meta) in &entries {
+        for ((path, meta), _) in &entries {
             let copied = match (meta.is_dir(), meta.is_symlink()) {
                 (true, _) => fs::create_dir(place(path)),
                 (_, true) => fs::read_link(path).and_then(|link| symlink(link, place(path))),
@@ -124,9 +137,9 @@ impl Seal {
             };
             copied.map_err(Error::io("write", target))?;
         }
-        for ((path, meta), mode) in entries.iter().zip(&self.modes).rev() {
+        for ((path, meta), mode) in entries.iter().rev() {
             if !meta.is_symlink() {
-                set_mode(&place(path), *mode)?;
+                set_mode(&place(path), **mode)?;
             }
         }
         copy.rename_to(target)

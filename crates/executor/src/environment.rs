@@ -184,9 +184,10 @@ pub fn for_step(
         }
     }
     for (name, value) in &spec.inputs {
-        let path = match as_file(value) {
-            Some(artifact) => path_for_step(local.path(&artifact)?),
-            None => path_for_step(&layout.inputs().join(input_file(name))),
+        let path = match (as_file(value), local.file_in_part(value)) {
+            (Some(artifact), _) => path_for_step(local.path(&artifact)?),
+            (None, Some(path)) => path.to_owned(),
+            (None, None) => path_for_step(&layout.inputs().join(input_file(name))),
         };
         env.insert(format!("MESON_INPUT_{}", variable(name)), path);
     }

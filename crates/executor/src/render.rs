@@ -25,6 +25,15 @@ pub fn key(artifact: &ArtifactRef) -> (String, String) {
 }
 
 impl LocalArtifacts {
+    /// Returns the path for the process, if a value is a part of a long value, and this part is a file.
+    pub fn file_in_part(&self, value: &Value) -> Option<&str> {
+        let part = self.parts.get(&key(&ArtifactRef::from_value(value)?))?;
+        part.as_object()
+            .filter(|it| it.len() == 1)?
+            .get(FILE_KEY)?
+            .as_str()
+    }
+
     pub fn path(&self, artifact: &ArtifactRef) -> Result<&Path, TaskFailure> {
         self.paths
             .get(&key(artifact))

@@ -135,7 +135,12 @@ impl Provided {
         }
         if storage.keeps(blob.bytes) || (storage.is_beside_store && !blob.is_directory()) {
             match storage.cache.get(source, blob, &wanted, now()).await {
-                Ok(cached) => return self.place(attempt, cached, blob.bytes, path).await,
+                Ok(cached) => {
+                    return match needed_entries(&attempt.payload.spec, artifact, &cached).await {
+                        None => self.place(attempt, cached, blob.bytes, path).await,
+                        some => cached.copy_some(&path, some).await.map(|()| path),
+                    };
+                }
                 Err(error @ Error::Io { .. }) => tracing::warn!(%error, "cannot use the cache"),
                 Err(error) => return Err(error),
             }
@@ -206,6 +211,27 @@ impl Provided {
         }
         cached.copy_to(&path).await.map(|()| path)
     }
+}
+
+/// Returns the entries of a folder to copy, if a step gets only parts of this long value, such as one batch.
+async fn needed_entries(
+    spec: &LaunchSpec,
+    folder: &ArtifactRef,
+    cached: &Cached,
+) -> Option<Vec<PathBuf>> {
+    if !folder.directory || !folder.name.ends_with(".value") || only_reads(spec, cached.path()) {
+        return None;
+    }
+    let all = spec.artifacts();
+    let same = all.iter().filter(|it| it.digest == folder.digest);
+    let pointers = same.map(|it| it.as_part().map(|(_, pointer)| pointer.to_owned()));
+    let (path, pointers) = (
+        cached.path().to_owned(),
+        pointers.collect::<Option<Vec<_>>>()?,
+    );
+    blocking(move || parts::needed(&path, &pointers))
+        .await
+        .ok()?
 }
 
 /// Returns whether a step does not change the file or folder at `path`.

@@ -1,7 +1,8 @@
 //! Reads the parts of [long values](meson_core::expression::long) that an attempt gets.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
@@ -46,6 +47,20 @@ pub(super) fn read(path: &Path, for_step: &Path, pointer: &str) -> Result<Value,
     let part = serde_json::from_str(text).map_err(|error| failed(error.to_string()))?;
     let inside = |file: String| json!({ FILE_KEY: for_step.join(file) });
     Ok(replace_files(part, &inside))
+}
+
+/// Returns the entries at the top of the folder of a long value that these parts need. `None`: a part cannot be read. Blocks
+/// the thread.
+pub(super) fn needed(folder: &Path, pointers: &[String]) -> Option<Vec<PathBuf>> {
+    let names = RefCell::new(vec![PathBuf::from(IN_FOLDER)]);
+    for pointer in pointers {
+        replace_files(read(folder, Path::new(""), pointer).ok()?, &|file| {
+            let top = Path::new(&file).iter().next().map(PathBuf::from);
+            names.borrow_mut().extend(top);
+            Value::Null
+        });
+    }
+    Some(names.into_inner())
 }
 
 /// Returns a field or an item, without decoding the others.
