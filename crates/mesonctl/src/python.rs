@@ -62,9 +62,10 @@ pub(crate) fn ask(request: &Value) -> Result<Option<(Answer, TempDir)>, Failure>
 }
 
 fn write_files(folder: &Path, request: &Value) -> io::Result<()> {
-    std::fs::create_dir(folder.join("meson"))?;
     for (path, content) in FILES {
-        std::fs::write(folder.join(path), content)?;
+        let file = folder.join(path);
+        std::fs::create_dir_all(file.parent().unwrap_or(folder))?;
+        std::fs::write(file, content)?;
     }
     std::fs::write(folder.join("request"), request.to_string())
 }
