@@ -8,6 +8,7 @@
 //! Release 0.1 stored definitions, and clients read them from `GET /v1/runs/{run}/definition`. So
 //! fields that were renamed since keep their old names in JSON.
 
+mod batches;
 mod downgrade;
 mod graph;
 mod notify;
@@ -19,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
 
+pub use self::batches::Batching;
 pub use self::graph::Graph;
 pub use self::notify::NotifyOn;
 use crate::expression::{Expression, Template};
@@ -319,7 +321,7 @@ impl Step {
 
     fn needs(&self) -> ClusterVersion {
         let of_kind = match &self.kind {
-            _ if self.cleanup => ClusterVersion::V3,
+            _ if self.cleanup || Batching::of(self).is_some() => ClusterVersion::V3,
             StepKind::Workflow { .. } if !self.outputs.is_empty() => ClusterVersion::V3,
             StepKind::Workflow { definition, .. } => definition.needs(),
             StepKind::Signal { .. } | StepKind::Approval { .. } => ClusterVersion::V2,

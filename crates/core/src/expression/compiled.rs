@@ -51,6 +51,11 @@ impl Compiled {
         &self.references
     }
 
+    /// Returns the reference if the expression is nothing else, like `fit.result`.
+    pub fn as_reference(&self) -> Option<&Reference> {
+        chain(&self.expr).and(self.references.first())
+    }
+
     pub(super) fn expr(&self) -> &IdedExpr {
         &self.expr
     }

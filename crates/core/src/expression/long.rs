@@ -7,7 +7,8 @@
 //!                "outline": {"values": {"rmse": 0.5}, "outlines": {"rows": {"length": 3000}}}}}
 //! ```
 //!
-//! `values` has the short parts, and `outlines` describes long ones. Any other part is a reference to the same file, with a
+//! `values` has the short parts, and `outlines` describes long ones. `others` is the outline of all remaining items of a list.
+//! Any other part is a reference to the same file, with a
 //! [JSON pointer](https://www.rfc-editor.org/rfc/rfc6901) behind its name: `result.value.json/rows/7`. The executor reads
 //! it. An executor of release 0.2 refuses such a name, so it never passes the whole value instead.
 
@@ -19,6 +20,9 @@ use super::{ArtifactRef, Reference};
 
 /// The key of the outline in a reference.
 pub const OUTLINE: &str = "outline";
+
+/// The only key of a value for a loop that consists of several lists, short or long: `{"$lists": [[1, 2], [3]]}`.
+const LISTS: &str = "$lists";
 
 /// The endings of the files that the libraries for Python and R write.
 const ENDINGS: [&str; 4] = [".value.json", ".value", ".array.npy", ".table.parquet"];
@@ -74,14 +78,28 @@ fn part_of(file: &ArtifactRef, outline: &Value, key: &str) -> Value {
     let escaped = key.replace('~', "~0").replace('/', "~1");
     let mut part = json!(file);
     part["name"] = format!("{}/{escaped}", file.name).into();
-    if let Some(inner) = outline["outlines"].get(key) {
+    if let Some(inner) = outline["outlines"].get(key).or(outline.get("others")) {
         part[OUTLINE] = inner.clone();
     }
     json!({ ArtifactRef::KEY: part })
 }
 
-/// Returns the items of a long list.
+/// Returns the items of a long list, or of [several lists](LISTS).
 pub(super) fn items(value: &Value) -> Option<Vec<Value>> {
+    let Some(lists) = value.get(LISTS).and_then(Value::as_array) else {
+        return parts(value);
+    };
+    let mut items = Vec::new();
+    for list in lists {
+        items.extend(list.as_array().cloned().or_else(|| parts(list))?);
+        if items.len() as u64 > MAX_ITEMS {
+            return None;
+        }
+    }
+    Some(items)
+}
+
+fn parts(value: &Value) -> Option<Vec<Value>> {
     let (file, outline) = read(value)?;
     let length = outline["length"].as_u64().filter(|it| *it <= MAX_ITEMS)?;
     let item = |index: u64| part_of(&file, outline, &index.to_string());

@@ -97,6 +97,14 @@ impl CompiledTemplate {
         })
     }
 
+    /// Returns the reference if the template is nothing else, like `${{ fit.result }}`.
+    pub fn as_reference(&self) -> Option<&Reference> {
+        match &self.parts[..] {
+            [Part::Expression(compiled)] => compiled.as_reference(),
+            _ => None,
+        }
+    }
+
     /// Evaluates the template as text. Lists and maps are printed as compact JSON.
     pub fn resolve(&self, context: &Value) -> Result<ResolvedText, EvalError> {
         let mut all = Pieces::default();

@@ -6,13 +6,14 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::batches;
 use super::effect::{LaunchKind, LaunchSpec, ResolvedArtifact};
 use super::plan::Plan;
 use super::record::{RunHeader, RunStatus, StepPhase, StepRecord};
 use super::records::Records;
 use super::scope::Scope;
 use super::state::{header, status, step_record};
-use crate::definition::{Command, Step, StepKind};
+use crate::definition::{Batching, Command, Step, StepKind};
 use crate::expression::{CompiledTemplate, EvalError, Piece, ResolvedText, ShellText, Template};
 use crate::ids::{Attempt, Instance, TaskId};
 use crate::owner::Owner;
@@ -70,8 +71,8 @@ pub fn launch_spec(
         function: step.function_name().to_owned(),
         env,
         uses_secrets: !step.secrets.is_empty(),
-        inputs: resolver.values(&step.inputs)?,
-        params: header.params.clone(),
+        inputs: resolver.inputs(step)?,
+        params: batches::params(plan, instance.node, &header),
         items: resolver.scope.items()?.into_iter().collect(),
         outputs: step.outputs.clone(),
         produces: resolver.produced_artifacts(step)?,
@@ -245,6 +246,22 @@ impl Resolver<'_> {
             .iter()
             .map(|(name, template)| Ok((name.clone(), self.value(template)?)))
             .collect()
+    }
+
+    pub(super) fn inputs(&self, step: &Step) -> Result<BTreeMap<String, Value>, EvalError> {
+        let is_join = Batching::of(step) == Some(Batching::Join);
+        let input = |(name, template): (&String, &Template)| {
+            if !is_join || name != Batching::Join.input() {
+                return Ok((name.clone(), self.value(template)?));
+            }
+            let (records, at) = self.scope.place();
+            let page = match batches::page(self.plan, records, at)? {
+                Some(page) => page,
+                None => batches::only_page(&self.value(template)?),
+            };
+            Ok((name.clone(), page))
+        };
+        step.inputs.iter().map(input).collect()
     }
 
     pub(super) fn produced_artifacts(

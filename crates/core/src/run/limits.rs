@@ -25,6 +25,12 @@ pub const OUTPUT_BYTES: Bytes = Bytes(64 << 10);
 pub const OUTPUTS_BYTES: Bytes = Bytes(256 << 10);
 /// Maximum size of the outputs that one expression reads from all iterations of a loop, as JSON.
 pub const GATHERED_BYTES: usize = 4 << 20;
+/// A page of results for `concat` ends when it has this size, as JSON.
+pub const PAGE_BYTES: usize = 256 << 10;
+/// Maximum number of results in such a page.
+pub const PAGE_RESULTS: usize = 2_048;
+/// Maximum number of pages. The last one has a reference for each of the others, and must fit into a task (1 MiB).
+pub const PAGES: u32 = 2_500;
 /// Maximum number of retries of a run that start from a step in some iterations of a loop.
 pub const PARTIAL_RETRIES: usize = 16;
 /// Maximum number of steps to evaluate a condition for all iterations of a loop. See

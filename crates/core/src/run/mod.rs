@@ -37,11 +37,12 @@
 //! * [`selection`]: a part of a loop's iterations. [`compare`]: differences of two runs.
 //! * `reuse`: which earlier result a step can use instead of running.
 //! * `scope`, `launch`: collect the variables of expressions, and evaluate those of an attempt.
-//!   `gate`: steps that wait for a signal or a decision.
+//!   `gate`: steps that wait for a signal or a decision. `batches`: pages of results.
 //! * `decide`: the rules. It uses the other files, and they do not use it.
 
 mod apply;
 mod artifacts;
+mod batches;
 pub mod codec;
 pub mod compare;
 mod decide;

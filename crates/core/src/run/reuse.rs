@@ -19,6 +19,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
+use super::batches;
 use super::effect::{LaunchKind, ResolvedArtifact};
 use super::launch::Resolver;
 use super::plan::Plan;
@@ -151,10 +152,10 @@ impl Resolver<'_> {
         for (path, content) in &cache.files {
             add(format!("file {path}"), content.clone());
         }
-        for (name, value) in &header.params {
+        for (name, value) in &batches::params(self.plan, self.scope.place().1.node, header) {
             add(format!("parameter {name}"), digest(value));
         }
-        for (name, value) in &self.values(&step.inputs)? {
+        for (name, value) in &self.inputs(step)? {
             add(format!("input {name}"), digest(value));
         }
         for (name, text) in &self.texts(&step.env)? {

@@ -222,6 +222,48 @@ impl<'a> Scope<'a> {
         })
     }
 
+    /// Returns the path and the number of iterations of the `for_each` that makes a list of the outputs of a step. `None`:
+    /// there is none, or it has not run.
+    pub(super) fn loop_around(&self, node: NodeId) -> Option<(IterPath, u32)> {
+        let plan = self.state.plan;
+        let common = common_loops(plan, node, self.at.node);
+        let mut path = self.at.path.prefix(common);
+        for &around in plan.loops(node).get(common..)? {
+            let instance = Instance {
+                node: around,
+                path: path.clone(),
+            };
+            match self.state.group(&instance)?.kind {
+                GroupProgress::Repeat { round, .. } => path = path.child(round),
+                GroupProgress::ForEach(progress) => return Some((path, progress.total?)),
+                _ => return None,
+            }
+        }
+        None
+    }
+
+    /// Returns the output of a step in one iteration of a loop around it.
+    pub(super) fn output_below(
+        &self,
+        node: NodeId,
+        output: &str,
+        path: IterPath,
+    ) -> Result<Value, EvalError> {
+        let (level, mut bytes_left) = (path.0.len(), limits::GATHERED_BYTES);
+        let gathered = self.gather(node, output, level, path, &mut bytes_left)?;
+        gathered.ok_or_else(|| {
+            EvalError::State(format!(
+                "cannot read {output} of an inner loop: the outputs have more than {} bytes; use concat after that loop too",
+                limits::GATHERED_BYTES
+            ))
+        })
+    }
+
+    /// Returns the records, and the instance with the expression.
+    pub(super) fn place(&self) -> (&'a dyn Records, &'a Instance) {
+        (self.state.records, self.at)
+    }
+
     /// Returns the output for all iterations below `path`. `None`: the result is too large.
     fn gather(
         &self,

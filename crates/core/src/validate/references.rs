@@ -4,7 +4,9 @@
 use std::collections::BTreeMap;
 
 use super::Problems;
-use crate::definition::{Carried, Command, Definition, Items, NodeKind, SIGNAL, Step, StepKind};
+use crate::definition::{
+    Batching, Carried, Command, Definition, Items, NodeKind, SIGNAL, Step, StepKind,
+};
 use crate::expression::{BUILT_IN, Expression, ExpressionError, Reference};
 use crate::ids::NodeId;
 use crate::order::Order;
@@ -311,6 +313,14 @@ impl<'a> Checker<'_, 'a> {
         let (Some(output), Some(declared)) = (output, self.definition.step(step)) else {
             return Ok(());
         };
+        let (EvaluatedAt::Before(user) | EvaluatedAt::After(user)) = at;
+        if Batching::of(declared) == Some(Batching::Divide)
+            && !matches!(self.definition.node(user).kind, NodeKind::ForEach { .. })
+        {
+            let message = "the result of batches() can only be the list of a loop".to_owned();
+            let remedy = "pass it to for_each or map, and use the loop variable".to_owned();
+            return Err(("contradiction", message, remedy));
+        }
         let outputs = || {
             declared
                 .outputs

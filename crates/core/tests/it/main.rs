@@ -11,6 +11,7 @@
 
 mod alone;
 mod automation;
+mod batches;
 mod carry;
 mod chance;
 mod cleanup;
