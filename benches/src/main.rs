@@ -7,11 +7,13 @@
 //! * [`functions`]: Python steps as scripts and as functions.
 //! * [`graphs`]: graphs of steps beside their critical path.
 //! * [`data`]: large inputs and outputs.
+//! * [`batches`]: a table in batches beside a plain loop.
 //! * [`history`]: lists, new runs and a restart with many workflows and finished runs.
 //! * [`retention`]: many short runs that are deleted again. Disk usage and commit times must stay constant.
 //! * [`cluster`]: real coordinators: one, three and five of them, three regions, and the web interface in a browser.
 //! * [`peers`]: the same workloads on other engines.
 
+mod batches;
 mod cluster;
 mod data;
 mod engine;
@@ -39,7 +41,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 #[derive(Parser)]
 struct Options {
     /// Measure only these parts.
-    #[arg(long, value_delimiter = ',', value_parser = ["matching", "offers", "scale", "engine", "launches", "functions", "graphs", "data", "history", "retention", "cluster", "memory", "regions", "interface", "peers"])]
+    #[arg(long, value_delimiter = ',', value_parser = ["matching", "offers", "scale", "engine", "launches", "functions", "graphs", "data", "batches", "history", "retention", "cluster", "memory", "regions", "interface", "peers"])]
     only: Vec<String>,
     /// Show how long each stage of a commit on three coordinators takes, and each stage of a launch. Measures nothing else.
     #[arg(long)]
@@ -113,6 +115,9 @@ fn main() -> anyhow::Result<()> {
     }
     if wanted("data") {
         data::measure(&mut table, &plan)?;
+    }
+    if wanted("batches") {
+        batches::measure(&mut table, &plan)?;
     }
     if wanted("history") {
         history::measure(&mut table, options.data.as_deref(), options.runs)?;
