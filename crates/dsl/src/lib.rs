@@ -18,7 +18,7 @@
 //! | `compile` | the entry point |
 //! | `builtins` | the functions of the language |
 //! | `evaluate`, `warnings` | run a file; find probable mistakes |
-//! | `lower`, `order`, `scope`, `shape` | turn a flow into a definition |
+//! | `lower`, `batches`, `order`, `scope`, `shape` | turn a flow into a definition |
 //! | `starlark_errors`, `locate` | find the place of an error in the file |
 //! | `session` | state shared by all files of a compilation |
 //! | `arguments`, `names`, `values` | read arguments of calls; the values of the language |
@@ -28,6 +28,7 @@
 //! | `source`, `files`, `options`, `diagnostic`, `draw`, `edges` | independent of the others |
 
 mod arguments;
+mod batches;
 mod builtins;
 mod compile;
 mod diagnostic;

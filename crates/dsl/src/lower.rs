@@ -13,6 +13,7 @@ use meson_core::ids::NodeId;
 use sha2::{Digest, Sha256};
 use starlark::codemap::FileSpan;
 
+use crate::batches;
 use crate::diagnostic::Diagnostic;
 use crate::fault::{Fault, Focus};
 use crate::flow::{Child, Flow, FlowKind, WorkflowDef};
@@ -71,6 +72,7 @@ pub(crate) fn lower(
         names: HashMap::new(),
         problems: Vec::new(),
     };
+    batches::name_steps(&session.steps.borrow());
     let params = lowering.params(workflow);
     let mut root = order(session, workflow)?;
     let mut steps = Vec::new();
@@ -83,6 +85,7 @@ pub(crate) fn lower(
     }
     lowering.declare(&steps);
     let root = lowering.visit(&root, None);
+    batches::complete(&mut lowering.nodes);
 
     let mut problems = lowering.problems;
     if problems.is_empty() {

@@ -52,7 +52,7 @@ pub(crate) const WHEN: &[&str] = &["cond", "then", "otherwise"];
 pub(crate) const REPEAT: &[&str] = &["do", "until", "max_rounds", "carry"];
 
 /// Arguments that can be given by position come first.
-const SIGNATURES: [(&str, &[&str]); 31] = [
+const SIGNATURES: [(&str, &[&str]); 33] = [
     ("command", COMMAND),
     ("noop", NOOP),
     ("docker", DOCKER),
@@ -66,6 +66,8 @@ const SIGNATURES: [(&str, &[&str]); 31] = [
     ),
     ("hive", with_common!("query", "vars", "conf", "database")),
     ("external", with_common!("url")),
+    ("batches", with_common!("items", "size", "format")),
+    ("concat", with_common!("results", "skip_missing", "format")),
     ("param", PARAM),
     ("artifact", ARTIFACT),
     ("auto", AUTO),

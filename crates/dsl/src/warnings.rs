@@ -16,7 +16,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use meson_core::definition::{Command, Definition, Graph, NodeKind, Step, StepKind};
+use meson_core::definition::{Batching, Command, Definition, Graph, NodeKind, Step, StepKind};
 use meson_core::expression::Template;
 use meson_core::ids::NodeId;
 use meson_core::resources::Resources;
@@ -304,7 +304,10 @@ impl<'d> DataFlow<'d> {
 
     fn has_repeat(&self, node: NodeId) -> bool {
         match &self.definition.node(node).kind {
-            NodeKind::Repeat { .. } => true,
+            // The rounds of `concat` check nothing.
+            NodeKind::Repeat { body, .. } => {
+                self.definition.step(*body).and_then(Batching::of).is_none()
+            }
             // These can finish without the repeat in one of their branches.
             NodeKind::Step(_)
             | NodeKind::When { .. }

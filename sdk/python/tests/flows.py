@@ -10,7 +10,9 @@ from meson import (
     approval,
     artifact,
     auto,
+    batches,
     command,
+    concat,
     cron,
     docker,
     external,
@@ -202,3 +204,11 @@ def with_a_carried_value() -> None:
 @workflow
 def in_pairs() -> None:
     fit.map(["a", "b"], depth=[1, 2], zip=True)
+
+
+@workflow
+def in_batches(rows: list) -> None:
+    own = fit.with_options(requirements="requirements.txt", pool="gpu")
+    fitted = concat(own.map(batches(rows, 100, format="csv")), skip_missing=True)
+    check.map(batches([1, 2, 3], 2))
+    report(fitted)

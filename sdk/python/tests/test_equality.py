@@ -151,6 +151,16 @@ fit = call("fit")
 
 workflow(name = "in_pairs", flow = for_each(zip(part = ["a", "b"], depth = [1, 2]), fit))
 """,
+    "in_batches": """
+rows   = param(type = "list")
+fit    = call("fit", requirements = "requirements.txt", pool = "gpu")
+fitted = concat(fit.result, skip_missing = True, name = "concat")
+check  = call("check")
+report = call("report", outputs = [], inputs = {"models": fitted.result})
+
+workflow(name = "in_batches", params = [rows], flow = for_each({"part": batches(rows, 100, format = "csv")}, fit)
+    >> fitted >> for_each({"models": batches([1, 2, 3], 2)}, check) >> report)
+""",
     "packages": """
 common = {"requirements": "requirements.txt", "cache": True, "where": "zone == 'c'", "region": "eu", "files": ["flows.py"]}
 with_packages = call("with_packages", **common)

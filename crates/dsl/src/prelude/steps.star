@@ -1,4 +1,4 @@
-"""The step functions `python`, `r`, `scala`, `hive` and `external`, which call `command` and `spark`.
+"""The step functions `python`, `r`, `scala`, `hive`, `external`, `batches` and `concat`, which call `command` and `spark`.
 
 Every workflow file can use them without load(). To define a function with the same name, load the original from
 "@meson//steps.star".
@@ -129,6 +129,54 @@ def external(url, **common):
     if type(url) == "string" and not url.startswith(("/", "s3://", "gs://", "az://", "${{")):
         fail_at("url", "external() cannot read %r" % url, help = "write an absolute path, or a URL with s3://, gs:// or az://")
     return command(argv = ["sh", "-c", _EXTERNAL], **(_with("external", common) | {"inputs": {"url": url}, "outputs": ["data"]}))
+
+def batches(items, size, format = None, **common):
+    """Returns the list for a loop whose iterations get `size` items, rows or files each."""
+    if not _is_computed(size) and (type(size) != "int" or size < 1):
+        fail_at("size", "`size` of batches() must be an integer, 1 or more, not %r" % size, help = "write size = 1000")
+    _check_batching("batches", format, common)
+    if type(items) in ["list", "tuple", "range"]:
+        items = list(items)
+        if type(size) == "int":
+            return [items[at:at + size] for at in range(0, len(items), size)]
+    elif not _is_computed(items):
+        fail_at(
+            "items",
+            "batches() cannot divide a value of type %s" % type(items),
+            help = "write a list, a parameter or an output of a step; for a path, write external(\"/path\").data",
+        )
+    return _batching("batches", "divide", {"items": items, "size": size}, ["batches"], format, common).batches
+
+def concat(results, skip_missing = False, format = None, **common):
+    """Joins the results of all iterations of a loop to one table, list, array, file or folder, in their order."""
+    if type(results) not in ["list", "tuple"] and not _is_computed(results):
+        fail_at("results", "concat() cannot join a value of type %s" % type(results), help = "write an output of a step in a loop, like score.rows")
+    if type(skip_missing) != "bool" and not _is_computed(skip_missing):
+        fail_at("skip_missing", "`skip_missing` must be True or False, not %r" % skip_missing, help = "write skip_missing = True")
+    _check_batching("concat", format, common)
+    inputs = {"results": results} | ({"skip_missing": skip_missing} if skip_missing else {})
+    return _batching("concat", "join", inputs, ["result", "missing", "next"], format, common)
+
+def _is_computed(value):
+    return type(value) in ["output", "param", "loop_variable", "string"] and str(value).strip().startswith("${{")
+
+_BATCHING = ["name", "title", "env", "resources", "requirements", "lock", "where", "region", "pool", "owner", "retries", "timeout"]
+
+def _check_batching(function, format, common):
+    if format not in [None, "csv", "lines"]:
+        fail_at("format", "`format` must be \"csv\" or \"lines\", not %r" % format, help = "other formats need no `format`")
+    for name in common:
+        if name not in _BATCHING:
+            fail_at(name, "%s() has no argument `%s`" % (function, name), help = "its step can have " + ", ".join(_BATCHING))
+
+def _batching(function, job, inputs, outputs, format, common):
+    return command(
+        argv = ["python3", "-m", "meson.batching", job],
+        inputs = {name: _typed(value) for name, value in inputs.items()} | ({"format": format} if format else {}),
+        outputs = outputs,
+        read_only_inputs = True,
+        **({"kind": function, "resources": auto(cpus = 1, mem = "1g", max_mem = "16g")} | common)
+    )
 
 def _with(kind, common):
     """Adds the name of the function to the common arguments, so that errors and the graph show it."""

@@ -1,6 +1,7 @@
 //! Compiles whole workflow files.
 
 mod arguments;
+mod batches;
 mod diagnostics;
 mod environments;
 mod equality;

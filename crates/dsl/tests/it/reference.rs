@@ -92,6 +92,8 @@ fn reference_describes_all_functions_and_warnings() {
         "scala",
         "hive",
         "external",
+        "batches",
+        "concat",
         "param",
         "artifact",
         "auto",

@@ -15,6 +15,8 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from pathlib import Path
 
+    from .batch_steps import batches as batches
+    from .batch_steps import concat as concat
     from .encoding import Pickle
     from .flow import for_each as for_each
     from .flow import otherwise as otherwise
@@ -69,7 +71,9 @@ _NAMES = {
     "approval": ("meson.programs", "approval"),
     "artifact": ("meson.options", "artifact"),
     "auto": ("meson.options", "auto"),
+    "batches": ("meson.batch_steps", "batches"),
     "command": ("meson.programs", "command"),
+    "concat": ("meson.batch_steps", "concat"),
     "cron": ("meson.options", "cron"),
     "docker": ("meson.programs", "docker"),
     "every": ("meson.options", "every"),
@@ -108,7 +112,8 @@ _NAMES = {
 
 # `from meson import *` leaves out the names that would replace usual variables and modules.
 if not TYPE_CHECKING:
-    __all__ = ["MesonError", *sorted(_NAMES.keys() - {"inputs", "items", "output", "params", "pickle", "r", "text"})]
+    _USUAL = {"batches", "concat", "inputs", "items", "output", "params", "pickle", "r", "text"}
+    __all__ = ["MesonError", *sorted(_NAMES.keys() - _USUAL)]
 
 
 class MesonError(Exception):

@@ -20,6 +20,7 @@ from .uploads import Uploads
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from collections.abc import Callable
     from typing import Any, Literal, Union
 
     from .steps import Step
@@ -78,6 +79,8 @@ class Call(Source):
         self.variable = ""
         # Whether the step only passes an input on. See `returned`.
         self.is_passing = False
+        # Returns the outputs of a program for its inputs, in `local()`.
+        self.run_locally: Callable[[dict[str, Any], Uploads], dict[str, Any]] | None = None
         # The workflow that the step runs.
         self.workflow: Recorded | None = None
         self.outputs: tuple[str, ...] = step.outputs

@@ -90,7 +90,7 @@ def _refuse_programs(recorded: Recorded) -> None:
     for call in calls(recorded.flow):
         if call.workflow:
             _refuse_programs(call.workflow)
-        elif call.is_program and not call.is_passing and not call.is_external and call.fields["kind"] != "noop":
+        elif call.is_program and not (call.is_passing or call.is_external or call.run_locally) and call.fields["kind"] != "noop":
             raise MesonError(f"cannot run step {call.name}{call.place} with local(): it is not a function; use submit()")
 
 
@@ -258,6 +258,8 @@ class _Local:
                 row["outputs"] = dict.fromkeys(call.outputs, self.run_workflow(call.workflow, arguments))
             elif call.is_external:
                 row["outputs"] = {"data": self._in_place(_text(call.arguments["url"], known))}
+            elif call.run_locally:
+                row["outputs"] = call.run_locally(arguments, self._files)
             elif call.is_program:
                 row["outputs"] = {name: chosen(arguments) for name in call.outputs}
             else:

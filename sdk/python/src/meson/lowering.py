@@ -5,7 +5,7 @@ The flow becomes a tree, stored as a flat list. A parent comes before its childr
 
 from __future__ import annotations
 
-from . import MesonError, edges
+from . import MesonError, batch_steps, edges
 from .flow import Block, Call, ForEach, Parallel, Parameter, Repeat, When, free_name, name_calls
 from .functions import Function
 from .objects import DEFAULT
@@ -33,6 +33,7 @@ def nodes(flow: Block, params: list[Parameter], compiler: Compiler) -> list[dict
         )
     lowering = _Lowering(names, params, compiler)
     lowering.visit(_normal(flow), None)
+    batch_steps.complete(lowering.nodes)
     return lowering.nodes
 
 
@@ -124,6 +125,9 @@ class _Lowering:
         over: list[tuple[Source, dict[str, object]]] = []
         around, taken = dict(self._visible), set(self._taken)
         for variable, values in loop.over:
+            # An iteration does not get the parameter that its loop divides.
+            if isinstance(whole := batch_steps.divided(values), Parameter) and self._visible.get(whole.name) is whole:
+                del self._visible[whole.name]
             if has_placeholder(values):
                 over.append((variable, {"computed": self._expression(variable.name, values, "")}))
             else:

@@ -68,7 +68,7 @@ def write(encoder: Encoder, value: Any) -> dict[str, Any] | None:
         return None
     # Parquet counts the rows in the columns.
     rows = {"rows": len(value)} if value.shape[1:] == (0,) else {}
-    _add_note(path, json.dumps({"library": library, **rows}).encode() + b"\n" + pickled.getvalue())
+    add_note(path, {"library": library, **rows}, pickled.getvalue())
     return encoder.file(path)
 
 
@@ -142,7 +142,8 @@ def _footer_start(file: Any) -> int:
     return int(end - int.from_bytes(file.read(4), "little"))
 
 
-def _add_note(path: str, note: bytes) -> None:
+def add_note(path: str, header: dict[str, Any], pickled: bytes) -> None:
+    note = json.dumps(header).encode() + b"\n" + pickled
     with open(path, "r+b") as file:
         start = file.seek(_footer_start(file))
         footer = file.read()
@@ -150,7 +151,7 @@ def _add_note(path: str, note: bytes) -> None:
         file.writelines([note, len(note).to_bytes(8, "little"), _MARK, footer])
 
 
-def _read_note(path: str) -> tuple[dict[str, Any], bytes]:
+def read_note(path: str) -> tuple[dict[str, Any], bytes]:
     """Returns the JSON and the pickle in the note of a table. Both are empty if another program wrote it."""
     with open(path, "rb") as file:
         end = file.seek(max(0, _footer_start(file) - 8 - len(_MARK)))
@@ -162,9 +163,16 @@ def _read_note(path: str) -> tuple[dict[str, Any], bytes]:
     return json.loads(header), pickled
 
 
+def read_differences(library: str, pickled: bytes) -> dict[str, Any]:
+    try:
+        return dict(Unpickler(io.BytesIO(pickled)).load()) if pickled else {}
+    except (ImportError, AttributeError) as error:
+        raise missing(TYPES[library], error) from None
+
+
 def read(path: str, library: str, keys: list[str]) -> Any:
     """Returns a table of `library`, or its column in `keys`. Without a library, uses the one that wrote it."""
-    header, pickled = _read_note(path)
+    header, pickled = read_note(path)
     writer = header.get("library", "")
     if library not in TYPES:
         order = sorted(TYPES, key=lambda name: name != writer)
@@ -176,21 +184,18 @@ def read(path: str, library: str, keys: list[str]) -> Any:
         else:
             table = import_module(library).read_parquet(path)
     except ImportError as error:
-        raise _not_installed(path, error) from None
+        raise not_installed(path, error) from None
     if pickled and library == writer:
-        try:
-            differences = Unpickler(io.BytesIO(pickled)).load()
-        except (ImportError, AttributeError) as error:
-            raise missing(TYPES[library], error) from None
+        differences = read_differences(library, pickled)
         table = table.cast(differences["schema"]) if library == "pyarrow" else _repaired(table, differences)
     if len(table) < header.get("rows", 0):
-        table = _without_columns(library, table, header["rows"])
+        table = without_columns(library, table, header["rows"])
     for key in keys:
         table = table[int(key) if key.isdigit() and key not in getattr(table, "columns", ()) else key]
     return table
 
 
-def _without_columns(library: str, empty: Any, rows: int) -> Any:
+def without_columns(library: str, empty: Any, rows: int) -> Any:
     module = sys.modules[library]
     if library == "pyarrow":
         return module.table({"": module.nulls(rows)}, metadata=empty.schema.metadata).select([])
@@ -230,7 +235,7 @@ def read_array(path: str, keys: list[str]) -> Any:
     try:
         numpy = import_module("numpy")
     except ImportError as error:
-        raise _not_installed(path, error) from None
+        raise not_installed(path, error) from None
     if not keys:
         return _whole_array(numpy, path)
     part = numpy.load(path, mmap_mode="r")
@@ -251,7 +256,7 @@ def _whole_array(numpy: Any, path: str) -> Any:
     return numpy.ndarray(mapped.shape, mapped.dtype, data, strides=mapped.strides)
 
 
-def _not_installed(path: str, error: ImportError) -> MesonError:
+def not_installed(path: str, error: ImportError) -> MesonError:
     package = "pyarrow" if "pyarrow" in str(error) else (error.name or "it")
     return MesonError(
         f"cannot use {os.path.basename(path)}: Python has no package {package}; add {package} to the `requirements` of "

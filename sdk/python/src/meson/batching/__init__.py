@@ -1,0 +1,8 @@
+"""`batches` and `concat`. Each is a step that the compiler adds: `python3 -m meson.batching divide` or `join`.
+
+    items ──► divide ──► a file for each batch ──► loop ──► results, in pages ──► join ──► one value
+
+Both read one batch or one result at a time. See docs/decisions/083-batches-are-files-of-a-step.md.
+
+Imports point down this list: `__main__`; `divide`, `join`; `parquet`; `kinds`, `lists`, `texts`.
+"""
