@@ -4,6 +4,7 @@
 //! * [`offers`]: broker and Mesos master in simulated time, under mixed load and with 10,000 agents.
 //! * [`engine`]: no-op steps in one process, with a real log.
 //! * [`launches`]: a step that does nothing, on Mesos and on Kubernetes.
+//! * [`python`]: Python functions beside plain processes, Ray and Dask.
 //! * [`functions`]: Python steps as scripts and as functions.
 //! * [`graphs`]: graphs of steps beside their critical path.
 //! * [`data`]: large inputs and outputs.
@@ -25,6 +26,7 @@ mod launches;
 mod matching;
 mod offers;
 mod peers;
+mod python;
 mod retention;
 mod usage;
 mod workflows;
@@ -41,7 +43,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 #[derive(Parser)]
 struct Options {
     /// Measure only these parts.
-    #[arg(long, value_delimiter = ',', value_parser = ["matching", "offers", "scale", "engine", "launches", "functions", "graphs", "data", "batches", "history", "retention", "cluster", "memory", "regions", "interface", "peers"])]
+    #[arg(long, value_delimiter = ',', value_parser = ["matching", "offers", "scale", "engine", "launches", "python", "functions", "graphs", "data", "batches", "history", "retention", "cluster", "memory", "regions", "interface", "peers"])]
     only: Vec<String>,
     /// Show how long each stage of a commit on three coordinators takes, and each stage of a launch. Measures nothing else.
     #[arg(long)]
@@ -106,6 +108,9 @@ fn main() -> anyhow::Result<()> {
     }
     if wanted("launches") {
         launches::measure(&mut table)?;
+    }
+    if wanted("python") {
+        python::measure(&mut table, &plan)?;
     }
     if wanted("functions") {
         functions::measure(&mut table)?;

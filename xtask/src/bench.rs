@@ -15,6 +15,16 @@ const POSTGRESQL: Need = Need {
     packages: &["postgresql"],
 };
 
+/// The other engines and the libraries of the part `python`.
+const PYTHON_PEERS: [&str; 6] = [
+    "ray==2.61.0",
+    "dask[distributed]==2026.11.0",
+    "scikit-learn==1.9.1",
+    "onnxruntime==1.32.0",
+    "tokenizers==1.0.1",
+    "huggingface_hub==2.8.0",
+];
+
 #[derive(Args)]
 pub(crate) struct Options {
     /// Arguments of the benchmark program; `-- --help` lists them.
@@ -37,6 +47,11 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
         && let Some(programs) = setup::kubernetes()?
     {
         bench.env("MESON_KUBERNETES", programs);
+    }
+    if !selects || names("python") {
+        let python = cache()?.join("python-peers");
+        setup::venv(&python, &PYTHON_PEERS)?;
+        bench.env("MESON_PYTHON_PEERS", python.join("bin"));
     }
     if !selects || names("peers") {
         setup::debian(&[POSTGRESQL])?;

@@ -122,11 +122,19 @@ impl Write for Limited {
 /// [`Error::Unsafe`] for an entry outside of the folder; [`Error::TooLarge`] above [`MAX_BUNDLE_BYTES`] or
 /// [`MAX_UNPACKED_BYTES`]; [`Error::Io`].
 pub fn unpack(bytes: &[u8], into: &Path) -> Result<(), Error> {
-    check_size(bytes.len() as u64)?;
     let folder = TemporaryPath::beside(into)?;
     fs::create_dir(folder.path()).map_err(Error::io("create the folder", folder.path()))?;
-    archive::unpack(decompress(bytes), folder.path(), Some(UNPACKED_LIMIT))?;
+    unpack_in_place(bytes, folder.path())?;
     folder.rename_to(into)
+}
+
+/// The same for an existing empty folder, which keeps the unpacked files after an error.
+///
+/// # Errors
+/// Those of [`unpack`].
+pub fn unpack_in_place(bytes: &[u8], into: &Path) -> Result<(), Error> {
+    check_size(bytes.len() as u64)?;
+    archive::unpack(decompress(bytes), into, Some(UNPACKED_LIMIT))
 }
 
 /// Returns the digests of the files in a bundle, by path. Blocks the thread.

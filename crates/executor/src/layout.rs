@@ -9,8 +9,9 @@
 //!     values              the file MESON_VALUES
 //!     output, progress    the files MESON_OUTPUT and MESON_PROGRESS
 //!     report/             the file MESON_REPORT with its images
+//!   tasks/.spare/         empty folders for later tasks
 //!   logs/<task id>/
-//!     stdout, stderr      also stdout.1 and stderr.1: the part before the last rotation
+//!     stdout, stderr      also stdout.1 and stderr.1: the part before the last rotation; only if they have bytes
 //! ```
 //!
 //! Only the first folder is mounted in a container, so a step there cannot replace a log by a link.

@@ -20,10 +20,11 @@
 //! * [`storage`], [`downloads`], [`uploads`], [`logs`], [`report`], [`coordinators`]: bundles, artifacts, logs and reports, and the requests to
 //!   coordinators for them.
 //! * [`library`]: the Python package and the functions for R that steps can use. [`python`]: the packages of Python steps.
+//! * [`reuse`]: Python processes that serve several attempts.
 //! * [`secrets`]: fetches the secrets of a step. [`masking`]: hides them in text.
 //! * [`settings`]: the configuration, from environment variables.
 //!
-//! Imports point down this list: `job`, `pod`; `agent`; `task`; `docker`, `spark`, `storage`; `downloads`, `uploads`; `logs`, `report`, `transfers`, `outputs`,
+//! Imports point down this list: `job`, `pod`; `agent`; `task`; `docker`, `spark`, `reuse`, `storage`; `downloads`, `uploads`; `logs`, `report`, `transfers`, `outputs`,
 //! `secrets`, `python`, `gang`; `environment`, `settings`, `coordinators`; `process`, `render`; `runner`, `layout`, `retry`; `machine`,
 //! `progress`; `failure`, `library`, `masking`.
 //!
@@ -54,6 +55,7 @@ pub mod python;
 pub mod render;
 pub mod report;
 pub mod retry;
+pub mod reuse;
 pub mod runner;
 pub mod secrets;
 pub mod settings;

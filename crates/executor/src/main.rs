@@ -14,6 +14,7 @@ use meson_executor::job::ClaimedTask;
 use meson_executor::process::children::ChildProcesses;
 use meson_executor::process::guard;
 use meson_executor::process::memory::MemoryLimiter;
+use meson_executor::reuse::Reuse;
 use meson_executor::settings::Settings;
 use meson_executor::storage::Storage;
 use meson_executor::task::{Context, Retention};
@@ -210,9 +211,11 @@ fn context(settings: Settings) -> anyhow::Result<Context> {
     create_private(&settings.sandbox)
         .and_then(|()| library::write(&settings.library()))
         .with_context(|| format!("cannot use the folder {}", settings.sandbox.display()))?;
+    let memory = MemoryLimiter::detect(settings.memory, &settings.instance);
     Ok(Context {
         children: ChildProcesses::default(),
-        memory: MemoryLimiter::detect(settings.memory, &settings.instance),
+        reuse: Reuse::new(&settings, settings.is_job || memory.is_limited()),
+        memory,
         http: coordinators::Clients::new()?,
         storage: Storage::open(&settings)?,
         log_uploads: TaskTracker::new(),

@@ -17,6 +17,9 @@ pub struct Settings {
     pub sandbox: PathBuf,
     /// The executor exits after this time without a task (`MESON_EXECUTOR_IDLE_SECS`).
     pub idle: Duration,
+    /// A [kept process](crate::reuse) ends after this time without an attempt (`MESON_EXECUTOR_KEEP_SECS`). Zero: every
+    /// attempt starts cold.
+    pub keep: Duration,
     /// The folder for downloaded bundles and artifacts (`MESON_CACHE_DIR`). By default, it is in the sandbox. Several
     /// executors can share a folder.
     pub cache: PathBuf,
@@ -44,6 +47,9 @@ pub struct Settings {
 const MEMORY: &str = "MESON_EXECUTOR_MEMORY";
 const MOUNTS: &str = "MESON_EXECUTOR_MOUNTS";
 pub const DEFAULT_IDLE: Duration = Duration::from_secs(60);
+const DEFAULT_KEEP: Duration = Duration::from_secs(30);
+/// A longer time could overflow the clock.
+const MAX_KEEP: Duration = Duration::from_secs(86_400);
 pub const DEFAULT_LOG_FILE_BYTES: u64 = 10 << 20;
 /// With smaller files, the executor would rotate logs all the time.
 const MIN_LOG_FILE_BYTES: u64 = 4 << 10;
@@ -86,6 +92,9 @@ impl Settings {
         Ok(Self {
             mesos,
             idle: number("MESON_EXECUTOR_IDLE_SECS")?.map_or(DEFAULT_IDLE, Duration::from_secs),
+            keep: number("MESON_EXECUTOR_KEEP_SECS")?
+                .map_or(DEFAULT_KEEP, Duration::from_secs)
+                .min(MAX_KEEP),
             cache: get("MESON_CACHE_DIR").map_or_else(|| sandbox.join("cache"), PathBuf::from),
             lasting_cache: get("MESON_EXECUTOR_CACHE").map(PathBuf::from),
             cache_bytes: number("MESON_EXECUTOR_CACHE_BYTES")?,

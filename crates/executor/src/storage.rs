@@ -117,7 +117,7 @@ impl Storage {
         };
         drop(lock);
         let into = into.to_owned();
-        blocking(move || bundle::unpack(&bytes, &into))
+        blocking(move || bundle::unpack_in_place(&bytes, &into))
             .await?
             .map_err(|error| failed(error.to_string()).retryable(error.is_retryable()))
     }

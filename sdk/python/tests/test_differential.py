@@ -15,6 +15,7 @@ from hypothesis import strategies as st
 from project import COMPARE, Project
 
 from meson import for_each, otherwise, parallel, repeat, sequence, step, when, workflow
+from meson.client import Client
 
 
 def examples(number):
@@ -31,6 +32,27 @@ def examples(number):
 @pytest.fixture(autouse=True)
 def address(cluster, monkeypatch):
     monkeypatch.setenv("MESON_URL", cluster.url)
+
+
+@pytest.fixture(params=["cold", "forked", "warm"])
+def start(request, monkeypatch):
+    """Gives all functions of the submitted workflows this option."""
+    post = Client.post
+
+    def with_option(client, path, body, *more):
+        for node in body["definition"]["nodes"] if path == "/v1/runs" and request.param != "forked" else []:
+            fields = node["kind"].get("step", {})
+            if "meson.call" in str(fields.get("kind")):
+                fields["env"] = {f"MESON_{request.param.upper()}": "1"}
+        return post(client, path, body, *more)
+
+    monkeypatch.setattr(Client, "post", with_option)
+    assert workflow(name="start")(lambda: how()).submit().result == request.param
+
+
+@step(resources=samples.SMALL)
+def how():
+    return os.environ["MESON_START"]
 
 
 # These keep their types everywhere.
@@ -63,7 +85,8 @@ values = st.recursive(
 )
 
 
-@examples(12)
+@pytest.mark.usefixtures("start")
+@examples(8)
 @given(st.lists(values, min_size=4, max_size=4))
 def test_values_arrive_as_they_left(items):
     arguments = {"pickled": pickle.dumps(items), "argument": items}
@@ -139,7 +162,8 @@ def build(shape, seen, salts):
     return seen
 
 
-@examples(15)
+@pytest.mark.usefixtures("start")
+@examples(10)
 @given(flows)
 def test_flows_give_the_results_of_a_local_run(shape):
     flow = workflow(name="generated")(lambda start=1: build(shape, mix(start, 0), count()))
@@ -155,6 +179,7 @@ _LAYOUTS = {
     "src": ("src/shop/", "shop.", ["src"]),
     "outside": ("../elsewhere/shop/", "shop.", ["../elsewhere"]),
 }
+_STARTS = ["", "cold=True", "warm=True"]
 _IMPORTS = ["import {0} as helper", "from {0} import *\nimport {0} as helper", "helper = import_module({0!r})"]
 
 
@@ -165,21 +190,20 @@ _IMPORTS = ["import {0} as helper", "from {0} import *\nimport {0} as helper", "
     line=st.sampled_from(_IMPORTS),
     encoding=st.sampled_from(["utf-8", "utf-8-sig", "latin-1"]),
     is_linked=st.booleans(),
-    is_cached=st.booleans(),
+    options=st.sampled_from([f"cache={cache}, {start}" for cache in (False, True) for start in _STARTS]),
 )
-def test_layouts_give_the_results_of_a_local_run(cluster, layout, helper, line, encoding, is_linked, is_cached):
+def test_layouts_give_the_results_of_a_local_run(cluster, layout, helper, line, encoding, is_linked, options):
     folder, package, path = _LAYOUTS[layout]
     helper = helper if package else "helper"
     code = f"# coding: {encoding.removesuffix('-sig')}\r\nclass Model:\r\n    word = 'café'\r\n".encode(encoding)
     steps = [
         "import statistics\nfrom importlib import import_module\nfrom meson import step",
         line.format(package + helper),
-        f"@step(cache={is_cached})\ndef fit():\n    return helper.Model(), statistics.mean([1, 3]), __name__\n",
+        f"@step({options})\ndef fit():\n    return helper.Model(), statistics.mean([1, 3]), __name__\n",
     ]
     flow = [
         f"from meson import step, workflow\nfrom {package}steps import fit",
-        f"@step(cache={is_cached})\ndef use(fitted):\n"
-        "    return fitted[0].word, type(fitted[0]).__module__, fitted[1:]",
+        f"@step({options})\ndef use(fitted):\n    return fitted[0].word, type(fitted[0]).__module__, fitted[1:]",
         "@workflow\ndef flow():\n    return use(fit())",
     ]
     with tempfile.TemporaryDirectory() as top:

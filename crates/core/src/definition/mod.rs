@@ -495,6 +495,10 @@ pub enum StepKind {
 pub const READ_ONLY_INPUTS: &str = "MESON_READ_ONLY_INPUTS";
 /// The variable of a step whose stderr is a part of its stdout.
 pub const ONE_LOG: &str = "MESON_ONE_LOG";
+/// The variable of a Python function whose process serves several attempts.
+pub const WARM: &str = "MESON_WARM";
+/// The variable of a Python step whose attempts all start a new interpreter.
+pub const COLD: &str = "MESON_COLD";
 /// The input with the packages of a Python step. The executor adds them to the environment of the step.
 pub const PYTHON_ENVIRONMENT: &str = "python_environment";
 /// The step that reports the interpreter for these packages. For further packages, a number follows.

@@ -3,7 +3,8 @@
 use std::sync::OnceLock;
 
 use meson_core::definition::{
-    DEFAULT_RETRIES, ONE_LOG, ProducedArtifact, READ_ONLY_INPUTS, Step, StepKind, UnreachablePolicy,
+    COLD, Command, DEFAULT_RETRIES, ONE_LOG, ProducedArtifact, READ_ONLY_INPUTS, Step, StepKind,
+    UnreachablePolicy, WARM,
 };
 use meson_core::expression::Expression;
 use meson_core::expression::Template;
@@ -76,6 +77,7 @@ pub(super) fn step(
     };
     let gang = gang(&args)?;
     refuse_gang(&gang, &kind)?;
+    refuse_warm(&args, &gang, &kind)?;
     let limits = limits(&args, &kind)?;
     // Another attempt would run all steps of the inner workflow again, and these have their own retries.
     let retries = match kind {
@@ -124,7 +126,12 @@ pub(super) fn step(
         owner: args.string("owner")?.unwrap_or_default().into(),
     };
     // As variables, they need no new field in a definition.
-    for (argument, variable) in [("read_only_inputs", READ_ONLY_INPUTS), ("one_log", ONE_LOG)] {
+    for (argument, variable) in [
+        ("read_only_inputs", READ_ONLY_INPUTS),
+        ("one_log", ONE_LOG),
+        ("warm", WARM),
+        ("cold", COLD),
+    ] {
         if args.boolean(argument)? {
             step.env
                 .insert(variable.to_owned(), Template("1".to_owned()));
@@ -143,6 +150,30 @@ pub(super) fn step(
         extras,
     };
     Ok(StepValue(session.add_step(step)?))
+}
+
+fn refuse_warm(args: &Arguments<'_>, gang: &Gang, kind: &StepKind) -> Result<(), Fault> {
+    let calls_function = matches!(kind, StepKind::Command(Command::Argv(words))
+        if words.get(2).is_some_and(|it| it.0 == "meson.call"));
+    let (reason, help) = if !args.boolean("warm")? {
+        return Ok(());
+    } else if !calls_function {
+        (
+            "only a function of Python can run again in its process",
+            "write python(call = \"steps.py:function\"), or remove `warm`",
+        )
+    } else if args.boolean("cold")? {
+        ("it also has `cold`", "remove one of them")
+    } else if !gang.is_single() {
+        (
+            "the tasks of a gang start together",
+            "remove `warm` or `gang`",
+        )
+    } else {
+        return Ok(());
+    };
+    let message = format!("this step cannot be warm: {reason}");
+    Err(Fault::new("arguments", message).help(help).arg("warm"))
 }
 
 fn refuse_gang(gang: &Gang, kind: &StepKind) -> Result<(), Fault> {

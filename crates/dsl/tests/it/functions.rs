@@ -81,6 +81,18 @@ fn mistakes_in_a_call_are_found_before_the_run() {
             "inputs = {",
         ),
         (
+            "python(\"steps.py\", warm = «True»)",
+            "arguments",
+            "only a function of Python",
+            "python(call = ",
+        ),
+        (
+            "python(call = \"steps.py:fit\", cold = True, warm = «True»)",
+            "arguments",
+            "it also has `cold`",
+            "remove one of them",
+        ),
+        (
             "«python(retries = 3)»",
             "arguments",
             "python() needs `script` or `call`",

@@ -43,7 +43,8 @@ impl Stream {
 #[derive(Debug)]
 struct State {
     /// This file is never opened again by its path, because a step may replace it by a link to another file.
-    file: Arc<File>,
+    /// `None` before the first byte: many steps print nothing.
+    file: Option<Arc<File>>,
     /// The previous file.
     rotated: Option<Arc<File>>,
     /// The offset of the current file in the stream.
@@ -127,30 +128,29 @@ pub struct Chunk {
 }
 
 impl Log {
-    /// Creates the file `path`, which must not exist. Before the file exceeds `limit` bytes, it is renamed to
-    /// `path.1`, and a new one is created.
-    pub fn create(path: PathBuf, limit: u64) -> io::Result<Self> {
-        let tail = VecDeque::with_capacity(TAIL_BYTES);
+    /// The first bytes create the file `path`, which must not exist. Before the file exceeds `limit` bytes, it is renamed
+    /// to `path.1`, and a new one is created.
+    pub fn new(path: PathBuf, limit: u64) -> Self {
         let state = State {
-            file: new_file(&path)?,
+            file: None,
             rotated: None,
             base: 0,
             len: 0,
             oldest: 0,
             needed: u64::MAX,
-            tail,
+            tail: VecDeque::new(),
             masker: Masker::default(),
             dropped: 0,
             copy: None,
             order: None,
         };
         let (length, _) = watch::channel(LogLength::default());
-        Ok(Self(Arc::new(Shared {
+        Self(Arc::new(Shared {
             path,
             limit,
             state: Mutex::new(state),
             length,
-        })))
+        }))
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -231,13 +231,16 @@ impl Log {
             let mut rotated = self.0.path.clone().into_os_string();
             rotated.push(".1");
             std::fs::rename(&self.0.path, rotated)?;
-            let file = new_file(&self.0.path)?;
-            state.rotated = Some(std::mem::replace(&mut state.file, file));
+            state.rotated = state.file.take();
             state.oldest = state.base;
             state.base += state.len;
             state.len = 0;
         }
-        state.file.write_all_at(bytes, state.len)?;
+        let file = match &state.file {
+            Some(file) => file,
+            None => state.file.insert(new_file(&self.0.path)?),
+        };
+        file.write_all_at(bytes, state.len)?;
         state.len += count;
         Ok(())
     }
@@ -274,17 +277,19 @@ impl Log {
             let offset = offset.max(state.oldest);
             match &state.rotated {
                 Some(rotated) if offset < state.base => {
-                    (Arc::clone(rotated), state.oldest, state.base, offset)
+                    (Some(Arc::clone(rotated)), state.oldest, state.base, offset)
                 }
                 _ => {
                     let end = state.base + state.len;
-                    (Arc::clone(&state.file), state.base, end, offset)
+                    (state.file.clone(), state.base, end, offset)
                 }
             }
         };
         let count = end.saturating_sub(offset).min(max as u64);
         let mut bytes = vec![0; usize::try_from(count).unwrap_or(max)];
-        file.read_exact_at(&mut bytes, offset - start)?;
+        if let Some(file) = file {
+            file.read_exact_at(&mut bytes, offset - start)?;
+        }
         Ok(Chunk {
             offset,
             bytes: bytes.into(),
@@ -292,8 +297,9 @@ impl Log {
     }
 }
 
-/// Creates a file. Returns an error if the path exists, even as a link.
+/// Creates a file with its folder. Returns an error if the path exists, even as a link.
 fn new_file(path: &Path) -> io::Result<Arc<File>> {
+    std::fs::create_dir_all(path.parent().unwrap_or(path))?;
     let mut options = File::options();
     let file = options.read(true).write(true).create_new(true).open(path)?;
     Ok(Arc::new(file))
@@ -301,9 +307,10 @@ fn new_file(path: &Path) -> io::Result<Arc<File>> {
 
 /// Copies a pipe to a log until the pipe is closed.
 pub async fn copy_pipe(mut pipe: impl AsyncRead + Unpin, log: Log) {
-    let mut buffer = vec![0; BUFFER_BYTES];
+    let mut buffer = Vec::with_capacity(BUFFER_BYTES);
     loop {
-        match pipe.read(&mut buffer).await {
+        buffer.clear();
+        match pipe.read_buf(&mut buffer).await {
             Ok(0) => return,
             // Writing only fills the page cache, so it may run on this thread.
             Ok(count) => log.append(&buffer[..count]),
@@ -322,7 +329,7 @@ mod tests {
     #[test]
     fn the_last_two_files_of_a_stream_can_be_read() {
         let folder = tempfile::tempdir().unwrap();
-        let log = Log::create(folder.path().join("stdout"), 100).unwrap();
+        let log = Log::new(folder.path().join("stdout"), 100);
         let all: Vec<u8> = (0..25u8)
             .flat_map(|line| format!("line {line:03}\n").into_bytes())
             .collect();
@@ -343,7 +350,7 @@ mod tests {
     #[test]
     fn rotation_waits_for_the_upload() {
         let folder = tempfile::tempdir().unwrap();
-        let log = Log::create(folder.path().join("stdout"), 100).unwrap();
+        let log = Log::new(folder.path().join("stdout"), 100);
         log.keep_from(0);
         (0..10).for_each(|_| log.append(&[b'x'; 100]));
         assert_eq!(log.read(0, 1000).unwrap().offset, 0);
@@ -355,7 +362,7 @@ mod tests {
     #[test]
     fn bytes_that_cannot_be_written_leave_a_note() {
         let folder = tempfile::tempdir().unwrap();
-        let log = Log::create(folder.path().join("stdout"), 100).unwrap();
+        let log = Log::new(folder.path().join("stdout"), 100);
         log.append(&[b'x'; 100]);
         // The rotation fails.
         std::fs::create_dir(folder.path().join("stdout.1")).unwrap();
@@ -371,7 +378,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let (path, secret) = (folder.path().join("stdout"), folder.path().join("secret"));
         std::fs::write(&secret, "secret").unwrap();
-        let log = Log::create(path.clone(), 100).unwrap();
+        let log = Log::new(path.clone(), 100);
         log.append(b"hello\n");
         std::fs::remove_file(&path).unwrap();
         std::os::unix::fs::symlink(&secret, &path).unwrap();
@@ -380,14 +387,15 @@ mod tests {
         log.append(&[b'x'; 99]);
         assert_eq!(log.read(6, 100).unwrap().bytes.len(), 99);
         assert_eq!(std::fs::read(&secret).unwrap(), b"secret");
-        assert!(Log::create(folder.path().join("stdout.1"), 100).is_err());
+        Log::new(folder.path().join("stdout.1"), 100).append(b"x");
+        assert_eq!(std::fs::read(&secret).unwrap(), b"secret");
     }
 
     #[test]
     fn secrets_are_neither_on_disk_nor_in_the_tail() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("stderr");
-        let log = Log::create(path.clone(), 1 << 20).unwrap();
+        let log = Log::new(path.clone(), 1 << 20);
         log.hide(Masker::new(["hunter2"]).unwrap());
         for piece in ["cannot log in as hun", "ter2", "\nhunt"] {
             log.append(piece.as_bytes());
@@ -402,7 +410,7 @@ mod tests {
     #[test]
     fn the_tail_contains_the_last_bytes() {
         let folder = tempfile::tempdir().unwrap();
-        let log = Log::create(folder.path().join("stderr"), 1 << 20).unwrap();
+        let log = Log::new(folder.path().join("stderr"), 1 << 20);
         log.append(&vec![b'x'; 10_000]);
         log.append(b"the end");
         let tail = log.tail();

@@ -39,17 +39,17 @@ pub(crate) struct Logs {
 }
 
 impl Logs {
-    /// Creates the files in the empty `folder`, and starts the uploads in `tracker`. With `is_one`, stdout has both streams.
+    /// Creates the logs for a new `folder`, and starts the uploads in `tracker`. With `is_one`, stdout has both streams.
     pub(crate) fn create(
         folder: &Path,
         settings: &Settings,
         coordinators: &Coordinators,
         tracker: &TaskTracker,
         is_one: bool,
-    ) -> std::io::Result<Self> {
+    ) -> Self {
         let mut uploads = Vec::new();
         let mut create = |stream: Stream| {
-            let log = Log::create(folder.join(stream.name()), settings.log_file_bytes)?;
+            let log = Log::new(folder.join(stream.name()), settings.log_file_bytes);
             // `kubectl logs` shows the output of the container.
             if settings.in_pod {
                 log.print(stream);
@@ -72,22 +72,22 @@ impl Logs {
                     }
                 });
             }
-            Ok::<_, std::io::Error>(log)
+            log
         };
-        let stdout = create(Stream::Stdout)?;
+        let stdout = create(Stream::Stdout);
         let (stderr, order) = match is_one {
             true => (stdout.clone(), None),
-            false => (create(Stream::Stderr)?, Some(create(Stream::Order)?)),
+            false => (create(Stream::Stderr), Some(create(Stream::Order))),
         };
         if let Some(order) = &order {
             Order::record(order.clone(), &stdout, &stderr);
         }
-        Ok(Self {
+        Self {
             stdout,
             stderr,
             order,
             uploads,
-        })
+        }
     }
 
     /// Ends the streams, and waits while their uploads make progress. So the log of an ended step is complete, but an

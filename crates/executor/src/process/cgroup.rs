@@ -43,7 +43,7 @@ impl Cgroup {
 
     /// Returns the value of a line `key value`.
     fn line(&self, file: &str, key: &str) -> Option<u64> {
-        let text = fs::read_to_string(self.folder.join(file)).ok()?;
+        let text = super::procfs::read(self.folder.join(file))?;
         value_of(&text, key)
     }
 
@@ -126,11 +126,12 @@ impl StepCgroup {
         &self.0
     }
 
-    /// Opens the list of processes. A process joins the cgroup if it writes `0` to it.
-    pub fn open_processes(&self) -> std::io::Result<fs::File> {
+    /// Opens the list of threads. A process with one thread joins the cgroup if it writes `0` to it. This is faster than
+    /// `cgroup.procs`, for which the kernel locks all processes: `cgroup_procs_write_start` in its `cgroup.c`.
+    pub fn open_threads(&self) -> std::io::Result<fs::File> {
         fs::OpenOptions::new()
             .write(true)
-            .open(self.0.folder.join("cgroup.procs"))
+            .open(self.0.folder.join("tasks"))
     }
 }
 

@@ -5,6 +5,8 @@
 //! those children that the executor has not started itself. They are called orphans here. An orphan belongs to the
 //! task of its session, to the task named by `MESON_TASK` in its environment, or to the task in which it was seen
 //! before.
+//!
+//! A process that the executor [keeps](crate::reuse) is a task here too. It is idle while it runs no attempt.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -33,9 +35,20 @@ struct TaskProcesses {
     known: BTreeSet<(i32, u64)>,
     usage: UsageMeter,
     cgroup: Option<Cgroup>,
+    is_idle: bool,
 }
 
 impl TaskProcesses {
+    fn new(task: &str, cgroup: Option<Cgroup>) -> Self {
+        Self {
+            variable: format!("MESON_TASK={task}"),
+            known: BTreeSet::new(),
+            usage: UsageMeter::default(),
+            cgroup,
+            is_idle: false,
+        }
+    }
+
     /// Adds values that a sample of `/proc/PID/stat` does not contain: earlier peaks, and shared pages counted once.
     fn add_exact_memory(&mut self, members: &[Stat]) {
         if let Some(resident) = self.cgroup.as_ref().and_then(Cgroup::resident) {
@@ -68,24 +81,33 @@ impl ChildProcesses {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Starts the first process of a task.
-    pub fn spawn(
+    /// Adds the first process of a task. `start` returns its pid.
+    pub fn add(
         &self,
-        command: &mut Command,
+        start: impl FnOnce() -> io::Result<i32>,
         task: &str,
         cgroup: Option<Cgroup>,
-    ) -> io::Result<Child> {
+    ) -> io::Result<i32> {
         // Locked before the start, so that the new process is never taken for an orphan.
         let mut state = self.state();
-        let child = command.spawn()?;
-        let processes = TaskProcesses {
-            variable: format!("MESON_TASK={task}"),
-            known: BTreeSet::new(),
-            usage: UsageMeter::default(),
-            cgroup,
-        };
-        state.tasks.insert(pid_of(&child), processes);
-        Ok(child)
+        let pid = start()?;
+        state.tasks.insert(pid, TaskProcesses::new(task, cgroup));
+        Ok(pid)
+    }
+
+    pub fn set_idle(&self, first: i32) {
+        if let Some(task) = self.state().tasks.get_mut(&first) {
+            task.is_idle = true;
+        }
+    }
+
+    /// Starts the usage of an idle task at zero.
+    pub fn begin_attempt(&self, first: i32) {
+        if let Some(task) = self.state().tasks.get_mut(&first) {
+            task.is_idle = false;
+            task.known.clear();
+            task.usage.restart();
+        }
     }
 
     /// Starts a process that belongs to no task.
@@ -109,12 +131,16 @@ impl ChildProcesses {
         members
     }
 
-    /// Returns whether there may be orphans. This only reads the list of children, so it is fast.
-    pub fn may_have_orphans(&self) -> bool {
+    /// Returns whether there may be orphans of a task, or of none. This only reads the children, so it is fast.
+    pub fn may_have_orphans(&self, first: Option<i32>) -> bool {
         let state = self.state();
-        procfs::own_children()
-            .iter()
-            .any(|pid| !state.tasks.contains_key(pid) && !state.helpers.contains(pid))
+        let is_of_other = |pid: i32| {
+            let stat = Stat::of(pid).filter(|it| !it.dead && Some(it.session) != first);
+            stat.is_some_and(|it| state.tasks.contains_key(&it.session))
+        };
+        procfs::own_children().into_iter().any(|pid| {
+            !state.tasks.contains_key(&pid) && !state.helpers.contains(&pid) && !is_of_other(pid)
+        })
     }
 
     /// Must be called after waiting for the first process of a task.
@@ -138,7 +164,8 @@ impl ChildProcesses {
     fn sample(&self) {
         let all = procfs::snapshot();
         let mut state = self.state();
-        let tasks: Vec<i32> = state.tasks.keys().copied().collect();
+        let busy = state.tasks.iter().filter(|(_, task)| !task.is_idle);
+        let tasks: Vec<i32> = busy.map(|(first, _)| *first).collect();
         for first in tasks {
             let members = state.members(first, &all);
             if let Some(task) = state.tasks.get_mut(&first) {
@@ -147,6 +174,17 @@ impl ChildProcesses {
             }
         }
         state.wait_for_orphans(&all);
+    }
+
+    /// Adds a sample of a task. Returns its memory.
+    pub fn sample_task(&self, first: i32, members: &[Stat]) -> u64 {
+        let mut state = self.state();
+        let Some(task) = state.tasks.get_mut(&first) else {
+            return 0;
+        };
+        task.usage.sample(members);
+        task.add_exact_memory(members);
+        task.usage.resident_bytes()
     }
 
     /// Returns the usage of a task. `latest` is a new sample of its first process, which may have ended.
@@ -162,17 +200,21 @@ impl ChildProcesses {
         task.usage
     }
 
-    /// Kills all orphans, unless a task runs.
+    /// Kills all orphans that belong to no task, unless an attempt runs.
     pub fn kill_orphans(&self) -> JoinHandle<()> {
         let children = self.clone();
         spawn_blocking(move || {
-            if !children.may_have_orphans() {
+            if !children.may_have_orphans(None) {
                 return;
             }
             let all = procfs::snapshot();
             let state = children.state();
-            if state.tasks.is_empty() {
-                let orphans = state.orphans(&all, None);
+            if state.tasks.values().all(|it| it.is_idle) {
+                let mut orphans = state.orphans(&all, None);
+                for first in state.tasks.keys() {
+                    let kept = state.orphans(&all, Some(*first));
+                    orphans.retain(|pid| !kept.contains(pid));
+                }
                 for stat in procfs::with_descendants(orphans, &all) {
                     let _ = kill(Pid::from_raw(stat.pid), Signal::SIGKILL);
                 }
@@ -187,7 +229,10 @@ impl State {
     fn members(&mut self, first: i32, all: &[Stat]) -> Vec<Stat> {
         let mut roots = self.orphans(all, Some(first));
         roots.push(first);
-        let members = procfs::with_descendants(roots, all);
+        // The children of a template are other tasks.
+        let is_other = |stat: &Stat| stat.pid != first && self.tasks.contains_key(&stat.pid);
+        let all: Vec<Stat> = all.iter().filter(|it| !is_other(it)).copied().collect();
+        let members = procfs::with_descendants(roots, &all);
         if let Some(task) = self.tasks.get_mut(&first) {
             task.known
                 .extend(members.iter().map(|stat| (stat.pid, stat.start_ticks)));
@@ -219,7 +264,10 @@ impl State {
         find(&|task| task.known.contains(&key))
             .or_else(|| find(&|task| !stat.dead && procfs::has_variable(stat.pid, &task.variable)))
             // If only one task runs, the orphan must belong to it.
-            .or_else(|| find(&|_| self.tasks.len() == 1))
+            .or_else(|| {
+                let busy = self.tasks.values().filter(|it| !it.is_idle).count();
+                find(&|task| busy == 1 && !task.is_idle)
+            })
     }
 
     /// Waits for the orphans that have ended, so that they do not remain as zombies.
@@ -233,6 +281,11 @@ impl State {
 pub fn pid_of(child: &Child) -> i32 {
     // The largest pid on Linux is 2^22 (PID_MAX_LIMIT).
     i32::try_from(child.id()).unwrap_or(i32::MAX)
+}
+
+pub fn is_child(pid: i32) -> bool {
+    let flags = WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
+    waitid(Id::Pid(Pid::from_raw(pid)), flags).is_ok()
 }
 
 /// Returns how a child has ended, or `None` if it still runs. The child stays a zombie, so that `/proc/PID/stat` can

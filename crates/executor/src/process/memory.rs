@@ -79,14 +79,26 @@ impl MemoryLimiter {
         }
     }
 
+    /// Returns whether the executor's container has a limit.
+    pub fn is_limited(&self) -> bool {
+        self.container.as_ref().and_then(Cgroup::limit).is_some()
+    }
+
     /// Creates the limit for a step that requested `bytes`.
     pub fn limit(&self, bytes: u64) -> MemoryLimit {
+        self.limit_for_fork(bytes, 0)
+    }
+
+    /// The same for a process that shares `shared` bytes with its template, whose cgroup has them. Half of them count, as
+    /// in [`proportional_memory`]. The other half makes up for the pages that the process must copy to change them.
+    pub fn limit_for_fork(&self, bytes: u64, shared: u64) -> MemoryLimit {
+        let own = bytes.saturating_sub(shared / 2);
         let number = self.count.fetch_add(1, Ordering::Relaxed);
         let cgroup = self
             .container
             .as_ref()
             .filter(|_| self.enforced && self.use_cgroups)
-            .and_then(|container| container.create_child(&self.instance, number, bytes));
+            .and_then(|container| container.create_child(&self.instance, number, own));
         MemoryLimit {
             bytes,
             watched: self.enforced && cgroup.is_none(),
@@ -120,6 +132,11 @@ impl MemoryLimit {
     /// Returns whether the executor must watch the memory of the step, because the kernel does not enforce the limit.
     pub fn is_watched(&self) -> bool {
         self.watched
+    }
+
+    /// Forgets what has happened before another attempt in the same process.
+    pub fn begin_attempt(&mut self) {
+        self.samples_above = 0;
     }
 
     /// Adds a sample of the resident memory. Returns whether the step was above its limit for too long.

@@ -7,6 +7,7 @@
 
 pub mod cgroup;
 pub mod children;
+mod forked;
 pub mod guard;
 pub mod memory;
 pub mod procfs;
@@ -14,21 +15,23 @@ pub mod sys;
 pub mod usage;
 
 use std::collections::BTreeMap;
-use std::ffi::OsString;
+use std::ffi::CString;
 use std::io;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::PermissionsExt;
-use std::path::PathBuf;
-use std::process::{Child, ChildStderr, ChildStdout, Command, Stdio};
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use cgroup::StepCgroup;
-use children::{ChildProcesses, exit_status, pid_of};
+use children::{ChildProcesses, exit_status};
+use forked::EndPipe;
 use memory::MemoryLimit;
 use meson_protocol::task::Usage;
 use meson_protocol::token::Secret;
 use nix::sys::signal::{Signal, kill, killpg};
-use nix::sys::wait::WaitStatus;
-use nix::unistd::Pid;
+use nix::sys::wait::{WaitStatus, waitpid};
+use nix::unistd::{Pid, Uid};
 use procfs::{Stat, peak_memory};
 use tokio::signal::unix::{Signal as SignalStream, SignalKind, signal};
 use tokio::time::{Instant, sleep, timeout};
@@ -51,82 +54,173 @@ pub struct Program {
     pub secrets: BTreeMap<String, Secret>,
     /// The working directory.
     pub directory: PathBuf,
-    /// See [`sys::protect_folders`].
+    /// Folders that the process must not change, even as root.
     pub read_only: Vec<PathBuf>,
     /// Whether stderr is the pipe of stdout. Only one pipe keeps the exact order of all writes.
     pub has_one_pipe: bool,
+}
+
+impl Program {
+    fn launch<'a>(
+        &self,
+        streams: [BorrowedFd<'a>; 3],
+        cgroup: Option<BorrowedFd<'a>>,
+    ) -> io::Result<sys::Launch<'a>> {
+        let (name, arguments) = self.argv.split_first().ok_or(io::ErrorKind::InvalidInput)?;
+        let path = self.env.get("PATH").map_or("", String::as_str);
+        let found = match name.contains('/') {
+            true => Some(PathBuf::from(name)),
+            false => which(name, path),
+        };
+        let files = match &found {
+            Some(file) => vec![file.clone()],
+            // The folders can be relative to the working directory, and the file can lack a permission.
+            None => path
+                .split(':')
+                .map(|it| Path::new(".").join(it).join(name))
+                .collect(),
+        };
+        let of_path = |path: &Path| CString::new(path.as_os_str().as_bytes());
+        let first = of_path(found.as_deref().unwrap_or(Path::new(name)));
+        let argv = std::iter::once(first).chain(arguments.iter().map(|it| CString::new(&**it)));
+        let plain = self
+            .env
+            .iter()
+            .filter(|it| !self.secrets.contains_key(it.0));
+        let plain = plain.map(|(name, value)| (name, value.as_str()));
+        let secrets = self.secrets.iter().map(|(name, it)| (name, it.expose()));
+        let env = plain.chain(secrets);
+        let env = env.map(|(name, value)| CString::new(format!("{name}={value}")));
+        let read_only = self.read_only.iter().filter(|_| Uid::effective().is_root());
+        Ok(sys::Launch {
+            files: files
+                .iter()
+                .map(|it| of_path(it))
+                .collect::<Result<_, _>>()?,
+            argv: argv.collect::<Result<_, _>>()?,
+            env: env.collect::<Result<_, _>>()?,
+            directory: of_path(&self.directory)?,
+            streams,
+            cgroup,
+            read_only: read_only.map(|it| of_path(it)).collect::<Result<_, _>>()?,
+        })
+    }
 }
 
 /// The first process of a step, which stands for all its descendants too. They are killed if this is dropped before
 /// [`StepProcess::finish`].
 #[derive(Debug)]
 pub struct StepProcess {
-    child: Child,
     pid: i32,
     children: ChildProcesses,
     /// Receives a signal when a child process has ended.
     child_ended: SignalStream,
     memory: MemoryLimit,
+    /// `Some` if a template is the parent.
+    forked: Option<EndPipe>,
     finished: bool,
 }
 
 impl StepProcess {
-    /// Starts a program in a new session. Must be called on the main thread: see [`sys::use_new_session`].
+    /// Starts a program in a new session. Must be called on the main thread, with whose end the kernel kills the process.
+    ///
+    /// Returns the pipes of its stdout and stderr.
     pub fn spawn(
         program: &Program,
+        input: BorrowedFd<'_>,
         task: &str,
         children: &ChildProcesses,
         memory: MemoryLimit,
-    ) -> io::Result<(Self, ChildStdout, ChildStderr)> {
+    ) -> io::Result<(Self, [OwnedFd; 2])> {
         let child_ended = signal(SignalKind::child())?;
-        let (name, arguments) = program
-            .argv
-            .split_first()
-            .ok_or(io::ErrorKind::InvalidInput)?;
-        let mut command = Command::new(find(name, program).unwrap_or_else(|| OsString::from(name)));
-        command
-            .args(arguments)
-            .env_clear()
-            .envs(&program.env)
-            .envs(
-                program
-                    .secrets
-                    .iter()
-                    .map(|(name, value)| (name, value.expose())),
-            )
-            .current_dir(&program.directory)
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped());
-        let processes = memory
-            .cgroup()
-            .map(StepCgroup::open_processes)
-            .transpose()?;
-        sys::protect_folders(&mut command, &program.read_only)?;
-        if program.has_one_pipe {
-            sys::join_pipes(&mut command);
-        }
-        sys::use_new_session(&mut command, processes);
+        let ((out, to_out), (err, to_err)) = (io::pipe()?, io::pipe()?);
+        let to_err = if program.has_one_pipe {
+            &to_out
+        } else {
+            &to_err
+        };
+        let threads = memory.cgroup().map(StepCgroup::open_threads).transpose()?;
+        let streams = [input, to_out.as_fd(), to_err.as_fd()];
+        let launch = program.launch(streams, threads.as_ref().map(AsFd::as_fd))?;
         let cgroup = memory.cgroup().map(|cgroup| cgroup.cgroup().clone());
-        let mut child = children.spawn(&mut command, task, cgroup)?;
-        let (stdout, stderr) = (child.stdout.take(), child.stderr.take());
-        let pid = pid_of(&child);
         let process = Self {
-            child,
+            pid: children.add(|| launch.spawn(), task, cgroup)?,
+            children: children.clone(),
+            child_ended,
+            memory,
+            forked: None,
+            finished: false,
+        };
+        Ok((process, [out.into(), err.into()]))
+    }
+
+    /// Takes over a process that a template has forked. The template writes its end to the pipe `end`.
+    pub fn adopt(
+        pid: i32,
+        end: OwnedFd,
+        task: &str,
+        children: &ChildProcesses,
+        memory: MemoryLimit,
+    ) -> io::Result<Self> {
+        let child_ended = signal(SignalKind::child())?;
+        let forked = Some(EndPipe::new(end)?);
+        children.add(
+            || Ok(pid),
+            task,
+            memory.cgroup().map(|it| it.cgroup().clone()),
+        )?;
+        Ok(Self {
             pid,
             children: children.clone(),
             child_ended,
             memory,
+            forked,
             finished: false,
-        };
-        match (stdout, stderr) {
-            (Some(stdout), Some(stderr)) => Ok((process, stdout, stderr)),
-            _ => Err(io::Error::other("the new process has no pipes")),
-        }
+        })
+    }
+
+    pub fn pid(&self) -> i32 {
+        self.pid
+    }
+
+    /// Returns whether the first process has not ended.
+    pub fn runs(&self) -> bool {
+        exit_status(self.pid).is_none()
+    }
+
+    /// Marks a process that runs no attempt now.
+    pub fn set_idle(&self) {
+        self.children.set_idle(self.pid);
+    }
+
+    /// Starts the measurements for another attempt in an idle process.
+    pub fn begin_attempt(&mut self) {
+        procfs::reset_peak_memory(self.pid);
+        self.children.begin_attempt(self.pid);
+        self.memory.begin_attempt();
+    }
+
+    /// Returns the memory of the first process without its mapped files.
+    pub fn private_bytes(&self) -> u64 {
+        procfs::anonymous_memory(self.pid).unwrap_or(0)
     }
 
     /// Waits until the first process has ended. Its descendants may still run.
     pub async fn exited(&mut self) -> Exit {
+        while let Some(pipe) = &mut self.forked {
+            tokio::select! {
+                biased;
+                end = pipe.read() => match end {
+                    Some(end) => return end.exit,
+                    None => break,
+                },
+                _ = timeout(Duration::from_secs(1), self.child_ended.recv()) => {
+                    if children::is_child(self.pid) {
+                        break;
+                    }
+                }
+            }
+        }
         loop {
             match exit_status(self.pid) {
                 Some(WaitStatus::Exited(_, code)) => return Exit::Code(code),
@@ -162,11 +256,22 @@ impl StepProcess {
 
     /// Kills the remaining processes, and returns the usage of all. The first process must have ended.
     pub async fn finish(mut self) -> Finished {
-        let left_behind = if self.children.may_have_orphans() {
+        let left_behind = if self.children.may_have_orphans(Some(self.pid)) {
             self.kill_all().await
         } else {
             0
         };
+        if self.forked.is_some() {
+            let _ = timeout(KILL_WITHIN, self.exited()).await;
+        }
+        if let Some(end) = self.forked.as_ref().and_then(|it| it.end) {
+            let mut usage = self.children.usage(self.pid, None);
+            usage.add_peak(end.peak_bytes);
+            usage.add_cpu_nanos(end.cpu_ms.saturating_mul(1_000_000));
+            self.finished = true;
+            self.children.remove(self.pid);
+            return Finished { usage, left_behind };
+        }
         // A zombie still has the processor time of itself and its children, but no memory.
         let last = Stat::of(self.pid).map(|stat| Stat {
             rss_pages: 0,
@@ -182,6 +287,12 @@ impl StepProcess {
     /// Samples the first process now. This measures processes that end before the next regular sample.
     pub fn sample(&self) {
         self.children.usage(self.pid, Stat::of(self.pid));
+    }
+
+    /// Samples the first process and its descendants now. Returns their memory.
+    pub fn sample_all(&self) -> u64 {
+        self.children
+            .sample_task(self.pid, &procfs::family(self.pid))
     }
 
     /// Returns the usage until now. `wall` is the time since the start.
@@ -244,7 +355,7 @@ impl StepProcess {
         self.finished = true;
         let peak = sys::wait_for_dead(self.pid);
         self.children.remove(self.pid);
-        // A new process is a copy of the executor, so its peak is at least that of the executor.
+        // A new process begins in the memory of the executor, so its peak is at least that of the executor.
         let own = peak_memory(nix::unistd::getpid().as_raw()).unwrap_or(0);
         peak.filter(|peak| *peak > own)
     }
@@ -256,7 +367,7 @@ impl Drop for StepProcess {
             for stat in self.children.members(self.pid) {
                 let _ = kill(Pid::from_raw(stat.pid), Signal::SIGKILL);
             }
-            let _ = self.child.wait();
+            let _ = waitpid(Pid::from_raw(self.pid), None);
             self.children.remove(self.pid);
         }
     }
@@ -268,14 +379,6 @@ pub struct Finished {
     pub usage: UsageMeter,
     /// The number of processes that still ran when the first process had ended.
     pub left_behind: usize,
-}
-
-/// Searches a program in the `PATH` that the program itself will have.
-fn find(name: &str, program: &Program) -> Option<OsString> {
-    if name.contains('/') {
-        return None;
-    }
-    which(name, program.env.get("PATH")?).map(PathBuf::into_os_string)
 }
 
 /// Returns the first executable file `name` in the folders of `path`.

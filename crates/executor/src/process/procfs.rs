@@ -1,8 +1,11 @@
 //! The processes of this machine, read from `/proc`.
 
 use std::collections::BTreeSet;
+use std::fmt::Display;
 use std::fs;
 use std::io::Read;
+use std::path::Path;
+use std::sync::LazyLock;
 
 /// Fields of `/proc/PID/stat`: <https://man7.org/linux/man-pages/man5/proc_pid_stat.5.html>.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -75,24 +78,7 @@ pub fn snapshot() -> Vec<Stat> {
 
 /// Returns the pids of the children of this process, including zombies. Faster than [`snapshot`].
 pub fn own_children() -> Vec<i32> {
-    let from_lists = || -> Option<Vec<i32>> {
-        let mut children = Vec::new();
-        for thread in fs::read_dir("/proc/self/task").ok()? {
-            // The thread has ended. Its children now belong to another thread.
-            let Ok(list) = fs::read_to_string(thread.ok()?.path().join("children")) else {
-                continue;
-            };
-            children.extend(
-                list.split_whitespace()
-                    .filter_map(|pid| pid.parse::<i32>().ok()),
-            );
-        }
-        // The file is missing if the kernel was built without CONFIG_PROC_CHILDREN.
-        fs::exists("/proc/thread-self/children")
-            .ok()?
-            .then_some(children)
-    };
-    from_lists().unwrap_or_else(|| {
+    children("self").unwrap_or_else(|| {
         let own = nix::unistd::getpid().as_raw();
         snapshot()
             .into_iter()
@@ -100,6 +86,41 @@ pub fn own_children() -> Vec<i32> {
             .map(|stat| stat.pid)
             .collect()
     })
+}
+
+/// Returns `None` if the process has ended, or if the kernel was built without `CONFIG_PROC_CHILDREN`.
+fn children(process: impl Display) -> Option<Vec<i32>> {
+    static HAS_LISTS: LazyLock<bool> =
+        LazyLock::new(|| fs::exists("/proc/thread-self/children").unwrap_or(false));
+    let mut children = Vec::new();
+    let threads = fs::read_dir(format!("/proc/{process}/task"));
+    for thread in threads.ok().filter(|_| *HAS_LISTS)? {
+        // The thread has ended. Its children now belong to another thread.
+        let Some(list) = read(thread.ok()?.path().join("children")) else {
+            continue;
+        };
+        let pids = list.split_whitespace();
+        children.extend(pids.filter_map(|pid| pid.parse::<i32>().ok()));
+    }
+    Some(children)
+}
+
+/// Returns a process and its descendants. Faster than [`snapshot`].
+pub fn family(pid: i32) -> Vec<Stat> {
+    let below = children(pid).into_iter().flatten().flat_map(family);
+    Stat::of(pid).into_iter().chain(below).collect()
+}
+
+/// Reads a file of the kernel. It has no size, so `fs::read_to_string` would begin with many small reads.
+pub(super) fn read(path: impl AsRef<Path>) -> Option<String> {
+    let (mut file, mut buffer) = (fs::File::open(path).ok()?, [0; 4096]);
+    let mut bytes = Vec::new();
+    loop {
+        match file.read(&mut buffer).ok()? {
+            0 => return Some(String::from_utf8_lossy(&bytes).into_owned()),
+            count => bytes.extend_from_slice(&buffer[..count]),
+        }
+    }
 }
 
 /// Returns the processes of `all` with these pids, and their descendants.
@@ -141,8 +162,23 @@ pub fn proportional_memory(pid: i32) -> Option<u64> {
 /// Returns the largest resident memory that a process ever had, in bytes:
 /// <https://man7.org/linux/man-pages/man5/proc_pid_status.5.html>.
 pub fn peak_memory(pid: i32) -> Option<u64> {
-    let text = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-    kib(&text, "VmHWM:")
+    kib(&read(format!("/proc/{pid}/status"))?, "VmHWM:")
+}
+
+/// Lets [`peak_memory`] start again at the present memory: <https://man7.org/linux/man-pages/man5/proc_pid_clear_refs.5.html>.
+pub fn reset_peak_memory(pid: i32) {
+    // Without it, the peak of an attempt can be that of an earlier one.
+    let _ = fs::write(format!("/proc/{pid}/clear_refs"), "5");
+}
+
+/// Returns the resident memory of a process without its mapped files, in bytes.
+pub fn anonymous_memory(pid: i32) -> Option<u64> {
+    kib(&read(format!("/proc/{pid}/status"))?, "RssAnon:")
+}
+
+/// Returns the memory of this machine in bytes.
+pub fn machine_memory() -> Option<u64> {
+    kib(&read("/proc/meminfo")?, "MemTotal:")
 }
 
 fn kib(text: &str, key: &str) -> Option<u64> {

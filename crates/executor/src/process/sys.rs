@@ -1,62 +1,124 @@
 //! System calls for starting and waiting for processes. This is the only file of this crate with `unsafe` code.
 
-use std::ffi::{CStr, CString};
-use std::fs::File;
-use std::io::Write;
+use std::convert::Infallible;
+use std::ffi::{CStr, CString, c_char};
 use std::mem::MaybeUninit;
-use std::os::fd::BorrowedFd;
-use std::os::unix::ffi::OsStrExt;
-use std::os::unix::process::CommandExt;
-use std::path::PathBuf;
-use std::process::Command;
+use std::os::fd::{AsRawFd, BorrowedFd, RawFd};
 use std::sync::LazyLock;
 
+use nix::errno::Errno;
+use nix::libc;
 use nix::mount::{MsFlags, mount};
-use nix::sched::{CloneFlags, unshare};
+use nix::sched::{CloneFlags, clone, unshare};
 use nix::sys::prctl;
-use nix::sys::signal::{SigSet, SigmaskHow, Signal, sigprocmask};
-use nix::unistd::{ForkResult, Pid, Uid, dup2_stderr, fork, getpid, getppid, setsid};
+use nix::sys::signal::{SigHandler, SigSet, SigmaskHow, Signal, signal};
+use nix::sys::wait::waitpid;
+use nix::unistd::{
+    ForkResult, Pid, Uid, chdir, dup2_stderr, dup2_stdin, dup2_stdout, fork, getpid, getppid,
+    setsid, write,
+};
 
-/// Configures a command to start in a new session, and to be killed when this program dies.
-///
-/// The kernel kills the process when the *thread* that started it ends (`PR_SET_PDEATHSIG`,
-/// <https://man7.org/linux/man-pages/man2/PR_SET_PDEATHSIG.2const.html>). So `spawn` must be called on a thread that
-/// lives as long as this program.
-///
-/// `cgroup` is the list of processes of a cgroup. The process joins this cgroup before it starts.
-#[allow(unsafe_code)]
-pub fn use_new_session(command: &mut Command, cgroup: Option<File>) {
-    let parent = getpid();
-    let prepare = move || {
-        if let Some(mut cgroup) = cgroup.as_ref() {
-            cgroup.write_all(b"0")?;
+/// The stack of a new process until its `exec`, without the room for its arguments.
+const STACK_BYTES: usize = 64 << 10;
+
+/// Everything that a new process needs, because it cannot allocate memory.
+pub(super) struct Launch<'a> {
+    /// The first one that exists is started.
+    pub(super) files: Vec<CString>,
+    pub(super) argv: Vec<CString>,
+    /// Each is `NAME=value`.
+    pub(super) env: Vec<CString>,
+    pub(super) directory: CString,
+    /// For stdin, stdout and stderr.
+    pub(super) streams: [BorrowedFd<'a>; 3],
+    /// The list of threads of a cgroup, which the process joins.
+    pub(super) cgroup: Option<BorrowedFd<'a>>,
+    /// These folders get read-only mounts, because missing permissions do not stop root:
+    /// <https://man7.org/linux/man-pages/man7/mount_namespaces.7.html>.
+    pub(super) read_only: Vec<CString>,
+}
+
+impl Launch<'_> {
+    /// Starts the process in a new session, and returns its pid. Like `posix_spawn`, this does not copy the memory of the
+    /// executor: `CLONE_VFORK` in <https://man7.org/linux/man-pages/man2/clone.2.html>.
+    ///
+    /// The kernel kills the process when the *thread* that started it ends (`PR_SET_PDEATHSIG`,
+    /// <https://man7.org/linux/man-pages/man2/PR_SET_PDEATHSIG.2const.html>). So this must be called on a thread that
+    /// lives as long as this program.
+    #[allow(unsafe_code)]
+    pub(super) fn spawn(&self) -> std::io::Result<i32> {
+        let [argv, env] = [&self.argv, &self.env].map(|texts| {
+            let pointers = texts.iter().map(|it| it.as_ptr());
+            pointers.chain([std::ptr::null()]).collect::<Vec<_>>()
+        });
+        let (parent, mut failure) = (getpid(), None);
+        let mut stack = vec![0; STACK_BYTES + size_of_val(&*argv)];
+        let run = Box::new(|| {
+            failure = self.exec(parent, &argv, &env).err();
+            1
+        });
+        // A signal handler of the executor must not run in the new process.
+        let mask = SigSet::all().thread_swap_mask(SigmaskHow::SIG_SETMASK)?;
+        let flags = CloneFlags::CLONE_VM | CloneFlags::CLONE_VFORK;
+        // SAFETY: this thread waits until the process has called exec or has ended. Until then, the process only makes
+        // system calls with existing memory. It takes no lock and allocates nothing.
+        let started = unsafe { clone(run, &mut stack, flags, Some(libc::SIGCHLD)) };
+        mask.thread_set_mask()?;
+        let pid = started?;
+        if let Some(error) = failure {
+            let _ = waitpid(pid, None);
+            return Err(error.into());
+        }
+        Ok(pid.as_raw())
+    }
+
+    #[allow(unsafe_code)]
+    fn exec(
+        &self,
+        parent: Pid,
+        argv: &[*const c_char],
+        env: &[*const c_char],
+    ) -> nix::Result<Infallible> {
+        dup2_stdin(self.streams[0])?;
+        dup2_stdout(self.streams[1])?;
+        dup2_stderr(self.streams[2])?;
+        chdir(&*self.directory)?;
+        if !self.read_only.is_empty() {
+            mount_read_only(&self.read_only)?;
+        }
+        if let Some(cgroup) = self.cgroup {
+            write(cgroup, b"0")?;
         }
         setsid()?;
         prctl::set_pdeathsig(Signal::SIGKILL)?;
         // The parent may have died before the previous line. The kernel does not send a signal then.
         if getppid() != parent {
-            return Err(std::io::Error::from_raw_os_error(nix::libc::ESRCH));
+            return Err(Errno::ESRCH);
         }
-        sigprocmask(SigmaskHow::SIG_SETMASK, Some(&SigSet::empty()), None)?;
-        Ok(())
-    };
-    // SAFETY: between fork and exec, `prepare` only makes system calls with existing memory. It takes no lock and
-    // allocates nothing.
-    unsafe {
-        command.pre_exec(prepare);
+        for handled in [
+            Signal::SIGCHLD,
+            Signal::SIGINT,
+            Signal::SIGPIPE,
+            Signal::SIGTERM,
+        ] {
+            // SAFETY: the default action runs no code. The new process has its own table of handlers.
+            unsafe { signal(handled, SigHandler::SigDfl) }?;
+        }
+        SigSet::empty().thread_set_mask()?;
+        let mut failure = Errno::ENOENT;
+        for file in &self.files {
+            // SAFETY: both lists end with a null pointer, and their texts belong to `self`. Unlike `execve`, this also
+            // starts a script without `#!`.
+            unsafe { libc::execvpe(file.as_ptr(), argv.as_ptr(), env.as_ptr()) };
+            if !matches!(Errno::last(), Errno::ENOENT | Errno::ENOTDIR) {
+                failure = Errno::last();
+            }
+        }
+        Err(failure)
     }
 }
 
-/// Lets a command write its errors to its standard output.
-#[allow(unsafe_code)]
-pub fn join_pipes(command: &mut Command) {
-    // SAFETY: this is one system call, and the child has the descriptor 1 at this time.
-    unsafe {
-        command.pre_exec(|| Ok(dup2_stderr(BorrowedFd::borrow_raw(1))?));
-    }
-}
-
-/// Returns whether [`protect_folders`] works. Root needs the right to create a mount namespace.
+/// Returns whether steps can get read-only folders. Root needs the right to create a mount namespace.
 pub fn can_protect_folders() -> bool {
     static CAN: LazyLock<bool> = LazyLock::new(|| {
         let try_out = || mount_read_only(&[c"/etc".to_owned()]).is_ok();
@@ -64,24 +126,6 @@ pub fn can_protect_folders() -> bool {
         !Uid::effective().is_root() || std::thread::spawn(try_out).join().unwrap_or(false)
     });
     *CAN
-}
-
-/// Keeps a command from writing to folders without write permissions. These do not stop root, so root gets read-only
-/// mounts: <https://man7.org/linux/man-pages/man7/mount_namespaces.7.html>.
-#[allow(unsafe_code)]
-pub fn protect_folders(command: &mut Command, folders: &[PathBuf]) -> std::io::Result<()> {
-    if folders.is_empty() || !Uid::effective().is_root() {
-        return Ok(());
-    }
-    let folders = folders
-        .iter()
-        .map(|it| CString::new(it.as_os_str().as_bytes()));
-    let folders = folders.collect::<Result<Vec<_>, _>>()?;
-    // SAFETY: between fork and exec, this only makes system calls with existing memory.
-    unsafe {
-        command.pre_exec(move || Ok(mount_read_only(&folders)?));
-    }
-    Ok(())
 }
 
 /// Moves this thread to a new mount namespace, which still gets the later mounts of the machine.
@@ -102,15 +146,52 @@ fn mount_read_only(folders: &[CString]) -> nix::Result<()> {
     Ok(())
 }
 
+/// Sends bytes with up to eight open files: `SCM_RIGHTS` in <https://man7.org/linux/man-pages/man7/unix.7.html>. Returns how
+/// many bytes the socket has taken.
+#[allow(unsafe_code)]
+pub fn send_files(
+    socket: BorrowedFd<'_>,
+    bytes: &[u8],
+    files: &[BorrowedFd<'_>],
+) -> std::io::Result<usize> {
+    #[repr(C)]
+    struct Control {
+        header: libc::cmsghdr,
+        files: [RawFd; 8],
+    }
+    // SAFETY: both are structures of C, for which zeros are valid.
+    let (mut message, mut control): (libc::msghdr, Control) = unsafe { std::mem::zeroed() };
+    let mut part = libc::iovec {
+        iov_base: bytes.as_ptr().cast_mut().cast(),
+        iov_len: bytes.len(),
+    };
+    (message.msg_iov, message.msg_iovlen) = (&raw mut part, 1);
+    if !files.is_empty() {
+        let numbers = control.files.get_mut(..files.len());
+        let numbers = numbers.ok_or(std::io::ErrorKind::InvalidInput)?;
+        for (number, file) in numbers.iter_mut().zip(files) {
+            *number = file.as_raw_fd();
+        }
+        let length = std::mem::offset_of!(Control, files) + size_of_val(numbers);
+        control.header.cmsg_len = length as _;
+        control.header.cmsg_level = libc::SOL_SOCKET;
+        control.header.cmsg_type = libc::SCM_RIGHTS;
+        message.msg_control = (&raw mut control).cast();
+        message.msg_controllen = length as _;
+    }
+    // SAFETY: the message points to memory that lives until the end of this call, which only reads it.
+    let sent = unsafe { libc::sendmsg(socket.as_raw_fd(), &raw const message, libc::MSG_NOSIGNAL) };
+    usize::try_from(sent).map_err(|_| std::io::Error::last_os_error())
+}
+
 /// Waits for a child that has ended. Returns the largest resident memory of one process, in bytes: the child or a
 /// process that it waited for.
 #[allow(unsafe_code)]
 pub(super) fn wait_for_dead(pid: i32) -> Option<u64> {
     let mut status = 0;
-    let mut usage = MaybeUninit::<nix::libc::rusage>::zeroed();
+    let mut usage = MaybeUninit::<libc::rusage>::zeroed();
     // SAFETY: both pointers refer to valid memory of the right type. The kernel writes to it.
-    let waited =
-        unsafe { nix::libc::wait4(pid, &raw mut status, nix::libc::WNOHANG, usage.as_mut_ptr()) };
+    let waited = unsafe { libc::wait4(pid, &raw mut status, libc::WNOHANG, usage.as_mut_ptr()) };
     if waited != pid {
         tracing::warn!(pid, "cannot wait for an ended process");
         return None;

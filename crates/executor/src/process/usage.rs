@@ -17,9 +17,16 @@ pub struct UsageMeter {
     rss_bytes: u64,
     /// The largest sum in a sample. A later sum can be smaller, because it lacks processes that have ended.
     cpu_ticks: u64,
+    /// The part of it that earlier attempts in the same process have used.
+    earlier_ticks: u64,
 }
 
 impl UsageMeter {
+    /// Forgets the usage until now.
+    pub fn restart(&mut self) {
+        (self.peak_rss_bytes, self.earlier_ticks) = (0, self.cpu_ticks);
+    }
+
     /// Adds a sample of all processes of the task.
     pub fn sample(&mut self, members: &[Stat]) {
         let rss: u64 = members
@@ -43,7 +50,7 @@ impl UsageMeter {
         self.peak_rss_bytes = self.peak_rss_bytes.max(bytes);
     }
 
-    /// Adds the total processor time as counted by Docker, in nanoseconds.
+    /// Adds the total processor time as counted by Docker or a template, in nanoseconds.
     pub fn add_cpu_nanos(&mut self, nanos: u64) {
         let ticks = nanos / (1_000_000_000 / TICKS_PER_SECOND);
         self.cpu_ticks = self.cpu_ticks.max(ticks);
@@ -59,7 +66,7 @@ impl UsageMeter {
     pub fn usage(&self, wall: Duration) -> Usage {
         Usage {
             peak_rss_bytes: self.peak_rss_bytes,
-            cpu_ms: self.cpu_ticks * 1000 / TICKS_PER_SECOND,
+            cpu_ms: (self.cpu_ticks - self.earlier_ticks) * 1000 / TICKS_PER_SECOND,
             wall_ms: u64::try_from(wall.as_millis()).unwrap_or(u64::MAX).max(1),
         }
     }

@@ -1,13 +1,13 @@
 //! Provides the files that an attempt gets: as copies, or read-only from the cache.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
-use meson_artifacts::{BlobRef, BlobSource, Cached, Error, External, Wanted, fetch_input};
+use meson_artifacts::{BlobRef, BlobSource, Cached, Digest, Error, External, Wanted, fetch_input};
 use meson_core::definition::READ_ONLY_INPUTS;
-use meson_core::expression::{ArtifactRef, Piece};
+use meson_core::expression::ArtifactRef;
 use meson_core::run::{LaunchKind, LaunchSpec};
 
 use super::{Attempt, external, parts};
@@ -17,6 +17,7 @@ use crate::meter::Direction;
 use crate::process::sys::can_protect_folders;
 use crate::python;
 use crate::render::{LocalArtifacts, key};
+use crate::reuse::Python;
 use crate::secrets::Secrets;
 use crate::storage::{SHARED_FROM_BYTES, blocking, now, open_directly};
 
@@ -33,7 +34,31 @@ pub(super) struct Provided {
     shared: Vec<Cached>,
 }
 
-/// Downloads each artifact to its own folder, because two artifacts may have the same name.
+/// Returns each whole artifact with its own folder, because two artifacts may have the same name.
+///
+/// In a warm process, the same artifact has the same path each time, and no other artifact ever has this path.
+fn with_folders(attempt: &Attempt<'_>, all: &[ArtifactRef]) -> Vec<(PathBuf, ArtifactRef)> {
+    let whole = |it: &ArtifactRef| it.as_part().map_or_else(|| it.clone(), |(whole, _)| whole);
+    let files: BTreeMap<_, _> = all.iter().map(whole).map(|it| (key(&it), it)).collect();
+    let place = |(index, artifact): (usize, ArtifactRef)| {
+        let name = match attempt.home {
+            Some(_) => Digest::of(format!("{:?}", key(&artifact)).as_bytes()).to_hex(),
+            None => index.to_string(),
+        };
+        (attempt.layout.inputs().join(name), artifact)
+    };
+    files.into_values().enumerate().map(place).collect()
+}
+
+/// Returns the folders of the artifacts that an attempt gets as a whole. A copy for a part may be incomplete.
+pub(super) fn folders(attempt: &Attempt<'_>) -> BTreeSet<PathBuf> {
+    let mut all = attempt.payload.spec.artifacts();
+    all.retain(|it| it.as_part().is_none());
+    let all = with_folders(attempt, &all);
+    all.into_iter().map(|(folder, _)| folder).collect()
+}
+
+/// Downloads the artifacts of an attempt.
 pub(super) async fn provide(
     attempt: &Attempt<'_>,
     secrets: &Secrets,
@@ -46,19 +71,17 @@ pub(super) async fn provide(
     let store = open_directly(&payload.store)?;
     let mut provided = Provided::default();
     let all = payload.spec.artifacts();
-    let whole = |it: &ArtifactRef| it.as_part().map_or_else(|| it.clone(), |(whole, _)| whole);
-    let files: BTreeMap<_, _> = all.iter().map(whole).map(|it| (key(&it), it)).collect();
-    for (index, artifact) in files.into_values().enumerate() {
-        let (name, folder) = (
-            file_name(&artifact)?,
-            layout.inputs().join(index.to_string()),
-        );
+    for (folder, artifact) in with_folders(attempt, &all) {
+        let name = file_name(&artifact)?;
         let failed = |error: String| {
             TaskFailure::infrastructure(format!("cannot fetch artifact {name}: {error}"))
         };
         let blob = BlobRef::from_parts(&artifact.digest, artifact.bytes.0, artifact.directory);
         let blob = blob.map_err(|error| failed(error.to_string()).retryable(false))?;
         let path = match &store {
+            _ if attempt.home.is_some_and(|it| it.files.has_input(&folder)) => {
+                Ok(folder.join(name))
+            }
             Some(store) => {
                 provided
                     .add(attempt, store, &artifact, &blob, &folder)
@@ -90,7 +113,7 @@ pub(super) async fn provide(
             }
         };
         if let Some(data) = external::read(&path) {
-            let folder = layout.inputs().join(format!("{index}-data"));
+            let folder = PathBuf::from(format!("{}-data", folder.display()));
             path = provided
                 .add_external(attempt, secrets, &data, &folder)
                 .await?;
@@ -236,14 +259,11 @@ async fn needed_entries(
 
 /// Returns whether a step does not change the file or folder at `path`.
 fn only_reads(spec: &LaunchSpec, path: &Path) -> bool {
-    let calls_function = match &spec.kind {
-        // A container has other users, and does not see the cache.
-        LaunchKind::Docker { .. } => return false,
-        LaunchKind::Argv(words) => words
-            .get(2)
-            .is_some_and(|it| it.0 == [Piece::Text("meson.call".to_owned())]),
-        _ => false,
-    };
+    // A container has other users, and does not see the cache.
+    if matches!(spec.kind, LaunchKind::Docker { .. }) {
+        return false;
+    }
+    let calls_function = Python::of(spec) == Some(Python::Function);
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let is_value = |ending: &&str| match path.is_dir() {
         // An artifact in `produces` has the file in a folder.

@@ -1,7 +1,7 @@
 //! Task workers. One worker runs one attempt, from the creation of its folder to its result.
 //!
 //! 1. [`prepare`] creates the folder, and downloads the files of the workflow and the `inputs`.
-//! 2. [`process_runner`] runs the step as a process. Containers run in [`crate::docker`].
+//! 2. `process_runner` or `warm_runner` runs the step as a process, under a `supervisor`. Containers run in [`crate::docker`].
 //! 3. `collect` reads the outputs, and `results` stores their files.
 //!
 //! The worker sends [`TaskEvent`](crate::runner::TaskEvent)s. After the last one, `Ended`, none of its processes is
@@ -13,9 +13,11 @@ mod inputs;
 mod line_endings;
 mod parts;
 pub mod prepare;
-pub mod process_runner;
+mod process_runner;
 mod results;
 mod retention;
+mod supervisor;
+mod warm_runner;
 
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
@@ -41,6 +43,8 @@ use crate::process::memory::MemoryLimiter;
 use crate::progress::{ProgressFile, READ_EVERY};
 use crate::render::LocalArtifacts;
 use crate::report::Report;
+use crate::reuse::Reuse;
+use crate::reuse::warm::Home;
 use crate::runner::{EndCause, EventSender, RunResult, StopSignal};
 use crate::secrets::Secrets;
 use crate::settings::Settings;
@@ -54,6 +58,7 @@ pub struct Context {
     pub settings: Settings,
     pub children: ChildProcesses,
     pub memory: MemoryLimiter,
+    pub reuse: Reuse,
     pub http: Clients,
     pub storage: Storage,
     /// Uploads of logs, which may continue after the end of a task.
@@ -90,9 +95,17 @@ pub async fn run(
         payload.spec.hosts.fill("127.0.0.1".to_owned());
     }
     let sandbox = &context.settings.sandbox;
-    let layout = Layout::on_host(sandbox.join("tasks").join(events.task()));
+    let own_layout = Layout::on_host(sandbox.join("tasks").join(events.task()));
+    let home = context.reuse.home(&payload, sandbox);
+    let layout = home.as_ref().map_or(&own_layout, |it| &it.files.layout);
     let logs_folder = sandbox.join("logs").join(events.task());
-    let outcome = match open(&context, &payload, &layout, &logs_folder, events.task()) {
+    let outcome = match open(
+        &context,
+        &payload,
+        home.is_none().then_some(layout),
+        &logs_folder,
+        events.task(),
+    ) {
         Err(failure) => Outcome::failed(failure),
         Ok((coordinators, logs)) => {
             let met = if context.settings.in_pod && payload.spec.hosts.len() > 1 {
@@ -110,7 +123,8 @@ pub async fn run(
                     let attempt = Attempt {
                         context: &context,
                         payload: &payload,
-                        layout: &layout,
+                        layout,
+                        home: home.as_deref(),
                         logs: &logs,
                         coordinators: &coordinators,
                         events: &events,
@@ -134,6 +148,12 @@ pub async fn run(
         }
     };
     let succeeded = matches!(&outcome, Outcome::Completed(result) if result.failure.is_none());
+    if let Some(home) = home {
+        let resources = &payload.spec.resources;
+        context
+            .reuse
+            .release(home, succeeded, resources, &own_layout);
+    }
     events.ended(outcome).await;
     let retention = &context.retention;
     let input_bytes = payload
@@ -143,36 +163,31 @@ pub async fn run(
         .map(|it| it.bytes.0)
         .fold(0, u64::saturating_add);
     retention
-        .task_ended(layout, logs_folder, succeeded, input_bytes)
+        .task_ended(own_layout, logs_folder, succeeded, input_bytes)
         .await;
 }
 
-/// Creates the folders and the logs of an attempt.
+/// Creates the logs of an attempt, and its folders unless a warm process has them.
 fn open(
     context: &Context,
     payload: &TaskPayload,
-    layout: &Layout,
+    layout: Option<&Layout>,
     logs_folder: &Path,
     task: &str,
 ) -> Result<(Coordinators, Logs), TaskFailure> {
     let coordinators = Coordinators::of(&context.http, payload, task)?;
-    let logs = prepare::create_folders(layout)
-        .and_then(|()| prepare::empty_folder(logs_folder))
-        .and_then(|()| {
-            Logs::create(
-                logs_folder,
-                &context.settings,
-                &coordinators,
-                &context.log_uploads,
-                payload.spec.env.contains_key(ONE_LOG),
-            )
-        })
+    layout
+        .map_or(Ok(()), |it| prepare::create_folders(it, &context.retention))
+        .and_then(|()| prepare::remove_old(logs_folder))
         .map_err(|error| {
             TaskFailure::infrastructure(format!(
                 "cannot create the task folder {}: {error}; check the disk of the agent",
-                layout.root().display()
+                layout.map_or(logs_folder, Layout::root).display()
             ))
         })?;
+    let is_one = payload.spec.env.contains_key(ONE_LOG);
+    let (settings, uploads) = (&context.settings, &context.log_uploads);
+    let logs = Logs::create(logs_folder, settings, &coordinators, uploads, is_one);
     Ok((coordinators, logs))
 }
 
@@ -196,6 +211,8 @@ struct Attempt<'a> {
     context: &'a Arc<Context>,
     payload: &'a TaskPayload,
     layout: &'a Layout,
+    /// The folder and the process of a warm step.
+    home: Option<&'a Home>,
     logs: &'a Logs,
     coordinators: &'a Coordinators,
     events: &'a EventSender,
@@ -323,8 +340,6 @@ impl Attempt<'_> {
         stop: &mut StopSignal,
     ) -> Result<RunResult, TaskFailure> {
         let spec = &self.payload.spec;
-        let limit = spec.timeout.map(CoreDuration::to_std);
-        let logs = (self.logs.stdout.clone(), self.logs.stderr.clone());
         if let LaunchKind::Docker { .. } = spec.kind {
             let env = environment::for_step(spec, artifacts, &self.layout.in_container())?;
             let settings = &self.context.settings;
@@ -335,20 +350,12 @@ impl Attempt<'_> {
                     "cannot give the container access to the task folder: {error}"
                 ))
             })?;
+            let limit = spec.timeout.map(CoreDuration::to_std);
+            let logs = (self.logs.stdout.clone(), self.logs.stderr.clone());
+            let _reservation = self.context.reuse.reserve(&spec.resources);
             return docker::run(container, logs, limit, stop, self.events).await;
         }
-        process_runner::run(
-            self.context,
-            spec,
-            artifacts,
-            secrets,
-            self.layout,
-            logs,
-            limit,
-            stop,
-            self.events,
-        )
-        .await
+        process_runner::run(self, artifacts, secrets, stop).await
     }
 
     /// Reports long downloads and uploads until the handle is dropped.

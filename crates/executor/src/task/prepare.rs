@@ -4,13 +4,14 @@ use std::fs;
 use std::io;
 use std::os::unix::fs::{PermissionsExt, lchown};
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use meson_artifacts::remove_folder;
 use nix::unistd::Uid;
 
-use super::Attempt;
-use super::inputs::{Provided, provide};
+use super::inputs::{Provided, folders, provide};
+use super::{Attempt, Retention};
 use crate::docker::ContainerUser;
 use crate::environment::{input_file, long_values, values_file};
 use crate::failure::TaskFailure;
@@ -18,19 +19,19 @@ use crate::layout::Layout;
 use crate::python::IMPORT_PATH;
 use crate::render::{as_file, with_paths};
 use crate::secrets::Secrets;
+use crate::storage::blocking;
 
 /// The time limit for the preparation, unless the timeout of the step is longer.
 pub const TIME_LIMIT: Duration = Duration::from_secs(3_600);
 
-/// Creates an empty folder. Task ids are unique, so an existing folder belongs to an executor that has died. It is
-/// deleted.
+/// Deletes the folder of a task if it exists. Task ids are unique, so it belongs to an executor that has died.
 ///
 /// # Errors
 /// An error of the file system.
-pub fn empty_folder(path: &Path) -> io::Result<()> {
+pub fn remove_old(path: &Path) -> io::Result<()> {
     match remove_folder(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => fs::create_dir_all(path),
+        _ => Ok(()),
     }
 }
 
@@ -38,15 +39,16 @@ pub fn empty_folder(path: &Path) -> io::Result<()> {
 ///
 /// # Errors
 /// An error of the file system.
-pub fn create_folders(layout: &Layout) -> io::Result<()> {
-    empty_folder(layout.root())?;
+pub fn create_folders(layout: &Layout, retention: &Retention) -> io::Result<()> {
+    remove_old(layout.root())?;
     for folder in [
+        layout.root().to_owned(),
         layout.work(),
         layout.inputs(),
         layout.artifacts(),
         layout.report(),
     ] {
-        fs::create_dir_all(folder)?;
+        retention.create_folder(&folder)?;
     }
     fs::write(layout.output(), "")?;
     fs::write(layout.progress(), "")
@@ -104,18 +106,32 @@ pub(super) async fn download(
         ..
     } = attempt;
     let spec = &payload.spec;
-    if let Some(digest) = &payload.bundle {
-        context
-            .storage
-            .unpack_bundle(digest, coordinators, &layout.work())
-            .await?;
+    let kept = attempt.home.map(|it| Arc::clone(&it.files));
+    let inputs = kept.as_ref().map(|_| folders(attempt)).unwrap_or_default();
+    let failed = |error: io::Error| {
+        TaskFailure::infrastructure(format!("cannot prepare the files of the step: {error}"))
+    };
+    if let Some(kept) = kept.clone() {
+        let inputs = inputs.clone();
+        blocking(move || kept.reset(&inputs))
+            .await?
+            .map_err(failed)?;
     }
-    if let Some(files) = &spec.files {
-        keep_only(&layout.work(), Path::new(""), files).map_err(|error| {
-            TaskFailure::infrastructure(format!("cannot prepare the files of the step: {error}"))
-        })?;
+    if !kept.as_ref().is_some_and(|it| it.has_bundle()) {
+        if let Some(digest) = &payload.bundle {
+            context
+                .storage
+                .unpack_bundle(digest, coordinators, &layout.work())
+                .await?;
+        }
+        if let Some(files) = &spec.files {
+            keep_only(&layout.work(), Path::new(""), files).map_err(failed)?;
+        }
     }
     let provided = provide(attempt, secrets).await?;
+    if let Some(kept) = kept.filter(|it| !it.knows(&inputs)) {
+        blocking(move || kept.remember(&inputs)).await?;
+    }
     let artifacts = &provided.local;
     let step_layout = layout.of_step(spec);
     let values = values_file(spec, artifacts, &step_layout)?;
@@ -200,9 +216,9 @@ mod tests {
     fn files_of_a_dead_executor_are_deleted() {
         let folder = tempfile::tempdir().unwrap();
         let layout = Layout::on_host(folder.path().join("t"));
-        create_folders(&layout).unwrap();
+        create_folders(&layout, &Retention::default()).unwrap();
         fs::write(layout.output(), "a=1\n").unwrap();
-        create_folders(&layout).unwrap();
+        create_folders(&layout, &Retention::default()).unwrap();
         assert_eq!(fs::read(layout.output()).unwrap(), b"");
     }
 }

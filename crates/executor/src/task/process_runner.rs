@@ -1,8 +1,10 @@
 //! Runs steps that are processes on the agent: shell commands, programs and Spark applications.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::fs::File;
 use std::io;
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,30 +15,30 @@ use meson_protocol::shell;
 use meson_protocol::task::Started;
 use tokio::net::unix::pipe;
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
+use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::Context;
+use super::supervisor::Supervisor;
+use super::{Attempt, Context, warm_runner};
 use crate::environment;
 use crate::failure::TaskFailure;
 use crate::layout::Layout;
 use crate::library;
 use crate::logs::capture::{Log, copy_pipe};
-use crate::machine::DEFAULT_GRACE;
 use crate::masking::Masker;
-use crate::process::usage::SAMPLE_EVERY;
+use crate::process::usage::UsageMeter;
 use crate::process::{Program, StepProcess, which};
 use crate::progress::Progress;
 use crate::python;
 use crate::render::{LocalArtifacts, Quoting, render};
-use crate::runner::{EndCause, EventSender, RunResult, StopSignal, usage_ticks, wait_for};
+use crate::reuse::template::Request;
+use crate::reuse::{Python, START};
+use crate::runner::{EndCause, EventSender, RunResult, StopSignal};
 use crate::secrets::Secrets;
 use crate::spark::{self, find::Spark};
 
 /// After the end of all processes, their pipes are read for at most this time. Another process may hold one open.
 const READ_REST_WITHIN: Duration = Duration::from_secs(2);
-/// The times of the first two samples after the start. They measure processes that end before the regular samples.
-const EARLY_SAMPLES: [Duration; 2] = [Duration::from_millis(10), Duration::from_millis(60)];
 
 type Env = BTreeMap<String, String>;
 
@@ -50,80 +52,85 @@ struct Plan {
 ///
 /// # Errors
 /// The process could not be started.
-#[expect(
-    clippy::too_many_arguments,
-    reason = "a struct for these values would be used only here"
-)]
-pub async fn run(
-    context: &Arc<Context>,
-    spec: &LaunchSpec,
+pub(super) async fn run(
+    attempt: &Attempt<'_>,
     artifacts: &LocalArtifacts,
     secrets: &Secrets,
-    layout: &Layout,
-    (stdout, stderr): (Log, Log),
-    limit: Option<Duration>,
     stop: &mut StopSignal,
-    events: &EventSender,
 ) -> Result<RunResult, TaskFailure> {
-    let mut plan = tokio::select! {
-        plan = plan(context, spec, artifacts, layout, &stderr) => plan?,
+    let Attempt {
+        context,
+        payload,
+        layout,
+        logs,
+        events,
+        ..
+    } = attempt;
+    let (spec, stderr) = (&payload.spec, &logs.stderr);
+    let Plan {
+        mut program,
+        spark_port,
+    } = tokio::select! {
+        plan = plan(context, spec, artifacts, layout, stderr) => plan?,
         _ = stop.requested() => return Ok(RunResult::not_started()),
     };
-    plan.program.secrets.clone_from(secrets.variables());
-    let memory = context.memory.limit(spec.resources.mem.0);
-    let (mut process, out, err) =
-        StepProcess::spawn(&plan.program, events.task(), &context.children, memory)
-            .map_err(|error| not_started(&plan.program, &error))?;
-    let started = Instant::now();
-    let pipes = [copy(out.into(), stdout), copy(err.into(), stderr.clone())];
-    let url = plan
-        .spark_port
-        .map(|port| spark::progress::page(context.host(), port));
-    events.started(Started { url }).await;
-    let spark_progress = plan
-        .spark_port
-        .map(|port| report_spark_progress(context, port, secrets.masker(), events.clone()));
-    let cause = {
-        let mut report_usage = usage_ticks();
-        let mut check_memory = interval(SAMPLE_EVERY);
-        check_memory.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let limit = wait_for(limit);
-        tokio::pin!(limit);
-        let mut early_samples = EARLY_SAMPLES.into_iter();
-        let early_sample = wait_for(early_samples.next());
-        tokio::pin!(early_sample);
-        loop {
-            tokio::select! {
-                exit = process.exited() => {
-                    let out_of_memory = process.out_of_memory(exit);
-                    break EndCause::Exited { exit, out_of_memory };
-                }
-                grace = stop.requested() => {
-                    process.terminate(grace, stop).await;
-                    break EndCause::Stopped;
-                }
-                () = &mut limit => {
-                    process.terminate(DEFAULT_GRACE, stop).await;
-                    break EndCause::TimedOut;
-                }
-                _ = report_usage.tick() => events.usage(process.usage(started.elapsed())),
-                _ = check_memory.tick(), if process.is_watched() => {
-                    if let Some(used) = process.excess_memory().await {
-                        process.terminate(Duration::ZERO, stop).await;
-                        break EndCause::OutOfMemory(format!(
-                            "out of memory: the step's processes used {}m, and it requested {}m",
-                            used.div_ceil(1 << 20),
-                            spec.resources.mem.to_mib_ceil()
-                        ));
-                    }
-                }
-                () = &mut early_sample => {
-                    process.sample();
-                    early_sample.set(wait_for(early_samples.next()));
-                }
+    program.secrets.clone_from(secrets.variables());
+    let mut supervisor = Supervisor::new(attempt, stop);
+    if let Some(home) = attempt.home {
+        program.env.insert(START.to_owned(), "warm".to_owned());
+        let result = warm_runner::run(attempt, home, &program, supervisor).await;
+        return result.map_err(|error| not_started(&program, &error));
+    }
+    if Python::of(spec).is_some() {
+        program.env.insert(START.to_owned(), "cold".to_owned());
+    }
+    let may_fork = context.reuse.may_fork(payload, &program);
+    let mut forked = None;
+    if may_fork {
+        // The imports of a template count as those of the attempt.
+        events.started(Started { url: None }).await;
+        let request = Request {
+            payload,
+            program: &program,
+            layout,
+            sandbox: &context.settings.sandbox,
+            children: &context.children,
+            memory: &context.memory,
+        };
+        forked = match supervisor
+            .before(Box::pin(context.reuse.fork(&request)))
+            .await
+        {
+            Ok(forked) => forked,
+            Err(cause) => {
+                let usage = UsageMeter::default().usage(supervisor.elapsed());
+                return Ok(RunResult { cause, usage });
             }
-        }
+        };
+    }
+    let (_lease, _reservation);
+    let (mut process, [out, err]) = if let Some(forked) = forked {
+        _lease = forked.lease;
+        logs.stdout.append(&forked.printed[0]);
+        stderr.append(&forked.printed[1]);
+        (forked.process, forked.pipes)
+    } else {
+        _reservation = context.reuse.reserve(&spec.resources);
+        let memory = context.memory.limit(spec.resources.mem.0);
+        let (task, children) = (events.task(), &context.children);
+        File::open("/dev/null")
+            .and_then(|empty| StepProcess::spawn(&program, empty.as_fd(), task, children, memory))
+            .map_err(|error| not_started(&program, &error))?
     };
+    let pipes = [copy(out, logs.stdout.clone()), copy(err, stderr.clone())];
+    if !may_fork {
+        let url = spark_port.map(|port| spark::progress::page(context.host(), port));
+        events.started(Started { url }).await;
+    }
+    let spark_progress = spark_port
+        .map(|port| report_spark_progress(context, port, secrets.masker(), (*events).clone()));
+    let never = std::future::pending::<Infallible>();
+    let Err(cause) = supervisor.watch(&mut process, never).await;
     drop(spark_progress);
     let finished = process.finish().await;
     for mut pipe in pipes.into_iter().flatten() {
@@ -139,7 +146,7 @@ pub async fn run(
     }
     Ok(RunResult {
         cause,
-        usage: finished.usage.usage(started.elapsed()),
+        usage: finished.usage.usage(supervisor.elapsed()),
     })
 }
 

@@ -175,6 +175,13 @@ async fn large_files_of_successful_steps_are_deleted() {
         .fail(&shell("r-1.b.1", "echo evidence > data; exit 1"))
         .await;
     assert!(agent.sandbox.join("tasks/r-1.b.1/work/data").exists());
+    // It gets the folders of the first step.
+    agent
+        .succeed(&shell(
+            "r-1.c.1",
+            "test -z \"$(find . ../in ../out ../report -mindepth 1)\"",
+        ))
+        .await;
 }
 
 #[tokio::test]

@@ -12,6 +12,7 @@ mod life;
 mod logs;
 mod memory;
 mod recovery;
+mod reuse;
 mod secrets;
 mod spark;
 mod support;

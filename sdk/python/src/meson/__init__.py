@@ -115,6 +115,9 @@ if not TYPE_CHECKING:
     _USUAL = {"batches", "concat", "inputs", "items", "output", "params", "pickle", "r", "text"}
     __all__ = ["MesonError", *sorted(_NAMES.keys() - _USUAL)]
 
+# The packages that a template has imported, although the step has not come to their import yet. See `forks`.
+_imported_early: "set[str]" = set()
+
 
 class MesonError(Exception):
     """A mistake in the use of Meson. The message says how to correct it."""

@@ -18,6 +18,7 @@ from .values import Values, of_step, writer
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from collections.abc import Callable
     from typing import Any, NoReturn
 
 # The exit code for errors that another attempt would repeat: EX_CONFIG in sysexits.h. See crates/executor/src/failure.rs.
@@ -48,13 +49,15 @@ def _arguments(function: Function, values: Values) -> dict[str, Any]:
     return found
 
 
-def _run(function: Function, values: Values) -> None:
+def _run(function: Function, values: Values, before_call: Callable[[], None] | None) -> None:
     """Calls the function, and writes its result as the outputs and artifacts of the step."""
     arguments = _arguments(function, values)
     try:
         positional, named = function.read(arguments)
     except MesonError as error:
         raise _wrong(function, str(error)) from None
+    if before_call:
+        before_call()
     result = function.call(positional, named)
     # Only the first task of a gang has outputs.
     declared = [*values.outputs, *values.artifacts] if os.environ.get("MESON_GANG_RANK", "0") == "0" else []
@@ -211,29 +214,50 @@ def _forget_stop() -> None:
         _signal.signal(_signal.SIGTERM, _signal.SIG_DFL)
 
 
-def main() -> None:
-    if len(sys.argv) not in (2, 3) or ":" not in sys.argv[1]:
-        sys.exit("usage: python3 -m meson.call FILE:FUNCTION [OPTIONS]")
-    file, _, name = sys.argv[1].rpartition(":")
-    options = json.loads(sys.argv[2]) if sys.argv[2:] else {}
-    sys.argv = [file]
+def handle_signals() -> None:
+    """Must be called before libraries are imported, which may add their own handlers."""
     atexit.register(_print_reason)
     _signal.signal(_signal.SIGTERM, _stop)
     os.register_at_fork(after_in_child=_forget_stop)
-    try:
-        found = getattr(load(file, options.get("module") or module_name(file)), name, None)
+
+
+class Call:
+    """The function in the arguments of this program. Its file is imported at the first call."""
+
+    def __init__(self, arguments: list[str]) -> None:
+        if len(arguments) not in (1, 2) or ":" not in arguments[0]:
+            sys.exit("usage: python3 -m meson.call FILE:FUNCTION [OPTIONS]")
+        self._file, _, self._name = arguments[0].rpartition(":")
+        self._options = json.loads(arguments[1]) if arguments[1:] else {}
+        self._function: Function | None = None
+        sys.argv[:] = [self._file]
+
+    def _load(self) -> Function:
+        file, name = self._file, self._name
+        found = getattr(load(file, self._options.get("module") or module_name(file)), name, None)
         if found is None:
             raise MesonError(f"{file} has no function `{name}`; correct `call` in the workflow file")
         if not callable(found):
             raise MesonError(f"{file}: `{name}` must be a function, but its type is {type(found).__name__}")
-        _run(Function(name, found, options), of_step())
-    except Exception as error:
-        _fail(error)
-    except SystemExit as exit:
-        if exit.code is not None and not isinstance(exit.code, int):
-            _reason.append(str(exit.code))
-            sys.exit(1)
-        raise
+        return Function(name, found, self._options)
+
+    def run(self, before_call: Callable[[], None] | None = None) -> None:
+        """Runs an attempt. Raises `SystemExit` if it fails. `before_call` runs when the arguments have been read."""
+        try:
+            self._function = self._function or self._load()
+            _run(self._function, of_step(), before_call)
+        except Exception as error:
+            _fail(error)
+        except SystemExit as exit:
+            if exit.code is not None and not isinstance(exit.code, int):
+                _reason.append(str(exit.code))
+                sys.exit(1)
+            raise
+
+
+def main() -> None:
+    handle_signals()
+    Call(sys.argv[1:]).run()
 
 
 if __name__ == "__main__":

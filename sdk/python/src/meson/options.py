@@ -40,6 +40,8 @@ if TYPE_CHECKING:
         cleanup: bool
         read_only_inputs: bool
         one_log: bool
+        warm: bool
+        cold: bool
         gang: Setting
         limits: Mapping[str, int]
         retries: int
@@ -268,6 +270,8 @@ _STEP: dict[str, Callable[[str, object], dict[str, Any]]] = {
     "cleanup": _single("cleanup", _truth),
     "read_only_inputs": _single("read_only_inputs", _truth),
     "one_log": _single("one_log", _truth),
+    "warm": _single("warm", _truth),
+    "cold": _single("cold", _truth),
     "gang": _single("gang", lambda name, value: _of("gang", name, value)),
     "limits": _single("limits", _mapping),
     "retries": _single("retries", _integer),
@@ -330,7 +334,11 @@ def step_fields(options: Mapping[str, object]) -> dict[str, Any]:
     if options.get("requirements") and options.get("lock"):
         raise MesonError("a step takes either `requirements` or `lock`, not both; remove one of them")
     fields = _fields("argument of step()", _STEP, options)
-    for name in ("read_only_inputs", "one_log"):
+    if fields.get("warm") and fields.get("cold"):
+        raise MesonError("a step takes either `warm` or `cold`, not both; remove one of them")
+    if fields.get("warm") and fields.get("gang", {}).get("tasks", 1) > 1:
+        raise MesonError("a gang cannot be warm: its tasks start together; remove `warm` or `gang`")
+    for name in ("read_only_inputs", "one_log", "warm", "cold"):
         if fields.pop(name, False):
             fields["env"] = {**fields.get("env", {}), f"MESON_{name.upper()}": "1"}
     return {"retries": 2, "resources": _DEFAULT_RESOURCES, **fields}

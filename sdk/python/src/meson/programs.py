@@ -47,6 +47,8 @@ def passing_step(name: str, inputs: dict[str, object]) -> flow.Call:
 
 
 def _call(function: str, kind: Any, options: dict[str, Any], name: str) -> flow.Call:
+    if options.get("warm"):
+        raise MesonError(f"this step{user_line()} cannot be warm: only a function with @step can; remove `warm`")
     inputs = options.pop("inputs", None) or {}
     step = Step(program, {**options, "name": options.get("name") or name or function}, {})
     step.__name__ = step.name

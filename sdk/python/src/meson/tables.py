@@ -18,7 +18,7 @@ from importlib import import_module
 from importlib.util import find_spec
 from typing import Any
 
-from . import MesonError
+from . import MesonError, _imported_early
 from .encoding import ARRAY, OUTLINE, TABLE, Encoder
 from .pickles import Pickler, Unpickler, missing
 
@@ -176,8 +176,10 @@ def read(path: str, library: str, keys: list[str]) -> Any:
     writer = header.get("library", "")
     if library not in TYPES:
         order = sorted(TYPES, key=lambda name: name != writer)
-        imported = [name for name in order if name in sys.modules and (library == IMPORTED or not writer)]
+        imported = [name for name in order if name in sys.modules and name not in _imported_early]
+        imported = imported if library == IMPORTED or not writer else []
         library = next(iter(imported or filter(find_spec, order)), writer or "pandas")
+    _imported_early.difference_update([library, "pyarrow"] if library == "pandas" else [library])
     try:
         if library == "pyarrow":
             table = import_module("pyarrow.parquet").read_table(path)

@@ -1,0 +1,81 @@
+//! Python functions on Meson, in plain processes, on Ray and on Dask. `benches/peers/python_engines.py` runs them.
+
+use std::collections::BTreeMap;
+use std::io::{BufRead, BufReader};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use meson_tests::{Dev, root};
+
+use crate::cluster::Plan;
+use crate::figures::{Table, quantile};
+
+/// The ratios of the table: the work, a way to run it on Meson, the other side, and the goal.
+const RATIOS: [(&str, &str, &str, &str); 6] = [
+    ("100 fits", "Meson", "plain processes", "1.15"),
+    ("100 fits", "Meson", "Ray", ""),
+    ("1,000 functions", "Meson", "Dask", "below 1"),
+    ("1,000 functions", "Meson, warm", "Ray", "below 1"),
+    ("embeddings", "Meson", "plain processes", ""),
+    ("embeddings", "Meson, warm", "plain processes", "1.1"),
+];
+
+pub(crate) fn measure(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
+    let programs = std::env::var_os("MESON_PYTHON_PEERS")
+        .context("cannot find Ray and Dask: `cargo xtask bench --only python` installs them")?;
+    let mut times = BTreeMap::new();
+    // Other load on the machine affects all engines, because each round has all of them.
+    for _ in 0..plan.rounds {
+        round(Path::new(&programs), &mut times)?;
+    }
+    let mut medians = BTreeMap::new();
+    for ((work, engine), times) in &mut times {
+        let seconds = quantile(times, 0.5).as_secs_f64();
+        table.add(format!("{work}: {engine}"), format!("{seconds:.2} s"), "");
+        medians.insert((work.as_str(), engine.as_str()), seconds);
+    }
+    for (work, ours, other, goal) in RATIOS {
+        let of = |engine| {
+            let seconds = medians.get(&(work, engine));
+            seconds.with_context(|| format!("cannot find the time of {work} on {engine}"))
+        };
+        let ratio = format!("{:.2}", of(ours)? / of(other)?);
+        table.add(format!("{work}: {ours} / {other}"), ratio, goal);
+    }
+    Ok(())
+}
+
+/// Adds a time for each work and engine. All engines are new, so each must import the libraries.
+fn round(
+    programs: &Path,
+    times: &mut BTreeMap<(String, String), Vec<Duration>>,
+) -> anyhow::Result<()> {
+    let dev = Dev::start(&[]);
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let path = std::iter::once(PathBuf::from(programs)).chain(std::env::split_paths(&path));
+    let mut compared = Command::new(programs.join("python"))
+        .arg("python_engines.py")
+        .current_dir(root().join("benches/peers"))
+        .env("PATH", std::env::join_paths(path)?)
+        .env("MESON_URL", dev.url())
+        .env("PYTHONPATH", root().join("sdk/python/src"))
+        .env_remove("PYTHONDONTWRITEBYTECODE")
+        .stdout(Stdio::piped())
+        .spawn()
+        .context("cannot start Python")?;
+    let output = compared.stdout.take().context("Python has no output")?;
+    for line in BufReader::new(output).lines() {
+        if let [work, engine, seconds] = line?.split('\t').collect::<Vec<_>>()[..] {
+            println!("{work}: {engine}: {seconds} s");
+            let times = times.entry((work.to_owned(), engine.to_owned()));
+            times
+                .or_default()
+                .push(Duration::from_secs_f64(seconds.parse()?));
+        }
+    }
+    let status = compared.wait()?;
+    ensure!(status.success(), "cannot compare the engines: {status}");
+    Ok(())
+}

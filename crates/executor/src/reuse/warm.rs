@@ -1,0 +1,253 @@
+//! The process of a step with `warm = True`, and its folder `warm/<id>`.
+//!
+//! The folder has the [layout](crate::layout) of a task, and all attempts of the process use it. So the paths that the
+//! process has stored stay valid. Before each attempt, the executor removes the files that the last one has written.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use meson_core::definition::{COLD, PYTHON_ENVIRONMENT, WARM};
+use meson_core::resources::Resources;
+use meson_protocol::task::TaskPayload;
+use nix::unistd::Uid;
+use serde_json::{Value, json};
+
+use super::channel::Server;
+use super::listing::{Listing, remove};
+use super::{Key, Python, Reuse, idle, split_variables};
+use crate::layout::Layout;
+use crate::process::Program;
+use crate::process::children::ChildProcesses;
+use crate::process::memory::MemoryLimit;
+use crate::process::sys::can_protect_folders;
+
+/// The time for the `atexit` functions of a process that has been idle for too long.
+const EXIT_WITHIN: Duration = Duration::from_secs(5);
+
+/// A folder with its process. Dropping it kills the process, and deletes the folder.
+#[derive(Debug)]
+pub struct Home {
+    key: Key,
+    process: Mutex<Option<WarmProcess>>,
+    pub files: Arc<Files>,
+}
+
+#[derive(Debug)]
+pub struct WarmProcess {
+    pub server: Server,
+    /// Of its variables and secrets.
+    environment: Key,
+    /// The number of attempts that it has completed.
+    pub attempts: u64,
+    /// Its memory after the first of them, and after the last one.
+    pub first_bytes: u64,
+    pub bytes: u64,
+}
+
+impl Reuse {
+    /// Returns the folder for an attempt of a warm step, with an idle process if there is one.
+    pub fn home(&self, payload: &TaskPayload, sandbox: &Path) -> Option<Box<Home>> {
+        let spec = &payload.spec;
+        let is_wanted = spec.env.contains_key(WARM) && !spec.env.contains_key(COLD);
+        let is_possible = Python::of(spec) == Some(Python::Function) && spec.hosts.len() <= 1;
+        if !is_wanted || !is_possible || self.keep.is_zero() {
+            return None;
+        }
+        let code = (&payload.bundle, &spec.files, &spec.kind);
+        let packages = spec.inputs.get(PYTHON_ENVIRONMENT);
+        let settings = (&spec.env, &spec.params, &spec.resources, packages);
+        let key = Key::of(&(WARM, &spec.owner, code, settings));
+        Some(self.idle.take(key).unwrap_or_else(|| {
+            let id = uuid::Uuid::new_v4().simple().to_string();
+            let files = Files {
+                layout: Layout::on_host(sandbox.join("warm").join(id)),
+                work: Mutex::default(),
+                inputs: Mutex::default(),
+            };
+            Box::new(Home {
+                key,
+                process: Mutex::default(),
+                files: Arc::new(files),
+            })
+        }))
+    }
+
+    /// Keeps the process for the next attempt, if this one has succeeded. Otherwise moves the folder to `task`.
+    pub fn release(&self, home: Box<Home>, succeeded: bool, last: &Resources, task: &Layout) {
+        let bytes = lock(&home.process).as_ref().map(|it| it.bytes);
+        if let Some(bytes) = bytes.filter(|_| succeeded) {
+            return self.idle.add(home.key, home, bytes, last);
+        }
+        drop(lock(&home.process).take());
+        let tasks = task.root().parent().unwrap_or(task.root());
+        let moved = fs::create_dir_all(tasks)
+            .and_then(|()| fs::rename(home.files.layout.root(), task.root()));
+        if let Err(error) = moved {
+            tracing::debug!(%error, "cannot keep the folder of a warm process");
+        }
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Home {
+    /// Returns the process if it still runs and has the variables of `program`. Otherwise starts one.
+    ///
+    /// # Errors
+    /// The process cannot be started.
+    pub fn take_process(
+        &self,
+        program: &Program,
+        task: &str,
+        children: &ChildProcesses,
+        memory: impl FnOnce() -> MemoryLimit,
+    ) -> io::Result<WarmProcess> {
+        let environment = Key::of(&split_variables(program).1);
+        let kept = lock(&self.process).take();
+        let kept = kept.filter(|it| it.environment == environment && it.server.process.runs());
+        if let Some(mut kept) = kept {
+            // Threads may have written this while no attempt ran.
+            kept.server.output.drain(|_, _| {});
+            kept.server.process.begin_attempt();
+            return Ok(kept);
+        }
+        let mut program = program.clone();
+        "meson.warm".clone_into(&mut program.argv[2]);
+        program.read_only.clear();
+        Ok(WarmProcess {
+            server: Server::spawn(&program, task, children, memory())?,
+            environment,
+            attempts: 0,
+            first_bytes: 0,
+            bytes: 0,
+        })
+    }
+
+    pub fn keep_process(&self, process: WarmProcess) {
+        process.server.process.set_idle();
+        *lock(&self.process) = Some(process);
+    }
+}
+
+/// Returns the request that starts an attempt.
+pub fn request(program: &Program) -> Value {
+    let protects = Uid::effective().is_root() && can_protect_folders();
+    json!({
+        "variables": split_variables(program).0,
+        "protects": protects,
+        "read_only": if protects { &program.read_only[..] } else { &[] },
+    })
+}
+
+impl idle::Process for Home {
+    fn retire(self: Box<Self>) {
+        let Some(warm) = lock(&self.process).take() else {
+            return;
+        };
+        tokio::spawn(async move {
+            let mut server = warm.server;
+            // Python exits at the end of its requests.
+            drop(server.channel);
+            tokio::select! {
+                _ = tokio::time::timeout(EXIT_WITHIN, server.process.exited()) => {}
+                never = server.output.follow(|_, _| {}) => match never {},
+            }
+            drop(server.process);
+            drop(self);
+        });
+    }
+}
+
+/// The files of a [`Home`]. The methods block.
+#[derive(Debug)]
+pub struct Files {
+    pub layout: Layout,
+    /// The unpacked bundle.
+    work: Mutex<Option<Listing>>,
+    /// The copies of inputs, by their folders.
+    inputs: Mutex<BTreeMap<PathBuf, Listing>>,
+}
+
+impl Files {
+    /// Removes what the last attempt has left. Keeps the bundle and the folders of these `inputs` if they are unchanged.
+    ///
+    /// # Errors
+    /// An error of the file system.
+    pub fn reset(&self, inputs: &BTreeSet<PathBuf>) -> io::Result<()> {
+        let layout = &self.layout;
+        let (mut work, mut kept) = (lock(&self.work), lock(&self.inputs));
+        if !work.as_ref().is_some_and(|it| it.restore(&layout.work())) {
+            *work = None;
+            empty(&layout.work())?;
+        }
+        kept.retain(|folder, listing| inputs.contains(folder) && listing.restore(folder));
+        for entry in fs::read_dir(layout.inputs()).into_iter().flatten() {
+            let path = entry?.path();
+            if !kept.contains_key(&path) {
+                remove(&path)?;
+            }
+        }
+        if kept.is_empty() {
+            empty(&layout.inputs())?;
+        }
+        empty(&layout.artifacts())?;
+        empty(&layout.report())?;
+        // New files, because ext4 writes a truncated one to the disk at once.
+        for file in [layout.values(), layout.output(), layout.progress()] {
+            let _ = remove(&file);
+        }
+        fs::File::create_new(layout.output())?;
+        fs::File::create_new(layout.progress()).map(drop)
+    }
+
+    pub fn has_bundle(&self) -> bool {
+        lock(&self.work).is_some()
+    }
+
+    pub fn has_input(&self, folder: &Path) -> bool {
+        lock(&self.inputs).contains_key(folder)
+    }
+
+    /// Returns whether [`Self::remember`] has nothing to do.
+    pub fn knows(&self, inputs: &BTreeSet<PathBuf>) -> bool {
+        self.has_bundle() && inputs.len() == lock(&self.inputs).len()
+    }
+
+    /// Lists the bundle and the inputs that are new. Without a listing, the next attempt gets a new copy.
+    pub fn remember(&self, inputs: &BTreeSet<PathBuf>) {
+        let (mut work, mut kept) = (lock(&self.work), lock(&self.inputs));
+        if work.is_none() {
+            *work = Listing::of(&self.layout.work()).ok();
+        }
+        // A link leads to the cache, in which each attempt must lock the entry.
+        for folder in inputs.iter().filter(|it| !it.is_symlink()) {
+            if !kept.contains_key(folder) {
+                kept.extend(Listing::of(folder).map(|it| (folder.clone(), it)));
+            }
+        }
+    }
+}
+
+fn empty(folder: &Path) -> io::Result<()> {
+    if Listing::default().restore(folder) {
+        return Ok(());
+    }
+    let _ = remove(folder);
+    fs::create_dir_all(folder)
+}
+
+impl Drop for Files {
+    fn drop(&mut self) {
+        let folder = self.layout.root().to_owned();
+        // Without a runtime, the executor is exiting, and its folder is deleted later.
+        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
+            runtime.spawn_blocking(move || remove(&folder));
+        }
+    }
+}

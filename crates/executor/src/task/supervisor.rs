@@ -1,0 +1,101 @@
+//! Watches the process of an attempt: its time, its memory, and requests to stop it.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, MissedTickBehavior, interval_at};
+
+use super::Attempt;
+use crate::machine::DEFAULT_GRACE;
+use crate::process::StepProcess;
+use crate::process::usage::SAMPLE_EVERY;
+use crate::runner::{EndCause, StopSignal, usage_ticks, wait_for};
+
+/// The times of the first two samples after the start. They measure processes that end before the regular samples.
+const EARLY_SAMPLES: [Duration; 2] = [Duration::from_millis(10), Duration::from_millis(60)];
+
+pub(super) struct Supervisor<'a> {
+    attempt: &'a Attempt<'a>,
+    stop: &'a mut StopSignal,
+    started: Instant,
+}
+
+impl<'a> Supervisor<'a> {
+    /// Starts the time of the attempt.
+    pub(super) fn new(attempt: &'a Attempt<'a>, stop: &'a mut StopSignal) -> Self {
+        Self {
+            attempt,
+            stop,
+            started: Instant::now(),
+        }
+    }
+
+    pub(super) fn elapsed(&self) -> Duration {
+        self.started.elapsed()
+    }
+
+    fn time_left(&self) -> Option<Duration> {
+        let limit = self.attempt.payload.spec.timeout?;
+        Some(limit.to_std().saturating_sub(self.elapsed()))
+    }
+
+    /// Waits for something that comes before the process.
+    pub(super) async fn before<T>(&mut self, work: impl Future<Output = T>) -> Result<T, EndCause> {
+        let limit = wait_for(self.time_left());
+        tokio::select! {
+            result = work => Ok(result),
+            _ = self.stop.requested() => Err(EndCause::Stopped),
+            () = limit => Err(EndCause::TimedOut),
+        }
+    }
+
+    /// Waits for `done`. After an error, the first process has ended.
+    pub(super) async fn watch<T>(
+        &mut self,
+        process: &mut StepProcess,
+        done: impl Future<Output = T>,
+    ) -> Result<T, EndCause> {
+        let mut report_usage = usage_ticks();
+        let mut check_memory = interval_at(Instant::now() + SAMPLE_EVERY, SAMPLE_EVERY);
+        check_memory.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let limit = wait_for(self.time_left());
+        let mut early_samples = EARLY_SAMPLES.into_iter();
+        let early_sample = wait_for(early_samples.next());
+        tokio::pin!(done, limit, early_sample);
+        loop {
+            tokio::select! {
+                result = &mut done => return Ok(result),
+                exit = process.exited() => {
+                    let out_of_memory = process.out_of_memory(exit);
+                    return Err(EndCause::Exited { exit, out_of_memory });
+                }
+                grace = self.stop.requested() => {
+                    process.terminate(grace, self.stop).await;
+                    return Err(EndCause::Stopped);
+                }
+                () = &mut limit => {
+                    process.terminate(DEFAULT_GRACE, self.stop).await;
+                    return Err(EndCause::TimedOut);
+                }
+                _ = report_usage.tick() => self.attempt.events.usage(process.usage(self.elapsed())),
+                _ = check_memory.tick(), if process.is_watched() => {
+                    if let Some(used) = process.excess_memory().await {
+                        process.terminate(Duration::ZERO, self.stop).await;
+                        return Err(self.out_of_memory(used));
+                    }
+                }
+                () = &mut early_sample => {
+                    process.sample();
+                    early_sample.set(wait_for(early_samples.next()));
+                }
+            }
+        }
+    }
+
+    fn out_of_memory(&self, used: u64) -> EndCause {
+        EndCause::OutOfMemory(format!(
+            "out of memory: the step's processes used {}m, and it requested {}m",
+            used.div_ceil(1 << 20),
+            self.attempt.payload.spec.resources.mem.to_mib_ceil()
+        ))
+    }
+}

@@ -1,0 +1,133 @@
+//! Runs an attempt in the [warm process](crate::reuse::warm) of its step.
+
+use std::io;
+
+use meson_protocol::task::Started;
+
+use super::Attempt;
+use super::supervisor::Supervisor;
+use crate::failure::Exit;
+use crate::process::Program;
+use crate::reuse::channel::Answer;
+use crate::reuse::warm::{Home, WarmProcess, request};
+use crate::runner::{EndCause, RunResult};
+
+/// Runs an attempt until its function has returned, or all its processes have ended.
+///
+/// # Errors
+/// The process could not be started.
+pub(super) async fn run(
+    attempt: &Attempt<'_>,
+    home: &Home,
+    program: &Program,
+    mut supervisor: Supervisor<'_>,
+) -> io::Result<RunResult> {
+    let Attempt {
+        context,
+        payload,
+        logs,
+        events,
+        ..
+    } = attempt;
+    let resources = &payload.spec.resources;
+    let _reservation = context.reuse.reserve(resources);
+    let take = || {
+        let memory = || context.memory.limit(resources.mem.0);
+        home.take_process(program, events.task(), &context.children, memory)
+    };
+    let write = |index: usize, bytes: &[u8]| [&logs.stdout, &logs.stderr][index].append(bytes);
+    let request = request(program);
+    let mut warm = take()?;
+    events.started(Started { url: None }).await;
+    let ended = loop {
+        let server = &mut warm.server;
+        let answer = async {
+            match server.channel.ask(&request, &[]).await {
+                Ok(answer) => answer,
+                // The exit of the process follows.
+                Err(_) => std::future::pending().await,
+            }
+        };
+        let ended = tokio::select! {
+            ended = supervisor.watch(&mut server.process, answer) => ended,
+            never = server.output.follow(write) => match never {},
+        };
+        if !matches!(ended, Ok(Answer::Outdated)) || warm.attempts == 0 {
+            break ended;
+        }
+        drop(warm);
+        warm = take()?;
+    };
+    let cause = match ended {
+        Ok(_) => {
+            warm.server.output.drain(write);
+            return Ok(completed(attempt, home, warm, &supervisor));
+        }
+        Err(cause) => with_growth(cause, &warm),
+    };
+    let finished = warm.server.process.finish().await;
+    warm.server.output.drain(write);
+    let usage = finished.usage.usage(supervisor.elapsed());
+    Ok(RunResult { cause, usage })
+}
+
+/// Keeps the process, unless it leaks memory.
+fn completed(
+    attempt: &Attempt<'_>,
+    home: &Home,
+    mut warm: WarmProcess,
+    supervisor: &Supervisor<'_>,
+) -> RunResult {
+    let process = &warm.server.process;
+    warm.bytes = process.sample_all();
+    let usage = process.usage(supervisor.elapsed());
+    if warm.attempts == 0 {
+        warm.first_bytes = warm.bytes;
+    }
+    warm.attempts += 1;
+    let requested = attempt.payload.spec.resources.mem;
+    // Short attempts end before the samples that would stop them.
+    let allowed = if process.is_watched() {
+        0
+    } else {
+        warm.first_bytes
+    };
+    if warm.bytes > allowed.saturating_add(requested.0) {
+        attempt.logs.stderr.note(&format!(
+            "ended the warm process, because the step requests only {}m: {}",
+            requested.to_mib_ceil(),
+            growth(&warm)
+        ));
+    } else {
+        home.keep_process(warm);
+    }
+    let cause = EndCause::Exited {
+        exit: Exit::Code(0),
+        out_of_memory: None,
+    };
+    RunResult { cause, usage }
+}
+
+/// Tells the user that the memory of earlier attempts counts.
+fn with_growth(mut cause: EndCause, warm: &WarmProcess) -> EndCause {
+    if let EndCause::OutOfMemory(reason)
+    | EndCause::Exited {
+        out_of_memory: Some(reason),
+        ..
+    } = &mut cause
+        && warm.attempts > 0
+    {
+        *reason = format!("{reason}; {}", growth(warm));
+    }
+    cause
+}
+
+fn growth(warm: &WarmProcess) -> String {
+    format!(
+        "its warm process had {}m after the first attempt, and {}m after {} attempt(s); keep less between attempts, \
+         or request more `mem`",
+        warm.first_bytes.div_ceil(1 << 20),
+        warm.bytes.div_ceil(1 << 20),
+        warm.attempts
+    )
+}

@@ -1,0 +1,52 @@
+"""Calls the function of a step with `warm = True` for one attempt after the other.
+
+The executor starts `python3 -m meson.warm` with the arguments of `meson.call`. Each request has the variables of an
+attempt. If an attempt fails, the process ends as `meson.call` does.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+
+from . import call
+from .channel import Channel, Sources, flush, protect, release, separate_mounts
+from .values import writer
+
+
+def main() -> None:
+    channel = Channel()
+    pid, folder = os.getpid(), os.getcwd()
+    sources = Sources(os.environ["MESON_SANDBOX"])
+    call.handle_signals()
+    step = call.Call(sys.argv[1:])
+    variables: dict[str, str] = {}
+    protected: set[str] = set()
+    while (request := channel.receive()[0]) is not None:
+        if not variables and request["protects"]:
+            separate_mounts()
+        if sources.have_changed(request["variables"]["MESON_RUN"]):
+            channel.send("outdated")
+            return
+        for name in variables.keys() - request["variables"].keys():
+            os.environ.pop(name, None)
+        variables = request["variables"]
+        os.environ.update(variables)
+        for path in protected.difference(request["read_only"]):
+            release(path)
+        protected = set(request["read_only"])
+        for path in protected:
+            protect(path)
+        os.chdir(folder)
+        writer.__init__()  # type: ignore[misc]
+        step.run()
+        if os.getpid() != pid:
+            # The function has forked, and both processes have returned.
+            return
+        flush()
+        sources.add_imported()
+        channel.send("done")
+
+
+if __name__ == "__main__":
+    main()

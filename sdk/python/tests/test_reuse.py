@@ -1,0 +1,211 @@
+"""What a step sees in a forked or warm process. crates/executor/tests/it/reuse.rs has limits, owners and failures."""
+
+from __future__ import annotations
+
+import ast
+import textwrap
+from typing import Any
+
+import pytest
+from project import Project
+
+from meson import MesonError, command, gang, step, workflow
+
+# An installed package that counts its imports.
+LIBRARY = """
+import os, random, sys
+with open(os.environ["IMPORTS"], "a") as file:
+    file.write("x")
+THREADS = os.environ.get("THREADS")
+START = os.getcwd()
+own, fixed = random.Random(), random.Random(1)
+state = []
+print("the library is loaded", file=sys.stderr)
+"""
+
+
+def sweep(project: Project, code: str, library: str | None = LIBRARY, last: str = "fit.map") -> Any:
+    """Returns the results of `fit` for three items, one after the other."""
+    flow = f"@workflow\ndef flow():\n    return {last}([0, 1, 2], max_parallel=1)\n"
+    main = "if __name__ == '__main__':\n    run = flow.submit()\n    print((run.result, run.id))\n"
+    project.write({"flow.py": f"import os\nfrom meson import step, workflow\n{textwrap.dedent(code)}\n{flow}{main}"})
+    project.write({"site-packages/library.py": library} if library else {})
+    printed = project.run("python", "flow.py", path=["site-packages"], IMPORTS=str(project.folder / "imports"))
+    results, project.run_id = ast.literal_eval(printed)
+    return results
+
+
+def imports(project: Project) -> int:
+    return len((project.folder / "imports").read_text())
+
+
+def test_forks_share_the_import_and_nothing_else(project: Project) -> None:
+    code = """
+        import random
+        calls = []
+        @step
+        def fit(n):
+            import library, numpy.random
+            calls.append(n), library.state.append(n)
+            seen = calls, library.state, os.environ.get("LEFT"), os.path.exists("left"), library.START == os.getcwd()
+            os.environ["LEFT"] = "1"
+            open("left", "w").close()
+            numbers = random.random(), library.own.random(), numpy.random.rand(), os.getpid()
+            product = float((numpy.eye(300) @ numpy.eye(300)).sum())
+            return os.environ["MESON_START"], seen, numbers, library.fixed.random(), product
+    """
+    starts, seen, numbers, fixed, sums = zip(*sweep(project, code))
+    assert set(starts) == {"forked"} and imports(project) == 1
+    assert list(seen) == [[[n], [n], None, False, True] for n in range(3)]
+    assert all(len(set(column)) == 3 for column in zip(*numbers))
+    assert len(set(fixed)) == 1 and set(sums) == {300}
+    assert "the library is loaded" in project.start("mesonctl", "logs", project.run_id, "fit[2]").stderr
+
+
+@pytest.mark.parametrize(
+    ("decorator", "line", "start"),
+    [("step", "os.environ['THREADS'] = str(n)", "forked"), ("step(cold=True, env={'THREADS': 7})", "n = 7", "cold")],
+)
+def test_variables_reach_the_import(project: Project, decorator: str, line: str, start: str) -> None:
+    code = f"@{decorator}\ndef fit(n):\n    {line}\n    import library\n"
+    code += "    return library.THREADS == str(n), os.environ['MESON_START']"
+    assert sweep(project, code) == [[True, start]] * 3
+    assert imports(project) == 3
+
+
+def test_module_of_an_argument_sets_variables_before_the_import(project: Project) -> None:
+    project.write({"models.py": "import os\nos.environ['THREADS'] = '5'\nclass Model:\n    pass\n"})
+    code = """
+        @step
+        def create():
+            from models import Model
+            return Model()
+        @step
+        def fit(n, model):
+            import library
+            return library.THREADS
+    """
+    assert sweep(project, code, last="fit.partial(model=create()).map") == ["5"] * 3
+
+
+@pytest.mark.parametrize(
+    "library",
+    [
+        "import threading, time\nt = threading.Thread(target=time.sleep, args=[99], daemon=True)\nt.start()\n"
+        "def works(): return t.is_alive()",
+        "file = open(__file__, 'rb', buffering=0)\ndef works(): return file.read(4) == b'file'",
+        "import mmap\nm = mmap.mmap(-1, 1)\ndef works():\n    m[0] += 1\n    return m[0] == 1",
+        "import os\nTASK = os.getenv('MESON_TASK')\ndef works(): return TASK == os.environ['MESON_TASK']",
+        "import random\nrandom.seed(1)\ndef works(): return random.random() == random.Random(1).random()",
+    ],
+    ids=["thread", "file", "memory", "variable", "seed"],
+)
+def test_each_attempt_imports_a_library_that_cannot_fork(project: Project, library: str) -> None:
+    code = "@step(retries=0)\ndef fit(n):\n    import library\n    return library.works()"
+    assert sweep(project, code, library) == [True] * 3
+
+
+@pytest.mark.parametrize("warm", [False, True])
+def test_changed_package_is_imported_again(project: Project, warm: bool) -> None:
+    code = f"@step(warm={warm})\ndef fit(n):\n    import library\n    return library.VERSION"
+    assert sweep(project, code, "VERSION = 1") == [1] * 3
+    assert sweep(project, code, "VERSION = 22") == [22] * 3
+
+
+def test_table_has_the_library_of_a_cold_start(project: Project) -> None:
+    steps = """
+        def create():
+            import pandas
+            return pandas.DataFrame({"a": [1]})
+        def kind(table):
+            import polars
+            assert type(table).__module__.startswith("pandas"), type(table)
+    """
+    flow = """
+        create = python(call = "steps.py:create", outputs = ["table"])
+        kind = python(call = "steps.py:kind", inputs = {"table": create.table}, retries = 0)
+        workflow(name = "tables", flow = create >> kind)
+    """
+    project.write({"steps.py": steps, "flow.star": flow})
+    project.run("mesonctl", "run", "flow.star", "--wait")
+
+
+def test_forked_script_ends_like_a_new_interpreter(project: Project) -> None:
+    script = """
+        import atexit, os, sys, threading, time
+        assert (__name__, os.environ["MESON_START"], sys.argv[0]) == ("__main__", "forked", "train.py")
+        assert sys.stdin.read() == "" and sys.path[0] == os.getcwd() == os.path.dirname(__file__)
+        def write():
+            with open(os.environ["MESON_OUTPUT"], "a") as file:
+                file.write("done=1\\n")
+        if sys.argv[1] == "file":
+            file = open(os.environ["MESON_OUTPUT"], "a")
+            file.write("done=1\\n")
+        elif sys.argv[1] == "atexit":
+            atexit.register(write)
+        else:
+            threading.Timer(0.1, write).start()
+    """
+    flow = """
+        train = python("train.py", args = ["${{ how }}"], outputs = ["done"], retries = 0)
+        workflow(name = "script", flow = for_each(over = {"how": ["file", "atexit", "thread"]}, do = train))
+    """
+    project.write({"train.py": script, "flow.star": flow})
+    project.run("mesonctl", "run", "flow.star", "--wait")
+
+
+def test_warm_step_keeps_its_model_but_no_files(project: Project) -> None:
+    code = """
+        import functools
+        from pathlib import Path
+        @step
+        def train(word):
+            Path("model").write_text(word)
+            return Path("model")
+        @functools.cache
+        def load(path):
+            return path.read_text()
+        @step(warm=True)
+        def fit(n, models):
+            seen = load(models[n // 2]), models[0].read_text(), os.listdir("."), load.cache_info().misses
+            models[0].write_text("z")
+            Path("result").write_text(str(n))
+            return seen[:2], "result" in seen[2], seen[3], os.environ["MESON_ITERATION"], Path("result")
+        @step
+        def read(results):
+            return [[*it[:-1], it[-1].read_text()] for it in results]
+        def both(items, **options):
+            return read(fit.partial(models=train.map(["a", "b"])).map(items, **options))
+    """
+    assert sweep(project, code, last="both") == [
+        [["a", "a"], False, 1, "0", "0"],
+        [["a", "a"], False, 1, "1", "1"],
+        [["b", "a"], False, 2, "2", "2"],
+    ]
+
+
+@pytest.mark.parametrize("warm", [False, True])
+def test_large_array_is_shared_but_protected(project: Project, warm: bool) -> None:
+    code = f"""
+        @step
+        def create():
+            import numpy
+            return numpy.zeros(1 << 18)
+        @step(warm={warm}, retries=0)
+        def fit(n, array):
+            import glob
+            array += 1
+            (file,) = glob.glob(os.environ["MESON_SANDBOX"] + "/in/*/*.npy")
+            return float(array[0]), os.access(file, os.W_OK), os.environ["MESON_START"]
+    """
+    results = sweep(project, code, last="fit.partial(array=create()).map")
+    assert results == [[1.0, False, "warm" if warm else "forked"]] * 3
+
+
+def test_warm_is_refused_where_it_cannot_work() -> None:
+    with pytest.raises(MesonError, match="either `warm` or `cold`"):
+        step(warm=True, cold=True)(print)
+    with pytest.raises(MesonError, match="a gang cannot be warm"):
+        step(warm=True, gang=gang(2))(print)
+    with pytest.raises(MesonError, match="only a function with @step"):
+        workflow(name="shell")(lambda: command("true", warm=True)).definition()
