@@ -21,6 +21,8 @@ pub struct Settings {
     pub regions: Vec<String>,
     /// Whether each region that has agents gets a Mesos master of its own. Otherwise all share one.
     pub pool_per_region: bool,
+    /// Whether Mesos tasks become workers.
+    pub workers: bool,
     /// Milliseconds after which steps leave an unreachable pool for another region.
     pub spill_ms: u64,
     /// Groups of shards. Without any, every node votes in every shard.
@@ -177,6 +179,7 @@ impl Default for Settings {
             shards: 4,
             regions: vec!["eu".to_owned()],
             pool_per_region: false,
+            workers: false,
             spill_ms: 30_000,
             groups: Vec::new(),
             timing: Timing {

@@ -71,6 +71,37 @@ impl Slurm {
         self.folder.path().join("shared")
     }
 
+    /// Returns the configuration of a pool on this cluster, with `more` settings.
+    pub fn pool(&self, more: &str) -> String {
+        let mut path = std::env::var("PATH").unwrap_or_default();
+        path.push_str(":/usr/bin:/bin");
+        // A TOML table must not have the same key twice.
+        let user = if more.contains("user = ") {
+            String::new()
+        } else {
+            format!("user = {:?}", user())
+        };
+        format!(
+            r#"
+[[pool]]
+kind = "slurm"
+partition = "main"
+spool = "{shared}"
+slurm_conf = "{config}"
+poll_ms = 300
+executor = {{ command = "{executor}", cache = "" }}
+environment = {{ PATH = "{path}" }}
+# The first node has GPUs, and is often the only one.
+keep_gpus = false
+{user}
+{more}
+"#,
+            shared = self.shared().display(),
+            config = self.config().display(),
+            executor = crate::binaries().join("meson-executor").display(),
+        )
+    }
+
     fn configure(&self, nodes: &[NodeSize]) {
         let root = self.folder.path();
         for folder in ["munge", "state", "shared"] {

@@ -34,3 +34,4 @@ mod store;
 mod stored;
 mod traces;
 mod web_build;
+mod workers;

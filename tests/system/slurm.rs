@@ -14,39 +14,9 @@ const SOON: Duration = meson_tests::DEADLINE;
 const TWO: [NodeSize; 2] = [("n1", 4, 4000), ("n2", 2, 2000)];
 const ONE: [NodeSize; 1] = [("n1", 4, 4000)];
 
-fn pool(slurm: &Slurm, more: &str) -> String {
-    let mut path = std::env::var("PATH").unwrap_or_default();
-    path.push_str(":/usr/bin:/bin");
-    // A TOML table must not have the same key twice.
-    let user = if more.contains("user = ") {
-        String::new()
-    } else {
-        format!("user = {:?}", meson_tests::slurm::user())
-    };
-    format!(
-        r#"
-[[pool]]
-kind = "slurm"
-partition = "main"
-spool = "{shared}"
-slurm_conf = "{config}"
-poll_ms = 300
-executor = {{ command = "{executor}", cache = "" }}
-environment = {{ PATH = "{path}" }}
-# The first node has GPUs, and is often the only one.
-keep_gpus = false
-{user}
-{more}
-"#,
-        shared = slurm.shared().display(),
-        config = slurm.config().display(),
-        executor = binaries().join("meson-executor").display(),
-    )
-}
-
 fn start(nodes: &[NodeSize]) -> Option<(Slurm, Dev)> {
     let slurm = Slurm::start(nodes)?;
-    let dev = Dev::with_pools(&pool(&slurm, ""));
+    let dev = Dev::with_pools(&slurm.pool(""));
     Some((slurm, dev))
 }
 
@@ -411,7 +381,7 @@ fn missing_partition_is_named_by_explain() {
     let Some(slurm) = Slurm::start(&ONE) else {
         return;
     };
-    let dev = Dev::with_pools(&pool(&slurm, "").replace("\"main\"", "\"nope\""));
+    let dev = Dev::with_pools(&slurm.pool("").replace("\"main\"", "\"nope\""));
     let file = dev.workflow(
         "small",
         &[("small.star", "small = command(run = \"true\")\nworkflow(name = \"small\", flow = start >> small >> end)\n")],
@@ -440,7 +410,7 @@ fn jobs_run_as_configured_users_and_clean_scratch() {
         "user = \"nobody\"\nusers = {{ ml = \"games\" }}\nscratch = \"{}\"",
         scratch.display()
     );
-    let pool = pool(&slurm, &more).replace(
+    let pool = slurm.pool(&more).replace(
         &binaries().join("meson-executor").display().to_string(),
         &executor.display().to_string(),
     );
@@ -504,7 +474,9 @@ fn later_job_finds_its_input_in_the_cache_of_the_node() {
         return;
     };
     let cache = tempfile::tempdir().expect("a folder");
-    let pool = pool(&slurm, "").replace("cache = \"\"", &format!("cache = {:?}", cache.path()));
+    let pool = slurm
+        .pool("")
+        .replace("cache = \"\"", &format!("cache = {:?}", cache.path()));
     let mut dev = Dev::with_pools(&pool);
     assert!(crate::store::downloads(&dev));
     dev.stop();

@@ -259,6 +259,9 @@ impl Layout {
                  packing = \"spread\"\n",
                 self.master_url(index),
             )?;
+            if settings.workers {
+                writeln!(toml, "worker_life_s = 900")?;
+            }
         }
         Ok(toml)
     }

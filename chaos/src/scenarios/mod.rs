@@ -49,10 +49,11 @@ pub enum Scenario {
     Upgrade,
     Kubernetes,
     Store,
+    Workers,
 }
 
 impl Scenario {
-    pub const ALL: [Self; 22] = [
+    pub const ALL: [Self; 23] = [
         Self::LeaderKill,
         Self::RandomKill,
         Self::KillAll,
@@ -75,6 +76,7 @@ impl Scenario {
         Self::Upgrade,
         Self::Kubernetes,
         Self::Store,
+        Self::Workers,
     ];
 
     /// Scenarios that break the network between coordinators.
@@ -112,6 +114,7 @@ impl Scenario {
             Self::Upgrade => "upgrade",
             Self::Kubernetes => "kubernetes",
             Self::Store => "store",
+            Self::Workers => "workers",
         }
     }
 
@@ -181,6 +184,10 @@ impl Scenario {
             Self::Store => {
                 "SIGKILL for an S3 server, the leader and executors in turn, while steps exchange large folders and the \
                  retention runs: artifacts and logs stay whole, and no step runs again because of a transfer"
+            }
+            Self::Workers => {
+                "SIGKILL for the leader, executors, an agent and all coordinators in turn, while tasks run several \
+                 attempts: each attempt starts once, and gets only its own result"
             }
         }
     }
@@ -255,6 +262,7 @@ impl Scenario {
             settings.recover_ms = settings.recover_ms.max(120_000);
             settings.end_ms = settings.end_ms.max(600_000);
         }
+        settings.workers |= self == Self::Workers;
         if self == Self::Store {
             settings.s3 = true;
             settings.load.runs_per_second = settings.load.runs_per_second.min(0.5);
@@ -303,6 +311,7 @@ impl Scenario {
                                 | Self::Upgrade
                                 | Self::Kubernetes
                                 | Self::Store
+                                | Self::Workers
                         )
                     })
                     .collect(),

@@ -202,6 +202,12 @@ async fn one_round(scenario: Scenario, stage: &mut Stage) -> Result<()> {
         Scenario::Upgrade => upgrade(stage).await,
         Scenario::Kubernetes => kubernetes(stage).await,
         Scenario::Store => store(stage).await,
+        Scenario::Workers => match stage.round % 4 {
+            1 => leader_kill(stage).await,
+            2 => executor_kill(stage).await,
+            3 => agent_kill(stage).await,
+            _ => kill_all(stage).await,
+        },
         Scenario::Partitions | Scenario::Mixed => {
             let mut possible = scenario.parts().unwrap_or_default();
             possible.retain(|one| one.impossible(&stage.settings).is_none());

@@ -10,6 +10,7 @@ use tokio::{
 
 use super::{
     node::Directory,
+    pool::Cluster,
     wire::{Place, Process, Wire},
 };
 
@@ -43,6 +44,25 @@ impl Client {
             }
         });
         timeout(TIMEOUT, answer).await.ok().flatten()
+    }
+
+    /// Passes the requests of workers to one node after the other, and the answers back.
+    pub(super) async fn serve_workers(self, cluster: Cluster) {
+        let mut nodes = (1..=FOUNDERS).cycle();
+        loop {
+            let requests = cluster.lock().mesos.take_requests();
+            for ((worker, request), node) in requests.into_iter().zip(&mut nodes) {
+                let (client, cluster) = (self.clone(), cluster.clone());
+                spawn_local(async move {
+                    let (id, last) = (worker.clone(), request.succeeded.clone());
+                    let work = |engine: Engine| async move { engine.work(id, request).await.ok() };
+                    if let Some(answer) = client.ask(node, work).await.flatten() {
+                        cluster.lock().mesos.answer(&worker, &last, answer);
+                    }
+                });
+            }
+            sleep(Duration::from_millis(10)).await;
+        }
     }
 
     /// Sends a request to one node after the other, until one returns `true`.

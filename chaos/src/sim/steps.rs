@@ -53,6 +53,7 @@ impl Process {
         let mib = spec.params.get("mib").and_then(Value::as_u64);
         let result = TaskResult {
             late_log: None,
+            attempt: None,
             outputs: outputs.chain(artifacts).collect(),
             failure: fails.then(|| Failure {
                 class: FailureClass::Step,

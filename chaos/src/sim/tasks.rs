@@ -6,7 +6,7 @@
 //! ```
 //!
 //! All messages have random delays. Calls to the master get lost, or their answers do. Calls and status updates arrive
-//! twice. Brokers and step actors are killed, and continue from the committed state.
+//! twice. Brokers and step actors are killed, and continue from the committed state. With odd seeds, tasks become workers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,15 +22,18 @@ use meson_core::{
     ids::{Attempt, Instance, IterPath, NodeId, TaskId},
     matching::{Gang, Shape},
     resources::{MilliCpus, Resources},
-    run::{Input as RunInput, LaunchKind, Outcome, TaskPlacement},
-    units::{Bytes, Timestamp},
+    run::{Allocation, Input as RunInput, LaunchKind, Outcome, TaskPlacement},
+    units::{Bytes, Duration, Timestamp},
 };
 use meson_engine::step::{Action, Event as StepEvent, StepState};
 use meson_mesos::{
     scheduler::{Call, Decline, Event as MesosEvent, Subscribe},
     types::FrameworkId,
 };
-use meson_protocol::task::TaskPayload;
+use meson_protocol::{
+    task::{TaskPayload, WorkerTerms},
+    worker::{WorkerAnswer, WorkerRequest},
+};
 use minimesos::master::StreamId;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 
@@ -60,6 +63,9 @@ enum Event {
     News(StreamId, Option<Box<MesosEvent>>),
     /// The session ends without a word from the master.
     Broken(StreamId),
+    /// The request of a worker, and the answer to its request after an attempt.
+    Work(TaskId, WorkerRequest),
+    ToWorker(TaskId, TaskId, WorkerAnswer),
     StartBroker,
     Fault,
     Heal(Heal),
@@ -81,6 +87,16 @@ struct Committed {
     actor: Option<Actor>,
 }
 
+impl Committed {
+    fn resources(&self) -> Resources {
+        Resources {
+            cpus: MilliCpus(self.cpus * 1_000),
+            mem: Bytes::from_mib(64),
+            ..Resources::ZERO
+        }
+    }
+}
+
 struct Actor {
     life: u64,
     state: StepState,
@@ -97,6 +113,8 @@ struct Leader {
     /// When the last call arrives at the master, and when the last signal at a step actor.
     called: u64,
     told: u64,
+    /// Workers that wait for an answer, with their last attempts.
+    workers: BTreeMap<TaskId, TaskId>,
 }
 
 struct Simulation {
@@ -111,6 +129,7 @@ struct Simulation {
     attempts: BTreeMap<TaskId, Committed>,
     /// The updates that report an end.
     ends: BTreeSet<Vec<u8>>,
+    has_workers: bool,
     requested: u32,
     faults_until: u64,
     problem: Option<String>,
@@ -122,7 +141,10 @@ pub(super) fn run(seed: u64) -> Report {
     let mut simulation = Simulation::new(seed);
     let ended = simulation.run().and_then(|()| simulation.check());
     let ms = simulation.now - EPOCH;
-    let done = format!("{} attempts", simulation.attempts.len());
+    let all = simulation.attempts.values();
+    let in_workers = all.filter(|it| it.seats.iter().any(|seat| seat.agent.contains('/')));
+    let (all, in_workers) = (simulation.attempts.len(), in_workers.count());
+    let done = format!("{all} attempts, {in_workers} in workers");
     Report::new(seed, ms, simulation.timeline, 0, ended.map(|()| done))
 }
 
@@ -141,6 +163,7 @@ impl Simulation {
             framework: None,
             attempts: BTreeMap::new(),
             ends: BTreeSet::new(),
+            has_workers: seed % 2 == 1,
             requested: 0,
             faults_until: EPOCH + FAULTS,
             problem: None,
@@ -204,6 +227,12 @@ impl Simulation {
                 }
                 self.later(1, Event::News(stream, event));
             }
+            for (worker, request) in self.mesos.take_requests() {
+                if !self.hits("request lost", &worker.to_string()) {
+                    let delay = self.delay();
+                    self.later(delay, Event::Work(worker, request));
+                }
+            }
             if queued <= self.now {
                 if let Some((_, event)) = self.queue.pop_first() {
                     self.happen(event);
@@ -261,10 +290,60 @@ impl Simulation {
                 self.mesos.close(stream.clone());
                 self.news(&stream, None);
             }
+            Event::Work(worker, request) => self.work(worker, request),
+            Event::ToWorker(worker, succeeded, answer) => {
+                self.mesos.answer(&worker, &succeeded, answer);
+            }
             Event::StartBroker => self.start_broker(),
             Event::Fault => self.fault(),
             Event::Heal(Heal::Master) => self.mesos.start_master(),
             Event::Heal(Heal::Agent(agent)) => self.mesos.start_agent(agent),
+        }
+    }
+
+    /// Passes the request of a worker to the broker.
+    fn work(&mut self, worker: TaskId, request: WorkerRequest) {
+        let Some(leader) = &mut self.leader else {
+            return;
+        };
+        let (task, result) = (request.succeeded, request.result);
+        leader.workers.insert(worker.clone(), task.clone());
+        let wait = Event::ToWorker(worker.clone(), task.clone(), WorkerAnswer::Wait);
+        self.later(2_000, wait);
+        let input = Input::WorkerSucceeded {
+            worker,
+            task,
+            result,
+        };
+        self.react(|scheduler, now| scheduler.input(input, now));
+    }
+
+    /// Passes an answer to a worker, and checks that everything it says was committed.
+    fn answer_worker(&mut self, worker: TaskId, answer: WorkerAnswer) {
+        let leader = self.leader.as_mut();
+        let Some(last) = leader.and_then(|it| it.workers.remove(&worker)) else {
+            return;
+        };
+        let has_ended = self
+            .attempts
+            .get(&last)
+            .is_some_and(|it| it.outcome.is_some());
+        let is_right = match &answer {
+            WorkerAnswer::Run(payload) => {
+                let next = TaskPayload::decode(payload).ok();
+                let next = next.and_then(|it| self.attempts.get(&it.spec.task));
+                let mut seats = next.into_iter().flat_map(|it| &it.agents);
+                has_ended && seats.any(|(_, seat)| seat.ends_with(&format!("/{worker}")))
+            }
+            WorkerAnswer::Leave { is_committed } => has_ended || !is_committed,
+            WorkerAnswer::Wait => true,
+        };
+        if !is_right {
+            self.problem = Some(format!("{worker} gets an answer before its commit"));
+        }
+        if !self.hits("answer to a worker lost", &worker.to_string()) {
+            let delay = self.delay();
+            self.later(delay, Event::ToWorker(worker, last, answer));
         }
     }
 
@@ -275,7 +354,9 @@ impl Simulation {
         let cpus = self.random.random_range(1..=3);
         self.attempt(self.requested, 1, tasks, cpus);
         if self.now < self.faults_until - 20_000 {
-            let pause = self.random.random_range(0..3_000);
+            // Workers need successors.
+            let most = if self.has_workers { 1_000 } else { 3_000 };
+            let pause = self.random.random_range(0..most);
             self.later(pause, Event::Request);
         }
     }
@@ -353,11 +434,8 @@ impl Simulation {
                 Input::Enqueue {
                     task: task.clone(),
                     shape: Shape {
-                        resources: Resources {
-                            cpus: MilliCpus(attempt.cpus * 1_000),
-                            mem: Bytes::from_mib(64),
-                            ..Resources::ZERO
-                        },
+                        resources: attempt.resources(),
+                        in_worker: self.has_workers && gang.is_single(),
                         gang,
                         ..Shape::default()
                     },
@@ -368,7 +446,15 @@ impl Simulation {
             Action::Adopt { rank, agent } => Input::Adopt {
                 task: task.member(rank),
                 agent,
-                claim: None,
+                claim: self.attempts.get(task).map(|attempt| {
+                    Box::new(Allocation {
+                        resources: attempt.resources(),
+                        owner: "ada".into(),
+                        lasts: None,
+                        deadline: None,
+                        started_at: None,
+                    })
+                }),
             },
             Action::Confirm { agents } => Input::Confirm {
                 task: task.clone(),
@@ -435,7 +521,13 @@ impl Simulation {
             _ => 0.01,
         };
         let text = ResolvedText(vec![Piece::Text(format!("sleep {seconds}"))]);
-        let payload = TaskPayload::of(task.clone(), LaunchKind::Shell(text));
+        let mut payload = TaskPayload::of(task.clone(), LaunchKind::Shell(text));
+        payload.spec.outputs = vec!["by".to_owned()];
+        let is_single = self.attempts.get(task).is_some_and(|it| it.tasks == 1);
+        payload.worker = (self.has_workers && is_single).then(|| WorkerTerms {
+            pool: "default".to_owned(),
+            life: Duration::from_secs(40),
+        });
         payload.encode().unwrap_or_default()
     }
 
@@ -461,6 +553,11 @@ impl Simulation {
             RunInput::Ended { outcome, .. } => {
                 if !matches!(outcome, Outcome::Succeeded { .. }) {
                     next = Some((attempt.tasks, attempt.cpus));
+                }
+                if let (Outcome::Succeeded { outputs }, 1) = (&outcome, attempt.tasks)
+                    && outputs.get("by").and_then(|by| by.as_str()) != Some(&task.to_string())
+                {
+                    self.problem = Some(format!("{task} has the outputs {outputs:?}"));
                 }
                 attempt.outcome = Some(outcome);
             }
@@ -489,6 +586,7 @@ impl Simulation {
                 stream: None,
                 called: 0,
                 told: 0,
+                workers: BTreeMap::new(),
             });
             let tasks: Vec<TaskId> = self.attempts.keys().cloned().collect();
             for task in tasks {
@@ -549,15 +647,19 @@ impl Simulation {
             return;
         };
         let Reaction { outputs, calls } = act(&mut leader.scheduler, Timestamp(self.now));
-        let (mut signals, mut questions) = (Vec::new(), Vec::new());
+        let (mut signals, mut questions, mut answers) = (Vec::new(), Vec::new(), Vec::new());
         for output in outputs {
             match output {
                 Output::Signal(task, signal) => signals.push((task, signal)),
                 Output::CheckWanted(task) => questions.push(task),
+                Output::Worker(worker, answer) => answers.push((worker, answer)),
                 _ => {}
             }
         }
         let (life, stream) = (leader.life, leader.stream.clone());
+        for (worker, answer) in answers {
+            self.answer_worker(worker, answer);
+        }
         for task in questions {
             let wanted = self.attempts.get(&task.first());
             let wanted = Some(wanted.is_some_and(|it| it.outcome.is_none()));

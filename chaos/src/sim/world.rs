@@ -315,7 +315,16 @@ impl World {
             self.directory.clone(),
             self.random.random(),
         );
-        self.clients = Some(Host::start(main)?);
+        let client = super::client::Client {
+            wire: self.wire.clone(),
+            own,
+            directory: self.directory.clone(),
+        };
+        let workers = self.mesos.clone().map(|it| client.serve_workers(it));
+        self.clients = Some(Host::start(async {
+            drop(workers.map(tokio::task::spawn_local));
+            main.await;
+        })?);
         Ok(())
     }
 

@@ -155,3 +155,12 @@ async fn artifacts_and_logs_survive_a_killed_store() {
     let outcome = rounds(Scenario::Store, 3, 34, Settings::default()).await;
     assert!(Promise::Artifacts.evidence(&outcome.history) >= 4);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn workers_survive_a_killed_leader_and_executors() {
+    let outcome = rounds(Scenario::Workers, 2, 35, Settings::default()).await;
+    assert!(
+        seen(&outcome, Promise::OneCompletion) > 10,
+        "hardly any load"
+    );
+}

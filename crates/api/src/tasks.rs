@@ -5,10 +5,13 @@ use std::net::IpAddr;
 use actix_web::HttpResponse;
 use actix_web::web::{Data, Json, Path, Payload};
 use meson_protocol::task::{ExecutorMessage, GangHosts, GangMember, MAX_MESSAGE_BYTES};
+use meson_protocol::wire::WireError;
+use meson_protocol::worker::{MAX_WORKER_BYTES, WorkerRequest};
 
 use crate::bundles::read as read_body;
 use crate::error::Refusal;
 use crate::logs::task_id;
+use crate::openapi::BYTES;
 use crate::options::ApiOptions;
 
 type Response = Result<HttpResponse, Refusal>;
@@ -31,6 +34,16 @@ pub(crate) async fn message(
     }
     state.engine.task_message(message).await?;
     Ok(HttpResponse::NoContent().finish())
+}
+
+pub(crate) async fn work(state: Data<ApiOptions>, task: Path<String>, body: Payload) -> Response {
+    let worker = task_id(&task)?;
+    let invalid = |error: WireError| Refusal::bad_request(error.to_string(), "");
+    let body = read_body(body, MAX_WORKER_BYTES, "a request of a worker").await?;
+    let request = WorkerRequest::decode(&body).map_err(invalid)?;
+    let answer = state.engine.work(worker, request).await?;
+    let answer = answer.encode().map_err(invalid)?;
+    Ok(HttpResponse::Ok().content_type(BYTES).body(answer))
 }
 
 pub(crate) async fn join_gang(

@@ -11,12 +11,14 @@ use std::time::Duration;
 use actix::prelude::*;
 use meson_core::ids::TaskId;
 use meson_protocol::api::{PoolView, Reason};
-use tokio::sync::mpsc;
+use meson_protocol::worker::WorkerAnswer;
+use tokio::sync::{mpsc, oneshot};
 
 use crate::host::{BrokerContext, MAILBOX};
 use crate::manager::{Command, ResourceManager};
 use crate::messages::{
     Acknowledge, Adopt, Confirm, Enqueue, Explain, Kill, Look, Reset, Signal, Unheard,
+    WORKER_WAITS, Work,
 };
 use crate::metrics::PoolMetrics;
 use crate::session::{SessionMessage, keep_session_open};
@@ -40,6 +42,8 @@ pub struct BrokerActor {
     manager: Arc<dyn ResourceManager>,
     /// Step actors, by the first task of their attempt.
     observers: BTreeMap<TaskId, Observer>,
+    /// Workers that wait for an answer.
+    workers: BTreeMap<TaskId, oneshot::Sender<WorkerAnswer>>,
     /// `None` without a session.
     commands: Option<mpsc::Sender<Command>>,
     /// The reason for the missing session.
@@ -64,6 +68,7 @@ impl BrokerActor {
             context,
             manager,
             observers: BTreeMap::new(),
+            workers: BTreeMap::new(),
             commands: None,
             session_problem: None,
             outputs: Vec::new(),
@@ -98,6 +103,12 @@ impl BrokerActor {
             Output::Command(command) => self.send_command(command, ctx),
             Output::Signal(task, signal) => self.signal(task, signal),
             Output::CheckWanted(task) => self.check_wanted(task, ctx),
+            Output::Worker(worker, answer) => {
+                if let Some(waiting) = self.workers.remove(&worker) {
+                    // Otherwise the worker repeats its request.
+                    let _ = waiting.send(answer);
+                }
+            }
             Output::Measured(timing) => self.metrics.observe(timing),
             Output::AgentLost { host, tasks } => {
                 tracing::warn!(%pool, agent = host, tasks, "agent unreachable or lost");
@@ -366,6 +377,29 @@ impl Handler<Unheard> for BrokerActor {
         if observer.is_none_or(|observer| observer.signals == unheard.observer) {
             self.handle_input(Input::Unobserved(unheard.task), ctx);
         }
+    }
+}
+
+impl Handler<Work> for BrokerActor {
+    type Result = ResponseFuture<WorkerAnswer>;
+
+    fn handle(&mut self, Work { worker, request }: Work, ctx: &mut Context<Self>) -> Self::Result {
+        let (waiting, answer) = oneshot::channel();
+        self.workers.insert(worker.clone(), waiting);
+        let input = Input::WorkerSucceeded {
+            worker,
+            task: request.succeeded,
+            result: request.result,
+        };
+        self.handle_input(input, ctx);
+        // Each worker gets an answer in the end, which removes its entry.
+        Box::pin(async move {
+            let answer = tokio::time::timeout(WORKER_WAITS, answer).await;
+            answer
+                .ok()
+                .and_then(Result::ok)
+                .unwrap_or(WorkerAnswer::Wait)
+        })
     }
 }
 

@@ -8,8 +8,11 @@ use async_trait::async_trait;
 use meson_actors::{BoxError, ChildRef, Phase, Supervisor};
 use meson_core::clock::SharedClock;
 use meson_core::ids::TaskId;
+use meson_core::units::Duration;
 
-use crate::messages::{Acknowledge, Adopt, Confirm, Enqueue, Explain, Kill, Look, Reset, Unheard};
+use crate::messages::{
+    Acknowledge, Adopt, Confirm, Enqueue, Explain, Kill, Look, Reset, Unheard, Work,
+};
 use crate::metrics::BrokerMetrics;
 
 /// Mailbox size of a broker. A loop with many iterations sends thousands of requests at once. If the
@@ -29,6 +32,7 @@ pub trait BrokerHandler:
     + Handler<Explain>
     + Handler<Look>
     + Handler<Reset>
+    + Handler<Work>
 {
 }
 
@@ -43,6 +47,7 @@ impl<A> BrokerHandler for A where
         + Handler<Explain>
         + Handler<Look>
         + Handler<Reset>
+        + Handler<Work>
 {
 }
 
@@ -59,6 +64,7 @@ pub struct BrokerLink {
     pub explain: Recipient<Explain>,
     pub look: Recipient<Look>,
     pub reset: Recipient<Reset>,
+    pub work: Recipient<Work>,
 }
 
 impl BrokerLink {
@@ -74,6 +80,7 @@ impl BrokerLink {
             explain: addr.clone().recipient(),
             look: addr.clone().recipient(),
             reset: addr.clone().recipient(),
+            work: addr.clone().recipient(),
         }
     }
 }
@@ -85,6 +92,12 @@ pub trait BrokerFactory: Send + Sync + 'static {
 
     /// Returns the region of a pool, if it has one.
     fn region(&self, pool: &str) -> Option<String> {
+        let _ = pool;
+        None
+    }
+
+    /// Returns how long the workers of a pool take attempts. `None`: it has no workers.
+    fn worker_life(&self, pool: &str) -> Option<Duration> {
         let _ = pool;
         None
     }

@@ -30,6 +30,7 @@ use meson_core::run::{Allocation, FailureClass, TaskPlacement};
 use meson_core::sizing::Usage;
 use meson_core::units::Timestamp;
 use meson_protocol::api::{PoolView, Reason, WaitingView};
+use meson_protocol::worker::{WorkerAnswer, WorkerRequest};
 use serde::{Deserialize, Serialize};
 
 /// Requests a place for an attempt. Nothing is launched before [`Confirm`].
@@ -107,6 +108,17 @@ pub struct Acknowledge {
 pub struct Explain {
     pub task: TaskId,
 }
+
+/// Reports the success of a worker's attempt, and waits for [`WORKER_WAITS`] at most for its next one.
+#[derive(Debug, Clone, Message)]
+#[rtype(result = "WorkerAnswer")]
+pub struct Work {
+    pub worker: TaskId,
+    pub request: WorkerRequest,
+}
+
+/// The longest time until the answer to [`Work`].
+pub const WORKER_WAITS: std::time::Duration = std::time::Duration::from_secs(2);
 
 /// Asks for the state of the pool.
 #[derive(Debug, Clone, Copy, Default, Message)]

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use meson_core::matching::Policy;
-use meson_core::resources::Resources;
+use meson_core::resources::{MilliCpus, Resources};
 use meson_core::units::Duration;
 
 /// How a pool is used.
@@ -33,6 +33,10 @@ pub struct Settings {
     /// If an agent is about to go down for maintenance, its tasks are ended this long before and started again
     /// elsewhere, as an infrastructure failure. `None`: they run until the machine goes down.
     pub vacate_before: Option<Duration>,
+    /// A worker takes attempts for this time after its start. `None`: each attempt has a task of its own.
+    pub worker_life: Option<Duration>,
+    /// The processors of the machine, if all agents are on one. An attempt that needs more runs alone.
+    pub machine_cpus: Option<MilliCpus>,
     /// Seed for random delays and ports.
     pub seed: u64,
 }
@@ -113,6 +117,8 @@ impl Settings {
             pacing: Pacing::default(),
             breaker: BreakerPolicy::default(),
             vacate_before: None,
+            worker_life: None,
+            machine_cpus: None,
             seed: 0,
         }
     }

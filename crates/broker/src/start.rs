@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use meson_actors::{BoxError, ChildSpec, Restart, Supervisor};
+use meson_core::units::Duration;
 
 use crate::actor::BrokerActor;
 use crate::host::{BrokerContext, BrokerFactory};
@@ -44,6 +45,10 @@ impl BrokerFactory for Brokers {
     fn region(&self, name: &str) -> Option<String> {
         let region = self.pool(name)?.region();
         (!region.is_empty()).then(|| region.to_owned())
+    }
+
+    fn worker_life(&self, name: &str) -> Option<Duration> {
+        self.pool(name)?.settings().worker_life
     }
 
     fn start(&self, supervisor: &Supervisor, context: BrokerContext) -> Result<(), BoxError> {

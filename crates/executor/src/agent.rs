@@ -19,12 +19,12 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 
-use crate::failure::TaskFailure;
 use crate::logs::FINISH_WITHIN;
 use crate::machine::{Action, Input, Machine, Outcome, SHORT, Stamp};
 use crate::retry::Retry;
 use crate::runner::{EventSender, StopSignal, TaskEvent};
-use crate::task::{self, Context};
+use crate::task::Context;
+use crate::worker;
 
 /// The pause between two heartbeats while tasks run.
 const HEARTBEAT_EVERY: Duration = Duration::from_secs(5);
@@ -54,13 +54,13 @@ pub enum EndReason {
 
 /// The worker of a running task.
 #[derive(Debug)]
-struct Worker {
+struct Running {
     stop: watch::Sender<Option<Duration>>,
     /// The number of the last message about the task.
     sequence: u64,
 }
 
-impl Worker {
+impl Running {
     fn next_sequence(&mut self) -> u64 {
         self.sequence += 1;
         self.sequence
@@ -80,7 +80,7 @@ struct Executor {
     client: ExecutorClient,
     context: Arc<Context>,
     machine: Machine,
-    workers: BTreeMap<String, Worker>,
+    running: BTreeMap<String, Running>,
     /// The futures of the workers. A worker sends its last event before its future ends.
     tasks: JoinSet<()>,
     events: mpsc::Sender<(String, TaskEvent)>,
@@ -111,7 +111,7 @@ pub async fn run(context: Arc<Context>) -> anyhow::Result<EndReason> {
         client,
         context,
         machine: Machine::default(),
-        workers: BTreeMap::new(),
+        running: BTreeMap::new(),
         tasks: JoinSet::new(),
         events,
         launched: VecDeque::new(),
@@ -147,7 +147,7 @@ impl Executor {
                 return Ok(reason);
             }
             self.send_next_update(&connection);
-            let busy = !self.workers.is_empty();
+            let busy = !self.running.is_empty();
             let unjoined = !self.tasks.is_empty();
             let idle_check = self.next_idle_check();
             tokio::select! {
@@ -173,7 +173,7 @@ impl Executor {
                 },
                 sent = sent(&mut self.sending) => self.on_update_sent(sent),
                 Some((task, event)) = task_events.recv() => self.on_task_event(&task, event),
-                Some(done) = self.tasks.join_next(), if unjoined => self.on_worker_joined(done),
+                Some(done) = self.tasks.join_next(), if unjoined => self.on_task_joined(done),
                 _ = heartbeat.tick(), if busy => self.send_heartbeat(),
                 () = &mut sampling, if busy => {}
                 // Both only start the next pass of this loop, in which `end_reason` decides.
@@ -192,7 +192,7 @@ impl Executor {
 
     /// Returns why the executor should exit now, if it should.
     fn end_reason(&self, lost: &mut Option<ExecutorError>) -> Option<EndReason> {
-        let no_tasks = self.workers.is_empty() && self.tasks.is_empty();
+        let no_tasks = self.running.is_empty() && self.tasks.is_empty();
         let updates_sent = self.outbox.is_empty() && self.sending.is_none();
         if let Some(deadline) = self.deadline {
             let late = Instant::now() + MARGIN >= deadline;
@@ -258,16 +258,16 @@ impl Executor {
                     self.launched
                         .push_back((Instant::now() + SHORT, task.clone()));
                     let (stop, stop_signal) = StopSignal::new();
-                    self.workers
-                        .insert(task.value.clone(), Worker { stop, sequence: 0 });
+                    self.running
+                        .insert(task.value.clone(), Running { stop, sequence: 0 });
                     let events = EventSender::new(task.value, self.events.clone());
                     let context = self.context.clone();
-                    self.tasks
-                        .spawn(task::run(context, payload, stop_signal, events));
+                    let run = worker::run(context, payload, stop_signal, events);
+                    self.tasks.spawn(async { drop(run.await) });
                 }
                 Action::Stop { task, grace } => {
-                    if let Some(worker) = self.workers.get(&task.value) {
-                        worker.stop.send_replace(Some(grace));
+                    if let Some(running) = self.running.get(&task.value) {
+                        running.stop.send_replace(Some(grace));
                     }
                 }
                 Action::Send(update) => {
@@ -285,14 +285,14 @@ impl Executor {
         match event {
             TaskEvent::Started(started) => self.decide(Input::Started { task: id, started }),
             TaskEvent::Progress(progress) => {
-                if let (Some(worker), Ok(task)) = (self.workers.get_mut(task), task.parse()) {
-                    let message = progress.into_message(task, worker.next_sequence());
+                if let (Some(running), Ok(task)) = (self.running.get_mut(task), task.parse()) {
+                    let message = progress.into_message(task, running.next_sequence());
                     self.send_message(&message);
                 }
             }
             TaskEvent::Usage(usage) => {
-                if let (Some(worker), Ok(task)) = (self.workers.get_mut(task), task.parse()) {
-                    let sequence = worker.next_sequence();
+                if let (Some(running), Ok(task)) = (self.running.get_mut(task), task.parse()) {
+                    let sequence = running.next_sequence();
                     self.send_message(&ExecutorMessage::Usage {
                         task,
                         sequence,
@@ -301,8 +301,8 @@ impl Executor {
                 }
             }
             TaskEvent::Ended(outcome) => {
-                self.workers.remove(task);
-                if self.workers.is_empty() {
+                self.running.remove(task);
+                if self.running.is_empty() {
                     self.idle_since = Instant::now();
                     // Not awaited: the next task may start meanwhile.
                     drop(self.context.children.kill_orphans());
@@ -313,27 +313,24 @@ impl Executor {
     }
 
     /// Reports the failure of a worker that panicked, because it could not do so itself.
-    fn on_worker_joined(&mut self, done: Result<(), tokio::task::JoinError>) {
+    fn on_task_joined(&mut self, done: Result<(), tokio::task::JoinError>) {
         let Err(error) = done else { return };
-        tracing::error!(%error, "the worker of a task panicked");
+        tracing::error!(%error, "a task panicked");
         // The error does not name the task. A worker that has ended no longer receives stop requests.
         let ended: Vec<String> = self
-            .workers
+            .running
             .iter()
-            .filter(|(_, worker)| worker.stop.receiver_count() == 0)
+            .filter(|(_, running)| running.stop.receiver_count() == 0)
             .map(|(task, _)| task.clone())
             .collect();
         for task in ended {
-            let failure = TaskFailure::infrastructure(
-                "the executor failed while it ran the task; see stderr in the executor's sandbox on the agent",
-            );
-            self.on_task_event(&task, TaskEvent::Ended(Outcome::failed(failure)));
+            self.on_task_event(&task, TaskEvent::Ended(Outcome::panicked()));
         }
     }
 
     fn send_heartbeat(&mut self) {
         let tasks: Vec<_> = self
-            .workers
+            .running
             .keys()
             .filter_map(|task| task.parse().ok())
             .collect();

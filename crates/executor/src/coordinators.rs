@@ -270,7 +270,7 @@ fn is_temporary(status: StatusCode) -> bool {
         || status == StatusCode::REQUEST_TIMEOUT
 }
 
-async fn body(mut response: Response, max_bytes: usize) -> Result<Bytes, String> {
+pub(crate) async fn body(mut response: Response, max_bytes: usize) -> Result<Bytes, String> {
     let mut bytes = BytesMut::new();
     while let Some(chunk) = response.chunk().await.map_err(|error| root_cause(&error))? {
         if bytes.len() + chunk.len() > max_bytes {

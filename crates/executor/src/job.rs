@@ -1,4 +1,4 @@
-//! The loop of an executor that runs one attempt as a Slurm job, without an agent.
+//! The loop of an executor that runs one task as a Slurm job or in a Pod, without an agent.
 //!
 //! The executor shares a [`TaskFolder`] with the coordinator. It claims the attempt there, runs it as it would
 //! for an agent, and writes the status updates into the folder. They stay until a coordinator has committed
@@ -11,7 +11,7 @@ use anyhow::Context as _;
 use meson_mesos::executor::{Kill, Update};
 use meson_mesos::types::{TaskId, TaskInfo, TaskState};
 use meson_protocol::folder::{Claim, TaskFolder};
-use meson_protocol::task::ExecutorMessage;
+use meson_protocol::task::{ExecutorMessage, TaskPayload};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinSet, spawn_blocking};
@@ -24,7 +24,8 @@ use crate::machine::{Action, Input, Machine};
 use crate::pod;
 use crate::retry::Retry;
 use crate::runner::{EventSender, StopSignal, TaskEvent};
-use crate::task::{self, Context};
+use crate::task::Context;
+use crate::worker;
 
 /// If the file system refuses a status update, writing is repeated for this time.
 const WRITE_WITHIN: Duration = Duration::from_secs(15 * 60);
@@ -71,7 +72,7 @@ impl ClaimedTask {
     /// Runs the attempt to its end. Returns whether it succeeded. The folder contains the result.
     ///
     /// # Errors
-    /// A status update could not be written, or the worker panicked.
+    /// A status update could not be written, or the task panicked.
     pub async fn run(self, context: Arc<Context>) -> anyhow::Result<bool> {
         let (events, task_events) = mpsc::channel(EVENT_QUEUE);
         let executor = JobExecutor {
@@ -84,6 +85,7 @@ impl ClaimedTask {
             messages: None,
             stop: None,
             tasks: JoinSet::new(),
+            last: None,
             events,
             state: TaskState::Staging,
             folder_deleted: false,
@@ -102,9 +104,11 @@ struct JobExecutor {
     messages_sent: u64,
     /// Takes messages for the coordinators. `None`: the folder has the last one.
     messages: Option<mpsc::Sender<ExecutorMessage>>,
-    /// `None` before the worker starts.
+    /// `None` before the task starts.
     stop: Option<watch::Sender<Option<Duration>>>,
-    tasks: JoinSet<()>,
+    tasks: JoinSet<Box<TaskPayload>>,
+    /// The description of the last attempt, after its end.
+    last: Option<Box<TaskPayload>>,
     events: mpsc::Sender<(String, TaskEvent)>,
     /// The state in the last status update.
     state: TaskState,
@@ -140,14 +144,19 @@ impl JobExecutor {
                         self.kill().await?;
                     }
                 }
-                Some(Err(error)) = self.tasks.join_next(), if !self.tasks.is_empty() => {
+                Some(ended) = self.tasks.join_next() => {
                     // The coordinator learns from Slurm that the job has failed.
-                    return Err(anyhow::Error::new(error).context("the worker of the task panicked"));
+                    self.last = Some(ended.context("the task panicked")?);
                 }
                 () = &mut sampling => {}
             }
         }
         self.finish(terminate).await;
+        if self.context.settings.in_pod {
+            let last = self.last.as_deref();
+            let message = pod::termination_message(&self.context, &self.folder, last).await?;
+            std::fs::write(pod::TERMINATION_MESSAGE, message)?;
+        }
         Ok(self.state == TaskState::Finished)
     }
 
@@ -174,7 +183,7 @@ impl JobExecutor {
                     let events = EventSender::new(task.value, self.events.clone());
                     let context = self.context.clone();
                     self.tasks
-                        .spawn(task::run(context, payload, stop_signal, events));
+                        .spawn(worker::run(context, payload, stop_signal, events));
                 }
                 Action::Stop { grace, .. } => {
                     if let Some(stop) = &self.stop {
@@ -258,8 +267,10 @@ impl JobExecutor {
 
     /// Kills the remaining processes, and waits for log uploads.
     async fn finish(&mut self, mut terminate: Signal) {
-        let ended = async { while self.tasks.join_next().await.is_some() {} };
-        let _ = timeout(FINISH_WITHIN, ended).await;
+        let ended = timeout(FINISH_WITHIN, self.tasks.join_next()).await;
+        if let Ok(Some(Ok(last))) = ended {
+            self.last = Some(last);
+        }
         let _ = self.context.children.kill_orphans().await;
         // The files of the job are deleted after its end, so it waits for the end of an outage.
         if self.state != TaskState::Killed {

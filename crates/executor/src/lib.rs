@@ -4,7 +4,7 @@
 //! ```text
 //!  agent ══ events ══► agent::run ──► Machine::decide ──► actions
 //!    ▲                  │   ▲                               │
-//!    └───── calls ──────┘   └──── TaskEvent ── task workers ◄┘
+//!    └───── calls ──────┘   └──── TaskEvent ───── attempts ◄─┘
 //!                                                 │
 //!                prepare (bundle, inputs) → run (process, container, Spark)
 //!                → outputs → uploads → terminal status update
@@ -14,7 +14,8 @@
 //!   Slurm job, or in a Kubernetes Pod ([`pod`]). [`gang`]: finds the other Pods of a gang.
 //! * [`machine`]: the life of each task as a pure state machine. It keeps the status updates that the agent has
 //!   not acknowledged.
-//! * [`task`]: one worker per attempt, from its folder to its result. It uses [`environment`] and [`outputs`].
+//! * [`worker`]: runs further attempts in the same task. `leftovers`: deletes their files in a Pod.
+//! * [`task`]: runs one attempt, from its folder to its result. It uses [`environment`] and [`outputs`].
 //! * [`docker`], [`spark`], [`process`]: how containers, Spark applications and processes run. They receive
 //!   stop requests and report events through [`runner`].
 //! * [`storage`], [`downloads`], [`uploads`], [`logs`], [`report`], [`coordinators`]: bundles, artifacts, logs and reports, and the requests to
@@ -24,7 +25,7 @@
 //! * [`secrets`]: fetches the secrets of a step. [`masking`]: hides them in text.
 //! * [`settings`]: the configuration, from environment variables.
 //!
-//! Imports point down this list: `job`, `pod`; `agent`; `task`; `docker`, `spark`, `reuse`, `storage`; `downloads`, `uploads`; `logs`, `report`, `transfers`, `outputs`,
+//! Imports point down this list: `job`; `agent`; `worker`; `pod`, `leftovers`; `task`; `docker`, `spark`, `reuse`, `storage`; `downloads`, `uploads`; `logs`, `report`, `transfers`, `outputs`,
 //! `secrets`, `python`, `gang`; `environment`, `settings`, `coordinators`; `process`, `render`; `runner`, `layout`, `retry`; `machine`,
 //! `progress`; `failure`, `library`, `masking`.
 //!
@@ -42,6 +43,7 @@ mod fixtures;
 mod gang;
 pub mod job;
 pub mod layout;
+mod leftovers;
 pub mod library;
 pub mod logs;
 pub mod machine;
@@ -64,3 +66,4 @@ pub mod storage;
 pub mod task;
 mod transfers;
 pub mod uploads;
+pub mod worker;

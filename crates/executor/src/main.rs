@@ -159,12 +159,7 @@ impl Job {
             };
             let context = Arc::new(context(settings)?);
             let _ = context.host.set(self.host);
-            let succeeded = task.run(Arc::clone(&context)).await?;
-            if self.in_pod {
-                let message = pod::termination_message(&context, &self.folder).await?;
-                std::fs::write(pod::TERMINATION_MESSAGE, message)?;
-            }
-            anyhow::Ok(succeeded)
+            task.run(context).await
         });
         runtime.shutdown_timeout(Duration::from_millis(200));
         if self.scratch.is_some()

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use anyhow::Context as _;
 use meson_artifacts::{BlobSink, Digest};
-use meson_mesos::types::{TaskInfo, TaskState, TaskStatus};
+use meson_mesos::types::{TaskState, TaskStatus};
 use meson_protocol::folder::TaskFolder;
 use meson_protocol::pod::{EndState, PodEnd, PodResult};
 use meson_protocol::task::{ExecutorMessage, TaskPayload};
@@ -18,7 +18,7 @@ use crate::task::Context;
 use crate::uploads::Outputs;
 
 /// Kubernetes reads the message from this file.
-pub const TERMINATION_MESSAGE: &str = "/dev/termination-log";
+pub(crate) const TERMINATION_MESSAGE: &str = "/dev/termination-log";
 /// Messages that wait to be sent. Others are dropped.
 const MESSAGES: usize = 4;
 
@@ -33,11 +33,15 @@ pub fn create_folder(file: &Path, folder: &TaskFolder) -> anyhow::Result<()> {
     created.with_context(|| format!("cannot create {}", folder.path().display()))
 }
 
-/// Returns the termination message of an attempt that has ended.
+/// Returns the termination message of a task that has ended. `attempt` describes its last attempt.
 ///
 /// # Errors
 /// There is no final update, or a large result cannot be stored.
-pub async fn termination_message(context: &Context, folder: &TaskFolder) -> anyhow::Result<String> {
+pub(crate) async fn termination_message(
+    context: &Context,
+    folder: &TaskFolder,
+    attempt: Option<&TaskPayload>,
+) -> anyhow::Result<String> {
     let last = folder.message_numbers()?.pop();
     let last = last.map(|number| folder.read_message(number)).transpose()?;
     let last = last.flatten().context("the attempt has no final update")?;
@@ -54,18 +58,14 @@ pub async fn termination_message(context: &Context, folder: &TaskFolder) -> anyh
     if let Some(message) = end.to_message() {
         return Ok(message);
     }
-    end.result = PodResult::Stored(store(context, folder, &result).await?);
+    let attempt = attempt.context("the attempt's description is gone")?;
+    end.result = PodResult::Stored(store(context, attempt, &result).await?);
     end.to_message().context("the final update is too long")
 }
 
 /// Stores a result as an artifact, and returns its digest.
-async fn store(context: &Context, folder: &TaskFolder, result: &[u8]) -> anyhow::Result<String> {
-    let task = folder
-        .task()?
-        .context("the attempt's description is gone")?;
-    let info: TaskInfo = serde_json::from_slice(&task)?;
-    let payload = TaskPayload::decode(info.data.as_deref().unwrap_or_default())?;
-    let coordinators = Coordinators::of(&context.http, &payload, &info.task_id.value);
+async fn store(context: &Context, attempt: &TaskPayload, result: &[u8]) -> anyhow::Result<String> {
+    let coordinators = Coordinators::of(&context.http, attempt, &attempt.spec.task.to_string());
     let coordinators = coordinators.map_err(|failure| anyhow::anyhow!(failure.0.message))?;
     let digest = Digest::of(result);
     Outputs(&coordinators)

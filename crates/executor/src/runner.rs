@@ -54,7 +54,7 @@ impl EventSender {
         &self.task
     }
 
-    async fn send(&self, event: TaskEvent) {
+    pub(crate) async fn send(&self, event: TaskEvent) {
         if self.events.send((self.task.clone(), event)).await.is_err() {
             tracing::debug!(
                 task = self.task,

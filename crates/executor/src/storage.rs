@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::SystemTime;
 
 use meson_artifacts::{
@@ -28,7 +29,7 @@ pub(crate) const SHARED_FROM_BYTES: u64 = 1 << 20;
 pub struct Storage {
     pub(crate) cache: Arc<Cache>,
     /// Whether later attempts use the cache.
-    is_reused: bool,
+    is_reused: AtomicBool,
     /// Whether the store is a folder on this machine, as with `mesond dev`.
     pub(crate) is_beside_store: bool,
     bundles: PathBuf,
@@ -62,16 +63,21 @@ impl Storage {
         delete_old_bundles(&folder.join("bundles"));
         Ok(Self {
             cache: Cache::open(&folder.join("inputs"), user, limit)?,
-            is_reused,
+            is_reused: is_reused.into(),
             is_beside_store: settings.shells.is_some(),
             bundles: folder.join("bundles"),
             bundle_locks: DigestLocks::default(),
         })
     }
 
+    /// Starts to use the cache of a job, which has become a worker.
+    pub(crate) fn expect_reuse(&self) {
+        self.is_reused.store(true, Ordering::Relaxed);
+    }
+
     /// Returns whether an artifact of this size is worth a place in the cache.
     pub(crate) fn keeps(&self, bytes: u64) -> bool {
-        self.is_reused && self.cache.fits(bytes)
+        self.is_reused.load(Ordering::Relaxed) && self.cache.fits(bytes)
     }
 
     /// Unpacks a bundle to the empty folder `into`.

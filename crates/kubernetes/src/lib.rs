@@ -6,7 +6,7 @@
 //!      └───── Event ────────┴─────────────── watch ◄─────────────────┘
 //! ```
 //!
-//! One Pod runs one attempt. Kubernetes places the Pods, and never starts them again: retries are Meson's. The executor
+//! One Pod runs one task. Kubernetes places the Pods, and never starts them again: retries are Meson's. The executor
 //! writes the result to the termination message of its container, and a finalizer keeps the Pod until the result is
 //! acknowledged. So no coordinator is needed when an attempt ends.
 //!

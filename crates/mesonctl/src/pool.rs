@@ -43,6 +43,11 @@ pub(crate) async fn list(client: &Client) -> Result<Vec<PoolView>, Failure> {
     client.get("/v1/pools", &[]).await
 }
 
+fn workers(pool: &PoolView) -> Option<String> {
+    let (busy, idle) = (pool.busy_workers, pool.idle_workers);
+    (busy + idle > 0).then(|| format!("{}: workers: {busy} busy, {idle} idle", pool.name))
+}
+
 /// Returns a table of pools, followed by their problems.
 pub(crate) fn text(pools: &[PoolView]) -> String {
     let mut rows = show::table(&[
@@ -65,7 +70,8 @@ pub(crate) fn text(pools: &[PoolView]) -> String {
             pool.framework.clone().unwrap_or_default(),
         ]);
     }
-    let problems: Vec<String> = pools.iter().flat_map(problems).collect();
+    let notes = |pool| workers(pool).into_iter().chain(problems(pool));
+    let problems: Vec<String> = pools.iter().flat_map(notes).collect();
     if problems.is_empty() {
         return rows.to_string();
     }

@@ -40,9 +40,9 @@ pub(crate) struct Options {
     /// Number of Mesos agents.
     #[arg(long, default_value_t = 2, value_name = "N")]
     agents: usize,
-    /// Resources of each agent, like `cpus:4;mem:8192` (memory in MiB). Default: all processors of this
-    /// machine, and an equal part of three quarters of its memory. Without `ports`, the agents share the
-    /// ports 31000 to 32000.
+    /// Resources of each agent, like `cpus:4;mem:8192` (memory in MiB). Default: the agents share the processors
+    /// of this machine, and each has an equal part of three quarters of its memory. Without `ports`, the agents share
+    /// the ports 31000 to 32000.
     #[arg(long, value_name = "RESOURCES")]
     resources: Option<String>,
     /// End steps that use more memory than they requested. With `steps`, the executor ends the step. With
@@ -198,9 +198,13 @@ fn resources(options: &Options, number: usize) -> String {
     format!("{resources};ports:[{begin}-{}]", begin + each - 1)
 }
 
-/// Gives all processors to each agent, because steps rarely use all that they request, and divides the memory.
-fn default_resources(agents: usize) -> String {
+fn processors() -> usize {
     let cpus = std::thread::available_parallelism().map_or(1, usize::from);
+    cpus.max(2)
+}
+
+/// Divides the memory. Each agent offers all processors, so that one step can use them; the broker limits their sum.
+fn default_resources(agents: usize) -> String {
     let mib = std::fs::read_to_string("/proc/meminfo")
         .ok()
         .and_then(|text| {
@@ -214,7 +218,7 @@ fn default_resources(agents: usize) -> String {
         .map_or(4096, |kib| kib / 1024);
     format!(
         "cpus:{};mem:{};disk:{}",
-        cpus.max(2),
+        processors(),
         (mib * 3 / 4 / agents.max(1)).max(256),
         10_240
     )
@@ -326,6 +330,7 @@ fn config(options: &Options, data: &Path, master: &MasterHandle) -> anyhow::Resu
             pacing: Pacing::default(),
             circuit_breaker: CircuitBreaker::default(),
             packing: Packing::Spread,
+            worker_life_s: 0,
             owners: [].into(),
         })],
         // One machine runs few steps at a time. A large run must not delay the others.
@@ -334,6 +339,7 @@ fn config(options: &Options, data: &Path, master: &MasterHandle) -> anyhow::Resu
         notify: None,
         sign_on: [].into(),
         traces: Traces::default(),
+        machine_cpus: options.resources.is_none().then(processors),
         shells: Some(data.join(SHELLS).display().to_string()),
     })
 }

@@ -1,5 +1,6 @@
 //! Creates the brokers of the configured pools.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -17,8 +18,8 @@ use meson_protocol::task::MAX_TASK_BYTES;
 use meson_slurm::Slurm;
 
 use crate::config::{
-    AnyPool, Config, ConfigError, CredentialFile, KubernetesPool, MasterTls, MemoryMode, Packing,
-    Pool, SlurmPool, mounts_variable, terms,
+    AnyPool, Config, ConfigError, CredentialFile, KubernetesPool, MasterTls, MemoryMode,
+    OwnerEntry, Packing, Pool, SlurmPool, mounts_variable, terms,
 };
 use crate::system;
 
@@ -108,14 +109,11 @@ fn mesos_pool(pool: &Pool, config: &Config) -> Result<MesosPool, ConfigError> {
         mem: units::Bytes::from_mib(executor.mem),
         ..Resources::ZERO
     };
-    let mut settings = Settings::new(&pool.role);
-    settings.policy.keep_gpus = pool.keep_gpus;
-    settings.policy.packing = packing(pool.packing);
-    // `Pool::check` has validated the owners.
-    settings.owners = terms(&pool.owners).unwrap_or_default();
+    let life = pool.worker_life_s.into();
+    let mut settings = settings(&pool.role, pool.keep_gpus, pool.packing, &pool.owners, life);
+    settings.machine_cpus = config.machine_cpus.map(|it| MilliCpus(it as u64 * 1000));
     settings.owner_roles.clone_from(&pool.owner_roles);
     settings.vacate_before = pool.vacate_before_s.map(Duration::from_secs);
-    settings.seed = system::seed();
     settings.pacing = pool.pacing.settings();
     settings.breaker = pool.circuit_breaker.policy();
     let credential = pool.credential.as_ref().map(CredentialFile::read);
@@ -147,9 +145,12 @@ fn slurm_pool(pool: &SlurmPool) -> Result<slurm::SlurmPool, ConfigError> {
         pool: pool.name.clone(),
         reason: format!("{key}: {problem}"),
     };
-    let mut settings = Settings::new("*");
-    settings.policy.keep_gpus = pool.keep_gpus;
-    settings.policy.packing = packing(pool.packing);
+    // The last attempt of a worker has the rest of the job's time.
+    let tenth = pool
+        .time_limit_minutes
+        .map_or(u64::MAX, |it| it.saturating_mul(6));
+    let life = tenth.min(pool.worker_life_s.into());
+    let settings = settings("*", pool.keep_gpus, pool.packing, &pool.owners, life);
     let users = pool.job_users().map_err(wrong)?;
     Ok(slurm::SlurmPool {
         name: pool.name.clone(),
@@ -183,10 +184,8 @@ fn kubernetes_pool(
             pool: pool.name.clone(),
             reason: format!("{key}: {problem}"),
         })?;
-    let mut settings = Settings::new("*");
-    settings.policy.keep_gpus = pool.keep_gpus;
-    settings.policy.packing = packing(pool.packing);
-    settings.seed = system::seed();
+    let life = pool.worker_life_s.into();
+    let settings = settings("*", pool.keep_gpus, pool.packing, &pool.owners, life);
     Ok(meson_kubernetes::KubernetesPool {
         name: pool.name.clone(),
         region: pool.region.clone(),
@@ -239,9 +238,23 @@ impl Results for StoredResults {
     }
 }
 
-fn packing(packing: Packing) -> matching::Packing {
-    match packing {
+/// Returns the settings that every kind of pool has.
+fn settings(
+    role: &str,
+    keep_gpus: bool,
+    packing: Packing,
+    owners: &BTreeMap<String, OwnerEntry>,
+    worker_life_s: u64,
+) -> Settings {
+    let mut settings = Settings::new(role);
+    settings.policy.keep_gpus = keep_gpus;
+    settings.policy.packing = match packing {
         Packing::Pack => matching::Packing::Pack,
         Packing::Spread => matching::Packing::Spread,
-    }
+    };
+    // The check of the configuration has validated them.
+    settings.owners = terms(owners).unwrap_or_default();
+    settings.worker_life = (worker_life_s > 0).then(|| Duration::from_secs(worker_life_s));
+    settings.seed = system::seed();
+    settings
 }

@@ -4,15 +4,15 @@
 //! * [`task`]: messages between a coordinator and the executor of an attempt.
 //! * [`folder`]: the same messages as files, for resource managers that cannot pass them on.
 //!   [`files`]: opens such files safely. [`report`]: the files of a report.
-//! * [`pod`]: the result of an attempt in a Kubernetes Pod.
+//! * [`pod`]: the result of an attempt in a Kubernetes Pod. [`worker`]: tasks that run several attempts.
 //! * [`shell`]: the user's environment variables, for steps on the same machine.
 //! * [`wire`]: the encoding of messages: a version byte, MessagePack and a size limit.
 //! * [`token`]: access tokens of the HTTP API. [`secret`]: the file with the cluster's secret.
 //!   [`origin`]: rejects requests of foreign web pages.
 //! * [`backup`]: the folder of a backup. [`notification`]: messages to people and other programs.
 //!
-//! `task` uses `token` and `wire`, `api` and `secret` use `token`, and `folder` uses `files`. There
-//! are no other imports between these modules.
+//! `task` uses `token` and `wire`, `api` and `secret` use `token`, and `folder` uses `files`.
+//! `worker` uses `task`. There are no other imports between these modules.
 
 pub mod api;
 pub mod backup;
@@ -28,3 +28,4 @@ pub mod shell;
 pub mod task;
 pub mod token;
 pub mod wire;
+pub mod worker;

@@ -17,6 +17,7 @@ use meson_core::matching::Gang;
 use meson_core::resources::Resources;
 use meson_core::run::{Failure, LaunchKind, LaunchSpec, limits};
 pub use meson_core::sizing::Usage;
+use meson_core::units::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
@@ -59,6 +60,17 @@ pub struct TaskPayload {
     /// Executors of release 0.1 need the field.
     #[serde(default)]
     pub store: StoreLocation,
+    /// `None`: the task ends with this attempt.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub worker: Option<WorkerTerms>,
+}
+
+/// The permission for a task to become a [worker](crate::worker).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WorkerTerms {
+    pub pool: String,
+    /// The worker takes no attempt later than this after its start.
+    pub life: Duration,
 }
 
 impl TaskPayload {
@@ -99,6 +111,7 @@ impl TaskPayload {
             token: Secret::default(),
             grants: BTreeMap::new(),
             store: StoreLocation::default(),
+            worker: None,
         }
     }
 
@@ -211,6 +224,9 @@ pub struct TaskResult {
     /// The size of stdout and stderr together, if their upload has not ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub late_log: Option<u64>,
+    /// The attempt with this result, if the task is a [worker](crate::worker) and has the id of an earlier one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub attempt: Option<TaskId>,
 }
 
 /// A message from a running executor. Messages may be lost. The one with the highest sequence
@@ -254,23 +270,7 @@ impl ExecutorMessage {
     }
 }
 
-macro_rules! framed {
-    ($($message:ty, $what:literal, $limit:ident;)*) => {$(
-        impl $message {
-            /// Encodes the message with a version byte.
-            pub fn encode(&self) -> Result<Vec<u8>, WireError> {
-                wire::encode($what, $limit, self)
-            }
-
-            /// Checks size and version, and decodes the message.
-            pub fn decode(bytes: &[u8]) -> Result<Self, WireError> {
-                wire::decode($what, $limit, bytes)
-            }
-        }
-    )*};
-}
-
-framed! {
+wire::framed! {
     TaskPayload, "a task's description", MAX_TASK_BYTES;
     Started, "a task's start", MAX_TASK_BYTES;
     TaskResult, "a task's result", MAX_TASK_BYTES;

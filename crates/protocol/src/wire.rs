@@ -80,3 +80,21 @@ pub fn decode<T: DeserializeOwned>(
         }),
     }
 }
+
+/// Gives messages the methods `encode` and `decode`. Each line has a type, its name for errors, and its size limit.
+macro_rules! framed {
+    ($($message:ty, $what:literal, $limit:ident;)*) => {$(
+        impl $message {
+            /// Encodes the message with a version byte.
+            pub fn encode(&self) -> Result<Vec<u8>, $crate::wire::WireError> {
+                $crate::wire::encode($what, $limit, self)
+            }
+
+            /// Checks size and version, and decodes the message.
+            pub fn decode(bytes: &[u8]) -> Result<Self, $crate::wire::WireError> {
+                $crate::wire::decode($what, $limit, bytes)
+            }
+        }
+    )*};
+}
+pub(crate) use framed;

@@ -22,6 +22,16 @@ const MAX_CACHED: usize = 20_000;
 /// The results of checks, by the task and by whether the request was for a log.
 type Known = HashMap<(TaskId, bool), (Instant, Option<AttemptAccess>)>;
 
+/// Refuses a token that was not made for this task.
+pub(super) fn verify(engine: &Engine, task: &TaskId, token: &str) -> Result<(), Refusal> {
+    match engine.verify_task_token(task, token) {
+        true => Ok(()),
+        false => Err(unauthorized(format!(
+            "this token does not belong to {task}"
+        ))),
+    }
+}
+
 /// Cache of active attempts.
 #[derive(Default)]
 pub(crate) struct Attempts {
@@ -38,11 +48,7 @@ impl Attempts {
         token: &str,
         for_log: bool,
     ) -> Result<Option<AttemptAccess>, Refusal> {
-        if !engine.verify_task_token(&task, token) {
-            return Err(unauthorized(format!(
-                "this token does not belong to {task}"
-            )));
-        }
+        verify(engine, &task, token)?;
         let task = task.first();
         let now = Instant::now();
         // An attempt with all its rights may also append to its log.

@@ -52,6 +52,9 @@ const TASK_HEADER: &str = "X-Meson-Task";
 /// with the tokens from requests with random tokens.
 const MAX_LOOKUPS: usize = 8;
 
+/// A worker has the token of its first attempt, which has ended. Only its broker knows whether the worker still exists.
+pub(crate) const WORKER_ROUTE: &str = "/v1/tasks/{task}/worker";
+
 /// The permission that a route needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Permission {
@@ -133,6 +136,10 @@ impl Access {
         }
         let Some(token) = NamedToken::parse(credential) else {
             let task = task(request)?;
+            if request.match_pattern().as_deref() == Some(WORKER_ROUTE) {
+                attempts::verify(&options.engine, &task, credential)?;
+                return Ok(Caller::Task(None));
+            }
             let for_log = request.match_info().get("stream").is_some();
             let access = self
                 .attempts

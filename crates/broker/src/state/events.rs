@@ -18,7 +18,7 @@ impl Broker {
                     self.displace(task, confirmed, out);
                 }
             }
-            Event::Update(update) => self.update(update, now, out),
+            Event::Update(update) => self.manager_update(update, now, out),
             Event::Message(message) => self.message(&message, out),
             Event::LaunchUncertain(tasks) => {
                 for task in tasks {

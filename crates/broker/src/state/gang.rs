@@ -106,7 +106,7 @@ impl Broker {
                 let role = self.roles.get(self.settings.role_of(&known.owner));
                 let host = role.and_then(|role| role.agents.hostname(agent));
                 places.push(TaskPlacement {
-                    agent: agent.clone(),
+                    agent: known.seat().unwrap_or_default(),
                     host: host.unwrap_or_default().to_owned(),
                 });
             } else {
@@ -137,7 +137,7 @@ impl Broker {
         let is_elsewhere = members.iter().any(|id| {
             let placed = self.tasks.get(id).filter(|member| !member.is_launched());
             let committed = agents.get(id.rank as usize);
-            placed.is_some_and(|member| member.agent.as_ref() != committed)
+            placed.is_some_and(|member| member.seat().as_ref() != committed)
         });
         if is_elsewhere {
             // The attempt was placed again while the message was on its way. It is launched on its committed agents
@@ -149,6 +149,9 @@ impl Broker {
         if members.iter().any(launched) {
             // A repeated message: no task is launched before all are confirmed.
             return;
+        }
+        if let Some(worker) = self.tasks.get(&task).and_then(|it| it.worker.clone()) {
+            return self.confirm_in_worker(&worker, &task, payload, now, out);
         }
         match self.payloads(&members, payload) {
             Ok(payloads) => {

@@ -7,6 +7,7 @@ use meson_core::run::{Allocation, TaskPlacement};
 use meson_core::sizing::Usage;
 use meson_core::units::Timestamp;
 use meson_protocol::task::ExecutorMessage;
+use meson_protocol::worker::WorkerAnswer;
 
 use crate::manager::{Command, Event};
 use crate::messages::{AttemptState, Signal, Update};
@@ -61,6 +62,12 @@ pub enum Input {
         /// Whether a run needs the task. `None`: unknown now.
         wanted: Option<bool>,
     },
+    /// See [`Work`](crate::messages::Work).
+    WorkerSucceeded {
+        worker: TaskId,
+        task: TaskId,
+        result: Bytes,
+    },
     /// An operator resumes launches that the circuit breaker has paused.
     ResumeLaunches,
 }
@@ -74,6 +81,8 @@ pub enum Output {
     Signal(TaskId, TaskSignal),
     /// Find out whether a run needs this task, and answer with [`Input::Wanted`].
     CheckWanted(TaskId),
+    /// Answer the request of this worker, if one waits.
+    Worker(TaskId, WorkerAnswer),
     Measured(Timing),
     /// The circuit breaker has paused launches, for this reason.
     LaunchesPaused(String),

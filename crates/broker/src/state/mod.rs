@@ -13,6 +13,7 @@
 //! | `place`, `release` | places and launches tasks; releases capacity, and describes demand |
 //! | `periodic` | reconciliation, repeated kills, the circuit breaker, maintenance, and when to tick next |
 //! | `gang` | attempts of several tasks, which are placed and launched together |
+//! | `workers` | tasks that run several attempts |
 //! | `memory` | finds the task that used too much memory, if several share a container |
 //! | `task`, `tasks`, `role` | data about one task, all tasks, one role |
 //! | `agents`, `queue` | agents with their capacity; waiting requests, and why they wait |
@@ -45,6 +46,7 @@ mod tasks;
 #[cfg(test)]
 mod tests;
 mod updates;
+mod workers;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -65,6 +67,8 @@ use self::recent::RecentAcknowledgements;
 use self::reconciler::Reconciler;
 use self::role::RoleState;
 use self::tasks::Tasks;
+pub use self::workers::Seat;
+use self::workers::Workers;
 use crate::manager::TaskUpdate;
 use crate::messages::Waiting;
 use crate::settings::Settings;
@@ -94,6 +98,7 @@ pub struct Broker {
     roles: BTreeMap<String, RoleState>,
     /// Tasks that have left the queue.
     tasks: Tasks,
+    workers: Workers,
     /// Resources that the tasks of each owner hold.
     held: BTreeMap<String, Resources>,
     reconciler: Reconciler,
@@ -131,6 +136,7 @@ impl Broker {
             commands: 0,
             roles: roles.collect(),
             tasks: Tasks::default(),
+            workers: Workers::default(),
             held: BTreeMap::new(),
             reconciler: Reconciler::default(),
             unacknowledged: BTreeMap::new(),
@@ -154,6 +160,7 @@ impl Broker {
 
     /// Handles an input. Call [`tick`](Self::tick) after a burst of them.
     pub fn handle(&mut self, input: Input, now: Timestamp, out: &mut Vec<Output>) {
+        let start = out.len();
         match input {
             Input::SessionStarted { id, exclusive } => {
                 self.session_started(id, exclusive, now, out);
@@ -186,19 +193,27 @@ impl Broker {
             Input::Acknowledge { task, agent, uuid } => self.acknowledge(task, agent, uuid, out),
             Input::Unobserved(task) => self.unobserved(&task, now, out),
             Input::Wanted { task, wanted } => self.wanted(&task, wanted, now, out),
+            Input::WorkerSucceeded {
+                worker,
+                task,
+                result,
+            } => self.worker_succeeded(worker, task, result, now, out),
             Input::ResumeLaunches => {
                 if self.breaker.close() {
                     self.launches_resumed(out);
                 }
             }
         }
+        self.address_workers(out, start);
         self.tasks.reindex();
         self.unsettled = true;
     }
 
     /// Places, launches and releases, and does everything else that is due.
     pub fn tick(&mut self, now: Timestamp, out: &mut Vec<Output>) {
+        let start = out.len();
         self.last_tick = now;
+        self.expire_workers(now, out);
         self.end_holds(now, out);
         self.update_breaker(now, out);
         if self.connected {
@@ -210,6 +225,7 @@ impl Broker {
         self.vacate_agents(now);
         self.check_unobserved(now, out);
         self.repeat_kills(now, out);
+        self.address_workers(out, start);
         self.tasks.reindex();
     }
 
@@ -243,6 +259,12 @@ impl Broker {
         } else if self.roles.values().any(RoleState::is_limited) {
             let text = "the limit for starting tasks is reached".to_owned();
             waiting.reasons.insert(0, Reason::new("pacing", text));
+        } else if self.roles.values().any(|role| role.machine_full) && !waiting.fits_no_agent {
+            let text = "other steps have requested the processors of this machine".to_owned();
+            waiting.reasons.insert(0, Reason::new("cpus", text));
+        } else if waiting.reasons.is_empty() && self.workers.are_leaving() {
+            let text = "idle workers are giving their resources back".to_owned();
+            waiting.reasons.push(Reason::new("workers", text));
         }
         Some(waiting)
     }
@@ -269,7 +291,10 @@ impl Broker {
             .values()
             .flat_map(|role| role.agents.unreachable(now))
             .collect();
+        let (busy, idle) = self.workers.count();
         PoolView {
+            busy_workers: busy as u64,
+            idle_workers: idle as u64,
             name: pool.to_owned(),
             connected: status.connected,
             framework: self.session.clone(),

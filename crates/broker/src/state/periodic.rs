@@ -15,6 +15,7 @@ impl Broker {
         let mut times = vec![
             self.tasks.next_due(self.kill_limit.next()),
             self.breaker.closes_at(&self.settings.breaker),
+            self.workers.next_due(),
         ];
         if self.connected {
             times.push(self.next_use());
@@ -41,7 +42,9 @@ impl Broker {
             };
             let open = role.agents.iter().filter(|(_, agent)| agent.is_open());
             let release = open.map(|(_, agent)| role.release_at(agent, &self.settings));
-            let release = release.min().filter(|_| self.exclusive);
+            let release = release
+                .min()
+                .filter(|_| self.exclusive && (role.queue.is_empty() || !role.machine_full));
             matching.into_iter().chain(release).min()
         };
         let next = self.roles.values().filter_map(next).min();
@@ -127,11 +130,10 @@ impl Broker {
             // The task counts as unreachable. Its step decides what follows.
             let was_unreachable = std::mem::replace(&mut known.unreachable, true);
             let agent = known.agent.clone();
-            self.reconciler
-                .unreachable(task.clone(), agent.clone(), now);
+            self.reconciler.unreachable(task.clone(), agent, now);
             if known.observed && !was_unreachable {
                 let signal = TaskSignal::State {
-                    agent,
+                    agent: known.seat(),
                     uuid: None,
                     state: AttemptState::Unreachable,
                 };

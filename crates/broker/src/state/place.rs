@@ -1,7 +1,8 @@
 //! Places waiting requests, and launches confirmed tasks.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use meson_core::matching::Offer;
 use meson_core::resources::Resources;
 use meson_core::run::TaskPlacement;
 use meson_core::units::Timestamp;
@@ -39,82 +40,154 @@ impl Broker {
         if self.breaker.pause().is_some() {
             return;
         }
+        let due = self.roles.values();
+        let due = due.filter(|role| role.next_match().is_some_and(|at| at <= now));
+        for role in due.map(|role| role.role.clone()).collect::<Vec<_>>() {
+            self.place_role(&role, now, out);
+        }
+    }
+
+    fn place_role(&mut self, name: &str, now: Timestamp, out: &mut Vec<Output>) {
         let limit = self.settings.pacing.starting_per_agent.max(1);
-        for role in self.roles.values_mut() {
-            if role.next_match().is_none_or(|at| at > now) {
-                continue;
-            }
-            let mut allowed = self.launch_limit.available(now);
-            if allowed == 0 {
-                role.rate_limited = true;
-                continue;
-            }
-            role.changed = false;
-            role.matched_at = now;
-            let (maintenance, agents_full) = (&self.maintenance, &mut role.agents_full);
-            let offers = role.agents.offers(|id, agent| {
-                *agents_full |= agent.starting >= limit;
-                agent.starting < limit && !maintenance.includes(id, now)
-            });
-            let (terms, policy) = (&self.settings.owners, self.settings.policy);
-            let matched = role.queue.place(&offers, &self.held, terms, policy, now);
-            for PlacedRequest {
-                task,
-                request,
-                places,
-            } in matched
+        let Some(role) = self.roles.get_mut(name) else {
+            return;
+        };
+        if self.launch_limit.available(now) == 0 {
+            role.rate_limited = true;
+            return;
+        }
+        role.changed = false;
+        role.machine_full = false;
+        role.matched_at = now;
+        let (maintenance, agents_full) = (&self.maintenance, &mut role.agents_full);
+        let offers = role.agents.offers(|id, agent| {
+            *agents_full |= agent.starting >= limit;
+            agent.starting < limit && !maintenance.includes(id, now)
+        });
+        // Offers include the room of workers. A new task needs capacity that the resource manager has reported.
+        let reported = |offer: &Offer| role.agents.get(offer.agent.id())?.open_capacity();
+        let mut reported: Vec<Option<Resources>> = offers.iter().map(reported).collect();
+        let (terms, policy) = (&self.settings.owners, self.settings.policy);
+        let matched = role.queue.place(&offers, &self.held, terms, policy, now);
+        let mut missing: BTreeMap<usize, Resources> = BTreeMap::new();
+        for placed in matched {
+            let exceeds = self.exceeds_machine(&placed);
+            if let Some(role) = self.roles.get_mut(name)
+                && (exceeds || role.machine_full)
             {
-                let agent_of = |place: &OfferPlace| &offers[place.offer].agent;
-                // A gang may start although it exceeds the limit of an agent, because it cannot start in parts.
-                let agent_full = places.iter().any(|place| {
-                    let agent = role.agents.get(agent_of(place).id());
-                    agent.is_none_or(|agent| agent.starting + agent.places.len() >= limit)
-                });
-                if agent_full || allowed == 0 {
-                    role.agents_full |= agent_full;
-                    role.rate_limited |= allowed == 0;
-                    role.queue.add(task, request);
-                    continue;
-                }
-                let seat = |place: &OfferPlace| TaskPlacement {
-                    agent: agent_of(place).id().to_owned(),
-                    host: agent_of(place).hostname().to_owned(),
-                };
-                let seats: Vec<TaskPlacement> = places.iter().map(seat).collect();
-                let ports = role.agents.choose_ports(
-                    seats.iter().map(|seat| seat.agent.as_str()),
-                    request.shape.resources.ports,
-                    &mut self.random,
+                // Later requests wait too. Otherwise a large one would never start.
+                role.machine_full = true;
+                role.queue.add(placed.task, placed.request);
+                continue;
+            }
+            if let [place] = &placed.places[..]
+                && let agent = offers[place.offer].agent.id()
+                && let Some(worker) =
+                    self.idle_worker(&placed.task, &placed.request, agent, &place.resources)
+            {
+                self.place_in_worker(&worker, placed.task, placed.request, now, out);
+                continue;
+            }
+            let mut fits = true;
+            for place in &placed.places {
+                let (needed, left) = (
+                    place.resources.minus(&place.revocable),
+                    &mut reported[place.offer],
                 );
-                let held = self.held.entry(request.owner.clone());
-                let held = held.or_insert(Resources::ZERO);
-                let until = now.after(self.hold_timeout.get());
-                let members = (0..).zip(&seats).zip(places).zip(ports);
-                for (((rank, seat), place), ports) in members {
-                    allowed = allowed.saturating_sub(1);
-                    self.launch_limit.take();
-                    *held = held.plus(&place.resources);
-                    let member = task.member(rank);
-                    if let Some(agent) = role.agents.get_mut(&seat.agent) {
-                        let payload = None;
-                        let place = HeldPlace { payload, ports };
-                        agent.places.insert(member.clone(), place);
-                    }
-                    role.agents.hold(&seat.agent, &place.resources);
-                    let stage = Stage::Placed {
-                        request: Box::new(request.clone()),
-                        revocable: place.revocable,
-                        since: now,
-                        until,
-                    };
-                    let owner = request.owner.clone();
-                    let agent = seat.agent.clone();
-                    let state = TrackedTask::placed(agent, place.resources, owner, stage);
-                    self.tasks.insert(member, state);
+                if !left.is_some_and(|left| needed.fits_in(&left)) {
+                    let lack = needed.minus(&left.unwrap_or(Resources::ZERO));
+                    let sum = missing.entry(place.offer).or_insert(Resources::ZERO);
+                    *sum = sum.plus(&lack);
+                    fits = false;
                 }
-                out.extend(placed(&task, seats));
+                *left = left.map(|left| left.minus(&needed));
+            }
+            if fits {
+                self.hold_places(placed, &offers, now, out);
+            } else if let Some(role) = self.roles.get_mut(name) {
+                role.queue.add(placed.task, placed.request);
             }
         }
+        for (offer, missing) in missing {
+            self.make_room(name, offers[offer].agent.id(), missing, now, out);
+        }
+    }
+
+    /// Returns whether an attempt needs processors that other attempts use, on a machine with several agents.
+    fn exceeds_machine(&self, placed: &PlacedRequest) -> bool {
+        self.settings.machine_cpus.is_some_and(|limit| {
+            let held: u64 = self.held.values().map(|it| it.cpus.0).sum();
+            let needed: u64 = placed.places.iter().map(|it| it.resources.cpus.0).sum();
+            held > 0 && held + needed > limit.0
+        })
+    }
+
+    /// Holds reported capacity for the tasks of an attempt, unless a limit for starting tasks is reached.
+    fn hold_places(
+        &mut self,
+        matched: PlacedRequest,
+        offers: &[Offer],
+        now: Timestamp,
+        out: &mut Vec<Output>,
+    ) {
+        let PlacedRequest {
+            task,
+            request,
+            places,
+        } = matched;
+        let limit = self.settings.pacing.starting_per_agent.max(1);
+        let Some(role) = self.roles.get_mut(self.settings.role_of(&request.owner)) else {
+            return;
+        };
+        let agent_of = |place: &OfferPlace| &offers[place.offer].agent;
+        // A gang may start although it exceeds the limit of an agent, because it cannot start in parts.
+        let agent_full = places.iter().any(|place| {
+            let agent = role.agents.get(agent_of(place).id());
+            agent.is_none_or(|agent| agent.starting + agent.places.len() >= limit)
+        });
+        let rate_limited = self.launch_limit.available(now) == 0;
+        if agent_full || rate_limited {
+            role.agents_full |= agent_full;
+            role.rate_limited |= rate_limited;
+            role.queue.add(task, request);
+            return;
+        }
+        let seat = |place: &OfferPlace| TaskPlacement {
+            agent: agent_of(place).id().to_owned(),
+            host: agent_of(place).hostname().to_owned(),
+        };
+        let seats: Vec<TaskPlacement> = places.iter().map(seat).collect();
+        let ports = role.agents.choose_ports(
+            seats.iter().map(|seat| seat.agent.as_str()),
+            request.shape.resources.ports,
+            &mut self.random,
+        );
+        let held = self.held.entry(request.owner.clone());
+        let held = held.or_insert(Resources::ZERO);
+        let until = now.after(self.hold_timeout.get());
+        let members = (0..).zip(&seats).zip(places).zip(ports);
+        for (((rank, seat), place), ports) in members {
+            self.launch_limit.take();
+            *held = held.plus(&place.resources);
+            let member = task.member(rank);
+            if let Some(agent) = role.agents.get_mut(&seat.agent) {
+                let payload = None;
+                let place = HeldPlace { payload, ports };
+                agent.places.insert(member.clone(), place);
+            }
+            role.agents.hold(&seat.agent, &place.resources);
+            let stage = Stage::Placed {
+                request: Box::new(request.clone()),
+                revocable: place.revocable,
+                since: now,
+                until,
+            };
+            let owner = request.owner.clone();
+            let agent = seat.agent.clone();
+            let state = TrackedTask::placed(agent, place.resources, owner, stage);
+            self.tasks.insert(member, state);
+        }
+        out.extend(placed(&task, seats));
     }
 
     /// Launches the tasks of each agent on which all placements are confirmed.

@@ -20,6 +20,10 @@ impl Broker {
                 continue;
             }
             let waiting = !role.queue.is_empty();
+            // The next request needs it as soon as a task ends, and the machine has no other users.
+            if waiting && role.machine_full && !paused {
+                continue;
+            }
             let limited = role.is_limited();
             let open = role.agents.iter().filter(|(_, agent)| agent.is_open());
             // Finding out why no request fits is expensive, so it is done for released capacity only.

@@ -8,6 +8,7 @@ use meson_core::units::Timestamp;
 use super::queue::QueuedRequest;
 use super::task::TrackedTask;
 use super::updates::{acknowledge, failed};
+use super::workers::Seat;
 use super::{Broker, Output, TaskSignal};
 use crate::manager::Command;
 
@@ -85,7 +86,7 @@ impl Broker {
         // The task may be in the queue although an agent is committed. It must not be launched anywhere else.
         let queued = self.withdraw(&task).as_ref().map(Allocation::from);
         if let Some(known) = self.tasks.get(&task).filter(|known| !known.is_launched()) {
-            if known.agent.as_ref() == Some(&agent) {
+            if known.seat().as_ref() == Some(&agent) {
                 // The earlier step actor ended between commit and confirmation. The new one receives the placement
                 // again, and confirms it.
                 let role = self.role_of(&known.owner);
@@ -104,23 +105,38 @@ impl Broker {
                 }
             }
         }
+        let (seat, mut kept) = (Seat::parse(&agent), Vec::new());
+        if !self.adopt_in_worker(&seat, &task, &mut kept) && !self.has_result(&task) {
+            self.forget(&task);
+            let state = failed("the attempt has not reached its worker");
+            return out.push(Output::Signal(task, TaskSignal::state(state)));
+        }
         let new = || TrackedTask::found(Some(agent.clone()));
         let known = self.tasks.get_or_insert_with(&task, new);
         known.observed = true;
-        known.agent.get_or_insert_with(|| agent.clone());
+        known.found_at(Some(&agent));
         if !known.killing {
             known.next_action = None;
         }
-        let kept = std::mem::take(&mut known.kept_updates);
+        kept.append(&mut known.kept_updates);
         if let Some(claim) = claim.or(queued.as_ref()) {
             self.count_claim(&task, claim, now);
         }
         // The earlier step actor may not have committed the last update that it received.
         let sent = self.unacknowledged.remove(&task);
-        self.reconciler.ask(task, Some(agent), now);
+        self.reconciler.ask(task.clone(), Some(seat.agent), now);
         for update in sent.into_iter().chain(kept) {
-            self.update(update, now, out);
+            match update.task == task {
+                true => self.update(update, now, out),
+                false => self.manager_update(update, now, out),
+            }
         }
+    }
+
+    /// Returns whether the broker has an update of the task that is not committed.
+    fn has_result(&self, task: &TaskId) -> bool {
+        let kept = self.tasks.get(task).map(|it| &it.kept_updates);
+        self.unacknowledged.contains_key(task) || kept.is_some_and(|it| !it.is_empty())
     }
 
     pub(super) fn kill(
@@ -250,6 +266,8 @@ impl Broker {
     pub(super) fn forget(&mut self, task: &TaskId) -> Option<TrackedTask> {
         let known = self.tasks.remove(task)?;
         self.reconciler.answered(task);
+        let worker = known.worker.as_ref().unwrap_or(task);
+        self.left_worker(worker, task, known.is_launched());
         if let Some(held) = self.held.get_mut(&known.owner) {
             *held = held.minus(&known.resources);
             if held.is_nothing() {

@@ -19,6 +19,8 @@ pub(super) struct RoleState {
     pub(super) rate_limited: bool,
     /// A request has a place but must wait, because too many tasks are being started there.
     pub(super) agents_full: bool,
+    /// A request has a place but must wait, because the processors of the machine are in use.
+    pub(super) machine_full: bool,
     /// There is a new reason to look at all capacity again; see [`Demand::grown`](crate::manager::Demand::grown).
     pub(super) demand_grown: bool,
     /// The last demand that was sent: whether requests waited, and the version of their shapes.
@@ -36,6 +38,7 @@ impl RoleState {
             agents: Agents::default(),
             rate_limited: false,
             agents_full: false,
+            machine_full: false,
             demand_grown: false,
             sent_demand: None,
             changed: false,

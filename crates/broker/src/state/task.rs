@@ -5,6 +5,7 @@ use meson_core::resources::Resources;
 use meson_core::units::{Duration, Timestamp};
 
 use super::queue::QueuedRequest;
+use super::workers::Seat;
 use crate::manager::TaskUpdate;
 
 /// First time between two kill commands for a task. Most tasks end after the first one. The time doubles each time.
@@ -18,6 +19,8 @@ const MAX_KEPT: usize = 8;
 #[derive(Debug)]
 pub(super) struct TrackedTask {
     pub(super) agent: Option<String>,
+    /// The task that runs this attempt. `None`: it has its own.
+    pub(super) worker: Option<TaskId>,
     /// Resources that are counted for the task. Zero if another broker has launched it and its claim is unknown.
     pub(super) resources: Resources,
     pub(super) owner: String,
@@ -76,20 +79,22 @@ pub(super) enum Due {
 
 impl TrackedTask {
     /// Returns a task that capacity is held for.
-    pub(super) fn placed(agent: String, resources: Resources, owner: String, stage: Stage) -> Self {
+    pub(super) fn placed(seat: String, resources: Resources, owner: String, stage: Stage) -> Self {
         Self {
             resources,
             owner,
             stage,
             observed: true,
-            ..Self::found(Some(agent))
+            ..Self::found(Some(seat))
         }
     }
 
     /// Returns a task that another broker has launched.
-    pub(super) fn found(agent: Option<String>) -> Self {
+    pub(super) fn found(seat: Option<String>) -> Self {
+        let seat = seat.as_deref().map(Seat::parse);
         Self {
-            agent,
+            worker: seat.as_ref().and_then(|seat| seat.worker.clone()),
+            agent: seat.map(|seat| seat.agent),
             resources: Resources::ZERO,
             owner: String::new(),
             stage: Stage::Launched,
@@ -107,6 +112,19 @@ impl TrackedTask {
             last_message: 0,
             kept_updates: Vec::new(),
             indexed: None,
+        }
+    }
+
+    /// Returns the text of its [`Seat`].
+    pub(super) fn seat(&self) -> Option<String> {
+        let (agent, worker) = (self.agent.clone()?, self.worker.clone());
+        Some(Seat { agent, worker }.to_string())
+    }
+
+    /// Sets its [`Seat`], unless that is known.
+    pub(super) fn found_at(&mut self, seat: Option<&str>) {
+        if let (None, Some(seat)) = (&self.agent, seat.map(Seat::parse)) {
+            (self.agent, self.worker) = (Some(seat.agent), seat.worker);
         }
     }
 

@@ -108,9 +108,7 @@ impl Broker {
             next_action: Some(check_at),
             ..TrackedTask::found(None)
         });
-        if known.agent.is_none() {
-            known.agent.clone_from(&update.agent);
-        }
+        known.found_at(update.agent.as_deref());
         if !known.killing {
             known.keep_update(update);
             return;
@@ -133,9 +131,7 @@ impl Broker {
         let Some(known) = self.tasks.get_mut(&task) else {
             return;
         };
-        if known.agent.is_none() {
-            known.agent.clone_from(&update.agent);
-        }
+        known.found_at(update.agent.as_deref());
         if update.container.is_some() {
             known.container.clone_from(&update.container);
         }
@@ -145,7 +141,7 @@ impl Broker {
         let state = match meaning {
             Meaning::Ignore => return,
             Meaning::Unknown => {
-                let agent = update.agent.clone();
+                let agent = known.agent.clone();
                 if self.reconciler.unknown(&task, agent, now) {
                     failed("no agent knows the task any more")
                 } else {

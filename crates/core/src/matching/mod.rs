@@ -67,6 +67,9 @@ pub struct Shape {
     pub spread: Option<Spread>,
     /// Maximum duration, if known. Agents that shut down earlier are avoided.
     pub lasts: Option<Duration>,
+    /// Whether the attempt can run in the task of an earlier one, a worker.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub in_worker: bool,
 }
 
 /// Tasks that are placed together or not at all.

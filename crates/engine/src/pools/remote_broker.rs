@@ -8,10 +8,12 @@ use actix::prelude::*;
 use meson_actors::{ChildSpec, Restart, Scope, Supervisor};
 use meson_broker::messages::{
     Acknowledge, Adopt, Confirm, Enqueue, Explain, Kill, Look, Reset, Signal, Unheard, Waiting,
+    Work,
 };
 use meson_broker::{BrokerLink, MAILBOX};
 use meson_consensus::{FrameSource, FrameStream, NodeId};
 use meson_core::ids::TaskId;
+use meson_protocol::worker::WorkerAnswer;
 use tokio::sync::mpsc;
 
 use super::broker_connection::send_all;
@@ -342,6 +344,14 @@ impl Handler<Reset> for RemoteBroker {
 
     fn handle(&mut self, _: Reset, _: &mut Context<Self>) -> Self::Result {
         Err("another coordinator runs the pool's broker".to_owned())
+    }
+}
+
+impl Handler<Work> for RemoteBroker {
+    type Result = MessageResult<Work>;
+
+    fn handle(&mut self, _: Work, _: &mut Context<Self>) -> Self::Result {
+        MessageResult(WorkerAnswer::Wait)
     }
 }
 

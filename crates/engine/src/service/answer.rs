@@ -13,7 +13,7 @@ use super::gates::{Decide, ListApprovals};
 use super::iterations::{ListFailures, ReadStates};
 use super::lists::ListRuns;
 use super::membership::{AddVoter, KnowsNode, RegisterNode, RemoveMember};
-use super::pools::{ResetPool, ShowPool};
+use super::pools::{AskForWork, ResetPool, ShowPool};
 use super::runs::{ListIterations, ReadDefinition, ReadEvents, ShowRun};
 use super::sign_on::{ListSignOns, PutSignOn};
 use super::slots::ListLimits;
@@ -81,6 +81,7 @@ shard_calls! {
     Artifact: FindArtifact,
     Artifacts: ListArtifacts,
     ArtifactsWithId: FindArtifacts,
+    AskForWork: AskForWork,
     Attempt: ReadAccess,
     AwaitEnd: AwaitEnd,
     Bundle: ReadBundle,

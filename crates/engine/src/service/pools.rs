@@ -1,10 +1,12 @@
-//! Shows pools, and passes requests of operators to their brokers.
+//! Shows pools, and passes requests of operators and workers to their brokers.
 
 use std::time::Duration;
 
 use futures::future::join_all;
-use meson_broker::messages::{Look, Reset};
+use meson_broker::messages::{Look, Reset, WORKER_WAITS, Work};
+use meson_core::ids::TaskId;
 use meson_protocol::api::PoolView;
+use meson_protocol::worker::{WorkerAnswer, WorkerRequest};
 use serde::{Deserialize, Serialize};
 
 use super::Engine;
@@ -52,6 +54,20 @@ impl Engine {
         };
         self.node.call(&self.node.pool_key(name), call).await?;
         self.pool_view(name, false, self.node.timing().call).await
+    }
+
+    /// Passes the success of a worker's attempt to its broker, and returns what the worker does next.
+    ///
+    /// # Errors
+    /// The pool does not exist, or its broker is unavailable.
+    pub async fn work(
+        &self,
+        worker: TaskId,
+        request: WorkerRequest,
+    ) -> Result<WorkerAnswer, EngineError> {
+        self.check_pool(&request.pool)?;
+        let key = self.node.pool_key(&request.pool);
+        self.node.call(&key, AskForWork { worker, request }).await
     }
 
     fn check_pool(&self, name: &str) -> Result<(), EngineError> {
@@ -139,5 +155,33 @@ impl ShardCall for ResetPool {
                     .to_owned(),
             }),
         }
+    }
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct AskForWork {
+    worker: TaskId,
+    request: WorkerRequest,
+}
+
+impl ShardCall for AskForWork {
+    type Reply = WorkerAnswer;
+    const ACTION: &'static str = "find work for the worker";
+    const NAMES: (&'static str, &'static str) = ("AskForWork", "Work");
+
+    fn wait(&self) -> Duration {
+        WORKER_WAITS
+    }
+
+    async fn serve(self, leader: Leader) -> Result<WorkerAnswer, EngineError> {
+        let unavailable = |reason: String| EngineError::Unavailable {
+            action: Self::ACTION,
+            reason,
+        };
+        let Self { worker, request } = self;
+        let broker = leader.node.brokers().current(&request.pool);
+        let broker = broker.ok_or_else(|| unavailable("its broker is starting".to_owned()))?;
+        let answer = broker.work.send(Work { worker, request }).await;
+        answer.map_err(|error| unavailable(error.to_string()))
     }
 }

@@ -8,12 +8,14 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use meson_actors::{BoxError, ChildSpec, Supervisor};
+use meson_broker::messages::Work;
 use meson_broker::messages::*;
 use meson_broker::{BrokerContext, BrokerFactory};
 use meson_core::ids::TaskId;
 use meson_core::run::{Failure, FailureClass};
 use meson_protocol::api::{PoolView, Reason};
 use meson_protocol::task::{TaskPayload, TaskResult, Usage};
+use meson_protocol::worker::WorkerAnswer;
 use serde_json::Value;
 use tokio::sync::watch;
 use tokio_stream::wrappers::WatchStream;
@@ -502,6 +504,14 @@ impl Handler<Explain> for ScriptedBroker {
             would_fit: vec!["mem = 8g".to_owned()],
             ..Waiting::default()
         })
+    }
+}
+
+impl Handler<Work> for ScriptedBroker {
+    type Result = MessageResult<Work>;
+
+    fn handle(&mut self, _: Work, _: &mut Context<Self>) -> Self::Result {
+        MessageResult(WorkerAnswer::Wait)
     }
 }
 

@@ -72,6 +72,13 @@ pub enum Outcome {
 }
 
 impl Outcome {
+    /// Creates the outcome of an attempt during which the executor has panicked.
+    pub fn panicked() -> Self {
+        Self::failed(TaskFailure::infrastructure(
+            "the executor failed while it ran the task; see stderr in the executor's sandbox on the agent",
+        ))
+    }
+
     /// Creates the outcome of a failed attempt that used no resources.
     pub fn failed(failure: TaskFailure) -> Self {
         Self::Completed(Box::new(TaskResult {

@@ -9,7 +9,8 @@ use meson_kubernetes::{NodeClass, Toleration};
 use serde::Deserialize;
 
 use super::mesos::{Packing, default_pool, executor_mem, yes};
-use super::pools::check_name;
+use super::owners::{OwnerEntry, terms};
+use super::pools::{check_name, worker_life_s};
 
 /// A namespace of a Kubernetes cluster.
 #[derive(Debug, Clone, Deserialize)]
@@ -63,6 +64,12 @@ pub(crate) struct KubernetesPool {
     /// Plan for full nodes (`pack`), or for equally used nodes (`spread`). Kubernetes decides.
     #[serde(default)]
     pub(crate) packing: Packing,
+    /// A task runs further attempts of the same owner with the same resources for this number of seconds after its start.
+    /// With 0, each attempt has a task of its own.
+    #[serde(default = "worker_life_s")]
+    pub(crate) worker_life_s: u32,
+    #[serde(default, rename = "owner")]
+    pub(crate) owners: BTreeMap<String, OwnerEntry>,
 }
 
 /// The executor, which starts the step in each Pod.
@@ -133,6 +140,7 @@ impl KubernetesPool {
 
     pub(super) fn check(&self) -> Result<(), Problem> {
         check_name(&self.name)?;
+        terms(&self.owners)?;
         self.executor.cache_variables()?;
         for (key, value) in [
             ("pool.namespace", &self.namespace),

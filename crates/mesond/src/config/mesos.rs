@@ -84,6 +84,10 @@ pub(crate) struct Pool {
     /// Fill agents one after the other (`pack`), or distribute tasks over all agents (`spread`).
     #[serde(default)]
     pub(crate) packing: Packing,
+    /// A task runs further attempts of the same owner with the same resources for this number of seconds after its start.
+    /// With 0, each attempt has a task of its own.
+    #[serde(default)]
+    pub(crate) worker_life_s: u32,
     #[serde(default, rename = "owner")]
     pub(crate) owners: BTreeMap<String, OwnerEntry>,
 }

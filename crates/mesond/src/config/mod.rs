@@ -46,7 +46,7 @@ pub(crate) use self::kubernetes::KubernetesPool;
 pub(crate) use self::masters::{CredentialFile, MasterNames, MasterTls, PoolEncoding};
 pub(crate) use self::mesos::{CircuitBreaker, Executor, MemoryMode, Pacing, Packing, Pool};
 pub(crate) use self::notify::{Address, NotifyTarget};
-pub(crate) use self::owners::terms;
+pub(crate) use self::owners::{OwnerEntry, terms};
 pub(crate) use self::pools::AnyPool;
 use self::renamed::OldKey;
 pub(crate) use self::retention::Retention;
@@ -121,6 +121,9 @@ pub(crate) struct Config {
     // Only `mesond dev` has this folder; see `meson_protocol::shell`.
     #[serde(skip)]
     pub(crate) shells: Option<String>,
+    // The processors that the agents of `mesond dev` share.
+    #[serde(skip)]
+    pub(crate) machine_cpus: Option<usize>,
 }
 
 fn no_targets() -> Option<BTreeMap<String, NotifyTarget>> {

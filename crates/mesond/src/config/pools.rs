@@ -68,6 +68,10 @@ fn parse<T: DeserializeOwned, E: Error>(table: toml::Table) -> Result<T, E> {
     })
 }
 
+pub(super) fn worker_life_s() -> u32 {
+    900
+}
+
 /// Checks a pool's name. Operators type it in commands, and it is a part of folder names.
 pub(super) fn check_name(name: &str) -> Result<(), (&'static str, String)> {
     let good = |c: char| c.is_ascii_alphanumeric() || "_-.".contains(c);

@@ -10,7 +10,8 @@ use nix::unistd::{Uid, User};
 use serde::Deserialize;
 
 use super::mesos::{Packing, default_pool, executor_mem, yes};
-use super::pools::check_name;
+use super::owners::{OwnerEntry, terms};
+use super::pools::{check_name, worker_life_s};
 use super::users::{check_mounts, mounts_variable, step_user};
 
 /// A Slurm partition.
@@ -68,6 +69,12 @@ pub(crate) struct SlurmPool {
     /// Fill nodes one after the other (`pack`), or distribute tasks over all nodes (`spread`).
     #[serde(default)]
     pub(crate) packing: Packing,
+    /// A task runs further attempts of the same owner with the same resources for this number of seconds after its start.
+    /// With 0, each attempt has a task of its own. Meson uses at most a tenth of `time_limit_minutes`.
+    #[serde(default = "worker_life_s")]
+    pub(crate) worker_life_s: u32,
+    #[serde(default, rename = "owner")]
+    pub(crate) owners: BTreeMap<String, OwnerEntry>,
 }
 
 /// The executor, which starts tasks on Slurm nodes.
@@ -146,6 +153,7 @@ impl SlurmPool {
 
     pub(super) fn check(&self) -> Result<(), Problem> {
         check_name(&self.name)?;
+        terms(&self.owners)?;
         self.executor.cache_variables()?;
         if self.partition.is_empty() || self.partition.contains([',', ' ']) {
             return Err((

@@ -18,6 +18,12 @@ pub struct PoolView {
     pub live: u64,
     /// Number of placed attempts that are still starting.
     pub starting: u64,
+    /// Number of workers that run a further attempt.
+    #[serde(default)]
+    pub busy_workers: u64,
+    /// Number of workers that wait for an attempt.
+    #[serde(default)]
+    pub idle_workers: u64,
     /// Number of reachable agents that offered capacity since the broker connected, or run a task
     /// of Meson.
     pub agents: u64,

@@ -40,6 +40,7 @@ export default function Pools() {
 
 function Pool({ pool }: { pool: PoolView }) {
   const { name, agents, live, starting = 0, queued, brake, problem, remarks = [], out_of_sight = [] } = pool;
+  const { busy_workers = 0, idle_workers = 0 } = pool;
   const notes = [...(problem ? [problem] : []), ...remarks];
   if (out_of_sight.length > 0) notes.push(`no contact to ${out_of_sight.join(", ")}`);
   return (
@@ -75,6 +76,12 @@ function Pool({ pool }: { pool: PoolView }) {
           <Figure name="Running steps" value={live - starting} />
           <Figure name="Starting" value={starting} />
           <Figure name="Waiting for a place" value={queued} />
+          {busy_workers + idle_workers > 0 && (
+            <>
+              <Figure name="Busy workers" value={busy_workers} />
+              <Figure name="Idle workers" value={idle_workers} />
+            </>
+          )}
         </dl>
       )}
       {queued > 0 && <Waiting pool={name} />}

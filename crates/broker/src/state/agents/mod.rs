@@ -11,6 +11,7 @@ use meson_core::units::{Duration, Timestamp};
 use rand::rngs::StdRng;
 
 pub(super) use self::record::{AgentRecord, HeldPlace};
+use super::workers::Room;
 use crate::manager::Capacity;
 
 /// An agent without our tasks is forgotten after this time: at the start of a session if it has reported nothing
@@ -70,6 +71,19 @@ impl Agents {
         self.entry(agent).hold_found(resources);
     }
 
+    /// Counts the resources of a worker as room of another kind.
+    pub(super) fn change_room(
+        &mut self,
+        agent: &str,
+        resources: &Resources,
+        before: Option<Room>,
+        after: Option<Room>,
+    ) {
+        if let Some(agent) = self.0.get_mut(agent) {
+            agent.change_room(resources, before, after);
+        }
+    }
+
     /// Returns the resources that a task with this request holds on the agent.
     pub(super) fn amount_held(&self, agent: &str, requested: &Resources) -> Resources {
         let agent = self.0.get(agent);
@@ -100,7 +114,7 @@ impl Agents {
     /// agent that is full of our tasks has no capacity to report until they end.
     pub(super) fn start_session(&mut self, now: Timestamp) {
         self.0.retain(|_, agent| {
-            let in_use = !agent.held.is_nothing();
+            let in_use = !agent.is_unused();
             agent.start_session();
             in_use || now.since(agent.reported_at) < FORGET_AFTER
         });
@@ -187,9 +201,10 @@ impl Agents {
         seen.map(|(id, _)| id)
     }
 
-    /// Returns whether any agent has capacity on which no task has a place yet.
+    /// Returns whether any agent has capacity on which no task has a place yet, or an idle worker.
     pub(super) fn have_open_capacity(&self) -> bool {
-        self.0.values().any(AgentRecord::is_open)
+        let mut all = self.0.values();
+        all.any(|agent| agent.is_open() || agent.has_idle_workers())
     }
 
     /// Returns all agents that have reported capacity and are not lost, for the matching. Only agents that are open
@@ -200,8 +215,15 @@ impl Agents {
     ) -> Vec<matching::Offer> {
         let reachable = |agent: &AgentRecord| agent.has_reported() && agent.lost_at.is_none();
         let reachable = self.iter().filter(|(_, agent)| reachable(agent));
-        reachable
-            .map(|(id, agent)| agent.as_offer(agent.is_open() && may_use(id, agent)))
-            .collect()
+        let prefers_workers = self.0.values().any(AgentRecord::has_idle_workers);
+        let offer = |(id, agent): (&str, &AgentRecord)| {
+            let has_room = agent.is_open() || agent.has_idle_workers();
+            let mut offer = agent.as_offer(has_room && may_use(id, agent));
+            if prefers_workers {
+                offer.warm = agent.has_idle_workers();
+            }
+            offer
+        };
+        reachable.map(offer).collect()
     }
 }

@@ -13,6 +13,7 @@ use rand::rngs::StdRng;
 
 use crate::manager::Capacity;
 use crate::state::ports;
+use crate::state::workers::Room;
 
 /// The known facts about an agent.
 #[derive(Debug)]
@@ -25,6 +26,9 @@ pub(in crate::state) struct AgentRecord {
     outage: Option<Outage>,
     /// Resources that our tasks hold.
     pub(super) held: Resources,
+    /// Resources of idle workers, and of those that leave.
+    idle: Resources,
+    leaving: Resources,
     /// What the agent has for tasks in all: the last reported capacity, and what our tasks held then.
     total: Resources,
     /// When it last reported capacity. Zero: never.
@@ -76,6 +80,8 @@ impl AgentRecord {
             cpu_unit: MilliCpus(0),
             outage: None,
             held: Resources::ZERO,
+            idle: Resources::ZERO,
+            leaving: Resources::ZERO,
             total: Resources::ZERO,
             reported_at: Timestamp(0),
             in_session: false,
@@ -120,7 +126,7 @@ impl AgentRecord {
         };
         // Resources of placed tasks are both free and held. An agent that is full keeps the size that it had.
         if self.places.is_empty() && free.resources.cpus.0 > 0 {
-            self.total = free.resources.plus(&self.held);
+            self.total = free.resources.plus(&self.held).plus(&self.idle);
         }
         self.free = Some(free);
     }
@@ -170,11 +176,45 @@ impl AgentRecord {
         ports::choose(free, &taken, wanted, &mut self.last_port, random)
     }
 
-    /// Returns the agent as the matching sees it, with its free capacity if `open`.
-    pub(super) fn as_offer(&self, open: bool) -> matching::Offer {
-        let free = self.free.as_ref().filter(|_| open);
-        let amounts = free.map(|free| (free.resources, free.revocable));
-        let (free, revocable) = amounts.unwrap_or((Resources::ZERO, Resources::ZERO));
+    /// Counts the resources of a worker as room of another kind.
+    pub(super) fn change_room(
+        &mut self,
+        resources: &Resources,
+        before: Option<Room>,
+        after: Option<Room>,
+    ) {
+        for (kind, sum) in [
+            (Room::Idle, &mut self.idle),
+            (Room::Leaving, &mut self.leaving),
+        ] {
+            if before == Some(kind) {
+                *sum = sum.minus(resources);
+            }
+            if after == Some(kind) {
+                *sum = sum.plus(resources);
+            }
+        }
+    }
+
+    pub(super) fn has_idle_workers(&self) -> bool {
+        !self.idle.is_nothing()
+    }
+
+    /// Returns the reported capacity on which no task has a place yet.
+    pub(in crate::state) fn open_capacity(&self) -> Option<Resources> {
+        let free = self.free.as_ref().filter(|_| self.places.is_empty());
+        free.map(|free| free.resources)
+    }
+
+    /// Returns the agent as the matching sees it. If it `may_be_used`, its free capacity includes the room of workers.
+    pub(super) fn as_offer(&self, may_be_used: bool) -> matching::Offer {
+        let open = may_be_used && (self.is_open() || self.has_idle_workers());
+        let reported = self.free.as_ref().filter(|_| open && self.is_open());
+        let amounts = reported.map(|free| (free.resources, free.revocable));
+        let (mut free, revocable) = amounts.unwrap_or((Resources::ZERO, Resources::ZERO));
+        if open && self.has_idle_workers() {
+            free = free.plus(&self.idle).plus(&self.leaving);
+        }
         matching::Offer {
             agent: Arc::clone(&self.about),
             free,
@@ -217,7 +257,8 @@ impl AgentRecord {
 
     /// Returns whether no task of ours is there, or about to be.
     pub(super) fn is_unused(&self) -> bool {
-        self.held.is_nothing() && self.places.is_empty() && self.starting == 0
+        let workers = self.idle.plus(&self.leaving);
+        self.held.plus(&workers).is_nothing() && self.places.is_empty() && self.starting == 0
     }
 
     pub(in crate::state) fn has_capacity(&self) -> bool {

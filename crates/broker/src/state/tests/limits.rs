@@ -223,3 +223,19 @@ fn launches_are_counted_and_measured() {
     let counts = (status.unacknowledged, status.starting, status.live);
     assert_eq!(counts, (1, 0, 0));
 }
+
+#[test]
+fn agents_of_one_machine_share_its_processors() {
+    let mut world = World::with(|it| it.machine_cpus = Some(MilliCpus(2000)));
+    for (n, cpus) in [(1, 1), (2, 3), (3, 1)] {
+        world.enqueue(n, cpus);
+        world.wait(1);
+    }
+    assert_eq!(placed(&world.report("a", 3)), [task(1)]);
+    world.confirm([1]);
+    let out = world.report("b", 4);
+    assert_eq!((placed(&out), released(&out)), (vec![], vec![]));
+    let waiting = world.broker.explain(&task(3), world.now).unwrap();
+    assert!(waiting.reasons[0].text.contains("this machine"));
+    assert_eq!(placed(&world.update(1, FINISHED, Some(b"1"))), [task(2)]);
+}

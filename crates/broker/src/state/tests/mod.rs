@@ -10,6 +10,7 @@ mod properties;
 mod reconciliation;
 mod releases;
 mod updates;
+mod workers;
 
 use std::sync::Arc;
 
@@ -69,7 +70,7 @@ impl Broker {
     /// Returns the confirmation of the placement that an attempt has now.
     pub(crate) fn confirmation(&self, task: TaskId) -> Input {
         let members = self.members(&task).into_iter();
-        let agents = members.filter_map(|id| self.tasks.get(&id)?.agent.clone());
+        let agents = members.filter_map(|id| self.tasks.get(&id)?.seat());
         Input::Confirm {
             task,
             agents: agents.collect(),

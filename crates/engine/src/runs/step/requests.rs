@@ -9,9 +9,9 @@ use meson_broker::BrokerLink;
 use meson_broker::messages::{Acknowledge, Adopt, Confirm, Enqueue, Kill};
 use meson_core::expression::{Piece, ResolvedText};
 use meson_core::matching::Shape;
-use meson_core::run::{Failure, FailureClass, Input, LaunchSpec, Outcome};
+use meson_core::run::{Failure, FailureClass, Input, LaunchKind, LaunchSpec, Outcome};
 use meson_core::version::ClusterVersion;
-use meson_protocol::task::{StoreLocation, TaskPayload};
+use meson_protocol::task::{StoreLocation, TaskPayload, WorkerTerms};
 
 use super::actor::{AttemptDetails, StepActor};
 use super::events::Event;
@@ -88,6 +88,7 @@ impl StepActor {
             let request = Enqueue {
                 task: actor.state.task().clone(),
                 shape: Shape {
+                    in_worker: actor.worker_terms(&spec).is_some(),
                     resources: spec.resources,
                     require: spec.require,
                     prefer: spec.prefer,
@@ -173,6 +174,19 @@ impl StepActor {
         }
     }
 
+    /// Returns the terms for a worker. `None`: the attempt needs a task of its own, because the task has an image, an
+    /// account or ports of the step.
+    fn worker_terms(&self, spec: &LaunchSpec) -> Option<WorkerTerms> {
+        let (node, pool) = (&self.seed.node, self.state.pool());
+        let life = node.options().brokers.as_ref()?.worker_life(pool)?;
+        let is_plain = matches!(spec.kind, LaunchKind::Shell(_) | LaunchKind::Argv(_))
+            && spec.gang.is_single()
+            && spec.resources.ports == 0;
+        let is_known = node.peer_table().version() >= Some(ClusterVersion::V3);
+        let pool = pool.to_owned();
+        (is_plain && is_known).then_some(WorkerTerms { pool, life })
+    }
+
     /// Encodes the data for the executor.
     fn payload(&self, mut spec: LaunchSpec, bundle: Option<String>) -> Result<Bytes, Failure> {
         let (node, task) = (&self.seed.node, self.state.task());
@@ -185,6 +199,7 @@ impl StepActor {
         }
         let artifacts = spec.artifacts().into_iter();
         let payload = TaskPayload {
+            worker: self.worker_terms(&spec),
             bundle,
             coordinators: options.coordinators.clone(),
             authority: options.authority.borrow().clone(),

@@ -97,6 +97,10 @@ impl StepState {
         &self.task
     }
 
+    pub(super) fn pool(&self) -> &str {
+        &self.pool
+    }
+
     /// Returns whether the attempt has to stop.
     pub(super) fn is_unwanted(&self) -> bool {
         self.killed || self.failing

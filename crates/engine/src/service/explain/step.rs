@@ -1,6 +1,7 @@
 //! Explains from a run's records why a step is not running. [`explain`](super) adds what the broker
 //! knows.
 
+use meson_broker::state::Seat;
 use meson_core::definition::{Step, StepKind};
 use meson_core::ids::{Instance, IterPath, NodeId, TaskId};
 use meson_core::run::record::{StepPhase, StepRecord, StepSummary};
@@ -314,10 +315,13 @@ fn requested_resources(record: &StepRecord) -> Option<String> {
 /// Describes the state of a step that has started.
 fn describe(record: &StepRecord, kind: &StepKind) -> String {
     let failure = record.failure.as_deref();
-    let host = record
-        .place
-        .as_deref()
-        .map_or("an agent", |place| place.host.as_str());
+    let host = record.place.as_deref().map_or_else(
+        || "an agent".to_owned(),
+        |place| match Seat::parse(&place.agent).worker {
+            Some(worker) => format!("{} (in the worker {worker})", place.host),
+            None => place.host.clone(),
+        },
+    );
     if let (StepPhase::BackOff, Some(at), Some(failure)) = (record.phase, record.timer, failure) {
         return format!(
             "attempt {} failed ({}); the next attempt starts at {}",

@@ -1,12 +1,15 @@
 //! A Mesos cluster as one queue of events: the state machines of minimesos' master and agents, and of Meson's executor.
 //! The processes are in [`steps`](super::steps).
 
+mod workers;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::PathBuf,
     time::Duration,
 };
 
+use meson_core::ids::TaskId;
 use meson_executor::machine::{self, Action, Machine, Outcome, SHORT, Stamp};
 use meson_mesos::{
     executor::{self as api, Call, Update},
@@ -16,7 +19,10 @@ use meson_mesos::{
         TaskId as MesosTaskId,
     },
 };
-use meson_protocol::task::{Started, TaskPayload};
+use meson_protocol::{
+    task::{Started, TaskPayload},
+    worker::WorkerRequest,
+};
 use minimesos::{
     agent::{
         self, Timeouts, hello,
@@ -61,6 +67,8 @@ enum Event {
     ToExecutor(usize, ContainerId, Box<api::Event>),
     Task(usize, ContainerId, Box<machine::Input>),
     Exit(usize, ContainerId),
+    /// A worker repeats its request after this attempt.
+    Ask(MesosTaskId, TaskId),
 }
 
 /// An agent, with the data that survive its process.
@@ -85,6 +93,7 @@ struct Container {
     stream: Option<RequestId>,
     /// Tasks with a process, and whether it has started its work.
     processes: BTreeMap<MesosTaskId, (Process, bool)>,
+    workers: workers::Workers,
     idle_since: u64,
     is_ending: bool,
 }
@@ -100,6 +109,7 @@ pub(super) struct Mesos {
     agents: Vec<Agent>,
     schedulers: BTreeSet<StreamId>,
     news: Vec<(StreamId, News)>,
+    requests: Vec<(TaskId, WorkerRequest)>,
     /// Starts and ends of the steps' processes, as in the traces of real ones.
     pub(super) effects: Vec<Effect>,
     /// All processes, in the order of their starts.
@@ -119,6 +129,7 @@ impl Mesos {
             agents: Vec::new(),
             schedulers: BTreeSet::new(),
             news: Vec::new(),
+            requests: Vec::new(),
             effects: Vec::new(),
             executions: Vec::new(),
         };
@@ -410,6 +421,7 @@ impl Mesos {
             }
             Event::Task(number, container, input) => self.task(number, &container, *input),
             Event::Exit(number, container) => self.exit_if_idle(number, &container),
+            Event::Ask(task, after) => self.ask(&task, Some(after)),
         }
     }
 
@@ -576,6 +588,7 @@ impl Mesos {
             machine: Machine::default(),
             stream: None,
             processes: BTreeMap::new(),
+            workers: BTreeMap::new(),
             idle_since: self.now,
             is_ending: false,
         };
@@ -655,13 +668,13 @@ impl Mesos {
         }
     }
 
-    /// Passes an input to an executor, and carries out its actions.
-    fn task(&mut self, number: usize, id: &ContainerId, input: machine::Input) {
+    /// Passes an input to an executor, or to one of its workers.
+    fn task(&mut self, number: usize, id: &ContainerId, mut input: machine::Input) {
         let now = self.now;
         let Some(container) = self.agents[number].containers.get_mut(id) else {
             return;
         };
-        match &input {
+        match &mut input {
             machine::Input::Started { task, .. } => {
                 let Some((process, has_started)) = container.processes.get_mut(task) else {
                     return;
@@ -679,9 +692,21 @@ impl Mesos {
                 if succeeded && has_started {
                     self.effects.extend(process.effect(Moment::End, now));
                 }
+                if container.stays(task, outcome, now) {
+                    return self.ask(task, None);
+                }
             }
             _ => {}
         }
+        self.decide(number, id, input);
+    }
+
+    /// Passes an input to the state machine of an executor, and carries out its actions.
+    fn decide(&mut self, number: usize, id: &ContainerId, input: machine::Input) {
+        let now = self.now;
+        let Some(container) = self.agents[number].containers.get_mut(id) else {
+            return;
+        };
         let mut uuid = self.next;
         let mut stamp = || {
             uuid += 1;
@@ -696,6 +721,7 @@ impl Mesos {
             match action {
                 Action::Run { task, payload } => self.run(number, id, task, &payload),
                 Action::Stop { task, .. } => {
+                    self.stop_worker(&task);
                     let wait = self.random.random_range(0..300);
                     let outcome = Outcome::Killed(Box::default());
                     let ended = machine::Input::Ended { task, outcome };
@@ -714,6 +740,7 @@ impl Mesos {
         let outcome = Outcome::Completed(Box::new(process.result.clone()));
         let (wait, ms) = (self.random.random_range(1..30), process.ms);
         if let Some(container) = self.agents[number].containers.get_mut(id) {
+            container.start_attempt(&task, payload, self.now);
             container.processes.insert(task.clone(), (process, false));
         }
         self.record(payload);
@@ -745,7 +772,9 @@ impl Mesos {
             return;
         };
         let unsent = container.machine.subscription();
-        let is_idle = container.processes.is_empty() && unsent.unacknowledged_updates.is_empty();
+        let is_idle = container.processes.is_empty()
+            && container.workers.is_empty()
+            && unsent.unacknowledged_updates.is_empty();
         if container.is_ending || (is_idle && container.idle_since + IDLE <= now) {
             self.exit(number, id, 0);
         } else {

@@ -1,0 +1,281 @@
+//! Tasks that run several attempts.
+
+use meson_core::run::Allocation;
+use meson_protocol::task::TaskResult;
+use meson_protocol::worker::WorkerAnswer;
+
+use super::*;
+
+const SEAT: &str = "a/run-1.step.1.1";
+const COMMITTED: WorkerAnswer = WorkerAnswer::Leave { is_committed: true };
+const NOT_COMMITTED: WorkerAnswer = WorkerAnswer::Leave {
+    is_committed: false,
+};
+
+fn result(of: Option<u32>) -> Bytes {
+    let result = TaskResult {
+        attempt: of.map(task),
+        ..TaskResult::default()
+    };
+    result.encode().unwrap().into()
+}
+
+fn answers(out: &[Output]) -> Vec<WorkerAnswer> {
+    let answers = out.iter().filter_map(|output| match output {
+        Output::Worker(_, answer) => Some(answer.clone()),
+        _ => None,
+    });
+    answers.collect()
+}
+
+fn receivers(out: &[Output]) -> Vec<TaskId> {
+    let tasks = out.iter().filter_map(|output| match output {
+        Output::Signal(task, TaskSignal::State { .. }) => Some(task.clone()),
+        _ => None,
+    });
+    tasks.collect()
+}
+
+impl World {
+    fn request(&mut self, task: TaskId, owner: &str, cpus: u64) -> Vec<Output> {
+        self.input(Input::Enqueue {
+            task,
+            shape: Shape {
+                in_worker: true,
+                ..shape(cpus)
+            },
+            owner: owner.to_owned(),
+            deadline: None,
+        })
+    }
+
+    fn succeed(&mut self, worker: u32, n: u32) -> Vec<Output> {
+        self.input(Input::WorkerSucceeded {
+            worker: task(worker),
+            task: task(n),
+            result: result((n != worker).then_some(n)),
+        })
+    }
+
+    /// Acknowledges the updates in `out`, as their step actors do after the commit.
+    fn commit(&mut self, out: &[Output]) -> Vec<Output> {
+        let mut all = Vec::new();
+        for output in out {
+            if let Output::Signal(task, TaskSignal::State { agent, uuid, .. }) = output.clone()
+                && let Some((agent, uuid)) = agent.zip(uuid)
+            {
+                all.extend(self.input(Input::Acknowledge { task, agent, uuid }));
+            }
+        }
+        all
+    }
+
+    /// Tasks 1 to `count` run on agent `a`, and fill it.
+    fn full(count: u32) -> Self {
+        let mut world = Self::new();
+        for n in 1..=count {
+            world.request(task(n), "ada", 1);
+        }
+        world.report("a", count.into());
+        world.confirm(1..=count);
+        for n in 1..=count {
+            world.update(n, RUNNING, None);
+        }
+        world
+    }
+
+    /// Task 1 fills agent `a`, and waits for an attempt.
+    fn idle() -> Self {
+        let mut world = Self::full(1);
+        let out = world.succeed(1, 1);
+        world.commit(&out);
+        world
+    }
+
+    /// Task 1 runs attempt 2.
+    fn busy() -> Self {
+        let mut world = Self::idle();
+        world.request(task(2), "ada", 1);
+        world.confirm([2]);
+        world
+    }
+
+    fn adopt_in_worker(&mut self, n: u32) -> Vec<Output> {
+        let claim = Allocation {
+            resources: resources(1, 64),
+            owner: "ada".into(),
+            lasts: None,
+            deadline: None,
+            started_at: None,
+        };
+        self.input(Input::Adopt {
+            task: task(n),
+            agent: SEAT.to_owned(),
+            claim: Some(Box::new(claim)),
+        })
+    }
+}
+
+#[test]
+fn worker_gets_an_attempt_after_both_commits() {
+    let mut world = World::full(1);
+    world.request(task(2), "ada", 1);
+    let ended = world.succeed(1, 1);
+    let seat = |output: &Output| matches!(output, Output::Signal(_, TaskSignal::Placed { agent, .. }) if agent == SEAT);
+    assert!(ended.iter().any(seat), "{ended:?}");
+    let out = world.confirm([2]);
+    assert_eq!((answers(&out), launched(&out)), (vec![], vec![]));
+    let out = world.commit(&ended);
+    assert_eq!(answers(&out), [WorkerAnswer::Run(payload())]);
+    assert_eq!(count(&out, is_acknowledge), 0);
+    // The answer got lost.
+    let out = world.succeed(1, 1);
+    assert_eq!(answers(&out), [WorkerAnswer::Run(payload())]);
+    assert_eq!(states(&out).len(), 0);
+}
+
+#[test]
+fn idle_worker_leaves_and_is_killed_if_it_stays() {
+    let mut world = World::idle();
+    assert_eq!(world.broker.view("", world.now).idle_workers, 1);
+    assert_eq!(answers(&world.wait(4_999)), []);
+    assert_eq!(answers(&world.wait(1)), [COMMITTED]);
+    assert_eq!(count(&world.wait(60_000), is_kill), 1);
+}
+
+#[test]
+fn worker_leaves_at_once_for_what_it_cannot_run() {
+    let repeated = "run-1.step.2.2".parse().unwrap();
+    for (task, owner) in [(task(2), "bob"), (repeated, "ada")] {
+        let mut world = World::idle();
+        let out = world.request(task.clone(), owner, 1);
+        assert_eq!((answers(&out), placed(&out)), (vec![COMMITTED], vec![]));
+        let finished = TaskReport::Finished {
+            result: result(None),
+        };
+        let out = world.update(1, finished, Some(b"end"));
+        assert_eq!((count(&out, is_acknowledge), states(&out).len()), (1, 0));
+        assert_eq!(placed(&world.report("a", 1)), [task]);
+    }
+}
+
+#[test]
+fn share_of_another_owner_goes_before_older_requests() {
+    let mut world = World::full(2);
+    world.request(task(3), "ada", 1);
+    world.wait(10);
+    world.request(task(4), "bob", 1);
+    let out = world.succeed(1, 1);
+    assert_eq!((answers(&out), placed(&out)), (vec![NOT_COMMITTED], vec![]));
+    assert_eq!(placed(&world.report("a", 1)), [task(4)]);
+}
+
+#[test]
+fn large_request_gets_the_room_of_several_workers() {
+    let mut world = World::full(3);
+    for n in 1..=3 {
+        let out = world.succeed(n, n);
+        world.commit(&out);
+    }
+    let out = world.request(task(4), "ada", 2);
+    assert_eq!(answers(&out), [COMMITTED, COMMITTED]);
+    assert_eq!(answers(&world.wait(1_000)), []);
+}
+
+#[test]
+fn worker_leaves_for_a_task_that_cannot_start() {
+    let mut world = World::full(1);
+    world.request(task(2), "bob", 1);
+    world.report("b", 1);
+    world.confirm([2]);
+    world.wait(15_000);
+    assert_eq!(answers(&world.succeed(1, 1)), [NOT_COMMITTED]);
+}
+
+#[test]
+fn kill_of_an_attempt_ends_its_worker() {
+    let mut world = World::busy();
+    let agent = Some(SEAT.to_owned());
+    let out = world.input(Input::Kill {
+        task: task(2),
+        agent,
+    });
+    let kill = Command::Kill {
+        task: task(1),
+        agent: Some("a".to_owned()),
+    };
+    assert!(commands(&out).contains(&&kill), "{out:?}");
+    assert_eq!(answers(&world.succeed(1, 2)), [NOT_COMMITTED]);
+}
+
+#[test]
+fn last_result_is_acknowledged_after_its_commit() {
+    let mut world = World::busy();
+    let finished = TaskReport::Finished {
+        result: result(Some(2)),
+    };
+    let out = world.update(1, finished.clone(), Some(b"end"));
+    assert_eq!(receivers(&out), [task(2)]);
+    let again = world.update(1, finished, Some(b"end"));
+    assert_eq!(
+        count(&out, is_acknowledge) + count(&again, is_acknowledge),
+        0
+    );
+    let acknowledge = Command::Acknowledge {
+        task: task(1),
+        agent: "a".to_owned(),
+        uuid: b"end".to_vec(),
+    };
+    assert!(commands(&world.commit(&out)).contains(&&acknowledge));
+}
+
+#[test]
+fn attempt_gets_no_result_or_blame_of_an_earlier_one() {
+    let out_of_memory = TaskFailure {
+        class: FailureClass::OutOfMemory,
+        ..step_failure()
+    };
+    let of_first = TaskReport::Finished {
+        result: result(None),
+    };
+    for report in [of_first, FINISHED, TaskReport::Failed(out_of_memory)] {
+        let out = World::busy().update(1, report, Some(b"end"));
+        assert_eq!(receivers(&out), [task(2)]);
+        assert_eq!(failure(&out), Some(FailureClass::Infrastructure));
+    }
+}
+
+#[test]
+fn worker_cannot_report_the_attempt_of_another_task() {
+    let mut world = World::full(2);
+    let out = world.succeed(1, 2);
+    assert_eq!(
+        (answers(&out), receivers(&out)),
+        (vec![NOT_COMMITTED], vec![])
+    );
+    world.succeed(1, 1);
+    let finished = TaskReport::Finished {
+        result: result(Some(2)),
+    };
+    assert_eq!(receivers(&world.update(1, finished, Some(b"end"))), []);
+}
+
+#[test]
+fn next_broker_finds_an_attempt_through_its_worker() {
+    let mut world = World::new();
+    world.update(1, RUNNING, None);
+    let out = world.adopt_in_worker(2);
+    let question = Command::Reconcile(vec![(task(1), Some("a".to_owned()))]);
+    assert!(commands(&out).contains(&&question), "{out:?}");
+    assert_eq!(receivers(&out), [task(2)]);
+    let later = world.wait(31_000);
+    assert!(!later.iter().any(|it| matches!(it, Output::CheckWanted(_))));
+    assert_eq!(receivers(&world.succeed(1, 2)), [task(2)]);
+    assert_eq!(world.broker.view("", world.now).idle_workers, 1);
+}
+
+#[test]
+fn attempt_fails_if_an_earlier_broker_did_not_pass_it_on() {
+    let out = World::idle().adopt_in_worker(2);
+    assert_eq!(failure(&out), Some(FailureClass::Infrastructure));
+}

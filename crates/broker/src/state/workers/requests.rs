@@ -1,0 +1,119 @@
+//! Requests of workers. A worker runs code of its owner, so the broker believes it only about attempts that are committed
+//! to it.
+
+use bytes::Bytes;
+use meson_core::ids::TaskId;
+use meson_core::units::{Duration, Timestamp};
+use meson_protocol::worker::WorkerAnswer;
+
+use super::{Phase, Seat, Worker};
+use crate::manager::{TaskReport, TaskUpdate};
+use crate::state::{Broker, Output};
+
+/// The id of an update that a worker has sent itself. The resource manager does not know it.
+pub(super) const OWN_UPDATE: &[u8] = b"worker";
+/// A launched task that does not run after this time may wait for the room of a worker.
+const STUCK_AFTER: Duration = Duration::from_secs(15);
+
+impl Broker {
+    /// Handles the success of a worker's attempt. The worker repeats it until it has an answer.
+    pub(in crate::state) fn worker_succeeded(
+        &mut self,
+        id: TaskId,
+        task: TaskId,
+        result: Bytes,
+        now: Timestamp,
+        out: &mut Vec<Output>,
+    ) {
+        let worker = self.workers.all.get(&id);
+        if worker.is_some_and(|it| it.succeeded.as_ref() == Some(&task)) {
+            return self.answer_worker(&id, out);
+        }
+        let is_there = match worker {
+            Some(worker) => worker.phase == Phase::Busy && worker.attempts.contains(&task),
+            None => task == id,
+        };
+        let known = self.tasks.get(&task).filter(|it| {
+            is_there && it.is_launched() && it.observed && !it.killing && !it.is_uncounted()
+        });
+        let Some((known, agent)) = known.and_then(|it| Some((it, it.agent.clone()?))) else {
+            // The result reaches its run through the resource manager.
+            let is_committed = false;
+            return out.push(Output::Worker(id, WorkerAnswer::Leave { is_committed }));
+        };
+        let update = TaskUpdate {
+            agent: Some(Seat::text(&agent, &id, &task)),
+            task: task.clone(),
+            uuid: Some(OWN_UPDATE.to_vec()),
+            report: TaskReport::Finished { result },
+            container: None,
+        };
+        let worker = self.workers.all.entry(id.clone());
+        let worker = worker.or_insert_with(|| Worker::new(agent));
+        (worker.owner, worker.resources) = (known.owner.clone(), known.resources);
+        (worker.succeeded, worker.is_committed) = (Some(task), false);
+        self.update(update, now, out);
+        // An earlier broker has placed another attempt here, and the worker has not received it.
+        let worker = self.workers.all.get(&id);
+        let is_awaited = worker.is_some_and(|it| !it.attempts.is_empty());
+        let phase = match is_awaited || self.has_surplus_worker(now) {
+            true => Phase::Leaving,
+            false => Phase::Idle,
+        };
+        self.set_phase(&id, phase, now);
+        self.answer_worker(&id, out);
+    }
+
+    /// Notes that the last result of a worker is committed.
+    pub(super) fn worker_committed(&mut self, id: &TaskId, task: &TaskId, out: &mut Vec<Output>) {
+        let worker = self.workers.all.get_mut(id);
+        if let Some(worker) = worker.filter(|it| it.succeeded.as_ref() == Some(task)) {
+            worker.is_committed = true;
+            self.answer_worker(id, out);
+        }
+    }
+
+    /// Returns whether a worker has to leave for a task that cannot start. Reported capacity is no promise, so such a task
+    /// would otherwise wait behind all attempts that the workers take.
+    fn has_surplus_worker(&mut self, now: Timestamp) -> bool {
+        let (surplus, count_at) = &mut self.workers.surplus;
+        if self.starting == 0 {
+            *surplus = 0;
+        } else if *count_at <= now {
+            let launches = self.tasks.values().filter_map(|it| it.launched_at);
+            *surplus = launches.filter(|at| now.since(*at) >= STUCK_AFTER).count();
+            *count_at = now.after(STUCK_AFTER);
+        }
+        surplus.checked_sub(1).map(|rest| *surplus = rest).is_some()
+    }
+
+    /// Notes that a committed attempt is in a worker. Returns false if it cannot be there.
+    pub(in crate::state) fn adopt_in_worker(
+        &mut self,
+        seat: &Seat,
+        task: &TaskId,
+        kept: &mut Vec<TaskUpdate>,
+    ) -> bool {
+        let id = seat.worker.as_ref().unwrap_or(task);
+        if let Some(worker) = self.workers.all.get_mut(id) {
+            // This broker knows what a worker runs that it has heard from.
+            if worker.succeeded.is_none() && !worker.attempts.contains(task) {
+                worker.attempts.push(task.clone());
+            }
+            return worker.attempts.contains(task);
+        }
+        if id == task {
+            return true;
+        }
+        let mut worker = Worker::new(seat.agent.clone());
+        worker.attempts.push(task.clone());
+        match self.tasks.get(id).map(|first| first.observed) {
+            Some(true) => worker.attempts.push(id.clone()),
+            // The worker has looked like a task that no run needs.
+            Some(false) => kept.extend(self.forget(id).into_iter().flat_map(|it| it.kept_updates)),
+            None => {}
+        }
+        self.workers.all.insert(id.clone(), worker);
+        true
+    }
+}

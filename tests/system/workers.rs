@@ -1,0 +1,133 @@
+//! Tasks that run several attempts, on each kind of pool.
+
+use std::collections::BTreeSet;
+
+use meson_tests::kubernetes::Kubernetes;
+use meson_tests::slurm::Slurm;
+use meson_tests::{DEADLINE, Dev, find_step, text, wait_for};
+use serde_json::{Value, json};
+
+/// Returns the outputs of a loop in which one iteration fails once. `task` prints what identifies a task.
+fn sweep(dev: &Dev, task: &str) -> Value {
+    let file = format!(
+        r#"
+each = command(
+    outputs = ["n", "task"], env = {{"OWN": "${{{{ item.n }}}}"}},
+    run = """
+if [ $OWN = 5 ] && [ $MESON_ATTEMPT = 1 ]; then exit 3; fi
+echo log of $OWN; echo n=$OWN >> $MESON_OUTPUT; echo task=t$({task}) >> $MESON_OUTPUT""",
+)
+all = command(
+    outputs = ["n", "tasks"], inputs = {{"n": each.n, "tasks": each.task}},
+    run = "echo n=$(cat $MESON_INPUT_N) >> $MESON_OUTPUT; echo tasks=$(cat $MESON_INPUT_TASKS) >> $MESON_OUTPUT",
+)
+workflow(name = "sweep", flow = for_each({{"n": range(20)}}, each, max_parallel = 2) >> all)
+"#
+    );
+    let run = dev.submit(&dev.workflow("sweep", &[("sweep.star", &file)]), &[]);
+    let ended = dev.ended(&run, DEADLINE);
+    assert_eq!(ended["state"], "succeeded", "{ended:#}\n{}", dev.log());
+    let outputs = &find_step(&ended, "all").expect("it has run")["outputs"];
+    assert_eq!(outputs["n"], json!(Vec::from_iter(0..20)));
+    let log = text(&dev.mesonctl(&["logs", &run, "each", "--iteration", "17"]));
+    assert_eq!(log.matches("log of").count(), 1, "{log}");
+    assert!(log.contains("log of 17"), "{log}");
+    outputs["tasks"].clone()
+}
+
+fn assert_few(tasks: &Value) {
+    let different: BTreeSet<_> = tasks
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(Value::as_str)
+        .collect();
+    assert!((2..=10).contains(&different.len()), "{tasks}");
+}
+
+#[test]
+fn slurm_job_runs_many_attempts_and_outlives_a_coordinator() {
+    let Some(slurm) = Slurm::start(&[("n1", 2, 2000)]) else {
+        return;
+    };
+    let mut dev = Dev::with_pools(&slurm.pool(""));
+    assert_few(&sweep(&dev, "echo $PPID"));
+
+    let (starts, gate) = (dev.data().join("starts"), dev.data().join("gate"));
+    let file = format!(
+        r#"
+first = command(run = "true")
+second = command(
+    outputs = ["n"], retries = 0,
+    run = "echo x >> {starts}; echo 40 waiting >> $MESON_PROGRESS; until test -e {gate}; do sleep 0.05; done; echo n=7 >> $MESON_OUTPUT",
+)
+workflow(name = "two", flow = first >> second)
+"#,
+        starts = starts.display(),
+        gate = gate.display(),
+    );
+    let file = dev.workflow("two", &[("two.star", &file)]);
+    let start = |dev: &Dev| {
+        let run = dev.submit(&file, &[]);
+        wait_for("the step reports its progress", DEADLINE, || {
+            (dev.run(&run)["live"][0]["percent"] == 40).then_some(())
+        });
+        run
+    };
+    let no_jobs = || {
+        wait_for("all jobs end", DEADLINE, || {
+            slurm.live_jobs().is_empty().then_some(())
+        });
+    };
+
+    let run = start(&dev);
+    let explained = text(&dev.mesonctl(&["explain", &run, "second"]));
+    assert!(explained.contains("in the worker"), "{explained}");
+    assert!(text(&dev.mesonctl(&["pool"])).contains("workers: 1 busy"));
+    dev.json(&["cancel", &run]);
+    assert_eq!(dev.ended(&run, DEADLINE)["state"], "cancelled");
+    no_jobs();
+
+    let run = start(&dev);
+    dev.kill();
+    std::fs::write(&gate, "").unwrap();
+    no_jobs();
+    dev.restart();
+    let ended = dev.ended(&run, DEADLINE);
+    assert_eq!(find_step(&ended, "second").unwrap()["outputs"]["n"], 7);
+    assert_eq!(std::fs::read_to_string(starts).unwrap(), "x\nx\n");
+}
+
+#[test]
+fn slurm_job_runs_no_attempt_of_another_owner() {
+    let Some(slurm) = Slurm::start(&[("n1", 1, 2000)]) else {
+        return;
+    };
+    let dev = Dev::with_pools(&slurm.pool("owner.ada = { weight = 2 }"));
+    let file = r#"
+def step(name, owner):
+    return command(name = name, owner = owner, run = "echo task=$PPID >> $MESON_OUTPUT", outputs = ["task"])
+workflow(name = "owners", flow = step("a", "ada") >> step("b", "ada") >> step("c", "bob"))
+"#;
+    let run = dev.submit(&dev.workflow("owners", &[("owners.star", file)]), &[]);
+    let ended = dev.ended(&run, DEADLINE);
+    assert_eq!(ended["state"], "succeeded", "{ended:#}");
+    let task = |step| &find_step(&ended, step).unwrap()["outputs"]["task"];
+    assert_eq!(task("a"), task("b"));
+    assert_ne!(task("b"), task("c"));
+}
+
+#[test]
+fn pod_runs_many_attempts_without_their_leftovers() {
+    let Some(cluster) = Kubernetes::start() else {
+        return;
+    };
+    let pool = cluster.pool("default", "default", "admin");
+    let dev = Dev::with_pools_at(&cluster.host(), &pool);
+    let task = "mkdir /tmp/own /dev/shm/own $HOME/own || kill $$; cat /proc/sys/kernel/hostname";
+    assert_few(&sweep(&dev, task));
+    wait_for("no Pods and Secrets are left", DEADLINE, || {
+        let left = cluster.kubectl(&["get", "pods,secrets", "-o", "name"]);
+        left.trim().is_empty().then_some(())
+    });
+}
