@@ -12,6 +12,8 @@ use serde::Deserialize;
 pub struct Settings {
     /// Number of coordinators. A single one has no network.
     pub nodes: u64,
+    /// How many of the coordinators are no members at first.
+    pub spares: u64,
     /// Number of Mesos agents.
     pub agents: u64,
     /// Number of Raft groups. Ignored if there are `groups`.
@@ -175,6 +177,7 @@ impl Default for Settings {
     fn default() -> Self {
         Self {
             nodes: 3,
+            spares: 0,
             agents: 2,
             shards: 4,
             regions: vec!["eu".to_owned()],
@@ -289,6 +292,12 @@ impl Settings {
             }
         }
         pools
+    }
+
+    /// Returns the number of the first members.
+    #[must_use]
+    pub fn founders(&self) -> u64 {
+        self.nodes.saturating_sub(self.spares)
     }
 
     /// Returns the master of an agent, as an index into [`pools`](Self::pools).

@@ -210,10 +210,10 @@ impl Layout {
             toml.push_str("zone = \"a\"\n");
         }
         let listen = self.url(node).replace("http://", "");
-        write!(
-            toml,
-            "\n[http]\nlisten = {listen:?}\nadvertise = {urls:?}\n"
-        )?;
+        write!(toml, "\n[http]\nlisten = {listen:?}\n")?;
+        if settings.nodes == 1 {
+            writeln!(toml, "advertise = {urls:?}")?;
+        }
         if settings.kubernetes.is_some() {
             // Pods do not reach the loopback address.
             toml.push_str("tokens = false\ninsecure = true\n");
@@ -271,9 +271,10 @@ impl Layout {
         let timing = self.settings.timing;
         let own = mesh.get(&node).context("the node has no address")?;
         let certificates = self.certificates().join(format!("node-{node}"));
+        let joins = node > self.settings.founders();
         write!(
             toml,
-            "\n[cluster]\nlisten = \"{own}\"\ncertificates = {:?}\n\n[cluster.timing]\nheartbeat_ms = {}\n\
+            "\n[cluster]\nlisten = \"{own}\"\ncertificates = {:?}\njoin = {joins}\n\n[cluster.timing]\nheartbeat_ms = {}\n\
              election_min_ms = {}\nelection_max_ms = {}\n\n[cluster.routes]\n",
             certificates.display().to_string(),
             timing.heartbeat_ms,
@@ -296,7 +297,8 @@ impl Layout {
                 group.home, group.shards, group.witnesses,
             )?;
         }
-        for (member, address) in &mesh {
+        let first = mesh.range(..=self.settings.founders());
+        for (member, address) in first.filter(|_| !joins) {
             write!(
                 toml,
                 "\n[[cluster.member]]\nid = {member}\naddr = \"{address}\"\nhttp = {:?}\nregion = {:?}\nzone = \"a\"\n",

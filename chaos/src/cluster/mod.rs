@@ -11,6 +11,7 @@ mod disk;
 mod http;
 mod layout;
 mod left;
+mod membership;
 mod pods;
 mod ports;
 mod process;
@@ -74,6 +75,8 @@ pub struct Cluster {
     http: Http,
     network: Network,
     nodes: BTreeMap<u64, Process>,
+    /// The members of the cluster, running or not.
+    present: BTreeSet<u64>,
     /// Coordinators that run the previous release.
     outdated: BTreeSet<u64>,
     agents: BTreeMap<u64, Process>,
@@ -130,6 +133,7 @@ impl Cluster {
             http: Http::new()?,
             network,
             nodes: BTreeMap::new(),
+            present: (1..=settings.founders()).collect(),
             outdated: BTreeSet::new(),
             agents: BTreeMap::new(),
             masters: BTreeMap::new(),
@@ -158,11 +162,11 @@ impl Cluster {
         for agent in 1..=settings.agents {
             cluster.start_agent(agent)?;
         }
-        for node in 1..=settings.nodes {
+        for node in 1..=settings.founders() {
             cluster.install(node, settings.previous.is_some());
             cluster.start_node(node)?;
         }
-        for node in 1..=settings.nodes {
+        for node in 1..=settings.founders() {
             cluster.wait_healthy(node, READY).await?;
         }
         Ok(cluster)

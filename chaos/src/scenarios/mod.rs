@@ -2,13 +2,14 @@
 //!
 //! * `run`: starts a cluster under load, injects faults round after round, and checks the history.
 //! * `stage`: the cluster and the random choices of a round.
-//! * `processes`, `networks`, `resources`, `kubernetes`, `regions`, `store`, `upgrades`: the rounds.
+//! * `processes`, `networks`, `resources`, `kubernetes`, `regions`, `replace`, `store`, `upgrades`: the rounds.
 
 mod absence;
 mod kubernetes;
 mod networks;
 mod processes;
 mod regions;
+mod replace;
 mod resources;
 mod run;
 mod stage;
@@ -50,10 +51,11 @@ pub enum Scenario {
     Kubernetes,
     Store,
     Workers,
+    Replace,
 }
 
 impl Scenario {
-    pub const ALL: [Self; 23] = [
+    pub const ALL: [Self; 24] = [
         Self::LeaderKill,
         Self::RandomKill,
         Self::KillAll,
@@ -77,6 +79,7 @@ impl Scenario {
         Self::Kubernetes,
         Self::Store,
         Self::Workers,
+        Self::Replace,
     ];
 
     /// Scenarios that break the network between coordinators.
@@ -115,6 +118,7 @@ impl Scenario {
             Self::Kubernetes => "kubernetes",
             Self::Store => "store",
             Self::Workers => "workers",
+            Self::Replace => "replace",
         }
     }
 
@@ -189,6 +193,10 @@ impl Scenario {
                 "SIGKILL for the leader, executors, an agent and all coordinators in turn, while tasks run several \
                  attempts: each attempt starts once, and gets only its own result"
             }
+            Self::Replace => {
+                "each of three rounds replaces one of the first coordinators by a new one, while steps exchange large \
+                 folders: new nodes can join, and artifacts and logs stay whole"
+            }
         }
     }
 
@@ -233,7 +241,10 @@ impl Scenario {
             settings.fault_ms = settings.fault_ms.max(5_000);
             settings.end_ms = settings.end_ms.max(120_000);
         }
-        if matches!(self, Self::Upgrade | Self::Kubernetes | Self::Store) {
+        if matches!(
+            self,
+            Self::Upgrade | Self::Kubernetes | Self::Store | Self::Replace
+        ) {
             // These scenarios do not measure the speed of elections on a busy machine.
             let timing = &mut settings.timing;
             timing.heartbeat_ms = timing.heartbeat_ms.max(200);
@@ -263,8 +274,13 @@ impl Scenario {
             settings.end_ms = settings.end_ms.max(600_000);
         }
         settings.workers |= self == Self::Workers;
-        if self == Self::Store {
-            settings.s3 = true;
+        if self == Self::Replace && settings.spares == 0 {
+            (settings.nodes, settings.spares) = (6, 3);
+            // A new node learns the addresses of the members from their connections.
+            settings.direct = true;
+        }
+        if matches!(self, Self::Store | Self::Replace) {
+            settings.s3 |= self == Self::Store;
             settings.load.runs_per_second = settings.load.runs_per_second.min(0.5);
             settings.load.most_open = settings.load.most_open.min(6);
             settings.load.automation = false;
@@ -312,6 +328,7 @@ impl Scenario {
                                 | Self::Kubernetes
                                 | Self::Store
                                 | Self::Workers
+                                | Self::Replace
                         )
                     })
                     .collect(),

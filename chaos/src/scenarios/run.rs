@@ -202,6 +202,7 @@ async fn one_round(scenario: Scenario, stage: &mut Stage) -> Result<()> {
         Scenario::Upgrade => upgrade(stage).await,
         Scenario::Kubernetes => kubernetes(stage).await,
         Scenario::Store => store(stage).await,
+        Scenario::Replace => super::replace::replace(stage).await,
         Scenario::Workers => match stage.round % 4 {
             1 => leader_kill(stage).await,
             2 => executor_kill(stage).await,

@@ -115,9 +115,8 @@ impl Stage {
 
     /// Returns all other nodes.
     pub(super) fn others(&self, nodes: &[u64]) -> Vec<u64> {
-        (1..=self.settings.nodes)
-            .filter(|node| !nodes.contains(node))
-            .collect()
+        let members = self.cluster.present().iter().copied();
+        members.filter(|node| !nodes.contains(node)).collect()
     }
 
     /// Returns one of these nodes.

@@ -164,3 +164,9 @@ async fn workers_survive_a_killed_leader_and_executors() {
         "hardly any load"
     );
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn artifacts_and_logs_survive_new_coordinators() {
+    let outcome = rounds(Scenario::Replace, 3, 36, Settings::default()).await;
+    assert!(Promise::Artifacts.evidence(&outcome.history) >= 4);
+}

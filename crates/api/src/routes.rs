@@ -17,7 +17,7 @@ use meson_protocol::task::{GangHosts, GangMember, InputPieces, TaskSecrets, Uplo
 use utoipa::openapi::path::ParameterIn;
 use utoipa::{IntoParams, ToSchema};
 
-use crate::access::{Permission, Reads, WORKER_ROUTE, authorize};
+use crate::access::{Permission, Reads, URLS_ROUTE, WORKER_ROUTE, authorize};
 use crate::error::Refusal;
 use crate::openapi::{BYTES, Body, JSON, Shape};
 use crate::{
@@ -109,6 +109,7 @@ pub(crate) fn table() -> Vec<Endpoint> {
         streamed(put("/v1/tasks/{task}/outputs/{digest}", TASK, FILTERED, "Store an output of an attempt", to(uploads::output))).query::<uploads::OutputQuery>().takes_media(BYTES).returns_nothing(204).also(&[422]),
         streamed(put("/v1/tasks/{task}/outputs/{digest}/pieces", TASK, FILTERED, "Store the list of pieces of an output", to(uploads::output_list))).takes_media(BYTES).returns_nothing(204).also(&[409, 422]),
         post("/v1/tasks/{task}/messages", TASK, NO_OWNER, "Report progress or used resources of a running task", to(tasks::message)).takes_media(BYTES).returns_nothing(204),
+        get(URLS_ROUTE, TASK, NO_OWNER, "List the URLs of the present coordinators", to(tasks::coordinators)).lists::<String>(),
         post(WORKER_ROUTE, TASK, NO_OWNER, "Report the success of a worker's attempt, and get its next one", to(tasks::work)).takes_media(BYTES).returns_media(BYTES),
         post("/v1/tasks/{task}/gang", TASK, NO_OWNER, "Report the address of a task of a gang, and get those of the others", to(tasks::join_gang)).takes::<GangMember>().returns::<GangHosts>(),
         get("/v1/tasks/{task}/secrets", TASK, NO_OWNER, "Read the secrets that the step of an attempt uses", to(secrets::of_task)).returns::<TaskSecrets>(),

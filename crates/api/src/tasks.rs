@@ -36,6 +36,10 @@ pub(crate) async fn message(
     Ok(HttpResponse::NoContent().finish())
 }
 
+pub(crate) async fn coordinators(state: Data<ApiOptions>) -> Response {
+    Ok(HttpResponse::Ok().json(state.engine.urls()))
+}
+
 pub(crate) async fn work(state: Data<ApiOptions>, task: Path<String>, body: Payload) -> Response {
     let worker = task_id(&task)?;
     let invalid = |error: WireError| Refusal::bad_request(error.to_string(), "");

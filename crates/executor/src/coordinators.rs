@@ -1,7 +1,7 @@
 //! Requests to the coordinators. Each coordinator can answer them.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -20,6 +20,9 @@ pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const BUNDLE_WITHIN: Duration = Duration::from_secs(60);
 /// The longest pause between two tries.
 pub(crate) const LONGEST_PAUSE: Duration = Duration::from_secs(5);
+
+/// The pause between two requests for the URLs of the coordinators.
+const FOLLOW_EVERY: Duration = Duration::from_secs(10);
 
 /// Certificate authorities in PEM, and the client that trusts them.
 type Cached = Mutex<Option<(String, Client)>>;
@@ -109,7 +112,7 @@ struct Shared {
     /// The number of pieces that are on their way at a time.
     parallel: usize,
     meter: Meter,
-    urls: Vec<String>,
+    urls: Mutex<Arc<[String]>>,
     /// The index of the coordinator that receives the next request first.
     current: AtomicUsize,
     /// The id of the task.
@@ -127,26 +130,31 @@ impl Coordinators {
             let client = clients.trusting(cached, authority.as_deref());
             client.map_err(TaskFailure::infrastructure)
         };
-        let urls = payload.coordinators.iter();
-        Ok(Self(Arc::new(Shared {
+        let shared = Arc::new(Shared {
             client: trusting(&clients.cluster, &payload.authority)?,
             store: trusting(&clients.store, &payload.store_authority)?,
             store_failures: AtomicUsize::new(0),
             // The pieces use a part of the step's memory, which is free before and after its process.
             parallel: (payload.spec.resources.mem.0 / (4 * (8 << 20))).clamp(2, 8) as usize,
             meter: Meter::default(),
-            urls: urls
-                .map(|url| url.trim_end_matches('/').to_owned())
-                .collect(),
+            urls: Mutex::new(base_urls(&payload.coordinators)),
             current: AtomicUsize::new(0),
             task: task.to_owned(),
             token: payload.token.clone(),
-        })))
+        });
+        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
+            runtime.spawn(follow_members(Arc::downgrade(&shared)));
+        }
+        Ok(Self(shared))
+    }
+
+    fn urls(&self) -> Arc<[String]> {
+        Arc::clone(&self.0.urls.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Returns the number of coordinators.
     pub fn count(&self) -> usize {
-        self.0.urls.len()
+        self.urls().len()
     }
 
     /// Returns the id of the task.
@@ -197,11 +205,12 @@ impl Coordinators {
         request: impl Fn(&Client, &str) -> RequestBuilder,
     ) -> Result<Response, String> {
         let shared = &*self.0;
-        let count = shared.urls.len();
+        let urls = self.urls();
+        let count = urls.len();
         let first = shared.current.load(Ordering::Relaxed);
         let mut failure = "the task has no coordinators".to_owned();
         for index in (0..count).map(|i| (first + i) % count) {
-            let Some(url) = shared.urls.get(index) else {
+            let Some(url) = urls.get(index) else {
                 continue;
             };
             let request = request(&shared.client, url)
@@ -256,9 +265,34 @@ impl Coordinators {
                 return Err(TaskFailure::infrastructure(format!(
                     "cannot fetch the workflow's files (bundle {digest}): {failure}; check that the agent can reach \
                      {}",
-                    self.0.urls.join(", ")
+                    self.urls().join(", ")
                 )));
             }
+        }
+    }
+}
+
+fn base_urls(urls: &[String]) -> Arc<[String]> {
+    let urls = urls.iter().map(|url| url.trim_end_matches('/').to_owned());
+    urls.collect()
+}
+
+/// Updates the URLs while they are in use. A long attempt can outlive all coordinators that it has started with.
+async fn follow_members(shared: Weak<Shared>) {
+    loop {
+        tokio::time::sleep(FOLLOW_EVERY).await;
+        let Some(coordinators) = shared.upgrade().map(Coordinators) else {
+            return;
+        };
+        let path = format!("/v1/tasks/{}/coordinators", coordinators.task());
+        let request = |client: &Client, url: &str| client.get(format!("{url}{path}"));
+        let response = coordinators.request(REQUEST_TIMEOUT, request).await;
+        let Ok(response) = response else { continue };
+        let list = body(response, 64 << 10).await.unwrap_or_default();
+        let urls: Vec<String> = serde_json::from_slice(&list).unwrap_or_default();
+        if !urls.is_empty() {
+            let known = coordinators.0.urls.lock();
+            *known.unwrap_or_else(PoisonError::into_inner) = base_urls(&urls);
         }
     }
 }

@@ -15,6 +15,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::connection::{self, Target, reason};
 use crate::failure::Failure;
+use crate::members::Members;
 use crate::replies::{self, Reply};
 
 /// Rounds over all coordinators, and the pause between them. A leader election can take that long.
@@ -49,6 +50,10 @@ impl Client {
                 )));
             }
             urls.push(url.trim_end_matches('/').to_owned());
+        }
+        for member in target.members.iter().flat_map(Members::read) {
+            let member = member.trim_end_matches('/').to_owned();
+            urls.extend((!urls.contains(&member)).then_some(member));
         }
         Ok(Self {
             http: connection::http(target, timeout)?,
@@ -267,7 +272,12 @@ impl Client {
                 let url = format!("{}{path}", self.urls[index]);
                 let request = send_once(build(self.http.request(method.clone(), &url)));
                 let reply = match timeout(limit, request).await {
-                    Ok(Ok(response)) => return Ok(TimedResponse { response, deadline }),
+                    Ok(Ok(response)) => {
+                        if let Some(members) = &self.target.members {
+                            members.learn(&response);
+                        }
+                        return Ok(TimedResponse { response, deadline });
+                    }
                     Ok(Err(SendError::Final(failure))) => return Err(failure),
                     Ok(Err(SendError::TryNext(reply))) => reply,
                     Err(_) => {

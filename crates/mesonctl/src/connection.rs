@@ -11,6 +11,7 @@ use rustls::CertificateError;
 use serde::{Deserialize, Serialize};
 
 use crate::failure::Failure;
+use crate::members::Members;
 
 /// The coordinator that `mesonctl local` starts, and the default.
 pub(crate) const LOCAL: &str = "http://127.0.0.1:7070";
@@ -26,6 +27,9 @@ pub(crate) struct Target {
     pub(crate) ca: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) token: Option<String>,
+    /// `None` without a context.
+    #[serde(skip)]
+    pub(crate) members: Option<Members>,
 }
 
 /// Does not print the token.
@@ -173,6 +177,7 @@ mod tests {
                 urls: Vec::new(),
                 ca: ca.map(str::to_owned),
                 token: token.map(str::to_owned),
+                members: None,
             };
             match http(&target, CONNECT) {
                 Err(Failure::Input(text)) => assert!(text.contains(word), "{text}"),

@@ -215,6 +215,7 @@ mod tests {
             urls: vec![url.to_owned()],
             ca: Some("-----BEGIN CERTIFICATE-----\n".to_owned()),
             token: Some("hush".to_owned()),
+            members: None,
         }
     }
 

@@ -42,6 +42,7 @@ mod local;
 mod log_order;
 mod login;
 mod logs;
+mod members;
 mod owners;
 mod paths;
 mod pause;
@@ -82,6 +83,7 @@ use crate::runs::Action;
 
 fn main() -> ExitCode {
     let cli = Cli::parse();
+    exit_if_output_is_closed();
     // rustls needs a default crypto provider before the first connection.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let runtime = match tokio::runtime::Builder::new_current_thread()
@@ -95,6 +97,20 @@ fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => failure.report(),
     }
+}
+
+/// Ends the program silently if the reader of its output has ended, as `head` does. `println!` panics then.
+fn exit_if_output_is_closed() {
+    /// The exit code of a process that SIGPIPE has ended.
+    const CLOSED: i32 = 141;
+    let usual = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        let message = panic.payload_as_str().unwrap_or_default();
+        if message.starts_with("failed printing to stdout: Broken pipe") {
+            std::process::exit(CLOSED);
+        }
+        usual(panic);
+    }));
 }
 
 async fn run(cli: Cli) -> Result<(), Failure> {

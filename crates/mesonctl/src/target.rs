@@ -6,18 +6,21 @@ use crate::args::Connection;
 use crate::connection::{LOCAL, Target};
 use crate::contexts::Contexts;
 use crate::failure::Failure;
+use crate::members::Members;
 
 /// Returns the cluster from the first of these that is set: `--url`, `--context`, `MESON_URL`,
 /// `MESON_CONTEXT`, the current context, this machine.
 ///
-/// The token and the CA certificate of a context are only sent to the URLs of that context. Those of the
-/// environment are not used with a context.
+/// The token and the CA certificate of a context are only sent to the URLs of that context, and to the members
+/// that they name. Those of the environment are not used with a context.
 pub(crate) fn find(
     flags: &Connection,
     get: impl Fn(&str) -> Option<String>,
     contexts: &Path,
 ) -> Result<Target, Failure> {
-    find_named(flags, get, contexts).map(|(_, target)| target)
+    let (name, mut target) = find_named(flags, get, contexts)?;
+    target.members = name.map(|name| Members::of(contexts, &name, &target.urls));
+    Ok(target)
 }
 
 /// Does the same as [`find`], and also returns the name of the context. `None`: no context is used.
@@ -62,6 +65,7 @@ fn from_environment(
         urls,
         ca: ca.as_deref().map(read_ca).transpose()?,
         token: get("MESON_TOKEN"),
+        members: None,
     })
 }
 
@@ -109,6 +113,7 @@ mod tests {
                 urls: vec![format!("https://{name}")],
                 ca: None,
                 token: Some(format!("token of {name}")),
+                members: None,
             };
             contexts.add(name, target).unwrap();
         }

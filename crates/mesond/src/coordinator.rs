@@ -92,6 +92,7 @@ impl Coordinator {
         let mut options = EngineOptions::new(system::steady_clock(), system::seed(), secret)
             .on_arbiters(system::arbiters());
         options.coordinators = advertise;
+        options.follows_members = config.http.follows_members;
         options.authority = certificates.authority();
         let store_problems = store::problems(blobs.clone());
         options.warnings = vec![certificates.warnings(), store_problems.clone()];

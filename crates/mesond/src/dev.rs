@@ -280,6 +280,7 @@ fn config(options: &Options, data: &Path, master: &MasterHandle) -> anyhow::Resu
         http: Http {
             listen: options.http.clone(),
             advertise: Vec::new(),
+            follows_members: false,
             tokens: None,
             insecure: false,
             tls: Tls::Off,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use meson_certs::dns_name;
+use meson_certs::{PeerId, dns_name};
 use quinn::ConnectionError;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -14,21 +14,32 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::options::MeshTiming;
 use crate::peer::{OpenConnection, Peer, PeerConnection};
-use crate::shared::Shared;
+use crate::shared::{Shared, State};
 use crate::tls;
 use crate::wire::{self, ConnectionKind, close};
 
 /// How many attempts may run at the same time; see [`connect_once`].
 const MAX_ATTEMPTS: usize = 2;
 
+/// Starts to connect to a node, or changes its address.
+pub(crate) fn add_peer(shared: &Arc<Shared>, state: &mut State, id: PeerId, address: String) {
+    if id == shared.node.id || shared.stop.is_cancelled() {
+        return;
+    }
+    if let Some(peer) = state.peers.get(&id) {
+        return peer.set_address(&address);
+    }
+    let peer = Arc::new(Peer::new(id, address, shared.stop.child_token()));
+    state.peers.insert(id, peer.clone());
+    for kind in [ConnectionKind::Main, ConnectionKind::Bulk] {
+        let seed = state.random.random();
+        shared.spawn(keep_connected(shared.clone(), peer.clone(), kind, seed));
+    }
+}
+
 /// Keeps one connection to a peer open until the peer is removed. The bulk connection is opened
 /// when it is first needed.
-pub(crate) async fn keep_connected(
-    shared: Arc<Shared>,
-    peer: Arc<Peer>,
-    kind: ConnectionKind,
-    seed: u64,
-) {
+async fn keep_connected(shared: Arc<Shared>, peer: Arc<Peer>, kind: ConnectionKind, seed: u64) {
     let slot = peer.connection(kind);
     let removed = peer.removed.clone();
     let keep = async {

@@ -89,7 +89,7 @@ impl Mesh {
             client: RwLock::new(client),
             routes: options.routes,
             wall_clock: options.wall_clock,
-            state: Mutex::new(State::new(random)),
+            state: Mutex::new(State::new(random, options.is_open)),
         });
         shared.spawn(serve::accept(shared.clone()));
         let mesh = Self { shared };
@@ -114,26 +114,17 @@ impl Mesh {
     pub fn set_members(&self, members: Members) {
         let shared = &self.shared;
         let mut state = shared.state();
-        if shared.stop.is_cancelled() {
-            return;
+        if !state.is_open && !shared.stop.is_cancelled() {
+            state.retain_members(&members);
         }
-        state.retain_members(&members);
         for (id, address) in members {
-            if id == shared.node.id {
-                continue;
-            }
-            if let Some(peer) = state.peers.get(&id) {
-                peer.set_address(&address);
-                continue;
-            }
-            let peer = Arc::new(Peer::new(id, address, shared.stop.child_token()));
-            state.peers.insert(id, peer.clone());
-            for kind in [ConnectionKind::Main, ConnectionKind::Bulk] {
-                let seed = state.random.random();
-                let dialing = dial::keep_connected(shared.clone(), peer.clone(), kind, seed);
-                shared.spawn(dialing);
-            }
+            dial::add_peer(shared, &mut state, id, address);
         }
+    }
+
+    /// Lets only members connect from now on. The next [`set_members`](Self::set_members) removes all others.
+    pub fn close_membership(&self) {
+        self.shared.state().is_open = false;
     }
 
     /// Sends a request and waits for the answer. `deadline` includes the time to connect. If the

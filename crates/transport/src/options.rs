@@ -28,6 +28,9 @@ pub struct MeshOptions {
     pub members: Members,
     /// Addresses that replace those in `members`, for example for a proxy or address translation.
     pub routes: BTreeMap<PeerId, String>,
+    /// Whether every node of the cluster may connect, until [`Mesh::close_membership`](crate::Mesh::close_membership). A
+    /// node that joins does not know the members yet.
+    pub is_open: bool,
     pub limits: MeshLimits,
     pub timing: MeshTiming,
     /// The protocol versions that this node supports.
@@ -54,6 +57,7 @@ impl MeshOptions {
             listen,
             members,
             routes: BTreeMap::new(),
+            is_open: false,
             limits: MeshLimits::default(),
             timing: MeshTiming::default(),
             versions: Versions::default(),

@@ -9,6 +9,7 @@ use quinn::{Connection, ConnectionError, Incoming, RecvStream, SendStream, VarIn
 use tokio::sync::Semaphore;
 use tokio::time::{Duration, Instant, timeout, timeout_at};
 
+use crate::dial;
 use crate::frames::{FrameReceiver, FrameSender};
 use crate::shared::Shared;
 use crate::tls;
@@ -83,6 +84,13 @@ async fn admit(shared: &Arc<Shared>, incoming: Incoming, address: SocketAddr) ->
             return None;
         }
     };
+    if cluster == shared.node.cluster {
+        let mut state = shared.state();
+        if state.is_open && !state.peers.contains_key(&peer) {
+            // A node connects from the socket on which it listens.
+            dial::add_peer(shared, &mut state, peer, address.to_string());
+        }
+    }
     if cluster != shared.node.cluster || shared.peer(peer).is_none() {
         refuse(
             close::NOT_A_MEMBER,

@@ -53,15 +53,18 @@ pub(crate) struct Shared {
 pub(crate) struct State {
     pub(crate) peers: BTreeMap<PeerId, Arc<Peer>>,
     pub(crate) random: StdRng,
+    /// See [`MeshOptions::is_open`](crate::MeshOptions::is_open).
+    pub(crate) is_open: bool,
     incoming: BTreeMap<PeerId, Vec<InboundConnection>>,
     processes: BTreeMap<PeerId, ProcessHistory>,
 }
 
 impl State {
-    pub(crate) fn new(random: StdRng) -> Self {
+    pub(crate) fn new(random: StdRng, is_open: bool) -> Self {
         Self {
             peers: BTreeMap::new(),
             random,
+            is_open,
             incoming: BTreeMap::new(),
             processes: BTreeMap::new(),
         }

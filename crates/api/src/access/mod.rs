@@ -26,6 +26,7 @@ use std::str::FromStr;
 
 use actix_web::body::{BoxBody, MessageBody};
 use actix_web::dev::{Payload, ServiceRequest, ServiceResponse};
+use actix_web::http::header::{HeaderName, HeaderValue};
 use actix_web::http::{StatusCode, header};
 use actix_web::middleware::Next;
 use actix_web::web::Data;
@@ -35,6 +36,7 @@ use meson_core::ids::TaskId;
 use meson_core::owner::Owner;
 use meson_engine::machine::TokenRecord;
 use meson_engine::{AttemptAccess, Engine, Submitter, TokenError};
+use meson_protocol::api::COORDINATORS_HEADER;
 use meson_protocol::api::{Identity, Role};
 use meson_protocol::token::NamedToken;
 use tokio::sync::Semaphore;
@@ -54,6 +56,9 @@ const MAX_LOOKUPS: usize = 8;
 
 /// A worker has the token of its first attempt, which has ended. Only its broker knows whether the worker still exists.
 pub(crate) const WORKER_ROUTE: &str = "/v1/tasks/{task}/worker";
+
+/// Uploads of logs and workers outlive their attempt, and need the addresses too.
+pub(crate) const URLS_ROUTE: &str = "/v1/tasks/{task}/coordinators";
 
 /// The permission that a route needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -136,7 +141,10 @@ impl Access {
         }
         let Some(token) = NamedToken::parse(credential) else {
             let task = task(request)?;
-            if request.match_pattern().as_deref() == Some(WORKER_ROUTE) {
+            if matches!(
+                request.match_pattern().as_deref(),
+                Some(WORKER_ROUTE | URLS_ROUTE)
+            ) {
                 attempts::verify(&options.engine, &task, credential)?;
                 return Ok(Caller::Task(None));
             }
@@ -205,7 +213,13 @@ pub(crate) async fn authorize(
         if let Some(sight) = &sight {
             request.extensions_mut().insert(sight.clone());
         }
-        let response = next.call(request).await?;
+        let mut response = next.call(request).await?;
+        if permission != Permission::Public
+            && let Ok(urls) = HeaderValue::try_from(options.engine.urls().join(","))
+        {
+            let name = HeaderName::from_static(COORDINATORS_HEADER);
+            response.headers_mut().insert(name, urls);
+        }
         if response.status().is_success() && sight.is_some_and(|sight| sight.was_ignored()) {
             return Err(
                 Refusal::internal("check the owner", "the route ignores private owners").into(),

@@ -12,6 +12,7 @@
 //!   three, four of five.
 //! * Otherwise the node waits.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -193,12 +194,16 @@ impl Newcomer<'_> {
         report: impl Fn(String),
     ) -> Result<StartMode, BootstrapError> {
         let node = self.node;
-        let others = self.members.keys().copied().filter(|id| *id != node);
-        let others: Vec<NodeId> = others.collect();
         let founders = (!self.joins).then_some(self.members.len());
         let mut round = 0;
         loop {
             round += 1;
+            // The member that adds this node may be younger than its configuration.
+            let linked = self.peers.links().into_iter().filter(|_| self.joins);
+            let others = linked
+                .map(|link| link.node)
+                .chain(self.members.keys().copied());
+            let others: BTreeSet<NodeId> = others.filter(|id| *id != node).collect();
             let requests = others.iter().map(|other| async {
                 let answer = self.peers.history(*other, ANSWER_TIMEOUT).await;
                 (*other, answer)

@@ -63,6 +63,20 @@ struct Inner {
 }
 
 impl Cluster {
+    /// Returns the URLs at which executors and clients reach the coordinators.
+    pub(crate) fn urls(&self) -> Vec<String> {
+        let mut urls = Vec::new();
+        if self.options().follows_members {
+            let members = self.consensus().members();
+            urls.extend(members.borrow().values().map(|it| it.http.clone()));
+            urls.retain(|url| !url.is_empty());
+        }
+        if urls.is_empty() {
+            urls.clone_from(&self.options().coordinators);
+        }
+        urls
+    }
+
     pub(crate) fn new(consensus: ConsensusNode, options: EngineOptions) -> Self {
         let shards = u16::try_from(consensus.shards().len()).unwrap_or(u16::MAX);
         let layout = options.layout.clone();

@@ -32,6 +32,8 @@ pub struct EngineOptions {
     pub secret: ClusterSecret,
     /// Base URLs of the coordinators, for executors.
     pub coordinators: Vec<String>,
+    /// Whether the URLs of the present members replace `coordinators`.
+    pub follows_members: bool,
     /// Certificate authorities (PEM) of the coordinators' HTTPS certificates, for executors. `None`:
     /// executors use the authorities that their operating system trusts.
     pub authority: watch::Receiver<Option<String>>,
@@ -225,6 +227,7 @@ impl EngineOptions {
             seed,
             secret,
             coordinators: Vec::new(),
+            follows_members: false,
             authority: watch::channel(None).1,
             warnings: Vec::new(),
             data: None,

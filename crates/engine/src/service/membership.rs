@@ -20,6 +20,11 @@ use crate::runs::{DONE, Leader, ShardCall};
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
 
 impl Engine {
+    /// Returns the URLs at which executors and clients reach the coordinators.
+    pub fn urls(&self) -> Vec<String> {
+        self.node.urls()
+    }
+
     /// Adds a node as a voter to every shard. The node must be running and have a certificate of
     /// the cluster. A repeated call continues where the last one stopped.
     ///

@@ -73,6 +73,7 @@ impl ClusterNode {
             system::seed(),
             Arc::clone(&router) as Arc<dyn meson_transport::Handler>,
         );
+        options.is_open = cluster.join;
         options.limits.call_bytes = MAX_CALL_BYTES;
         // Resting shards rely on it.
         let keep_alive = options.timing.keep_alive;
@@ -176,7 +177,9 @@ async fn follow_members(mesh: Mesh, consensus: ConsensusNode, configured: Member
     let mut members = consensus.members();
     loop {
         let mut known = members.borrow_and_update().clone();
-        if !known.contains_key(&consensus.node_id()) {
+        if known.contains_key(&consensus.node_id()) {
+            mesh.close_membership();
+        } else {
             for (node, member) in &configured {
                 known.entry(*node).or_insert_with(|| member.clone());
             }

@@ -34,9 +34,8 @@ pub(crate) struct Cluster {
     /// shard. Must be the same on all coordinators, and cannot be changed later.
     #[serde(default, rename = "group")]
     pub(crate) groups: Vec<GroupEntry>,
-    /// The first members of the cluster. Must be the same on all of them. For a node that joins: some of the
-    /// existing members.
-    #[serde(rename = "member")]
+    /// The first members of the cluster. Must be the same on all of them. A node that joins needs none.
+    #[serde(default, rename = "member")]
     pub(crate) members: Vec<MemberEntry>,
 }
 

@@ -17,10 +17,13 @@ pub(crate) struct Http {
     /// `[[cluster.member]]`.
     #[serde(default)]
     pub(crate) listen: String,
-    /// URLs at which executors reach coordinators. Default: `http` of all members, or `listen` without a
+    /// URLs at which executors reach coordinators. Default: those of the present members, or `listen` without a
     /// `[cluster]`.
     #[serde(default)]
     pub(crate) advertise: Vec<String>,
+    // Whether `advertise` has only its default, from the first members.
+    #[serde(skip)]
+    pub(crate) follows_members: bool,
     /// HTTPS. `true` uses a certificate from the cluster's certificate authority. `{ names =
     /// ["meson.example"] }` adds names to that certificate. `{ certificate = "FILE", key = "FILE", ca =
     /// "FILE" }` uses your own certificate; executors trust `ca`, or without it the authorities of their

@@ -239,6 +239,7 @@ impl Config {
             }
             // Executors can use any coordinator.
             if self.http.advertise.is_empty() {
+                self.http.follows_members = true;
                 let all = cluster.members.iter().map(|member| member.http.clone());
                 self.http.advertise = all.filter(|url| !url.is_empty()).collect();
             }

@@ -3,6 +3,9 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+/// The header of a response with the URLs of the present coordinators, separated by commas.
+pub const COORDINATORS_HEADER: &str = "meson-coordinators";
+
 use super::ErrorDetail;
 
 /// `GET /v1/cluster`

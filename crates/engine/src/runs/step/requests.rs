@@ -201,7 +201,7 @@ impl StepActor {
         let payload = TaskPayload {
             worker: self.worker_terms(&spec),
             bundle,
-            coordinators: options.coordinators.clone(),
+            coordinators: node.urls(),
             authority: options.authority.borrow().clone(),
             store_authority: options.blobs.as_ref().and_then(|it| it.authority()),
             token: node.secret().token(task).into(),
