@@ -152,6 +152,14 @@ url = "file://{data}/store"
         command
     }
 
+    /// Runs `mesond check` with the configuration of `mesond start`.
+    pub fn check_configuration(&self) -> Output {
+        let mut command = Command::new(binaries().join("mesond"));
+        command.args(["check", "--config"]);
+        let output = command.arg(self.folder.path().join("node.toml")).output();
+        output.expect("mesond is built: cargo build --workspace --bins")
+    }
+
     /// Starts the coordinator again with the same data and address.
     pub fn restart(&mut self) {
         self.spawn();

@@ -187,6 +187,7 @@ fn spark_starts_executors_in_pods() {
         return;
     };
     for arguments in [
+        "label namespace default pod-security.kubernetes.io/enforce=restricted",
         "create serviceaccount spark",
         "create rolebinding spark --clusterrole=edit --serviceaccount=default:spark",
     ] {
@@ -329,4 +330,75 @@ fn step_on_a_frozen_node_is_replaced_or_continues_later() {
     dev.step_is(&patient, "train", "unreachable", DEADLINE);
     cluster.signal("kubelet", Signal::SIGCONT);
     dev.step_is(&patient, "train", "running", DEADLINE);
+}
+
+#[test]
+fn pod_template_gives_volumes_and_sidecars() {
+    let Some(cluster) = Kubernetes::start() else {
+        return;
+    };
+    for arguments in [
+        "label namespace default pod-security.kubernetes.io/enforce=restricted",
+        "create configmap datasets --from-literal=rows=42",
+    ] {
+        cluster.kubectl(&arguments.split(' ').collect::<Vec<_>>());
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let template = folder.path().join("pod.yaml");
+    let safe = "securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}";
+    let write = |more: &str| {
+        let text = format!(
+            "
+metadata: {{annotations: {{team: ml}}}}
+spec:
+  volumes: [{{name: datasets, configMap: {{name: datasets}}}}]
+  terminationGracePeriodSeconds: 1
+  initContainers: [{{name: prepare, image: 'localhost/steps:1', command: ['true'], {safe}}}]
+  containers:
+    - {{name: proxy, image: 'localhost/steps:1', command: [sleep, '1000'], {safe}}}
+    - name: step
+      env: [{{name: TEAM, valueFrom: {{fieldRef: {{fieldPath: \"metadata.annotations['team']\"}}}}}}]
+{more}"
+        );
+        std::fs::write(&template, text).unwrap();
+    };
+    let pool =
+        cluster.pool("default", "default", "admin") + &format!("pod_template = {template:?}\n");
+    write("");
+    let dev = Dev::with_pools_at(&cluster.host(), &pool);
+    let file = r#"
+read = docker(
+    image = "localhost/steps:1", entrypoint = ["/bin/sh", "-c"], outputs = ["rows", "team", "text"], mounts = ["datasets:/data:ro"],
+    args = ["echo rows=$(cat /data/rows) >> $MESON_OUTPUT; echo team=$TEAM >> $MESON_OUTPUT; echo text=x$(seq -s x 700) >> $MESON_OUTPUT"],
+)
+workflow(name = "read", flow = read)
+"#;
+    let run = dev.submit(&dev.workflow("read", &[("read.star", file)]), &[]);
+    let ended = dev.ended(&run, DEADLINE);
+    assert_eq!(ended["state"], "succeeded", "{ended:#}\n{}", dev.log());
+    let read = find_step(&ended, "read").expect("it has run");
+    let outputs = &read["outputs"];
+    assert_eq!(
+        (&outputs["rows"], &outputs["team"], &read["attempts"]),
+        (&42.into(), &"ml".into(), &1.into())
+    );
+    leaves_nothing(&cluster);
+
+    let checked = dev.check_configuration();
+    assert!(checked.status.success(), "{}", text(&checked));
+    for (more, problem) in [
+        (
+            "      securityContext: {capabilities: {add: [SYS_ADMIN]}}",
+            "violates PodSecurity",
+        ),
+        (
+            "      image: other",
+            "Meson sets image of the container step",
+        ),
+    ] {
+        write(more);
+        let checked = dev.check_configuration();
+        assert_eq!(checked.status.code(), Some(2));
+        assert!(text(&checked).contains(problem), "{}", text(&checked));
+    }
 }

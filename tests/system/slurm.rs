@@ -483,3 +483,48 @@ fn later_job_finds_its_input_in_the_cache_of_the_node() {
     dev.restart();
     assert!(!crate::store::downloads(&dev));
 }
+
+#[test]
+fn jobs_run_only_on_the_nodes_of_their_reservation() {
+    let Some(slurm) = Slurm::start(&TWO) else {
+        return;
+    };
+    let users = format!("Users={}", meson_tests::slurm::user());
+    let reserve = [
+        "create",
+        "reservation",
+        "ReservationName=ml",
+        "StartTime=now",
+        "Duration=60",
+        "Nodes=n1",
+        &users,
+    ];
+    slurm.run("scontrol", &reserve);
+    let inside = slurm.pool("name = \"inside\"\nreservation = \"ml\"\npacking = \"pack\"");
+    let dev = Dev::with_pools(&(slurm.pool("packing = \"spread\"") + &inside));
+    let file = r#"
+def step(name, **more):
+    return command(name = name, run = "echo node=$SLURMD_NODENAME >> $MESON_OUTPUT", outputs = ["node"], **more)
+workflow(name = "both", flow = step("inside", pool = "inside") | step("outside"))
+"#;
+    let run = dev.submit(&dev.workflow("both", &[("both.star", file)]), &[]);
+    let ended = dev.ended(&run, SOON);
+    for (step, node) in [("inside", "n1"), ("outside", "n2")] {
+        let step = find_step(&ended, step).unwrap();
+        assert_eq!(
+            (&step["outputs"]["node"], &step["attempts"]),
+            (&json!(node), &json!(1)),
+            "{ended:#}"
+        );
+    }
+    assert!(dev.check_configuration().status.success());
+    slurm.run(
+        "scontrol",
+        &["update", "NodeName=n1", "State=DRAIN", "Reason=repair"],
+    );
+    let checked = text(&dev.check_configuration());
+    assert!(
+        checked.contains("problem  pool inside") && checked.contains("ok       pool default"),
+        "{checked}"
+    );
+}

@@ -56,7 +56,16 @@ const FOR_DEMO: [Need; 6] = [
     },
 ];
 
-const FOR_TESTS: [Need; 4] = [
+const FOR_TESTS: [Need; 6] = [
+    // A registry with a password, for private images.
+    Need {
+        installed: || has("docker-registry"),
+        packages: &["docker-registry"],
+    },
+    Need {
+        installed: || has("htpasswd"),
+        packages: &["apache2-utils"],
+    },
     // Tests elect Mesos masters with it. They start the server themselves.
     Need {
         installed: || Path::new("/usr/share/java/zookeeper.jar").is_file(),

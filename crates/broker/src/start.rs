@@ -11,7 +11,13 @@ use crate::manager::ResourceManager;
 use crate::settings::Settings;
 
 /// A configured pool.
+#[async_trait::async_trait]
 pub trait Pool: Send + Sync + 'static {
+    /// Tries the resource manager without starting anything. Returns problems, each with its remedy.
+    async fn problems(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     /// The name that steps use. `default` is for steps that name no pool.
     fn name(&self) -> &str;
 

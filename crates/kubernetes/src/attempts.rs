@@ -137,7 +137,9 @@ impl Attempts {
         }
         let before = attempt.report();
         // The scheduler's reason can change while a Pod waits.
-        let kind = |state: &State| std::mem::discriminant(state);
+        // The time for a container that cannot start begins with its first problem, and not with a long pull.
+        let has_problem = |state: &State| matches!(state, State::Starting(Some(_)));
+        let kind = |state: &State| (std::mem::discriminant(state), has_problem(state));
         if attempt.state.as_ref().map(kind) != Some(kind(&state)) {
             attempt.since = now;
         }

@@ -235,6 +235,16 @@ impl Cluster {
         }
     }
 
+    /// Asks whether a Pod would be accepted.
+    pub(crate) async fn try_pod(&self, pod: &Pod) -> Result<(), NotCreated> {
+        let trial = PostParams {
+            dry_run: true,
+            ..PostParams::default()
+        };
+        let created = once(self.pods.create(&trial, pod)).await;
+        created.map(drop).map_err(not_created)
+    }
+
     /// Returns whether the attempt can never start any more. Otherwise its Pod exists.
     pub(crate) async fn forbid(&self, task: &TaskId, empty: &Secret) -> Result<bool, String> {
         let (name, new) = (name(task), PostParams::default());

@@ -13,21 +13,25 @@
 //! | module | content |
 //! |---|---|
 //! | `session` | carries out decisions and watches the Pods |
+//! | `check` | tries a pool without starting anything |
 //! | `attempts` | follows each attempt (pure) |
 //! | `verdict` | reads the state of an attempt from its Pod, and decides which retry budget is charged (pure) |
 //! | [`nodes`] | capacity (pure) |
-//! | `objects` | creates Pods and Secrets (pure) |
+//! | `objects` | creates Pods and Secrets, with the parts `spark`, `cache` and `template` (pure) |
 //! | `cluster` | requests to the Kubernetes API |
 //!
 //! Imports go down this list.
 
 mod attempts;
 mod cache;
+mod check;
 mod cluster;
 pub mod nodes;
 mod objects;
 mod quota;
 mod session;
+mod spark;
+mod template;
 mod verdict;
 
 use std::collections::BTreeMap;
@@ -44,6 +48,7 @@ pub use k8s_openapi::api::core::v1::Toleration;
 
 pub use self::nodes::NodeClass;
 use self::session::KubernetesManager;
+pub use self::template::PodTemplate;
 
 /// Reads results that are too large for a Pod.
 #[async_trait]
@@ -91,13 +96,22 @@ pub struct KubernetesPool {
     pub gpu_resource: String,
     /// Empty: they are read from the cluster.
     pub nodes: Vec<NodeClass>,
+    pub template: PodTemplate,
+    /// Further templates, by the name of the class.
+    pub node_templates: BTreeMap<String, PodTemplate>,
     pub results: Arc<dyn Results>,
     pub settings: Settings,
     /// Seed for the ids of pools and sessions.
     pub seed: u64,
 }
 
+#[async_trait]
 impl Pool for KubernetesPool {
+    async fn problems(&self) -> Vec<String> {
+        let problems = check::problems(Arc::new(self.clone())).await;
+        problems.unwrap_or_else(|error| vec![error.to_string()])
+    }
+
     fn name(&self) -> &str {
         &self.name
     }

@@ -34,8 +34,12 @@ const PORTS: RangeInclusive<u16> = 31_000..=32_000;
 /// Nodes without a value for scratch space do not limit it.
 const UNLIMITED: Bytes = Bytes(1 << 60);
 const INSTANCE_TYPE: &str = "node.kubernetes.io/instance-type";
-const ZONE: &str = "topology.kubernetes.io/zone";
+pub(crate) const ZONE: &str = "topology.kubernetes.io/zone";
 const REGION: &str = "topology.kubernetes.io/region";
+
+/// Set by NVIDIA's GPU feature discovery.
+const GPU_MODEL: &str = "nvidia.com/gpu.product";
+pub(crate) const NO_NODES: &str = "the Kubernetes cluster has no nodes for Pods; for nodes with taints, set `tolerations` in `[pool.nodes]`";
 
 /// How Pods use a class.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -180,8 +184,7 @@ impl Nodes {
     /// Returns why there is no capacity, for people.
     pub(crate) fn remarks(&self, used: &Use) -> Vec<String> {
         if self.classes.is_empty() {
-            let remark = "the Kubernetes cluster has no nodes for Pods; for nodes with taints, set `tolerations` in `[pool.nodes]`";
-            return vec![remark.to_owned()];
+            return vec![NO_NODES.to_owned()];
         }
         let waiting = used.waiting.iter();
         let remark = |(class, reason): (&String, &String)| {
@@ -196,7 +199,7 @@ impl Nodes {
 
 /// Groups nodes by type, size and GPUs. By convention, nodes with GPUs have a taint with the name of this resource.
 pub(crate) fn classes(nodes: &[Node], gpu_resource: &str) -> Vec<NodeClass> {
-    let mut classes: BTreeMap<(String, u32), NodeClass> = BTreeMap::new();
+    let mut classes: BTreeMap<(String, u32, Vec<String>), NodeClass> = BTreeMap::new();
     for node in nodes {
         let spec = node.spec.clone().unwrap_or_default();
         let taints = spec.taints.unwrap_or_default();
@@ -209,10 +212,11 @@ pub(crate) fn classes(nodes: &[Node], gpu_resource: &str) -> Vec<NodeClass> {
         let status = node.status.clone().unwrap_or_default();
         let size = size(&status.allocatable.unwrap_or_default());
         let own = node.metadata.labels.as_ref();
-        let labels: BTreeMap<String, String> = [INSTANCE_TYPE, ZONE, REGION, "kubernetes.io/arch"]
-            .into_iter()
-            .filter_map(|name| Some((name.to_owned(), own?.get(name)?.clone())))
-            .collect();
+        let labels: BTreeMap<String, String> =
+            [INSTANCE_TYPE, ZONE, REGION, GPU_MODEL, "kubernetes.io/arch"]
+                .into_iter()
+                .filter_map(|name| Some((name.to_owned(), own?.get(name)?.clone())))
+                .collect();
         let name = match labels.get(INSTANCE_TYPE) {
             Some(kind) => kind.clone(),
             None => format!("{}cpu-{}g", size.cpus.0 / 1000, size.mem.0 >> 30),
@@ -222,7 +226,7 @@ pub(crate) fn classes(nodes: &[Node], gpu_resource: &str) -> Vec<NodeClass> {
             None => name,
         };
         let class = classes
-            .entry((name.clone(), size.gpus))
+            .entry((name.clone(), size.gpus, labels.values().cloned().collect()))
             .or_insert(NodeClass {
                 name,
                 size,
@@ -248,7 +252,7 @@ pub(crate) fn classes(nodes: &[Node], gpu_resource: &str) -> Vec<NodeClass> {
     }
     let mut names = BTreeSet::new();
     let with_own_name = |mut class: NodeClass| {
-        if !names.insert(class.name.clone()) {
+        while !names.insert(class.name.clone()) {
             class.name = format!("{}-{}gpu", class.name, class.size.gpus);
         }
         class

@@ -10,27 +10,28 @@
 
 use std::collections::BTreeMap;
 
-use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{
-    Affinity, Capabilities, Container, EmptyDirVolumeSource, EnvVar, EnvVarSource, KeyToPath,
-    LocalObjectReference, ObjectFieldSelector, Pod, PodAffinityTerm, PodAntiAffinity,
-    PodSecurityContext, PodSpec, ResourceRequirements, SeccompProfile, Secret, SecretVolumeSource,
-    SecurityContext, Volume, VolumeMount,
+    Capabilities, Container, EmptyDirVolumeSource, EnvVar, EnvVarSource, KeyToPath,
+    LocalObjectReference, ObjectFieldSelector, Pod, PodAffinityTerm, PodSecurityContext, PodSpec,
+    ResourceRequirements, SeccompProfile, Secret, SecretVolumeSource, SecurityContext, Volume,
+    VolumeMount, WeightedPodAffinityTerm,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta, OwnerReference};
+use k8s_openapi::{ByteString, DeepMerge};
 use meson_broker::manager::LaunchTask;
 use meson_core::expression::{Piece, ResolvedText};
 use meson_core::ids::TaskId;
 use meson_core::matching::Gang;
 use meson_core::resources::Resources;
-use meson_core::run::LaunchKind;
+use meson_core::run::{LaunchKind, LaunchSpec};
 use meson_mesos::types::{Data, TaskInfo};
 use meson_protocol::task::TaskPayload;
 use sha2::{Digest, Sha256};
 
-use crate::nodes::NodeClass;
-use crate::{KubernetesPool, cache};
+use crate::nodes::{NodeClass, ZONE};
+use crate::template::{self, EXECUTOR, SECRET_FOLDER, STEP, WORK};
+use crate::{KubernetesPool, cache, spark};
 
 /// Keeps an ended Pod until its result is stored.
 pub(crate) const FINALIZER: &str = "meson-workflows/result";
@@ -47,15 +48,9 @@ const KUEUE_RETRIABLE: &str = "kueue.x-k8s.io/retriable-in-group";
 const TASK: &str = "meson-workflows/task";
 const SLOT: &str = "meson-workflows/slot";
 const RESOURCES: &str = "meson-workflows/resources";
-/// The container that runs the step.
-pub(crate) const STEP: &str = "step";
 /// The key of the description in a Secret.
 const DESCRIPTION: &str = "task";
 
-/// The API server, as Pods see it.
-const SPARK_MASTER: &str = "k8s://https://kubernetes.default.svc";
-const WORK: &str = "/meson";
-const SECRET_FOLDER: &str = "/meson-task";
 /// Time from SIGTERM to SIGKILL, in seconds. The executor gives the step less, and then uploads its logs.
 const GRACE_SECONDS: i64 = 60;
 /// The longest name that leaves room for a suffix.
@@ -111,18 +106,6 @@ fn short_digest(text: &str) -> String {
         .collect()
 }
 
-/// Lets `spark` start its executors as Pods, which end with the Pod of the step.
-fn use_pods(conf: &mut BTreeMap<String, ResolvedText>, namespace: &str, image: &str, pod: &str) {
-    for (name, value) in [
-        ("spark.kubernetes.namespace", namespace),
-        ("spark.kubernetes.container.image", image),
-        ("spark.kubernetes.driver.pod.name", pod),
-    ] {
-        let text = || ResolvedText(vec![Piece::Text(value.to_owned())]);
-        conf.entry(name.to_owned()).or_insert_with(text);
-    }
-}
-
 /// Creates the objects of a pool's attempts.
 #[derive(Clone)]
 pub(crate) struct Objects {
@@ -164,7 +147,7 @@ impl Objects {
         class: &NodeClass,
     ) -> Result<(Secret, Pod), String> {
         let mut payload = TaskPayload::decode(&task.payload).map_err(|error| error.to_string())?;
-        let mut image = self.pool.image.clone();
+        let (mut image, mut volumes) = (self.pool.image.clone(), Vec::new());
         // The executor runs in the image of the step, so the step is an ordinary process.
         if let LaunchKind::Docker {
             image: own,
@@ -179,12 +162,7 @@ impl Objects {
                      docker(entrypoint = [\"/bin/publish\"], …)"
                 ));
             };
-            if !mounts.is_empty() {
-                return Err(
-                    "steps on Kubernetes cannot mount folders of the node; remove `mounts`"
-                        .to_owned(),
-                );
-            }
+            volumes = mounts.iter().map(plain).collect::<Result<_, _>>()?;
             image.clone_from(own);
             payload.spec.kind = LaunchKind::Argv([&program[..], &args[..]].concat());
         }
@@ -195,97 +173,82 @@ impl Objects {
                 .as_ref()
                 .is_none_or(|master| master.starts_with("k8s:"))
         {
-            master.get_or_insert_with(|| SPARK_MASTER.to_owned());
-            use_pods(conf, &self.pool.namespace, &image, &name(&task.task));
+            master.get_or_insert_with(|| spark::MASTER.to_owned());
+            spark::use_pods(conf, &self.pool.namespace, &image, &name(&task.task));
             account.clone_from(&self.pool.spark_account);
         }
-        let (gang, owner) = (payload.spec.gang.clone(), payload.spec.owner.clone());
-        let payload = payload.encode().map_err(|error| error.to_string())?;
+        let mut pod = self.pod(&payload.spec, &task.resources, image, class);
+        if let Some(spec) = &mut pod.spec {
+            template::mount(spec, &volumes)?;
+        }
         let info = TaskInfo {
             name: task.task.step.clone(),
             task_id: meson_mesos::types::TaskId::new(task.task.to_string()),
-            data: Some(Data(payload.into())),
+            data: Some(Data(payload.encode().map_err(|it| it.to_string())?.into())),
             ..TaskInfo::default()
         };
-        let description = serde_json::to_vec(&info).map_err(|error| error.to_string())?;
-        let secret = Secret {
-            data: Some([(DESCRIPTION.to_owned(), ByteString(description))].into()),
-            ..self.empty_secret(&task.task)
-        };
-        let mut metadata = self.metadata(&task.task);
-        metadata.finalizers = Some(vec![FINALIZER.to_owned()]);
-        metadata
-            .labels
-            .get_or_insert_default()
-            .extend(self.pool.labels.clone());
-        let resources = serde_json::to_string(&task.resources).unwrap_or_default();
-        metadata.annotations.get_or_insert_default().extend([
-            (SLOT.to_owned(), slot.to_owned()),
-            (RESOURCES.to_owned(), resources),
-            // The autoscaler would end the step to save a node.
-            (
-                "cluster-autoscaler.kubernetes.io/safe-to-evict".to_owned(),
-                "false".to_owned(),
-            ),
-            // https://karpenter.sh/docs/concepts/disruption/#pod-level-controls
-            ("karpenter.sh/do-not-disrupt".to_owned(), "true".to_owned()),
-        ]);
-        let mut spec = self.spec(&task.resources, image, name(&task.task), class);
-        cache::mount(&self.pool.cache, &owner, &mut spec);
+        let mut files = BTreeMap::from([(DESCRIPTION.to_owned(), json(&info)?)]);
+        if account.is_some() {
+            let template = spark::executor_template(pod.clone());
+            files.insert(spark::TEMPLATE.to_owned(), json(&template)?);
+        }
+        let spec = pod.spec.get_or_insert_default();
         if account.is_some() {
             spec.automount_service_account_token = Some(true);
             spec.service_account_name = account;
         }
-        if !gang.is_single() {
-            self.join_gang(&task.task, &gang, &mut metadata, &mut spec);
+        mount_secret(spec, name(&task.task), files.keys());
+        pod.metadata.merge_from(self.metadata(&task.task));
+        pod.metadata.finalizers = Some(vec![FINALIZER.to_owned()]);
+        let resources = serde_json::to_string(&task.resources).unwrap_or_default();
+        pod.metadata.annotations.get_or_insert_default().extend([
+            (SLOT.to_owned(), slot.to_owned()),
+            (RESOURCES.to_owned(), resources),
+        ]);
+        if !payload.spec.gang.is_single() {
+            join_gang(&task.task, &payload.spec.gang, &mut pod.metadata, spec);
         }
-        let pod = Pod {
-            spec: Some(spec),
-            metadata,
-            status: None,
+        let secret = Secret {
+            data: Some(files),
+            ..self.empty_secret(&task.task)
         };
         Ok((secret, pod))
     }
 
-    /// Marks the Pod of a gang. The executors exchange their addresses.
-    fn join_gang(&self, task: &TaskId, gang: &Gang, metadata: &mut ObjectMeta, spec: &mut PodSpec) {
-        let id = format!("gang-{}", short_digest(&task.first().to_string()));
-        let labels = metadata.labels.get_or_insert_default();
-        if self.pool.labels.contains_key(KUEUE_QUEUE) {
-            labels.insert(KUEUE_GROUP.to_owned(), id.clone());
-            metadata.annotations.get_or_insert_default().extend([
-                (KUEUE_COUNT.to_owned(), gang.tasks.to_string()),
-                // Another attempt is another group.
-                (KUEUE_RETRIABLE.to_owned(), "false".to_owned()),
-            ]);
-        }
-        labels.insert(GANG.to_owned(), id.clone());
-        if gang.distinct_agents {
-            let others = PodAffinityTerm {
-                label_selector: Some(LabelSelector {
-                    match_labels: Some([(GANG.to_owned(), id)].into()),
-                    ..LabelSelector::default()
-                }),
-                topology_key: "kubernetes.io/hostname".to_owned(),
-                ..PodAffinityTerm::default()
-            };
-            spec.affinity = Some(Affinity {
-                pod_anti_affinity: Some(PodAntiAffinity {
-                    required_during_scheduling_ignored_during_execution: Some(vec![others]),
-                    ..PodAntiAffinity::default()
-                }),
-                ..Affinity::default()
-            });
-        }
-    }
-
-    fn spec(
+    /// Returns a Pod with the settings and templates of the pool, without anything that names its attempt.
+    fn pod(
         &self,
+        step: &LaunchSpec,
         resources: &Resources,
         image: String,
-        secret: String,
         class: &NodeClass,
-    ) -> PodSpec {
+    ) -> Pod {
+        // Autoscalers would end the step to save a node. See
+        // https://karpenter.sh/docs/concepts/disruption/#pod-level-controls.
+        let stays = [
+            ("cluster-autoscaler.kubernetes.io/safe-to-evict", "false"),
+            ("karpenter.sh/do-not-disrupt", "true"),
+        ];
+        let stays = stays.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let mut spec = self.spec(resources, image, class);
+        cache::mount(&self.pool.cache, &step.owner, &mut spec);
+        let mut pod = Pod {
+            metadata: ObjectMeta {
+                labels: Some(self.pool.labels.clone()),
+                annotations: (!step.preemptible).then(|| stays.into()),
+                ..ObjectMeta::default()
+            },
+            spec: Some(spec),
+            status: None,
+        };
+        self.pool.template.apply(&mut pod);
+        if let Some(template) = self.pool.node_templates.get(&class.name) {
+            template.apply(&mut pod);
+        }
+        pod
+    }
+
+    fn spec(&self, resources: &Resources, image: String, class: &NodeClass) -> PodSpec {
         let pool = &self.pool;
         let folder = |name: &str, path: &str| VolumeMount {
             name: name.to_owned(),
@@ -293,7 +256,7 @@ impl Objects {
             ..VolumeMount::default()
         };
         let executor = Container {
-            name: "executor".to_owned(),
+            name: EXECUTOR.to_owned(),
             image: Some(pool.executor_image.clone()),
             command: Some(vec![
                 "/meson-executor".to_owned(),
@@ -359,7 +322,6 @@ impl Objects {
             resources: Some(requirements(resources, pool)),
             volume_mounts: Some(vec![
                 folder("work", WORK),
-                folder("task", SECRET_FOLDER),
                 folder("shared-memory", "/dev/shm"),
             ]),
             security_context: Some(no_privileges()),
@@ -408,23 +370,93 @@ impl Objects {
                     }),
                     ..Volume::default()
                 },
-                Volume {
-                    name: "task".to_owned(),
-                    secret: Some(SecretVolumeSource {
-                        secret_name: Some(secret),
-                        // An empty Secret does not have the key, so the Pod cannot start.
-                        items: Some(vec![KeyToPath {
-                            key: DESCRIPTION.to_owned(),
-                            path: DESCRIPTION.to_owned(),
-                            mode: None,
-                        }]),
-                        ..SecretVolumeSource::default()
-                    }),
-                    ..Volume::default()
-                },
             ]),
             ..PodSpec::default()
         }
+    }
+}
+
+fn json(value: &impl serde::Serialize) -> Result<ByteString, String> {
+    let bytes = serde_json::to_vec(value).map_err(|error| error.to_string())?;
+    Ok(ByteString(bytes))
+}
+
+/// Returns the text of a mount.
+fn plain(mount: &ResolvedText) -> Result<String, String> {
+    let texts = mount.0.iter().map(|piece| match piece {
+        Piece::Text(text) => Ok(text.as_str()),
+        _ => Err(
+            "on Kubernetes, `mounts` can only name volumes; pass artifacts in `inputs`".to_owned(),
+        ),
+    });
+    texts.collect()
+}
+
+/// Gives the step these files of its Secret. An empty Secret has none of them, so the Pod cannot start.
+fn mount_secret<'a>(spec: &mut PodSpec, secret: String, files: impl Iterator<Item = &'a String>) {
+    let item = |file: &String| KeyToPath {
+        key: file.clone(),
+        path: file.clone(),
+        mode: None,
+    };
+    spec.volumes.get_or_insert_default().push(Volume {
+        name: "task".to_owned(),
+        secret: Some(SecretVolumeSource {
+            secret_name: Some(secret),
+            items: Some(files.map(item).collect()),
+            ..SecretVolumeSource::default()
+        }),
+        ..Volume::default()
+    });
+    if let Some(step) = spec.containers.first_mut() {
+        step.volume_mounts
+            .get_or_insert_default()
+            .push(VolumeMount {
+                name: "task".to_owned(),
+                mount_path: SECRET_FOLDER.to_owned(),
+                ..VolumeMount::default()
+            });
+    }
+}
+
+/// Marks the Pod of a gang. The executors exchange their addresses.
+fn join_gang(task: &TaskId, gang: &Gang, metadata: &mut ObjectMeta, spec: &mut PodSpec) {
+    let id = format!("gang-{}", short_digest(&task.first().to_string()));
+    let labels = metadata.labels.get_or_insert_default();
+    if labels.contains_key(KUEUE_QUEUE) {
+        labels.insert(KUEUE_GROUP.to_owned(), id.clone());
+        metadata.annotations.get_or_insert_default().extend([
+            (KUEUE_COUNT.to_owned(), gang.tasks.to_string()),
+            // Another attempt is another group.
+            (KUEUE_RETRIABLE.to_owned(), "false".to_owned()),
+        ]);
+    }
+    labels.insert(GANG.to_owned(), id.clone());
+    let others = |topology: &str| PodAffinityTerm {
+        label_selector: Some(LabelSelector {
+            match_labels: Some([(GANG.to_owned(), id.clone())].into()),
+            ..LabelSelector::default()
+        }),
+        topology_key: topology.to_owned(),
+        ..PodAffinityTerm::default()
+    };
+    if gang.distinct_agents {
+        let affinity = spec.affinity.get_or_insert_default();
+        let apart = affinity.pod_anti_affinity.get_or_insert_default();
+        let terms = &mut apart.required_during_scheduling_ignored_during_execution;
+        terms
+            .get_or_insert_default()
+            .push(others("kubernetes.io/hostname"));
+    }
+    if gang.same_zone {
+        // Not required, because nodes without a zone would then take no Pod.
+        let affinity = spec.affinity.get_or_insert_default();
+        let together = affinity.pod_affinity.get_or_insert_default();
+        let terms = &mut together.preferred_during_scheduling_ignored_during_execution;
+        terms.get_or_insert_default().push(WeightedPodAffinityTerm {
+            pod_affinity_term: others(ZONE),
+            weight: 100,
+        });
     }
 }
 
@@ -491,6 +523,8 @@ mod tests {
     fn objects() -> Objects {
         Objects {
             pool: Arc::new(KubernetesPool {
+                template: Default::default(),
+                node_templates: BTreeMap::new(),
                 name: "default".to_owned(),
                 region: String::new(),
                 namespace: "ml".to_owned(),

@@ -24,12 +24,12 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use crate::KubernetesPool;
 use crate::attempts::{Action, Attempts};
 use crate::cluster::{self, Cluster, NotCreated, SESSION};
 use crate::nodes::{Nodes, classes};
 use crate::objects::{Objects, POOL};
 use crate::quota::lacks_only_gpus;
+use crate::{KubernetesPool, PodTemplate, check};
 
 /// Most commands that wait. If there are more, the broker gives the session up.
 const BACKLOG: usize = 8192;
@@ -82,15 +82,16 @@ impl KubernetesManager {
         let id = id.unwrap_or_else(|| format!("meson-{name:.40}-{}", self.random_id()));
         let session = self.random_id();
         let owner = cluster.open(&id, &session, is_new).await?;
-        let known = match pool.nodes.is_empty() {
-            false => pool.nodes.clone(),
-            true => classes(&cluster.nodes().await.map_err(|error| {
-                SessionError::Refused(format!(
-                    "cannot read the nodes: {error}; describe them with `nodes` in the pool's configuration, or let the \
-                     account list nodes"
-                ))
-            })?, &pool.gpu_resource),
+        let known = check::node_classes(pool, &cluster).await?;
+        let has_template =
+            pool.template != PodTemplate::default() || !pool.node_templates.is_empty();
+        let refusals = match has_template {
+            true => check::refused_pods(pool, &cluster, &known).await,
+            false => Vec::new(),
         };
+        for problem in &refusals {
+            tracing::error!(pool = pool.name, problem, "the Pod template is refused");
+        }
         let (commands, received) = mpsc::channel(BACKLOG);
         let own = watcher::Config::default().labels(&format!("{POOL}={id}"));
         let now = Instant::now();
@@ -113,6 +114,7 @@ impl KubernetesManager {
             clock: self.clock.clone(),
             remarks: self.remarks.clone(),
             commands: received,
+            refusals,
             listed: None,
             is_complete: false,
             queue: VecDeque::new(),
@@ -165,6 +167,8 @@ struct Driver {
     session: String,
     clock: SharedClock,
     remarks: Remarks,
+    /// Why the namespace refused the Pod template at the start of the session.
+    refusals: Vec<String>,
     attempts: Attempts,
     nodes: Nodes,
     commands: mpsc::Receiver<Command>,
@@ -250,6 +254,7 @@ impl Driver {
         self.attempts.decide(now, actions);
         let mut used = self.attempts.used(now);
         let mut remarks = self.nodes.remarks(&used);
+        remarks.extend_from_slice(&self.refusals);
         if let Some((quota, _)) = &self.gpu_quota {
             remarks.push(format!("Kubernetes: {quota}"));
             used.all_gpus = true;

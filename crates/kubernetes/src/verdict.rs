@@ -11,7 +11,7 @@ use meson_core::run::FailureClass;
 use meson_protocol::pod::{EndState, PodEnd, PodResult};
 use meson_protocol::task::TaskResult;
 
-use crate::objects::STEP;
+use crate::template::STEP;
 
 /// The state of a Pod.
 #[derive(Debug, Clone, PartialEq)]

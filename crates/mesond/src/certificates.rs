@@ -54,6 +54,17 @@ impl Certificates {
         Ok(certificates)
     }
 
+    /// Loads the certificates without creating any. Returns warnings about those that expire soon.
+    pub(crate) fn check(config: &Config, secret: &ClusterSecret) -> anyhow::Result<Vec<String>> {
+        let now = system::system_time();
+        let mut sources = Sources::new(config, secret);
+        if sources.lacks_authority() {
+            sources.tls = Tls::Off;
+        }
+        let expiries = sources.load(now)?.expiries;
+        Ok(expiries.iter().filter_map(|it| it.warning(now)).collect())
+    }
+
     /// The certificate for other coordinators. `None` without a `[cluster]` section.
     pub(crate) fn identity(&self) -> Option<Identity> {
         self.loaded.identity.clone()
@@ -190,11 +201,15 @@ impl Sources {
         }
     }
 
+    fn lacks_authority(&self) -> bool {
+        let needed = matches!(self.tls, Tls::Cluster { .. });
+        needed && !self.is_member && !Intermediate::exists(&self.folder)
+    }
+
     /// Creates an authority for the HTTPS certificate of a coordinator without a `[cluster]` section. Its key
     /// is not stored; only the intermediate authority is.
     fn create_authority(&self, now: SystemTime) -> Result<(), CertError> {
-        let needed = matches!(self.tls, Tls::Cluster { .. });
-        if self.is_member || !needed || Intermediate::exists(&self.folder) {
+        if !self.lacks_authority() {
             return Ok(());
         }
         Authority::new(&self.cluster, now)?.write_intermediate(&self.folder, &self.seal, now)

@@ -15,7 +15,7 @@ use meson_engine::{Engine, bootstrap, cluster_clock};
 
 use crate::certificates::Certificates;
 use crate::cluster::{ClusterNode, wait_for_node_id_conflict};
-use crate::config::{Config, ConfigError};
+use crate::config::Config;
 use crate::convert;
 use crate::interface;
 use crate::notifier::Targets;
@@ -62,11 +62,7 @@ impl Coordinator {
     /// with the reason for the delay.
     pub(crate) async fn start(config: Config) -> anyhow::Result<Self> {
         let data = &config.node.data;
-        let file = config.node.secret.clone();
-        let file = file.unwrap_or_else(|| data.join("secret"));
-        if config.cluster.is_some() && !file.exists() {
-            return Err(missing_secret(file).into());
-        }
+        let file = config.secret_file()?;
         std::fs::create_dir_all(data)
             .with_context(|| format!("cannot create the data folder {}", data.display()))?;
         let secret = meson_protocol::secret::read_or_create(&file, rand::random())?;
@@ -224,16 +220,6 @@ impl Coordinator {
         }
         watchdog.enter("close the data folder");
         self.consensus.shutdown().await;
-    }
-}
-
-/// A node of a cluster does not create a secret, because all nodes must have the same one.
-fn missing_secret(path: PathBuf) -> ConfigError {
-    ConfigError::Secret {
-        path,
-        problem: "is missing: copy it from another node; for a new cluster, create it with `mesonctl certs \
-                  init` and copy it to all nodes; `secret` in [node] sets its path"
-            .to_owned(),
     }
 }
 

@@ -331,6 +331,7 @@ fn config(options: &Options, data: &Path, master: &MasterHandle) -> anyhow::Resu
             pacing: Pacing::default(),
             circuit_breaker: CircuitBreaker::default(),
             packing: Packing::Spread,
+            environment: [].into(),
             worker_life_s: 0,
             owners: [].into(),
         })],

@@ -6,7 +6,7 @@
 //! * [`dev`]: a coordinator with an embedded Mesos master. [`agent`]: its Mesos agents, which are child
 //!   processes of the same program.
 //! * [`coordinator`]: creates, runs and stops a node. [`restore`]: creates the data of a new node from a
-//!   backup.
+//!   backup. [`check`]: tries a configuration.
 //! * [`convert`]: converts the data from before release 0.1.
 //! * [`cluster`]: connections to other coordinators. [`certificates`]: certificates of this node, and their
 //!   renewal. [`pools`]: creates the brokers. [`notifier`]: sends notifications. [`traces`]: sends traces.
@@ -17,6 +17,7 @@
 
 mod agent;
 mod certificates;
+mod check;
 mod cluster;
 #[cfg(test)]
 #[path = "../../../docs/reference/commands.rs"]
@@ -58,19 +59,24 @@ enum Command {
     /// Start a coordinator with an embedded Mesos cluster, to develop and test workflows on this machine.
     Dev(dev::Options),
     /// Start a coordinator with a configuration file.
-    Start {
-        /// Configuration file.
-        #[arg(long, value_name = "FILE")]
-        config: PathBuf,
-        /// Number of this node, if all nodes use the same file.
-        #[arg(long, value_name = "NUMBER")]
-        node: Option<u64>,
-    },
+    Start(Configuration),
+    /// Try the store, the pools, the certificates and the rights of a configuration, and start nothing.
+    Check(Configuration),
     /// Create the data of a new node from a backup of `mesonctl backup`, before the node starts.
     Restore(restore::Options),
     /// Mesos agent of `mesond dev`.
     #[command(hide = true)]
     Agent(agent::Options),
+}
+
+#[derive(clap::Args)]
+struct Configuration {
+    /// Configuration file.
+    #[arg(long, value_name = "FILE")]
+    config: PathBuf,
+    /// Number of this node, if all nodes use the same file.
+    #[arg(long, value_name = "NUMBER")]
+    node: Option<u64>,
 }
 
 /// Log filter if `MESON_LOG` is not set. openraft warns about each heartbeat that a failed node does not
@@ -90,7 +96,8 @@ fn main() -> ExitCode {
     let _ = rustls::crypto::ring::default_provider().install_default();
     let outcome = match command {
         Command::Dev(options) => system::run(dev::run(options)),
-        Command::Start { config, node } => system::run(coordinator::run(config, node)),
+        Command::Start(it) => system::run(coordinator::run(it.config, it.node)),
+        Command::Check(it) => system::run(async move { check::run(&it.config, it.node).await }),
         Command::Restore(options) => restore::run(&options),
         Command::Agent(options) => system::run(agent::run(options)),
     };

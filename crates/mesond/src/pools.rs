@@ -78,6 +78,8 @@ fn mesos_pool(pool: &Pool, config: &Config) -> Result<MesosPool, ConfigError> {
         // `Pool::check` has validated them.
         .chain(executor.cache_variables().unwrap_or_default())
         .chain(config.shells.clone().map(|it| (shell::VARIABLE, it)));
+    let own = pool.environment.clone().into_iter();
+    let variables = own.chain(variables.map(|(name, value)| (name.to_owned(), value)));
     let user = pool.step_user();
     let user = user.map_err(|(key, problem)| wrong(anyhow::anyhow!("{key}: {problem}")))?;
     if user == "root" {
@@ -178,12 +180,12 @@ fn kubernetes_pool(
     pool: &KubernetesPool,
     results: Arc<dyn Results>,
 ) -> Result<meson_kubernetes::KubernetesPool, ConfigError> {
-    let nodes = pool
-        .node_classes()
-        .map_err(|(key, problem)| ConfigError::Pool {
-            pool: pool.name.clone(),
-            reason: format!("{key}: {problem}"),
-        })?;
+    let wrong = |(key, problem): (&str, String)| ConfigError::Pool {
+        pool: pool.name.clone(),
+        reason: format!("{key}: {problem}"),
+    };
+    let nodes = pool.node_classes().map_err(wrong)?;
+    let (template, node_templates) = pool.templates().map_err(wrong)?;
     let life = pool.worker_life_s.into();
     let settings = settings("*", pool.keep_gpus, pool.packing, &pool.owners, life);
     Ok(meson_kubernetes::KubernetesPool {
@@ -206,6 +208,8 @@ fn kubernetes_pool(
         environment: pool.environment.clone(),
         gpu_resource: pool.gpu_resource.clone(),
         nodes,
+        template,
+        node_templates,
         results,
         settings,
         seed: system::seed(),

@@ -14,16 +14,20 @@ const CHECK_EVERY: Duration = Duration::from_secs(60);
 const RECHECK_EVERY: Duration = Duration::from_secs(5);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// Tries everything that Meson needs of the store.
+pub(crate) async fn problem(blobs: &BlobStore) -> Option<String> {
+    match timeout(CHECK_TIMEOUT, blobs.check()).await {
+        Ok(checked) => checked.err().map(|error| error.to_string()),
+        Err(_) => Some(format!("no answer within {} s", CHECK_TIMEOUT.as_secs())),
+    }
+}
+
 /// Starts the checks. The receiver contains the current problem, or is empty.
 pub(crate) fn problems(blobs: BlobStore) -> watch::Receiver<Vec<String>> {
     let (found, problems) = watch::channel(Vec::new());
     tokio::spawn(async move {
         while !found.is_closed() {
-            let problem = match timeout(CHECK_TIMEOUT, blobs.check()).await {
-                Ok(Ok(())) => None,
-                Ok(Err(error)) => Some(error.to_string()),
-                Err(_) => Some(format!("no answer within {} s", CHECK_TIMEOUT.as_secs())),
-            };
+            let problem = problem(&blobs).await;
             let pause = match &problem {
                 None => CHECK_EVERY,
                 Some(_) => RECHECK_EVERY,

@@ -11,8 +11,9 @@ use tokio::time::timeout;
 
 use crate::error::SlurmError;
 use crate::job::{Job, JobId};
-use crate::node::Node;
+use crate::node::{Node, RESERVED};
 use crate::partition::Partition;
+use crate::record::Record;
 use crate::submission::{JobUser, Submission, job_id};
 
 /// Longest time of a command. If the controller does not answer, commands end by themselves after ten seconds
@@ -128,13 +129,29 @@ impl Slurm {
         Ok(())
     }
 
-    /// Returns all nodes.
+    /// Returns the nodes of a reservation, or else all nodes.
     ///
     /// # Errors
     /// Slurm does not answer.
-    pub async fn nodes(&self) -> Result<Vec<Node>, SlurmError> {
+    pub async fn nodes(&self, reservation: Option<&str>) -> Result<Vec<Node>, SlurmError> {
         let text = self.show(&["--details", "show", "nodes"]).await?;
-        Ok(text.lines().filter_map(Node::parse).collect())
+        let mut nodes: Vec<Node> = text.lines().filter_map(Node::parse).collect();
+        let Some(reservation) = reservation else {
+            return Ok(nodes);
+        };
+        let text = self.show(&["show", "reservation", reservation]).await?;
+        let names = match Record::parse(text.trim()).get("Nodes") {
+            Some(list) => self.show(&["show", "hostnames", list]).await?,
+            None => String::new(),
+        };
+        let names: std::collections::BTreeSet<&str> = names.split_whitespace().collect();
+        nodes.retain(|node| names.contains(node.name.as_str()));
+        for node in &mut nodes {
+            // Jobs of the reservation may run there.
+            node.states
+                .retain(|state| !RESERVED.contains(&state.as_str()));
+        }
+        Ok(nodes)
     }
 
     /// Returns a partition.

@@ -133,12 +133,17 @@ impl Job {
         let (id, state, node, wait_status, reason, name) =
             (next()?, next()?, next()?, next()?, next()?, next()?);
         let id = id.parse().map_err(|_| unreadable("invalid job id"))?;
+        let number = |text: &str| text.parse::<u32>().unwrap_or(0);
         let no_node = ["", "n/a", "(null)"].contains(&node);
         Ok(Some(Self {
             id: JobId(id),
             state: JobState::parse(state),
             node: (!no_node).then(|| node.to_owned()),
-            wait_status: wait_status.parse().unwrap_or(0),
+            wait_status: match wait_status.split_once(':') {
+                // Since Slurm 23.02: the exit code and the signal.
+                Some((code, signal)) => (number(code) << 8) | number(signal),
+                None => number(wait_status),
+            },
             reason: reason.to_owned(),
             name: name.strip_suffix('|').unwrap_or(name).to_owned(),
         }))

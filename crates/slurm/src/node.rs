@@ -4,7 +4,7 @@ use crate::record::Record;
 
 /// States in which a node accepts no jobs; see "NODE STATE CODES" in <https://slurm.schedmd.com/sinfo.html>. A node that is
 /// powered down to save energy accepts jobs, and wakes up for them.
-const CLOSED: [&str; 15] = [
+const CLOSED: [&str; 14] = [
     "DOWN",
     "DRAIN",
     "DRAINED",
@@ -15,12 +15,14 @@ const CLOSED: [&str; 15] = [
     "FUTURE",
     "INVAL",
     "INVALID_REG",
-    "MAINT",
     "NOT_RESPONDING",
     "REBOOT",
     "REBOOT_ISSUED",
     "UNKNOWN",
 ];
+
+/// States of a node in a reservation. Only jobs of the reservation start there.
+pub(crate) const RESERVED: [&str; 3] = ["RESERVED", "MAINT", "MAINTENANCE"];
 
 /// Amounts of resources.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -98,7 +100,7 @@ impl Node {
         let state = self
             .states
             .iter()
-            .find(|state| CLOSED.contains(&state.as_str()))?;
+            .find(|state| CLOSED.contains(&state.as_str()) || RESERVED.contains(&state.as_str()))?;
         Some(match &self.reason {
             Some(reason) => format!("{}: {reason}", state.to_lowercase()),
             None => state.to_lowercase(),

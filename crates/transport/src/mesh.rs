@@ -23,7 +23,7 @@ use crate::service::{Service, Urgency};
 use crate::shared::{Shared, State};
 use crate::status::{MeshCounters, PeerStatus};
 use crate::tls::{self, Settings};
-use crate::wire::{ConnectionKind, close};
+use crate::wire::close;
 use crate::{call, dial, serve};
 
 /// How long handlers of streams may take to end at a shutdown.

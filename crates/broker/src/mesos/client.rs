@@ -36,22 +36,26 @@ pub(super) struct Mesos {
     clock: SharedClock,
 }
 
+pub(super) fn connect(pool: &MesosPool) -> Result<SchedulerClient, BoxError> {
+    let options = SchedulerOptions {
+        encoding: pool.encoding,
+        credential: pool.credential.clone(),
+        tls: pool.tls.clone(),
+        seed: pool.seed,
+        ..SchedulerOptions::default()
+    };
+    Ok(SchedulerClient::new(&pool.masters, options)?)
+}
+
 impl Mesos {
     pub(super) fn new(pool: &MesosPool, context: &BrokerContext) -> Result<Self, BoxError> {
-        let options = SchedulerOptions {
-            encoding: pool.encoding,
-            credential: pool.credential.clone(),
-            tls: pool.tls.clone(),
-            seed: pool.seed,
-            ..SchedulerOptions::default()
-        };
         let translator = Translator::with_counters(
             OfferOptions::of(pool),
             context.metrics.offers(&context.pool),
         );
         Ok(Self {
             pool: pool.name.clone(),
-            client: SchedulerClient::new(&pool.masters, options)?,
+            client: connect(pool)?,
             info: framework(pool),
             translator: Arc::new(Mutex::new(translator)),
             clock: context.clock.clone(),

@@ -76,6 +76,19 @@ pub(super) fn as_user(executor: &ExecutorInfo, user: &str) -> ExecutorInfo {
     with_id(info)
 }
 
+/// Returns the same executor for one task with GPUs. Mesos gives GPUs to the container of an executor, and takes any of
+/// them away when a task ends.
+pub(super) fn for_gpu_task(executor: &ExecutorInfo, task: &str) -> ExecutorInfo {
+    let mut info = executor.clone();
+    info.name = info.name.map(|name| format!("{name} for {task}"));
+    if let Some(command) = &mut info.command {
+        command
+            .arguments
+            .extend(["--idle-secs", "1"].map(str::to_owned));
+    }
+    with_id(info)
+}
+
 /// Sets the id to a hash of everything else.
 fn with_id(mut info: ExecutorInfo) -> ExecutorInfo {
     info.executor_id = ExecutorId::new("");

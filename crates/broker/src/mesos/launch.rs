@@ -1,7 +1,5 @@
 //! Builds ACCEPT calls: tasks with their executors, and resources taken out of the offers.
 
-use std::collections::BTreeMap;
-
 use meson_core::ids::TaskId;
 use meson_mesos::scheduler::{Accept, Call};
 use meson_mesos::types::{
@@ -14,20 +12,16 @@ use crate::manager::LaunchTask;
 /// The label of a task with the owner of its step.
 pub(crate) const OWNER_LABEL: &str = "meson.owner";
 
-/// Executors by the user that they run as. `None` is the pool's user.
-pub(super) type Executors = BTreeMap<Option<String>, ExecutorInfo>;
-
-/// Returns an ACCEPT that launches tasks on one agent, each with the executor of its user. The rest of the offers is
+/// Returns an ACCEPT that launches tasks on one agent, each with its executor. The rest of the offers is
 /// refused for `refuse_seconds`.
 pub(super) fn accept(
     agent: &str,
     offers: Vec<OfferId>,
     mut offered: Vec<Resource>,
-    executors: &Executors,
-    tasks: Vec<(LaunchTask, Option<String>)>,
+    tasks: Vec<(LaunchTask, ExecutorInfo)>,
     refuse_seconds: f64,
 ) -> Call {
-    let info = |(task, user): (LaunchTask, Option<String>)| {
+    let info = |(task, executor): (LaunchTask, ExecutorInfo)| {
         let regular = task.resources.minus(&task.revocable);
         let mut resources = take_all(&mut offered, &regular, false);
         resources.extend(take_all(&mut offered, &task.revocable, true));
@@ -37,7 +31,7 @@ pub(super) fn accept(
             task_id: meson_mesos::types::TaskId::new(task.task.to_string()),
             agent_id: AgentId::new(agent),
             resources,
-            executor: executors.get(&user).cloned(),
+            executor: Some(executor),
             labels: Some(labels(&task.task, &task.owner)),
             data: Some(Data(task.payload)),
             ..TaskInfo::default()
@@ -213,14 +207,14 @@ mod tests {
             },
         ]);
         let offered: Vec<Resource> = serde_json::from_value(offered).unwrap();
-        let task = |n, ports: &[u16]| (launch_task(n, resources(1000, 64), ports), None);
         let mut rest = merge(offered.clone(), "ml");
         let executor = start_executor(&executor(), &mut rest);
+        let task =
+            |n, ports: &[u16]| (launch_task(n, resources(1000, 64), ports), executor.clone());
         let call = accept(
             "a",
             vec![OfferId::new("o1")],
             rest,
-            &[(None, executor)].into(),
             vec![
                 task(1, &[31_003, 31_004, 31_005, 31_007]),
                 task(2, &[31_006]),
@@ -304,10 +298,9 @@ mod tests {
                     revocable: if is_revocable { resources } else { Resources::ZERO },
                     ..launch_task(n, resources, &[])
                 };
-                (task, None)
+                (task, info.clone())
             });
-            let executors = [(None, info.clone())].into();
-            let call = accept("a", Vec::new(), left, &executors, tasks.collect(), 1.0);
+            let call = accept("a", Vec::new(), left, tasks.collect(), 1.0);
             let Call::Accept(accept) = call else { panic!("{call:?}") };
             let mut taken = info.resources.clone();
             for task in &accept.operations[0].launch.as_ref().unwrap().task_infos {

@@ -81,7 +81,18 @@ pub struct MesosPool {
     pub seed: u64,
 }
 
+#[async_trait::async_trait]
 impl Pool for MesosPool {
+    async fn problems(&self) -> Vec<String> {
+        let reached = match client::connect(self) {
+            Ok(client) => client.reach().await,
+            Err(error) => Err(error.to_string()),
+        };
+        let problem =
+            |error| format!("no Mesos master answers: {error}; check `masters` and `tls`");
+        reached.err().map(problem).into_iter().collect()
+    }
+
     fn name(&self) -> &str {
         &self.name
     }

@@ -23,6 +23,8 @@ pub(super) struct AgentOffers {
     executors: BTreeSet<ExecutorId>,
     /// Executors that were started with reserved resources, by the usual executor that each replaces.
     special: BTreeMap<ExecutorId, ExecutorInfo>,
+    /// The executors that the next launch probably needs: those of the last one. Empty: the pool's usual one.
+    expected: Vec<ExecutorInfo>,
 }
 
 impl AgentOffers {
@@ -62,7 +64,7 @@ impl AgentOffers {
 
     /// Returns whether there is nothing to remember about the agent.
     pub(super) fn is_forgettable(&self) -> bool {
-        self.offers.is_empty() && self.special.is_empty()
+        self.offers.is_empty() && self.special.is_empty() && self.expected.is_empty()
     }
 
     /// Returns the executor that runs there: the `usual` one, or the one that replaces it.
@@ -83,6 +85,18 @@ impl AgentOffers {
 
     pub(super) fn executor_ended(&mut self, executor: &ExecutorId) {
         self.executors.remove(executor);
+        // Otherwise a task that needs the whole agent would never fit.
+        if self.executors.is_empty() {
+            self.expected.clear();
+        }
+    }
+
+    /// Notes the executors of a launch. The capacity leaves room for those that do not run.
+    pub(super) fn expect(&mut self, mut executors: Vec<ExecutorInfo>, usual: &ExecutorInfo) {
+        if matches!(&executors[..], [only] if only == usual) {
+            executors.clear();
+        }
+        self.expected = executors;
     }
 
     /// Returns the capacity for tasks. `None`: there are no offers.
@@ -95,11 +109,14 @@ impl AgentOffers {
     ) -> Option<Capacity> {
         let newest = self.offers.last()?;
         let resources = || self.offers.iter().flat_map(|offer| &offer.resources);
-        let warm = self.running(executor).is_some();
-        let mut free = total(resources(), false);
-        if !warm {
-            free = free.minus(overhead);
-        }
+        let expected = match &self.expected[..] {
+            [] => std::slice::from_ref(executor),
+            expected => expected,
+        };
+        let missing = expected.iter().filter(|it| self.running(it).is_none());
+        let missing = u32::try_from(missing.count()).unwrap_or(u32::MAX);
+        let warm = missing == 0;
+        let free = total(resources(), false).minus(&overhead.times(missing));
         Some(Capacity {
             role: role.to_owned(),
             agent: Arc::clone(self.about.as_ref()?),

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use meson_core::ids::TaskId;
 use meson_core::matching::Shape;
-use meson_core::resources::Resources;
 use meson_core::units::{Duration, Timestamp};
 use meson_mesos::scheduler::{
     Acknowledge, Call, Decline, Event as MesosEvent, Failure, InverseOfferAnswer, InverseOffers,
@@ -18,8 +17,8 @@ use meson_mesos::types::{
 
 use super::MesosPool;
 use super::constraints::{SentConstraints, UsefulOffers};
-use super::executor::{ExecutorTemplate, StepUsers, as_user, start_executor};
-use super::launch::{Executors, accept};
+use super::executor::{ExecutorTemplate, StepUsers, as_user, for_gpu_task, start_executor};
+use super::launch::accept;
 use super::offer_demand::{DemandCall, OfferDemand};
 use super::offers::{AgentOffers, outage};
 use super::resources::{merge, total};
@@ -338,50 +337,49 @@ impl Translator {
         let usual = self.executor(&on.role);
         let offers = self.agents.entry(on.clone()).or_default();
         let (ids, resources) = offers.take();
-        let needed = tasks.iter().fold(Resources::ZERO, |sum, task| {
-            sum.plus(&task.resources.minus(&task.revocable))
-        });
-        let needed = Resources { ports: 0, ..needed };
-        if ids.is_empty() || !needed.fits_in(&total(&resources, false)) {
-            // The master rescinded an offer while the command was on its way.
-            out.calls.extend(decline(ids, REFUSE_LEAVING));
-            let update = |task| TaskUpdate {
-                task,
-                agent: Some(on.agent.clone()),
-                uuid: None,
-                report: TaskReport::Failed(TaskFailure::infrastructure(
-                    "the offer was withdrawn before the launch",
-                )),
-                container: None,
+        let mut resources = merge(resources, &on.role);
+        let (mut launched, mut expected) = (Vec::new(), Vec::new());
+        let mut left = total(&resources, false);
+        for task in tasks {
+            let mut usual = match self.options.users.of(&task.owner, &task.payload) {
+                Some(user) => as_user(&usual, user),
+                None => (*usual).clone(),
             };
-            let updates = tasks.into_iter().map(|task| update(task.task));
-            out.events.extend(updates.map(Event::Update));
-            return;
+            if task.resources.gpus > 0 {
+                expected.push(for_gpu_task(&usual, ""));
+                usual = for_gpu_task(&usual, &task.task.to_string());
+            } else if !expected.contains(&usual) {
+                expected.push(usual.clone());
+            }
+            let running = offers.running(&usual).cloned();
+            let mut needed = task.resources.minus(&task.revocable);
+            needed.ports = 0;
+            if running.is_none() {
+                needed = needed.plus(&self.options.executor.resources);
+            }
+            if ids.is_empty() || !needed.fits_in(&left) {
+                let problem = "the offer was withdrawn before the launch, or has no room for the task's executor";
+                out.events.push(Event::Update(TaskUpdate {
+                    task: task.task,
+                    agent: Some(on.agent.clone()),
+                    uuid: None,
+                    report: TaskReport::Failed(TaskFailure::infrastructure(problem)),
+                    container: None,
+                }));
+                continue;
+            }
+            left = left.minus(&needed);
+            let executor = running.unwrap_or_else(|| start_executor(&usual, &mut resources));
+            offers.executor_started(&executor, &usual);
+            launched.push((task, executor));
+        }
+        offers.expect(expected, &usual);
+        if launched.is_empty() {
+            return out.calls.extend(decline(ids, REFUSE_LEAVING));
         }
         self.counters.used.inc_by(ids.len() as u64);
-        let mut resources = merge(resources, &on.role);
-        let mut executors = Executors::new();
-        let mut with_users = Vec::with_capacity(tasks.len());
-        for task in tasks {
-            let user = self.options.users.of(&task.owner, &task.payload).cloned();
-            if !executors.contains_key(&user) {
-                let usual = match &user {
-                    Some(user) => &as_user(&usual, user),
-                    None => &*usual,
-                };
-                let executor = match offers.running(usual) {
-                    Some(running) => running.clone(),
-                    None => start_executor(usual, &mut resources),
-                };
-                offers.executor_started(&executor, usual);
-                executors.insert(user.clone(), executor);
-            }
-            with_users.push((task, user));
-        }
-        let refuse = seconds(REFUSE);
-        out.calls.push(accept(
-            &on.agent, ids, resources, &executors, with_users, refuse,
-        ));
+        let call = accept(&on.agent, ids, resources, launched, seconds(REFUSE));
+        out.calls.push(call);
     }
 
     fn release(&mut self, keys: &[CapacityKey], out: &mut Translated) {

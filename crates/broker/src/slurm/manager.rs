@@ -11,6 +11,7 @@ use rand::{RngExt, SeedableRng};
 use tokio::sync::mpsc;
 
 use super::SlurmPool;
+use super::nodes::Nodes;
 use super::session::{Driver, SessionContext};
 use super::spool::Spool;
 use crate::manager::{Remarks, ResourceManager, Session, SessionError};
@@ -93,6 +94,37 @@ impl SlurmManager {
             commands,
         })
     }
+}
+
+/// Returns the problems of a pool, each with its remedy.
+pub(super) async fn problems(pool: &SlurmPool) -> Vec<String> {
+    let mut problems = Vec::new();
+    let mut folders = pool.spool.ancestors();
+    let existing = folders.find(|it| it.exists()).unwrap_or(&pool.spool);
+    if let Err(error) = nix::unistd::access(existing, nix::unistd::AccessFlags::W_OK) {
+        let folder = existing.display();
+        problems.push(format!(
+            "cannot write to {folder}: {error}; correct `spool`, or its permissions"
+        ));
+    }
+    let slurm = Slurm::new(pool.commands.clone());
+    let nodes = async {
+        slurm.partition(&pool.partition).await?;
+        slurm.nodes(pool.reservation.as_deref()).await
+    };
+    match nodes.await {
+        Ok(all) => {
+            let mut nodes = Nodes::new("", &pool.partition, "", pool.executor_mib);
+            nodes.update(all);
+            if !nodes.take_jobs() {
+                problems.extend(nodes.remarks());
+            }
+        }
+        Err(error) => problems.push(format!(
+            "{error}; check `partition`, `reservation` and `scontrol ping`"
+        )),
+    }
+    problems
 }
 
 fn refusal(error: SlurmError) -> SessionError {

@@ -76,7 +76,12 @@ pub struct SlurmPool {
     pub seed: u64,
 }
 
+#[async_trait::async_trait]
 impl Pool for SlurmPool {
+    async fn problems(&self) -> Vec<String> {
+        manager::problems(self).await
+    }
+
     fn name(&self) -> &str {
         &self.name
     }

@@ -171,6 +171,12 @@ impl Nodes {
         }
     }
 
+    /// Returns whether a node takes jobs, now or after its present ones.
+    pub(super) fn take_jobs(&self) -> bool {
+        let mut nodes = self.nodes.values();
+        nodes.any(|it| it.closed().is_none() && it.total.mem_mib > DEFAULT_MEMORY_MIB)
+    }
+
     /// Returns why nodes have no free capacity, for people.
     pub(super) fn remarks(&self) -> Vec<String> {
         if self.nodes.is_empty() {

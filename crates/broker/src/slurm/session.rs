@@ -218,6 +218,7 @@ impl Driver {
         self.next_poll = now + self.context.pool.poll;
         let slurm = self.context.slurm.clone();
         let user = self.context.pool.user.clone();
+        let reservation = self.context.pool.reservation.clone();
         let (jobs, nodes) = (!self.attempts.is_empty(), self.nodes.are_wanted());
         let asked_at = self.context.clock.now();
         self.work.spawn(async move {
@@ -228,7 +229,7 @@ impl Driver {
                 None
             };
             let nodes = if nodes {
-                Some(slurm.nodes().await)
+                Some(slurm.nodes(reservation.as_deref()).await)
             } else {
                 None
             };

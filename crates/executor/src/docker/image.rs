@@ -9,12 +9,15 @@ use bollard::query_parameters::CreateImageOptions;
 use futures::StreamExt;
 use tokio::time::timeout;
 
-use super::engine_failure;
+use super::{credentials, engine_failure};
 use crate::failure::TaskFailure;
 use crate::logs::capture::Log;
 
 /// A pull is cancelled if there is no progress for this time.
 const SILENCE_LIMIT: Duration = Duration::from_secs(600);
+
+/// Words of the engine for a missing or wrong login.
+const NO_ACCESS: [&str; 3] = ["denied", "unauthorized", "no basic auth credentials"];
 
 /// Returns an image. Pulls it if it is not on the agent.
 ///
@@ -37,13 +40,24 @@ pub(super) async fn get_or_pull(
         from_image: Some(tagged(image)),
         ..Default::default()
     };
-    let mut pull = docker.create_image(Some(options), None, None);
+    let registry = credentials::registry(image);
+    let login = credentials::find(registry).await;
+    let mut pull = docker.create_image(Some(options), None, login.clone().ok());
     // The engine reports progress all the time, unless the registry does not respond.
     while let Some(step) = timeout(SILENCE_LIMIT, pull.next())
         .await
         .map_err(|_| stalled(image))?
     {
-        step.map_err(|error| not_pulled(image, &error))?;
+        step.map_err(|error| {
+            let mut failure = not_pulled(image, &error);
+            if NO_ACCESS.iter().any(|it| failure.0.message.contains(it)) {
+                let login = login.as_ref().err().map_or("the registry refuses the login of the agent", String::as_str);
+                failure.0.message.push_str(&format!(
+                    "; if the image is private: {login}, so run `docker login {registry}` there, as the user of the steps"
+                ));
+            }
+            failure
+        })?;
     }
     docker
         .inspect_image(image)
@@ -82,14 +96,11 @@ fn not_pulled(image: &str, error: &Error) -> TaskFailure {
          it on the agent",
         reason.trim()
     );
-    let absent = [
-        "not found",
-        "denied",
-        "manifest unknown",
-        "invalid reference",
-    ]
-    .iter()
-    .any(|words| reason.contains(words));
+    let absent = ["not found", "manifest unknown", "invalid reference"];
+    let absent = absent
+        .iter()
+        .chain(&NO_ACCESS)
+        .any(|it| reason.contains(it));
     // Other errors may be temporary: the registry may be unreachable.
     if code == 404 || code == 400 || absent {
         TaskFailure::permanent(message)

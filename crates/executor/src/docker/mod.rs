@@ -6,6 +6,7 @@
 
 pub mod cleanup;
 mod container;
+mod credentials;
 mod image;
 mod mounts;
 

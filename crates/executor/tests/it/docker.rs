@@ -400,3 +400,120 @@ async fn a_container_above_its_memory_is_out_of_memory() {
     );
     assert_eq!(containers_of("d-8.a.1"), "");
 }
+
+/// A registry on this machine with the user `ada` and the password `right`. It ends when this is dropped.
+struct Registry {
+    process: std::process::Child,
+    address: String,
+    folder: tempfile::TempDir,
+}
+
+impl Registry {
+    async fn start() -> Option<Self> {
+        let folder = tempfile::tempdir().unwrap();
+        let users = Command::new("htpasswd")
+            .args(["-Bbn", "ada", "right"])
+            .output()
+            .ok()?;
+        std::fs::write(folder.path().join("users"), users.stdout).unwrap();
+        let address = format!("127.0.0.1:{}", meson_tests::pool::free_port());
+        let config = format!(
+            "{{version: 0.1, http: {{addr: '{address}'}}, storage: {{filesystem: {{rootdirectory: '{root}/images'}}}}, \
+             auth: {{htpasswd: {{realm: test, path: '{root}/users'}}}}}}",
+            root = folder.path().display()
+        );
+        std::fs::write(folder.path().join("config.yml"), config).unwrap();
+        let process = Command::new("docker-registry")
+            .arg("serve")
+            .arg(folder.path().join("config.yml"))
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .spawn()
+            .ok()?;
+        let registry = Self {
+            process,
+            address,
+            folder,
+        };
+        eventually("the registry", || {
+            std::net::TcpStream::connect(&registry.address).ok()
+        })
+        .await;
+        Some(registry)
+    }
+
+    /// Returns a folder with this Docker configuration.
+    fn config(&self, name: &str, config: serde_json::Value) -> String {
+        let folder = self.folder.path().join(name);
+        std::fs::create_dir(&folder).unwrap();
+        std::fs::write(folder.join("config.json"), config.to_string()).unwrap();
+        folder.display().to_string()
+    }
+}
+
+impl Drop for Registry {
+    fn drop(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}
+
+#[tokio::test]
+async fn private_image_needs_the_login_of_the_user() {
+    use std::os::unix::fs::PermissionsExt;
+    needs_docker!();
+    let Some(registry) = Registry::start().await else {
+        return meson_tests::needs::skip("docker-registry or htpasswd is missing");
+    };
+    let address = &registry.address;
+    let login = |name, auth| {
+        registry.config(
+            name,
+            serde_json::json!({"auths": {address: {"auth": auth}}}),
+        )
+    };
+    // "ada:right" and "ada:wrong"
+    let (right, wrong) = (
+        login("right", "YWRhOnJpZ2h0"),
+        login("wrong", "YWRhOndyb25n"),
+    );
+    let none = registry.config("none", serde_json::json!({}));
+    let helped = registry.config(
+        "helped",
+        serde_json::json!({"credHelpers": {address: "test"}}),
+    );
+    let helper = format!("{helped}/docker-credential-test");
+    let script =
+        "#!/bin/sh\ncat > /dev/null; echo '{\"Username\": \"ada\", \"Secret\": \"right\"}'";
+    std::fs::write(&helper, script).unwrap();
+    std::fs::set_permissions(&helper, std::fs::Permissions::from_mode(0o755)).unwrap();
+    let path = format!("{helped}:/usr/bin:/bin");
+
+    let private = format!("{address}/private:1");
+    docker(&["tag", IMAGE, &private]).unwrap();
+    docker(&["--config", &right, "push", &private]).unwrap();
+    let mut payload = container("d-1.private.1", "true");
+    if let LaunchKind::Docker { image, .. } = &mut payload.spec.kind {
+        image.clone_from(&private);
+    }
+    for (config, problem) in [
+        (none, Some("the agent has no login")),
+        (wrong, Some("the registry refuses the login")),
+        (right, None),
+        (helped, None),
+    ] {
+        docker(&["rmi", &private]);
+        let agent = Agent::with(&[("DOCKER_CONFIG", &config), ("PATH", &path)]).await;
+        match problem {
+            None => drop(agent.succeed(&payload).await),
+            Some(problem) => {
+                let failure = agent.fail(&payload).await;
+                assert!(
+                    failure.message.contains(problem) && !failure.retryable,
+                    "{failure:?}"
+                );
+            }
+        }
+    }
+    docker(&["rmi", &private]);
+}

@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 
 use meson_core::resources::{MilliCpus, Resources};
 use meson_core::units::Bytes;
-use meson_kubernetes::{NodeClass, Toleration};
+use meson_kubernetes::{NodeClass, PodTemplate, Toleration};
 use serde::Deserialize;
 
 use super::mesos::{Packing, default_pool, executor_mem, yes};
 use super::owners::{OwnerEntry, terms};
-use super::pools::{check_name, worker_life_s};
+use super::pools::{check_environment, check_name, worker_life_s};
 
 /// A namespace of a Kubernetes cluster.
 #[derive(Debug, Clone, Deserialize)]
@@ -54,6 +54,8 @@ pub(crate) struct KubernetesPool {
     /// Kubernetes resource of the GPUs.
     #[serde(default = "gpu_resource")]
     pub(crate) gpu_resource: String,
+    /// YAML file with additions to each Pod, such as volumes, annotations or a runtime class.
+    pod_template: Option<PathBuf>,
     pub(crate) executor: KubernetesExecutor,
     /// Kinds of nodes. Default: they are read from the cluster, without those that an autoscaler could add.
     #[serde(default)]
@@ -117,6 +119,8 @@ pub(crate) struct NodeEntry {
     /// Taints that the Pods tolerate, like `"nvidia.com/gpu"` or `"team=ml"`.
     #[serde(default)]
     tolerations: Vec<String>,
+    /// YAML file with further additions to the Pods on these nodes.
+    pod_template: Option<PathBuf>,
 }
 
 fn nobody() -> u32 {
@@ -133,7 +137,11 @@ type Problem = (&'static str, String);
 impl KubernetesPool {
     /// Makes paths absolute. They are relative to the folder of the configuration file.
     pub(super) fn resolve_paths(&mut self, folder: &Path) {
-        if let Some(path) = &mut self.kubeconfig {
+        let of_nodes = self.nodes.values_mut().map(|it| &mut it.pod_template);
+        for path in of_nodes
+            .chain([&mut self.kubeconfig, &mut self.pod_template])
+            .flatten()
+        {
             *path = folder.join(&*path);
         }
     }
@@ -157,7 +165,32 @@ impl KubernetesPool {
                 "steps cannot run as root; use another user id".to_owned(),
             ));
         }
+        check_environment(&self.environment)?;
+        self.templates()?;
         self.node_classes().map(drop)
+    }
+
+    /// Reads the Pod templates of the pool and of its kinds of nodes.
+    pub(crate) fn templates(
+        &self,
+    ) -> Result<(PodTemplate, BTreeMap<String, PodTemplate>), Problem> {
+        let read = |key, path: &PathBuf| {
+            let text = std::fs::read_to_string(path).map_err(|error| error.to_string());
+            let template = text.and_then(|text| PodTemplate::parse(&text, &self.gpu_resource));
+            template.map_err(|error| (key, format!("cannot use {}: {error}", path.display())))
+        };
+        let own = self
+            .pod_template
+            .as_ref()
+            .map(|it| read("pool.pod_template", it));
+        let of_nodes = self.nodes.iter().filter_map(|(name, entry)| {
+            let template = read("pool.nodes.pod_template", entry.pod_template.as_ref()?);
+            Some(template.map(|it| (name.clone(), it)))
+        });
+        Ok((
+            own.transpose()?.unwrap_or_default(),
+            of_nodes.collect::<Result<_, _>>()?,
+        ))
     }
 
     pub(crate) fn node_classes(&self) -> Result<Vec<NodeClass>, Problem> {

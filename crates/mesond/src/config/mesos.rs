@@ -84,6 +84,9 @@ pub(crate) struct Pool {
     /// Fill agents one after the other (`pack`), or distribute tasks over all agents (`spread`).
     #[serde(default)]
     pub(crate) packing: Packing,
+    /// Additional environment variables for steps.
+    #[serde(default)]
+    pub(crate) environment: BTreeMap<String, String>,
     /// A task runs further attempts of the same owner with the same resources for this number of seconds after its start.
     /// With 0, each attempt has a task of its own.
     #[serde(default)]
@@ -301,6 +304,7 @@ impl Pool {
         )?;
         check_name(&self.name)?;
         terms(&self.owners)?;
+        super::pools::check_environment(&self.environment)?;
         self.circuit_breaker.check()?;
         self.executor.cache_variables()?;
         let roles = self

@@ -247,6 +247,21 @@ impl Config {
         set_if_empty(&mut self.node.region, local);
     }
 
+    /// Returns the file with the secret. A node of a cluster does not create it, because all nodes need the same one.
+    pub(crate) fn secret_file(&self) -> Result<PathBuf, ConfigError> {
+        let path = self.node.secret.clone();
+        let path = path.unwrap_or_else(|| self.node.data.join("secret"));
+        if self.cluster.is_none() || path.exists() {
+            return Ok(path);
+        }
+        Err(ConfigError::Secret {
+            path,
+            problem: "is missing: copy it from another node; for a new cluster, create it with `mesonctl certs \
+                      init` and copy it to all nodes; `secret` in [node] sets its path"
+                .to_owned(),
+        })
+    }
+
     fn check(&self) -> Result<(), (&'static str, String)> {
         if self.node.id == 0 {
             return Err((

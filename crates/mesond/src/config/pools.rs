@@ -1,5 +1,7 @@
 //! `[[pool]]`: its `kind` decides which other keys it has.
 
+use std::collections::BTreeMap;
+
 use serde::de::{DeserializeOwned, Error};
 use serde::{Deserialize, Deserializer};
 
@@ -66,6 +68,19 @@ fn parse<T: DeserializeOwned, E: Error>(table: toml::Table) -> Result<T, E> {
         };
         E::custom(format!("pool {name:?}: {message}{key}"))
     })
+}
+
+pub(super) fn check_environment(
+    variables: &BTreeMap<String, String>,
+) -> Result<(), (&'static str, String)> {
+    let mut names = variables.keys();
+    match names.find(|name| name.is_empty() || name.contains(['=', '\0'])) {
+        Some(name) => Err((
+            "pool.environment",
+            format!("invalid name of a variable: {name:?}"),
+        )),
+        None => Ok(()),
+    }
 }
 
 pub(super) fn worker_life_s() -> u32 {

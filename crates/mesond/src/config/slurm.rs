@@ -11,7 +11,7 @@ use serde::Deserialize;
 
 use super::mesos::{Packing, default_pool, executor_mem, yes};
 use super::owners::{OwnerEntry, terms};
-use super::pools::{check_name, worker_life_s};
+use super::pools::{check_environment, check_name, worker_life_s};
 use super::users::{check_mounts, mounts_variable, step_user};
 
 /// A Slurm partition.
@@ -193,16 +193,7 @@ impl SlurmPool {
                 ));
             }
         }
-        if let Some(name) = self
-            .environment
-            .keys()
-            .find(|name| name.is_empty() || name.contains(['=', '\0']))
-        {
-            return Err((
-                "pool.environment",
-                format!("invalid name of a variable: {name:?}"),
-            ));
-        }
+        check_environment(&self.environment)?;
         check_mounts(&self.mounts)?;
         self.job_users().map(|_| ())
     }

@@ -32,7 +32,7 @@ use utoipa::{PartialSchema, ToSchema};
 pub use self::access::{CreateToken, Identity, Role, SessionView, SignIn, TokenView};
 pub use self::changes::{RunChanges, StepHistory};
 pub use self::cluster::{
-    ClusterView, DrainNode, HealthView, JoinNode, NodeView, ReplicaState, ReplicasView, ShardView,
+    COORDINATORS_HEADER, ClusterView, DrainNode, HealthView, JoinNode, NodeView, ReplicaState, ReplicasView, ShardView,
     TransferShard, UpgradedCluster,
 };
 pub use self::explain::{

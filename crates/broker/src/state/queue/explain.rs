@@ -193,7 +193,7 @@ impl Queue {
     ) -> Option<Reason> {
         let last = self.last_matching.as_ref().map(|last| last.at);
         if agents_known == 0 {
-            let text = "no agent has reported free capacity yet: are agents registered?";
+            let text = "no agent has reported free capacity yet: does the pool have machines?";
             return Some(Reason::new("no_offers", text));
         }
         let quiet = now.since(last.unwrap_or(request.since).max(request.since));
@@ -203,7 +203,7 @@ impl Queue {
         Some(Reason::new(
             "no_offers",
             format!(
-                "no agent has reported free capacity for {}: the role's quota or another framework may hold it, \
+                "no agent has reported free capacity for {}: a quota or another user of the cluster may hold it, \
                  or all agents run our tasks",
                 rounded(quiet)
             ),

@@ -192,7 +192,11 @@ fn explain_shows_how_long_no_capacity_was_reported() {
         .queue
         .explain(&task(1, 0), true, 0, now)
         .expect("it waits");
-    assert!(none.reasons[0].text.contains("are agents registered?"));
+    assert!(
+        none.reasons[0]
+            .text
+            .contains("does the pool have machines?")
+    );
     let cut = pool
         .queue
         .explain(&task(1, 0), false, 0, now)

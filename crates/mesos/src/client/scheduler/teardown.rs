@@ -30,6 +30,23 @@ impl SchedulerClient {
         Err(failed(reasons.join("; ")))
     }
 
+    /// Checks that a master answers. This does not check the credential.
+    ///
+    /// # Errors
+    /// The reason for each master.
+    pub async fn reach(&self) -> Result<(), String> {
+        let mut reasons = Vec::new();
+        for master in self.0.finder.candidates().await? {
+            // Every response will do: the scheduler API takes only POST.
+            let request = self.0.http.get(master.clone());
+            match request.timeout(self.0.options.call_timeout).send().await {
+                Ok(_) => return Ok(()),
+                Err(error) => reasons.push(format!("{master}: {}", chain(&error))),
+            }
+        }
+        Err(reasons.join("; "))
+    }
+
     async fn teardown_at(&self, mut url: Url, framework_id: &FrameworkId) -> Result<(), String> {
         let client = &*self.0;
         let body = format!("frameworkId={}", framework_id.value);

@@ -1,0 +1,93 @@
+//! `mesond check`: tries everything that a coordinator needs, and starts nothing.
+
+use std::path::Path;
+
+use meson_artifacts::BlobStore;
+use meson_protocol::token::ClusterSecret;
+use nix::unistd::{AccessFlags, access};
+
+use crate::certificates::Certificates;
+use crate::config::{Config, ConfigError};
+use crate::notifier::Targets;
+use crate::{pools, store};
+
+/// Prints one line for each part.
+///
+/// # Errors
+/// The configuration is invalid, or a part has a problem.
+pub(crate) async fn run(path: &Path, node: Option<u64>) -> anyhow::Result<()> {
+    let config = Config::read(path, node)?;
+    let mut problems = 0;
+    let mut report = |part: &str, found: Vec<String>| {
+        if found.is_empty() {
+            println!("ok       {part}");
+        }
+        for problem in &found {
+            println!("problem  {part}: {problem}");
+        }
+        problems += found.len();
+    };
+    let one =
+        |outcome: anyhow::Result<()>| Vec::from_iter(outcome.err().map(|it| format!("{it:#}")));
+    report(
+        "configuration",
+        one(config.access().map(drop).map_err(Into::into)),
+    );
+    report("data folder", one(data_folder(&config.node.data)));
+    report(
+        "secret and certificates",
+        certificates(&config).unwrap_or_else(|error| one(Err(error))),
+    );
+    if config.notify.is_some() {
+        report(
+            "notifications",
+            one(Targets::new(&config).map(drop).map_err(Into::into)),
+        );
+    }
+    match BlobStore::open(&config.store) {
+        Err(error) => report("store", vec![error.to_string()]),
+        Ok(blobs) => {
+            let problem = store::problem(&blobs).await;
+            report(
+                "store",
+                Vec::from_iter(problem.map(|it| format!("{it}; check [store]"))),
+            );
+            match pools::brokers(&config, &blobs).await {
+                Err(error) => report("pools", vec![error.to_string()]),
+                Ok(brokers) => {
+                    for pool in brokers.0 {
+                        report(&format!("pool {}", pool.name()), pool.problems().await);
+                    }
+                }
+            }
+        }
+    }
+    match problems {
+        0 => Ok(()),
+        1 => Err(ConfigError::Argument("the check found a problem".to_owned()).into()),
+        _ => Err(ConfigError::Argument(format!("the check found {problems} problems")).into()),
+    }
+}
+
+fn data_folder(data: &Path) -> anyhow::Result<()> {
+    let existing = data.ancestors().find(|it| it.exists());
+    let existing = existing.unwrap_or(Path::new("."));
+    anyhow::ensure!(
+        existing.is_dir() && access(existing, AccessFlags::W_OK).is_ok(),
+        "cannot write to {}; correct `data` in [node], or give this user the folder",
+        existing.display()
+    );
+    Ok(())
+}
+
+/// Returns warnings about certificates that expire soon.
+fn certificates(config: &Config) -> anyhow::Result<Vec<String>> {
+    let file = config.secret_file()?;
+    let secret = match file.exists() {
+        true => meson_protocol::secret::read_or_create(&file, rand::random())?,
+        // A coordinator without a cluster creates its secret at its first start.
+        false => ClusterSecret::new(rand::random::<[u8; 32]>().to_vec())
+            .ok_or_else(|| anyhow::anyhow!("cannot create a secret"))?,
+    };
+    Certificates::check(config, &secret)
+}
