@@ -64,6 +64,7 @@ impl Process {
                 peak_rss_bytes: mib.unwrap_or(8) << 20,
                 cpu_ms: 1,
                 wall_ms: ms,
+                gpu: None,
             },
         };
         Self { task, ms, result }

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use meson_artifacts::Digest;
 use meson_core::run::LaunchSpec;
 use meson_protocol::report::MAIN;
 use serde_json::{Value, json};
@@ -132,6 +133,16 @@ pub fn values_file(
     Ok(values.to_string())
 }
 
+/// Returns the port on which the first task of a gang can listen. Without requested ports, all tasks derive it from their
+/// attempt. It is below the ports that Mesos offers, and below those of outgoing connections.
+fn master_port(spec: &LaunchSpec) -> u16 {
+    spec.gang_ports.first().copied().unwrap_or_else(|| {
+        let digest = Digest::of(spec.task.first().to_string().as_bytes());
+        let [high, low, ..] = *digest.as_bytes();
+        20_000 + u16::from_be_bytes([high, low]) % 10_000
+    })
+}
+
 /// Returns the variables that Meson sets, and those that the step defines.
 pub fn for_step(
     spec: &LaunchSpec,
@@ -159,12 +170,18 @@ pub fn for_step(
     if !spec.ports.is_empty() {
         env.insert("MESON_PORTS".to_owned(), comma_separated(&spec.ports));
     }
-    if !spec.hosts.is_empty() {
+    if let Some(first) = spec.hosts.first() {
         env.extend(
             [
                 ("MESON_GANG_RANK", task.rank.to_string()),
                 ("MESON_GANG_SIZE", spec.hosts.len().to_string()),
                 ("MESON_GANG_HOSTS", spec.hosts.join(",")),
+                ("RANK", task.rank.to_string()),
+                ("WORLD_SIZE", spec.hosts.len().to_string()),
+                // Programs use it as the number of their GPU, and each task sees only its own GPUs.
+                ("LOCAL_RANK", "0".to_owned()),
+                ("MASTER_ADDR", first.clone()),
+                ("MASTER_PORT", master_port(spec).to_string()),
             ]
             .map(|(name, value)| (name.to_owned(), value)),
         );
@@ -306,6 +323,9 @@ mod tests {
             !env(&spec).contains_key("MESON_GANG_ADDRESSES"),
             "only with ports"
         );
+        let mut first = spec.clone();
+        first.task = first.task.first();
+        assert_eq!(env(&first)["MASTER_PORT"], env(&spec)["MASTER_PORT"]);
         (spec.gang_ports, spec.ports) = (vec![7, 9, 7], vec![9, 10]);
         let env = env(&spec);
         for (name, value) in [
@@ -315,6 +335,10 @@ mod tests {
             ("MESON_GANG_HOSTS", "a,a,b"),
             ("MESON_GANG_ADDRESSES", "a:7,a:9,b:7"),
             ("MESON_PORTS", "9,10"),
+            ("RANK", "1"),
+            ("WORLD_SIZE", "3"),
+            ("MASTER_ADDR", "a"),
+            ("MASTER_PORT", "7"),
         ] {
             assert_eq!(env.get(name).map(String::as_str), Some(value), "{name}");
         }

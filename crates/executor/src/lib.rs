@@ -23,10 +23,10 @@
 //! * [`library`]: the Python package and the functions for R that steps can use. [`python`]: the packages of Python steps.
 //! * [`reuse`]: Python processes that serve several attempts.
 //! * [`secrets`]: fetches the secrets of a step. [`masking`]: hides them in text.
-//! * [`settings`]: the configuration, from environment variables.
+//! * [`settings`]: the configuration, from environment variables. `gpus`: chooses and measures the GPUs of an attempt.
 //!
 //! Imports point down this list: `job`; `agent`; `worker`; `pod`, `leftovers`; `task`; `docker`, `spark`, `reuse`, `storage`; `downloads`, `uploads`; `logs`, `report`, `transfers`, `outputs`,
-//! `secrets`, `python`, `gang`; `environment`, `settings`, `coordinators`; `process`, `render`; `runner`, `layout`, `retry`; `machine`,
+//! `secrets`, `python`, `gang`, `gpus`; `environment`, `settings`, `coordinators`; `process`, `render`; `runner`, `layout`, `retry`; `machine`,
 //! `progress`; `failure`, `library`, `masking`.
 //!
 //! All asynchronous code runs on the thread that `main` starts on. Processes must be started on this thread:
@@ -41,6 +41,7 @@ pub mod failure;
 #[cfg(test)]
 mod fixtures;
 mod gang;
+mod gpus;
 pub mod job;
 pub mod layout;
 mod leftovers;

@@ -34,6 +34,8 @@ pub struct Settings {
     pub memory: MemoryPolicy,
     /// The folders of this machine that containers may mount (`MESON_EXECUTOR_MOUNTS`).
     pub mounts: AllowedMounts,
+    /// The Docker network for the containers of a gang (`MESON_EXECUTOR_GANG_NETWORK`).
+    pub gang_network: Option<String>,
     /// The id of this executor process. It is a label of its containers.
     pub instance: String,
     /// Whether this process runs only one attempt.
@@ -109,6 +111,7 @@ impl Settings {
                 })?,
             },
             mounts: AllowedMounts::parse(&get(MOUNTS).unwrap_or_default()),
+            gang_network: get("MESON_EXECUTOR_GANG_NETWORK"),
             sandbox,
             instance,
             is_job: false,

@@ -596,7 +596,7 @@ mod tests {
         let LaunchKind::Spark { master, conf, .. } = payload.spec.kind else {
             panic!("another kind")
         };
-        assert_eq!(master.as_deref(), Some(SPARK_MASTER));
+        assert_eq!(master.as_deref(), Some(crate::spark::MASTER));
         assert_eq!(conf.len(), 3);
         assert_eq!(pod["spec"]["serviceAccountName"], "spark");
         assert_eq!(pod["spec"]["automountServiceAccountToken"], true);

@@ -98,6 +98,16 @@ pub(crate) fn table(profile: &WorkflowProfile) -> String {
             }),
             suggested(|amounts| amounts.cpus.to_string()),
         ));
+        if let Some((busy, used)) = step
+            .gpu_busy_percent
+            .as_ref()
+            .zip(step.gpu_memory_bytes.as_ref())
+        {
+            let busy = each(step, busy, |percent| format!("{percent}%"));
+            table.add_row(row("gpu", String::new(), busy, String::new()));
+            let used = each(step, used, memory);
+            table.add_row(row("gpu memory", String::new(), used, String::new()));
+        }
         table.add_row(row(
             "time",
             String::new(),
@@ -148,6 +158,8 @@ mod tests {
             memory_bytes: quantiles(300 << 20),
             cpu_millis: quantiles(700),
             duration_ms: quantiles(90_000),
+            gpu_busy_percent: None,
+            gpu_memory_bytes: None,
             suggested,
             why: "because".to_owned(),
         };

@@ -17,20 +17,35 @@ pub(crate) fn of_step(step: &StepView) -> String {
             format!("{median}..{max}")
         }
     };
+    let gpu = usage.gpu_busy_percent.zip(usage.gpu_peak_bytes);
+    let gpu = gpu.map(|(busy, bytes)| of_gpu(&spread(&busy, percent), &spread(&bytes, mebibytes)));
     format!(
-        "{} {} cpu",
+        "{} {} cpu{}",
         spread(&usage.peak_rss_bytes, mebibytes),
-        spread(&usage.cpu_ms, seconds)
+        spread(&usage.cpu_ms, seconds),
+        gpu.unwrap_or_default()
     )
 }
 
 /// Returns the same as [`of_step`] for one attempt.
 pub(crate) fn of_attempt(usage: &Usage) -> String {
+    let gpu = usage
+        .gpu
+        .map(|it| of_gpu(&percent(it.busy_percent), &mebibytes(it.peak_bytes)));
     format!(
-        "{} {} cpu",
+        "{} {} cpu{}",
         mebibytes(usage.peak_rss_bytes),
-        seconds(usage.cpu_ms)
+        seconds(usage.cpu_ms),
+        gpu.unwrap_or_default()
     )
+}
+
+fn of_gpu(busy: &str, memory: &str) -> String {
+    format!(", {memory} {busy} gpu")
+}
+
+fn percent(number: u64) -> String {
+    format!("{number}%")
 }
 
 /// Writes the unit in full: next to a time, `4m` would read as four minutes.

@@ -14,7 +14,7 @@ use anyhow::Context;
 use clap::Args;
 use futures::future::join_all;
 use meson_artifacts::StoreConfig;
-use meson_protocol::shell;
+use meson_protocol::{gpus, shell};
 use minimesos::master::{MasterError, MasterHandle, MasterOptions};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -41,7 +41,7 @@ pub(crate) struct Options {
     #[arg(long, default_value_t = 2, value_name = "N")]
     agents: usize,
     /// Resources of each agent, like `cpus:4;mem:8192` (memory in MiB). Default: the agents share the processors
-    /// of this machine, and each has an equal part of three quarters of its memory. Without `ports`, the agents share
+    /// of this machine, and each has an equal part of three quarters of its memory. The first one has its GPUs. Without `ports`, the agents share
     /// the ports 31000 to 32000.
     #[arg(long, value_name = "RESOURCES")]
     resources: Option<String>,
@@ -184,7 +184,7 @@ fn agent_command(options: &Options, data: &Path, master: &MasterHandle, number: 
 /// Returns the resources of an agent. Each agent gets other ports, because all are on one machine.
 fn resources(options: &Options, number: usize) -> String {
     let resources = options.resources.clone();
-    let resources = resources.unwrap_or_else(|| default_resources(options.agents));
+    let resources = resources.unwrap_or_else(|| default_resources(options.agents, number));
     if resources
         .split(';')
         .any(|resource| resource.trim_start().starts_with("ports"))
@@ -204,7 +204,8 @@ fn processors() -> usize {
 }
 
 /// Divides the memory. Each agent offers all processors, so that one step can use them; the broker limits their sum.
-fn default_resources(agents: usize) -> String {
+/// The first agent offers all GPUs.
+fn default_resources(agents: usize, number: usize) -> String {
     let mib = std::fs::read_to_string("/proc/meminfo")
         .ok()
         .and_then(|text| {
@@ -216,8 +217,14 @@ fn default_resources(agents: usize) -> String {
                 .ok()
         })
         .map_or(4096, |kib| kib / 1024);
+    let found = (number == 1).then(|| gpus::query().output().ok()).flatten();
+    let visible = std::env::var(gpus::VISIBLE).ok();
+    let gpus = match found.map_or(0, |it| gpus::parse(&it.stdout, visible.as_deref()).len()) {
+        0 => String::new(),
+        count => format!(";gpus:{count}"),
+    };
     format!(
-        "cpus:{};mem:{};disk:{}",
+        "cpus:{};mem:{};disk:{}{gpus}",
         processors(),
         (mib * 3 / 4 / agents.max(1)).max(256),
         10_240
@@ -307,6 +314,7 @@ fn config(options: &Options, data: &Path, master: &MasterHandle) -> anyhow::Resu
             users: BTreeMap::new(),
             container_user: None,
             mounts: vec!["*".to_owned()],
+            gang_network: Some("host".to_owned()),
             executor: Executor {
                 command: executor.display().to_string(),
                 uri: None,

@@ -19,7 +19,7 @@ use meson_slurm::Slurm;
 
 use crate::config::{
     AnyPool, Config, ConfigError, CredentialFile, KubernetesPool, MasterTls, MemoryMode,
-    OwnerEntry, Packing, Pool, SlurmPool, mounts_variable, terms,
+    OwnerEntry, Packing, Pool, SlurmPool, container_variables, terms,
 };
 use crate::system;
 
@@ -74,7 +74,10 @@ fn mesos_pool(pool: &Pool, config: &Config) -> Result<MesosPool, ConfigError> {
     let variables = memory
         .map(|name| ("MESON_EXECUTOR_MEMORY", name.to_owned()))
         .into_iter()
-        .chain([mounts_variable(&pool.mounts)])
+        .chain(container_variables(
+            &pool.mounts,
+            pool.gang_network.as_deref(),
+        ))
         // `Pool::check` has validated them.
         .chain(executor.cache_variables().unwrap_or_default())
         .chain(config.shells.clone().map(|it| (shell::VARIABLE, it)));

@@ -5,7 +5,7 @@
 //! * [`folder`]: the same messages as files, for resource managers that cannot pass them on.
 //!   [`files`]: opens such files safely. [`report`]: the files of a report.
 //! * [`pod`]: the result of an attempt in a Kubernetes Pod. [`worker`]: tasks that run several attempts.
-//! * [`shell`]: the user's environment variables, for steps on the same machine.
+//! * [`shell`]: the user's environment variables, for steps on the same machine. [`gpus`]: the GPUs of a machine.
 //! * [`wire`]: the encoding of messages: a version byte, MessagePack and a size limit.
 //! * [`token`]: access tokens of the HTTP API. [`secret`]: the file with the cluster's secret.
 //!   [`origin`]: rejects requests of foreign web pages.
@@ -18,6 +18,7 @@ pub mod api;
 pub mod backup;
 pub mod files;
 pub mod folder;
+pub mod gpus;
 pub mod logs;
 pub mod notification;
 pub mod origin;

@@ -22,6 +22,12 @@ pub struct ExecutorTemplate {
 }
 
 impl ExecutorTemplate {
+    /// Returns whether the agents are those of `mesond dev`, which do not isolate executors.
+    pub(super) fn is_local(&self) -> bool {
+        let mut variables = self.command.environment.iter().flat_map(|it| &it.variables);
+        variables.any(|it| it.name == meson_protocol::shell::VARIABLE)
+    }
+
     /// Returns the executor for a role. Its resources are allocated to the role, so each role has its own.
     ///
     /// Its id is a hash of its description, because Mesos accepts an id again only with an identical description; see

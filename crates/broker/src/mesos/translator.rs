@@ -345,7 +345,7 @@ impl Translator {
                 Some(user) => as_user(&usual, user),
                 None => (*usual).clone(),
             };
-            if task.resources.gpus > 0 {
+            if task.resources.gpus > 0 && !self.options.executor.is_local() {
                 expected.push(for_gpu_task(&usual, ""));
                 usual = for_gpu_task(&usual, &task.task.to_string());
             } else if !expected.contains(&usual) {

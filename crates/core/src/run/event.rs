@@ -321,6 +321,7 @@ impl RunEvent {
     pub fn needs(&self) -> ClusterVersion {
         match self {
             Self::GraphMoved { .. } => ClusterVersion::V3,
+            Self::AttemptMeasured { usage, .. } if usage.gpu.is_some() => ClusterVersion::V3,
             Self::Retried { only: Some(_), .. }
             | Self::Paused { .. }
             | Self::Resumed { .. }

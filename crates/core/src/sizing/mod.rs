@@ -25,8 +25,8 @@ pub use profile::{Profile, Suggestion, UsageSummary, suggested_mem};
 pub use request::{
     Auto, SizedRequest, SizingReason, UsageHistory, max_mem, next_mem, next_request,
 };
-pub use samples::{MeasuredEnd, Samples};
-pub use usage::Usage;
+pub use samples::{GpuSamples, MeasuredEnd, Samples};
+pub use usage::{GpuUsage, Usage};
 
 use crate::units::Bytes;
 

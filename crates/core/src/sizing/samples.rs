@@ -34,6 +34,16 @@ pub struct Samples {
     /// The largest request among those attempts.
     #[serde(rename = "starved_at")]
     pub out_of_memory_at: Bytes,
+    /// `None`: no GPU was measured.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gpu: Option<Box<GpuSamples>>,
+}
+
+/// The distributions of the fields of [`GpuUsage`](super::GpuUsage).
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GpuSamples {
+    pub busy: Histogram,
+    pub memory: Histogram,
 }
 
 impl Samples {
@@ -45,6 +55,11 @@ impl Samples {
                 self.cpu.add(usage.cpu_ms);
                 self.cpus.add(usage.average_cpus().0);
                 self.wall.add(usage.wall_ms);
+                if let Some(used) = usage.gpu {
+                    let gpu = self.gpu.get_or_insert_default();
+                    gpu.busy.add(used.busy_percent);
+                    gpu.memory.add(used.peak_bytes);
+                }
             }
             MeasuredEnd::OutOfMemory => {
                 self.out_of_memory = self.out_of_memory.saturating_add(1);
@@ -60,6 +75,11 @@ impl Samples {
         self.cpu.merge(&other.cpu);
         self.cpus.merge(&other.cpus);
         self.wall.merge(&other.wall);
+        if let Some(other) = &other.gpu {
+            let gpu = self.gpu.get_or_insert_default();
+            gpu.busy.merge(&other.busy);
+            gpu.memory.merge(&other.memory);
+        }
         self.out_of_memory = self.out_of_memory.saturating_add(other.out_of_memory);
         self.out_of_memory_at = self.out_of_memory_at.max(other.out_of_memory_at);
     }
@@ -93,6 +113,7 @@ mod tests {
                 peak_rss_bytes: state >> 28,
                 cpu_ms: state >> 44,
                 wall_ms: state >> 42,
+                gpu: None,
             };
             samples.add(MeasuredEnd::Succeeded, Bytes(0), &usage);
         }
@@ -107,6 +128,7 @@ mod tests {
             peak_rss_bytes: 5,
             cpu_ms: 1,
             wall_ms: 1,
+            gpu: None,
         };
         let mut samples = Samples::default();
         samples.add(MeasuredEnd::Failed, Bytes(9), &usage);

@@ -13,6 +13,17 @@ pub struct Usage {
     pub cpu_ms: u64,
     /// Time from the start of the process to its end, in milliseconds.
     pub wall_ms: u64,
+    /// Absent if the attempt had no GPUs, or ended before their first measurement.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gpu: Option<GpuUsage>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize, ToSchema)]
+pub struct GpuUsage {
+    /// The share of the time in which a GPU worked, in percent. It is the mean of all GPUs and measurements.
+    pub busy_percent: u64,
+    /// Peak memory of the fullest GPU, in bytes.
+    pub peak_bytes: u64,
 }
 
 impl Usage {
@@ -29,6 +40,14 @@ impl Usage {
             peak_rss_bytes: self.peak_rss_bytes.max(other.peak_rss_bytes),
             cpu_ms: self.cpu_ms.max(other.cpu_ms),
             wall_ms: self.wall_ms.max(other.wall_ms),
+            gpu: self
+                .gpu
+                .into_iter()
+                .chain(other.gpu)
+                .reduce(|a, b| GpuUsage {
+                    busy_percent: a.busy_percent.max(b.busy_percent),
+                    peak_bytes: a.peak_bytes.max(b.peak_bytes),
+                }),
         }
     }
 
@@ -50,6 +69,7 @@ mod tests {
             peak_rss_bytes: 1,
             cpu_ms,
             wall_ms,
+            gpu: None,
         };
         assert_eq!(used(3_000, 2_000).average_cpus(), MilliCpus(1_500));
         assert_eq!(used(0, 0).average_cpus(), MilliCpus(0));

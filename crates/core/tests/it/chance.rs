@@ -165,6 +165,7 @@ impl World {
                                 peak_rss_bytes: (dice.roll(900) as u64) << 20,
                                 cpu_ms: 700,
                                 wall_ms: 1_000,
+                                gpu: None,
                             }),
                         };
                         if dice.roll(4) == 0 {

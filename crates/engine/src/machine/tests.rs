@@ -339,6 +339,7 @@ pub(super) fn measured(node: u32, step: &str, mib: u64) -> RunEvent {
             peak_rss_bytes: mib << 20,
             cpu_ms: 10,
             wall_ms: 20,
+            gpu: None,
         },
         end: MeasuredEnd::Succeeded,
     }

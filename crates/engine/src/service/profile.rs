@@ -59,6 +59,8 @@ fn step_view((step, profile): (String, Profile)) -> StepProfile {
         memory_bytes: quantiles(&samples.memory),
         cpu_millis: quantiles(&samples.cpus),
         duration_ms: quantiles(&samples.wall),
+        gpu_busy_percent: samples.gpu.as_ref().map(|it| quantiles(&it.busy)),
+        gpu_memory_bytes: samples.gpu.as_ref().map(|it| quantiles(&it.memory)),
         suggested: suggestion.map(|suggestion| amounts(suggestion.cpus, suggestion.mem)),
         why,
     }

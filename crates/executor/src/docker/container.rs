@@ -1,14 +1,15 @@
 //! The configuration of a step's container.
 //!
 //! A container has fewer permissions than a process of the same user. It has no capabilities, cannot gain privileges,
-//! and has its own network. It sees only the task folder and the folders that the pool allows ([`super::mounts`]).
+//! and has its own network, unless the pool names one for gangs.
+//! It sees only the task folder and the folders that the pool allows ([`super::mounts`]).
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
 
 use bollard::models::{
     ContainerCreateBody, DeviceRequest, HostConfig, HostConfigLogConfig, ImageInspect, Mount,
-    PortBinding,
+    PortBinding, ResourcesUlimits,
 };
 use meson_core::resources::Resources;
 use meson_core::run::{LaunchKind, LaunchSpec};
@@ -62,6 +63,9 @@ pub struct Container {
     pub name: String,
     pub image: String,
     pub user: ContainerUser,
+    /// The UUIDs of its GPUs. Without them, Docker takes the first GPUs of the machine.
+    pub gpus: Vec<String>,
+    network: Option<String>,
     args: Vec<String>,
     entrypoint: Option<Vec<String>>,
     env: BTreeMap<String, String>,
@@ -131,6 +135,11 @@ impl Container {
         Ok(Self {
             name: format!("meson-{}", spec.task),
             image: image.clone(),
+            gpus: Vec::new(),
+            network: settings
+                .gang_network
+                .clone()
+                .filter(|_| spec.hosts.len() > 1),
             args: words(args)?,
             entrypoint: entrypoint.as_deref().map(words).transpose()?,
             env,
@@ -151,7 +160,11 @@ impl Container {
             .is_some_and(|d| !d.is_empty() && d != "/");
         let gpus = (self.resources.gpus > 0).then(|| {
             vec![DeviceRequest {
-                count: Some(i64::from(self.resources.gpus)),
+                count: self
+                    .gpus
+                    .is_empty()
+                    .then_some(i64::from(self.resources.gpus)),
+                device_ids: (!self.gpus.is_empty()).then(|| self.gpus.clone()),
                 capabilities: Some(vec![vec!["gpu".to_owned()]]),
                 ..Default::default()
             }]
@@ -165,7 +178,7 @@ impl Container {
             };
             (name, Some(vec![binding]))
         };
-        let any_ports = !self.ports.is_empty();
+        let any_ports = !self.ports.is_empty() && self.network.as_deref() != Some("host");
         let mut env = self.env.clone();
         if let Some(path) = env.get_mut(library::PYTHON_PATH)
             && *path == library::IN_CONTAINER
@@ -202,7 +215,16 @@ impl Container {
                 // The default of 64 MiB is too small for the data loaders of PyTorch. The limit above includes it.
                 shm_size: limit(self.resources.mem.0.max(64 << 20)),
                 nano_cpus: limit(self.resources.cpus.0.saturating_mul(1_000_000)),
+                // NCCL locks memory.
+                ulimits: gpus.is_some().then(|| {
+                    vec![ResourcesUlimits {
+                        name: Some("memlock".to_owned()),
+                        soft: limit(self.resources.mem.0),
+                        hard: limit(self.resources.mem.0),
+                    }]
+                }),
                 device_requests: gpus,
+                network_mode: self.network.clone(),
                 port_bindings: any_ports.then(|| ports().map(published).collect()),
                 ..Default::default()
             }),
@@ -231,6 +253,8 @@ mod tests {
         Container {
             name: "meson-t".to_owned(),
             image: "i".to_owned(),
+            gpus: Vec::new(),
+            network: None,
             args: Vec::new(),
             entrypoint: None,
             env: BTreeMap::new(),
@@ -288,6 +312,17 @@ mod tests {
         );
         assert!(body(&[]).get("ExposedPorts").is_none());
         assert!(body(&[])["HostConfig"].get("PortBindings").is_none());
+    }
+
+    #[test]
+    fn gpus_are_requested_by_their_uuids() {
+        let mut container = container(&[]);
+        (container.resources.gpus, container.gpus) = (1, vec!["GPU-bb".to_owned()]);
+        let body = serde_json::to_value(container.body(&ImageInspect::default())).unwrap();
+        assert_eq!(
+            body["HostConfig"]["DeviceRequests"],
+            serde_json::json!([{"DeviceIDs": ["GPU-bb"], "Capabilities": [["gpu"]]}])
+        );
     }
 
     #[test]

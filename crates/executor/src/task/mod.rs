@@ -35,6 +35,7 @@ use crate::docker;
 use crate::environment;
 use crate::failure::{MAYBE_OUT_OF_MEMORY, TaskFailure, from_exit};
 use crate::gang;
+use crate::gpus::Claim;
 use crate::layout::Layout;
 use crate::logs::Logs;
 use crate::machine::Outcome;
@@ -89,11 +90,11 @@ pub async fn run(
     mut stop: StopSignal,
     events: EventSender,
 ) {
-    let is_container = matches!(payload.spec.kind, LaunchKind::Docker { .. });
-    if context.settings.shells.is_some() && !is_container {
+    if context.settings.shells.is_some() {
         // The names of the agents of `mesond dev` are not host names.
         payload.spec.hosts.fill("127.0.0.1".to_owned());
     }
+    let gpus = Claim::of(&mut payload.spec, &context.settings, &context.children).await;
     let sandbox = &context.settings.sandbox;
     let own_layout = Layout::on_host(sandbox.join("tasks").join(events.task()));
     let home = context.reuse.home(&payload, sandbox);
@@ -128,6 +129,7 @@ pub async fn run(
                         logs: &logs,
                         coordinators: &coordinators,
                         events: &events,
+                        gpus: &gpus,
                     };
                     attempt.run(&mut stop).await
                 }
@@ -154,6 +156,7 @@ pub async fn run(
             .reuse
             .release(home, succeeded, resources, &own_layout);
     }
+    drop(gpus);
     events.ended(outcome).await;
     let retention = &context.retention;
     let input_bytes = payload
@@ -216,6 +219,7 @@ struct Attempt<'a> {
     logs: &'a Logs,
     coordinators: &'a Coordinators,
     events: &'a EventSender,
+    gpus: &'a Claim,
 }
 
 impl Attempt<'_> {
@@ -264,8 +268,14 @@ impl Attempt<'_> {
         let progress = self.report_progress(secrets);
         let (folder, masker) = (self.layout.report(), secrets.masker());
         let mut report = Report::new(folder, masker, self.coordinators.clone());
-        let result = tokio::select! {
-            result = self.run_step(artifacts, secrets, stop) => result,
+        if self.gpus.is_shared {
+            let note =
+                "another step uses the same GPU, because the agent offers more GPUs than it has";
+            self.logs.stderr.note(note);
+        }
+        let step = Box::pin(self.run_step(artifacts, secrets, stop));
+        let (result, gpu) = tokio::select! {
+            measured = self.gpus.measure(&self.context.children, step) => measured,
             never = report.follow() => match never {},
         };
         drop(progress);
@@ -274,6 +284,7 @@ impl Attempt<'_> {
             Ok(result) => result,
             Err(failure) => return Outcome::failed(self.with_line_endings(failure)),
         };
+        let usage = Usage { gpu, ..usage };
         match cause {
             EndCause::Stopped => killed(usage),
             EndCause::OutOfMemory(reason) => failed(TaskFailure::out_of_memory(reason), usage),
@@ -343,8 +354,15 @@ impl Attempt<'_> {
         if let LaunchKind::Docker { .. } = spec.kind {
             let env = environment::for_step(spec, artifacts, &self.layout.in_container())?;
             let settings = &self.context.settings;
-            let container =
+            let mut container =
                 docker::Container::for_step(spec, env, secrets, artifacts, self.layout, settings)?;
+            container.gpus.clone_from(&self.gpus.uuids);
+            if spec.hosts.len() > 1 && settings.gang_network.is_none() {
+                self.logs.stderr.note(
+                    "the containers of this gang reach each other only on their `ports`; for PyTorch, an operator must \
+                     set `gang_network` in the pool",
+                );
+            }
             prepare::open_to_container(self.layout, container.user).map_err(|error| {
                 TaskFailure::infrastructure(format!(
                     "cannot give the container access to the task folder: {error}"

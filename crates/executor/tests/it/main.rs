@@ -5,6 +5,7 @@
 mod agent;
 mod docker;
 mod files;
+mod gpus;
 mod http;
 mod job;
 mod killing;

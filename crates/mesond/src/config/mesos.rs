@@ -54,6 +54,9 @@ pub(crate) struct Pool {
     /// Folders of agents that containers can mount, like `["/data:ro", "/scratch"]`. `"*"` allows all folders.
     #[serde(default)]
     pub(crate) mounts: Vec<String>,
+    /// The Docker network for containers of a gang, usually `"host"`. Without it, they reach each other only on the
+    /// ports that they request, which is not enough for PyTorch.
+    pub(crate) gang_network: Option<String>,
     pub(crate) executor: Executor,
     /// Use agents with GPUs only for steps that request GPUs.
     #[serde(default = "yes")]

@@ -55,7 +55,7 @@ use self::sign_on::SignOnProvider;
 pub(crate) use self::slurm::SlurmPool;
 pub(crate) use self::snapshots::Snapshots;
 pub(crate) use self::traces::{Collector, Traces};
-pub(crate) use self::users::mounts_variable;
+pub(crate) use self::users::container_variables;
 
 /// Number of shards of a cluster without groups.
 const SHARDS: u16 = 8;

@@ -12,7 +12,7 @@ use serde::Deserialize;
 use super::mesos::{Packing, default_pool, executor_mem, yes};
 use super::owners::{OwnerEntry, terms};
 use super::pools::{check_environment, check_name, worker_life_s};
-use super::users::{check_mounts, mounts_variable, step_user};
+use super::users::{check_mounts, container_variables, step_user};
 
 /// A Slurm partition.
 #[derive(Debug, Clone, Deserialize)]
@@ -45,6 +45,9 @@ pub(crate) struct SlurmPool {
     /// folders.
     #[serde(default)]
     pub(crate) mounts: Vec<String>,
+    /// The Docker network for containers of a gang, usually `"host"`. Without it, they reach each other only on the
+    /// ports that they request, which is not enough for PyTorch.
+    pub(crate) gang_network: Option<String>,
     /// Shared folder that coordinators and Slurm nodes have under the same path. Tasks report their results
     /// in it.
     pub(crate) spool: PathBuf,
@@ -226,7 +229,7 @@ impl SlurmPool {
 
     /// Settings for running Slurm's commands.
     pub(crate) fn commands(&self) -> Commands {
-        let mounts = mounts_variable(&self.mounts);
+        let own = container_variables(&self.mounts, self.gang_network.as_deref());
         Commands {
             folder: self.commands.clone(),
             config: self.slurm_conf.clone(),
@@ -234,7 +237,10 @@ impl SlurmPool {
                 .environment
                 .iter()
                 .map(|(name, value)| (name.clone(), value.clone()))
-                .chain([(mounts.0.to_owned(), mounts.1)])
+                .chain(
+                    own.into_iter()
+                        .map(|(name, value)| (name.to_owned(), value)),
+                )
                 .collect(),
         }
     }

@@ -47,7 +47,12 @@ pub(super) fn check_mounts(mounts: &[String]) -> Result<(), Problem> {
     }
 }
 
-/// Returns the environment variable that passes the allowed folders to an executor.
-pub(crate) fn mounts_variable(mounts: &[String]) -> (&'static str, String) {
-    ("MESON_EXECUTOR_MOUNTS", mounts.join(","))
+/// Returns the environment variables that tell an executor what containers may do.
+pub(crate) fn container_variables(
+    mounts: &[String],
+    gang_network: Option<&str>,
+) -> Vec<(&'static str, String)> {
+    let network = gang_network.map(|it| ("MESON_EXECUTOR_GANG_NETWORK", it.to_owned()));
+    let mounts = ("MESON_EXECUTOR_MOUNTS", mounts.join(","));
+    [mounts].into_iter().chain(network).collect()
 }

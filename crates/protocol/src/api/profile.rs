@@ -31,6 +31,12 @@ pub struct StepProfile {
     /// Average number of busy cores, in thousandths.
     pub cpu_millis: Quantiles,
     pub duration_ms: Quantiles,
+    /// The share of the time in which the GPUs worked, in percent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gpu_busy_percent: Option<Quantiles>,
+    /// Peak memory of the fullest GPU.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gpu_memory_bytes: Option<Quantiles>,
     /// The resources that the step should state. `None`: there are too few attempts.
     pub suggested: Option<Amounts>,
     /// The reason for the suggestion, or for its absence.

@@ -37,6 +37,12 @@ export function Resources({ settings: { resources, gang }, step, execution }: Pr
         </Fact>
       )}
       {Boolean(resources?.gpus) && <Fact name="GPUs">{resources?.gpus}</Fact>}
+      {usage?.gpu_busy_percent && usage.gpu_peak_bytes && (
+        <Fact name="GPU use">
+          <Used share={usage.gpu_busy_percent.median / 100} />
+          {usage.gpu_busy_percent.median}% busy, {formatBytes(usage.gpu_peak_bytes.max)}
+        </Fact>
+      )}
       {asked && <Fact name="Adapted">{asked.why}</Fact>}
       {started_at && (
         <Fact name="Started">

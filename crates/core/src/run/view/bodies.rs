@@ -151,6 +151,12 @@ pub struct UsageView {
     pub cpu_ms: Distribution,
     /// Duration in milliseconds.
     pub wall_ms: Distribution,
+    /// The share of the time in which the GPUs worked, in percent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gpu_busy_percent: Option<Distribution>,
+    /// Peak memory of the fullest GPU, in bytes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gpu_peak_bytes: Option<Distribution>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -184,6 +190,8 @@ impl UsageView {
             peak_rss_bytes: spread(usage.peak_rss_bytes),
             cpu_ms: spread(usage.cpu_ms),
             wall_ms: spread(usage.wall_ms),
+            gpu_busy_percent: usage.gpu.map(|it| spread(it.busy_percent)),
+            gpu_peak_bytes: usage.gpu.map(|it| spread(it.peak_bytes)),
         }
     }
 
@@ -198,6 +206,8 @@ impl UsageView {
             peak_rss_bytes: spread(&samples.memory),
             cpu_ms: spread(&samples.cpu),
             wall_ms: spread(&samples.wall),
+            gpu_busy_percent: samples.gpu.as_ref().map(|it| spread(&it.busy)),
+            gpu_peak_bytes: samples.gpu.as_ref().map(|it| spread(&it.memory)),
         })
     }
 }

@@ -387,6 +387,7 @@ fn beginning() -> Vec<RunEvent> {
                 peak_rss_bytes: 700 << 20,
                 cpu_ms: 1_200,
                 wall_ms: 2_000,
+                gpu: None,
             },
             end: MeasuredEnd::Succeeded,
         },

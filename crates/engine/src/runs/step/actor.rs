@@ -10,6 +10,7 @@ use meson_broker::messages::Signal;
 use meson_consensus::Term;
 use meson_core::ids::{Instance, TaskId};
 use meson_core::run::{Allocation, AttemptPlacement, Failure, Input, LaunchSpec, TaskPlacement};
+use meson_core::version::ClusterVersion;
 use tokio_stream::wrappers::WatchStream;
 
 use super::events::{Action, Event};
@@ -442,7 +443,16 @@ impl StepActor {
     }
 
     /// Sends an input to the run and waits for its commit.
-    fn report(&mut self, input: Input, ctx: &mut Context<Self>) {
+    fn report(&mut self, mut input: Input, ctx: &mut Context<Self>) {
+        if let Input::Ended {
+            usage: Some(usage), ..
+        } = &mut input
+            && usage.gpu.is_some()
+            && self.seed.node.peer_table().version() < Some(ClusterVersion::V3)
+        {
+            // Coordinators of an earlier release would not store it.
+            usage.gpu = None;
+        }
         if matches!(input, Input::PoolChanged { .. }) {
             self.seed.node.metrics().attempts_spilled.inc();
         }

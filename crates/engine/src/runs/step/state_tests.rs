@@ -156,6 +156,7 @@ fn usage_is_stored_while_running_and_reported_at_the_end() {
         peak_rss_bytes: 7,
         cpu_ms: 8,
         wall_ms: 9,
+        gpu: None,
     };
     let mut step = step(Some("a1"));
     step.on(Event::BrokerAvailable);
