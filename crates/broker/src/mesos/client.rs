@@ -1,6 +1,7 @@
 //! Opens sessions with the Mesos master.
 
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::StreamExt;
@@ -10,6 +11,7 @@ use meson_mesos::client::StreamError;
 use meson_mesos::client::scheduler::{self as api, SchedulerClient, SchedulerOptions};
 use meson_mesos::scheduler::{Call, UpdateFramework};
 use meson_mesos::types::{Capability, CapabilityType, FrameworkId, FrameworkInfo};
+use tokio::time::{Instant, sleep_until};
 
 use super::MesosPool;
 use super::session::{self, Calls};
@@ -26,6 +28,10 @@ const FRAMEWORK_USER: &str = "nobody";
 /// <https://github.com/apache/mesos/blob/master/docs/high-availability-framework-guide.md>.
 const FAILOVER_TIMEOUT_SECONDS: f64 = 7.0 * 24.0 * 3600.0;
 
+/// After a teardown, the master calls all tasks gone while their executors are still stopping. An agent kills them after
+/// its `--executor_shutdown_grace_period`, which is five seconds by default.
+const EXECUTORS_END_WITHIN: Duration = Duration::from_secs(6);
+
 /// The scheduler API of a Mesos cluster.
 pub(super) struct Mesos {
     pool: String,
@@ -34,6 +40,7 @@ pub(super) struct Mesos {
     /// Shared with the current session. It remembers executors from one session to the next.
     translator: Arc<Mutex<Translator>>,
     clock: SharedClock,
+    removed_at: Mutex<Option<Instant>>,
 }
 
 pub(super) fn connect(pool: &MesosPool) -> Result<SchedulerClient, BoxError> {
@@ -59,6 +66,7 @@ impl Mesos {
             info: framework(pool),
             translator: Arc::new(Mutex::new(translator)),
             clock: context.clock.clone(),
+            removed_at: Mutex::default(),
         })
     }
 
@@ -132,11 +140,16 @@ impl ResourceManager for Mesos {
     }
 
     async fn remove(&self, id: &str) -> Result<(), String> {
+        *self.removed_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
         let removed = self.client.teardown(&FrameworkId::new(id)).await;
         removed.map_err(|error| error.to_string())
     }
 
     async fn open_session(&self, id: Option<String>) -> Result<Session, SessionError> {
+        let removed_at = *self.removed_at.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(at) = removed_at {
+            sleep_until(at + EXECUTORS_END_WITHIN).await;
+        }
         let id = id.map(FrameworkId::new);
         let subscribed = self.client.subscribe(self.info.clone(), id).await;
         let (session, events) = subscribed.map_err(|error| self.explain(&error))?;

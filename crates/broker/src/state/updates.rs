@@ -219,6 +219,12 @@ impl Broker {
         if is_lost {
             let agent = known.agent.as_deref().unwrap_or_default();
             self.breaker.task_lost(task, agent, now);
+            // A master reports the loss of an agent only once, maybe to an earlier broker.
+            if self.exclusive && *state == AttemptState::Unreachable {
+                for role in self.roles.values_mut() {
+                    role.agents.lost(agent, now);
+                }
+            }
         } else if matches!(
             state,
             AttemptState::Running { .. } | AttemptState::Launching

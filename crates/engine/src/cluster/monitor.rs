@@ -24,6 +24,8 @@ const CHECK_TIMEOUT: Duration = Duration::from_millis(500);
 const BALANCE_INTERVAL: Duration = Duration::from_secs(5);
 /// The same while draining, because a person is waiting.
 const DRAIN_INTERVAL: Duration = Duration::from_millis(500);
+/// Interval at which a single node looks for its version after its start. Its first steps need it to get workers.
+const FIRST_VERSION_INTERVAL: Duration = Duration::from_millis(25);
 
 /// Runs until the engine shuts down.
 pub(crate) async fn run(cluster: Cluster) {
@@ -37,6 +39,9 @@ pub(crate) async fn run(cluster: Cluster) {
             _ = fetch.tick() => {
                 fetch_states(&cluster).await;
                 update_versions(&cluster).await;
+                if cluster.peer_table().version().is_none() && other_nodes(&cluster).is_empty() {
+                    fetch.reset_after(FIRST_VERSION_INTERVAL);
+                }
             }
             Ok(()) = draining.changed() => balance_at = Instant::now(),
             () = tokio::time::sleep_until(balance_at) => {

@@ -52,6 +52,14 @@ fn size_of_an_agent_is_remembered_in_the_next_session() {
 }
 
 #[test]
+fn agent_of_an_unreachable_task_is_listed() {
+    let mut world = World::running(1);
+    world.update(1, TaskReport::Unreachable, None);
+    let view = world.broker.view("default", world.now);
+    assert_eq!((view.agents, view.unreachable_hosts.len()), (0, 1));
+}
+
+#[test]
 fn unreachable_agent_is_listed_until_it_returns() {
     let mut world = World::running(1);
     world.report("b", 2);

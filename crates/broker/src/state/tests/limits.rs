@@ -231,7 +231,7 @@ fn agents_of_one_machine_share_its_processors() {
         world.enqueue(n, cpus);
         world.wait(1);
     }
-    assert_eq!(placed(&world.report("a", 3)), [task(1)]);
+    assert_eq!(placed(&world.report("a", 1)), [task(1)]);
     world.confirm([1]);
     let out = world.report("b", 4);
     assert_eq!((placed(&out), released(&out)), (vec![], vec![]));

@@ -263,10 +263,14 @@ fn worker_cannot_report_the_attempt_of_another_task() {
 #[test]
 fn next_broker_finds_an_attempt_through_its_worker() {
     let mut world = World::new();
-    world.update(1, RUNNING, None);
-    let out = world.adopt_in_worker(2);
+    let mut out = world.adopt_in_worker(2);
+    out.extend(world.wait(1_000));
     let question = Command::Reconcile(vec![(task(1), Some("a".to_owned()))]);
     assert!(commands(&out).contains(&&question), "{out:?}");
+
+    let mut world = World::new();
+    world.update(1, RUNNING, None);
+    let out = world.adopt_in_worker(2);
     assert_eq!(receivers(&out), [task(2)]);
     let later = world.wait(31_000);
     assert!(!later.iter().any(|it| matches!(it, Output::CheckWanted(_))));
