@@ -5,6 +5,7 @@
 //! * [`engine`]: no-op steps in one process, with a real log.
 //! * [`launches`]: a step that does nothing, on Mesos and on Kubernetes.
 //! * [`python`]: Python functions beside plain processes, Ray and Dask.
+//! * [`workers`]: many short steps on Slurm and on Kubernetes.
 //! * [`functions`]: Python steps as scripts and as functions.
 //! * [`graphs`]: graphs of steps beside their critical path.
 //! * [`data`]: large inputs and outputs.
@@ -29,6 +30,7 @@ mod peers;
 mod python;
 mod retention;
 mod usage;
+mod workers;
 mod workflows;
 
 use std::path::{Path, PathBuf};
@@ -43,7 +45,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 #[derive(Parser)]
 struct Options {
     /// Measure only these parts.
-    #[arg(long, value_delimiter = ',', value_parser = ["matching", "offers", "scale", "engine", "launches", "python", "functions", "graphs", "data", "batches", "history", "retention", "cluster", "memory", "regions", "interface", "peers"])]
+    #[arg(long, value_delimiter = ',', value_parser = ["matching", "offers", "scale", "engine", "launches", "python", "workers", "functions", "graphs", "data", "batches", "history", "retention", "cluster", "memory", "regions", "interface", "peers"])]
     only: Vec<String>,
     /// Show how long each stage of a commit on three coordinators takes, and each stage of a launch. Measures nothing else.
     #[arg(long)]
@@ -111,6 +113,9 @@ fn main() -> anyhow::Result<()> {
     }
     if wanted("python") {
         python::measure(&mut table, &plan)?;
+    }
+    if wanted("workers") {
+        workers::measure(&mut table)?;
     }
     if wanted("functions") {
         functions::measure(&mut table)?;

@@ -20,7 +20,11 @@ pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
     drop(slurm);
     let cluster = Kubernetes::start().context("cannot start Kubernetes")?;
     let pool = cluster.pool("default", "default", "admin");
-    sweep(table, "Kubernetes", &Dev::with_pools_at(&cluster.host(), &pool))
+    sweep(
+        table,
+        "Kubernetes",
+        &Dev::with_pools_at(&cluster.host(), &pool),
+    )
 }
 
 /// The second run follows at once, so it finds the workers of the first one.

@@ -53,6 +53,8 @@ impl S3 {
             .args(["-ip=127.0.0.1", "-ip.bind=127.0.0.1"])
             .args(["-master.telemetry=false", "-s3.port.iceberg=0"])
             .args(["-master.volumeSizeLimitMB=256", "-volume.max=200"])
+            // The default is a share of the disk, which is many gigabytes on a large one.
+            .arg("-volume.minFreeSpace=200MiB")
             .args(["-s3.cert.file=s3.pem", "-s3.key.file=s3.key"])
             .arg(format!("-s3.port.https={}", ports[2 * PARTS.len()]))
             .args(["-filer.localSocket=filer.sock", "-s3.localSocket=s3.sock"]);
@@ -131,13 +133,22 @@ impl S3 {
         std::fs::write(&file, content).expect("a file");
         // The filer has the objects of S3 as files, and needs no signature.
         let url = format!("http://127.0.0.1:{}/buckets/meson/{key}", self.ports[6]);
-        let put = Command::new("curl")
-            .args(["--fail", "--silent", "--noproxy", "*", "--upload-file"])
-            .arg(file)
-            .arg(url)
-            .output();
-        let put = put.expect("curl is installed");
-        assert!(put.status.success(), "{}", text(&put));
+        let mut put = Command::new("curl");
+        put.args([
+            "--fail-with-body",
+            "--silent",
+            "--show-error",
+            "--noproxy",
+            "*",
+        ])
+        .arg("--upload-file")
+        .arg(file)
+        .arg(url);
+        // The filer answers before the server of the volumes has registered.
+        wait_for("SeaweedFS stores an object", DEADLINE, || {
+            let status = put.status().expect("curl is installed");
+            status.success().then_some(())
+        });
     }
 
     /// Sends SIGKILL to the server.

@@ -369,7 +369,7 @@ spec:
     let file = r#"
 read = docker(
     image = "localhost/steps:1", entrypoint = ["/bin/sh", "-c"], outputs = ["rows", "team", "text"], mounts = ["datasets:/data:ro"],
-    args = ["echo rows=$(cat /data/rows) >> $MESON_OUTPUT; echo team=$TEAM >> $MESON_OUTPUT; echo text=x$(seq -s x 700) >> $MESON_OUTPUT"],
+    args = ["echo rows=$(cat /data/rows) >> $MESON_OUTPUT; echo team=\\\"$TEAM\\\" >> $MESON_OUTPUT; echo text=\\\"$(seq -s x 700)\\\" >> $MESON_OUTPUT"],
 )
 workflow(name = "read", flow = read)
 "#;

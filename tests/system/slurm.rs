@@ -504,7 +504,7 @@ fn jobs_run_only_on_the_nodes_of_their_reservation() {
     let dev = Dev::with_pools(&(slurm.pool("packing = \"spread\"") + &inside));
     let file = r#"
 def step(name, **more):
-    return command(name = name, run = "echo node=$SLURMD_NODENAME >> $MESON_OUTPUT", outputs = ["node"], **more)
+    return command(name = name, run = "echo node=\\\"$SLURMD_NODENAME\\\" >> $MESON_OUTPUT", outputs = ["node"], **more)
 workflow(name = "both", flow = step("inside", pool = "inside") | step("outside"))
 "#;
     let run = dev.submit(&dev.workflow("both", &[("both.star", file)]), &[]);

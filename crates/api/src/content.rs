@@ -85,6 +85,12 @@ pub(crate) async fn send(
         .try_next()
         .await
         .map_err(|error| unreadable(&error))?;
+    // The server discards its buffer at an error. The pause lets it send the buffer, so that the client can ask for the
+    // rest, and gets the error as the response.
+    let content = content.or_else(async |error| {
+        tokio::task::yield_now().await;
+        Err(error)
+    });
     let content = futures::stream::iter(first.map(Ok)).chain(content);
     Ok(response
         .content_type("application/octet-stream")

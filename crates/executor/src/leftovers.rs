@@ -4,10 +4,9 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use meson_core::definition::WARM;
 use meson_core::run::LaunchSpec;
 
-/// The variable of a step whose process stays for the next attempt.
-const WARM: &str = "MESON_WARM";
 /// The folders in which every user can create files.
 const TEMPORARY: [&str; 3] = ["/tmp", "/var/tmp", "/dev/shm"];
 

@@ -206,7 +206,7 @@ fn context(settings: Settings) -> anyhow::Result<Context> {
     create_private(&settings.sandbox)
         .and_then(|()| library::write(&settings.library()))
         .with_context(|| format!("cannot use the folder {}", settings.sandbox.display()))?;
-    let memory = MemoryLimiter::detect(settings.memory, &settings.instance);
+    let memory = MemoryLimiter::detect(settings.memory, &settings.instance, settings.is_job);
     Ok(Context {
         children: ChildProcesses::default(),
         reuse: Reuse::new(&settings, settings.is_job || memory.is_limited()),

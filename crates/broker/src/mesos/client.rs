@@ -140,13 +140,19 @@ impl ResourceManager for Mesos {
     }
 
     async fn remove(&self, id: &str) -> Result<(), String> {
-        *self.removed_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        *self
+            .removed_at
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
         let removed = self.client.teardown(&FrameworkId::new(id)).await;
         removed.map_err(|error| error.to_string())
     }
 
     async fn open_session(&self, id: Option<String>) -> Result<Session, SessionError> {
-        let removed_at = *self.removed_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let removed_at = *self
+            .removed_at
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         if let Some(at) = removed_at {
             sleep_until(at + EXECUTORS_END_WITHIN).await;
         }

@@ -186,8 +186,12 @@ fn locate(groups: &str, mounts: &str) -> Option<Cgroup> {
     })?;
     // In a container, only a part of the hierarchy is mounted.
     let below = Path::new(path).strip_prefix(root).ok()?;
+    // With v2, Mesos puts the processes of a container into `leaf`, and its limit on the parent.
+    let parent = below
+        .parent()
+        .filter(|_| unified && below.ends_with("leaf"));
     Some(Cgroup {
-        folder: Path::new(mount).join(below),
+        folder: Path::new(mount).join(parent.unwrap_or(below)),
         unified,
     })
 }
@@ -213,7 +217,7 @@ mod tests {
         assert_eq!(group.folder, Path::new("/sys/fs/cgroup/memory/mesos/7f"));
         assert!(!group.unified);
         let group = locate("0::/mesos/7f/leaf\n", V2).unwrap();
-        assert_eq!(group.folder, Path::new("/sys/fs/cgroup/mesos/7f/leaf"));
+        assert_eq!(group.folder, Path::new("/sys/fs/cgroup/mesos/7f"));
         assert!(group.unified);
     }
 

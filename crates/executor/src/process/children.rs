@@ -20,7 +20,7 @@ use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{Instant, sleep};
 
 use super::cgroup::Cgroup;
-use super::procfs::{self, Stat, peak_memory};
+use super::procfs::{self, Stat};
 use super::usage::{SAMPLE_EVERY, UsageMeter};
 
 /// Pause after a sample, as a multiple of its duration.
@@ -49,17 +49,10 @@ impl TaskProcesses {
         }
     }
 
-    /// Adds values that a sample of `/proc/PID/stat` does not contain: earlier peaks, and shared pages counted once.
-    fn add_exact_memory(&mut self, members: &[Stat]) {
+    fn sample(&mut self, members: &[Stat]) {
+        self.usage.sample(members);
         if let Some(resident) = self.cgroup.as_ref().and_then(Cgroup::resident) {
             self.usage.add_resident(resident);
-        }
-        let peaks = members
-            .iter()
-            .filter(|stat| !stat.dead)
-            .filter_map(|stat| peak_memory(stat.pid));
-        if let Some(peak) = peaks.max() {
-            self.usage.add_peak(peak);
         }
     }
 }
@@ -169,8 +162,7 @@ impl ChildProcesses {
         for first in tasks {
             let members = state.members(first, &all);
             if let Some(task) = state.tasks.get_mut(&first) {
-                task.usage.sample(&members);
-                task.add_exact_memory(&members);
+                task.sample(&members);
             }
         }
         state.wait_for_orphans(&all);
@@ -182,8 +174,7 @@ impl ChildProcesses {
         let Some(task) = state.tasks.get_mut(&first) else {
             return 0;
         };
-        task.usage.sample(members);
-        task.add_exact_memory(members);
+        task.sample(members);
         task.usage.resident_bytes()
     }
 
@@ -194,8 +185,7 @@ impl ChildProcesses {
             return UsageMeter::default();
         };
         if let Some(latest) = latest {
-            task.usage.sample(&[latest]);
-            task.add_exact_memory(&[latest]);
+            task.sample(&[latest]);
         }
         task.usage
     }

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::cgroup::{Cgroup, StepCgroup};
-use super::procfs::{Stat, page_bytes, proportional_memory};
+use super::procfs::{Stat, proportional_memory};
 use crate::failure::Exit;
 
 /// The number of successive samples above the limit after which the executor stops a step. Short peaks are allowed.
@@ -54,6 +54,7 @@ pub struct MemoryLimiter {
     enforced: bool,
     /// Whether steps may get their own cgroups.
     use_cgroups: bool,
+    is_alone: bool,
     /// The id of this executor process, which is part of the names of cgroups.
     instance: String,
     /// The number of limits until now. It makes the names of cgroups unique.
@@ -61,8 +62,8 @@ pub struct MemoryLimiter {
 }
 
 impl MemoryLimiter {
-    /// Detects what is possible on this agent.
-    pub fn detect(policy: MemoryPolicy, instance: &str) -> Self {
+    /// Detects what is possible on this agent. `is_alone`: the container runs one step at a time.
+    pub fn detect(policy: MemoryPolicy, instance: &str, is_alone: bool) -> Self {
         let container = Cgroup::own();
         let enforced = match policy {
             MemoryPolicy::LikeContainer => container.as_ref().and_then(Cgroup::limit).is_some(),
@@ -74,6 +75,7 @@ impl MemoryLimiter {
             container,
             enforced,
             use_cgroups: policy != MemoryPolicy::Watch,
+            is_alone,
             instance: instance.to_owned(),
             count: Arc::default(),
         }
@@ -102,6 +104,7 @@ impl MemoryLimiter {
         MemoryLimit {
             bytes,
             watched: self.enforced && cgroup.is_none(),
+            is_alone: self.is_alone,
             samples_above: 0,
             kills_before: self.container.as_ref().map_or(0, Cgroup::oom_kills),
             container: self.container.clone(),
@@ -115,6 +118,7 @@ impl MemoryLimiter {
 pub struct MemoryLimit {
     bytes: u64,
     watched: bool,
+    is_alone: bool,
     /// Successive samples above the limit.
     samples_above: u32,
     container: Option<Cgroup>,
@@ -137,6 +141,7 @@ impl MemoryLimit {
     /// Forgets what has happened before another attempt in the same process.
     pub fn begin_attempt(&mut self) {
         self.samples_above = 0;
+        self.kills_before = self.container.as_ref().map_or(0, Cgroup::oom_kills);
     }
 
     /// Adds a sample of the resident memory. Returns whether the step was above its limit for too long.
@@ -152,29 +157,26 @@ impl MemoryLimit {
     /// Returns the memory of these processes if it exceeds the limit. Counts shared pages once, which is slower than
     /// a sample.
     pub fn exceeded_by(&self, processes: &[Stat]) -> Option<u64> {
-        let page = page_bytes();
-        let used = processes
+        let each = processes
             .iter()
-            .map(|stat| proportional_memory(stat.pid).unwrap_or(stat.rss_pages * page))
-            .sum();
+            .filter_map(|it| proportional_memory(it.pid));
+        let used = each.sum();
         (used > self.bytes).then_some(used)
     }
 
     /// Returns the message for the user if the kernel killed the step because of its memory.
     pub fn kill_reason(&self, exit: Exit) -> Option<String> {
         let requested = self.bytes >> 20;
-        if self
-            .cgroup
-            .as_ref()
-            .is_some_and(|cgroup| cgroup.cgroup().oom_kills() > 0)
-        {
+        let kills = self.container.as_ref().map_or(0, Cgroup::oom_kills);
+        let own_kills = self.cgroup.as_ref().map_or(0, |it| it.cgroup().oom_kills());
+        // The kernel may have killed a worker, whose parent then fails with any code.
+        if own_kills > 0 || self.is_alone && kills > self.kills_before {
             return Some(format!(
                 "out of memory: the step used more than the {requested}m that it requested"
             ));
         }
         // The killed process can belong to another step in this container, unless this one ended by SIGKILL.
         let killed = matches!(exit, Exit::Signal(9) | Exit::Code(137));
-        let kills = self.container.as_ref().map_or(0, Cgroup::oom_kills);
         (killed && kills > self.kills_before).then(|| {
             format!(
                 "out of memory: all steps of the executor together used more than its container may; this step \
@@ -192,6 +194,7 @@ mod tests {
         MemoryLimit {
             bytes,
             watched: true,
+            is_alone: false,
             samples_above: 0,
             container: None,
             kills_before: 0,

@@ -266,20 +266,17 @@ impl StepProcess {
         }
         if let Some(end) = self.forked.as_ref().and_then(|it| it.end) {
             let mut usage = self.children.usage(self.pid, None);
-            usage.add_peak(end.peak_bytes);
+            usage.add_peak_with_files(end.peak_bytes);
             usage.add_cpu_nanos(end.cpu_ms.saturating_mul(1_000_000));
             self.finished = true;
             self.children.remove(self.pid);
             return Finished { usage, left_behind };
         }
         // A zombie still has the processor time of itself and its children, but no memory.
-        let last = Stat::of(self.pid).map(|stat| Stat {
-            rss_pages: 0,
-            ..stat
-        });
+        let last = Stat::of(self.pid);
         let mut usage = self.children.usage(self.pid, last);
         if let Some(peak) = self.wait() {
-            usage.add_peak(peak);
+            usage.add_peak_with_files(peak);
         }
         Finished { usage, left_behind }
     }

@@ -21,21 +21,10 @@ pub struct Stat {
     pub cpu_ticks: u64,
     /// The start time in clock ticks since boot. It distinguishes two processes with the same pid.
     pub start_ticks: u64,
-    /// The resident memory in pages.
-    pub rss_pages: u64,
 }
 
 /// The clock ticks per second in these fields. On Linux, user space always sees 100.
 pub const TICKS_PER_SECOND: u64 = 100;
-
-/// Returns the size of a page in bytes.
-pub fn page_bytes() -> u64 {
-    nix::unistd::sysconf(nix::unistd::SysconfVar::PAGE_SIZE)
-        .ok()
-        .flatten()
-        .and_then(|bytes| u64::try_from(bytes).ok())
-        .unwrap_or(4096)
-}
 
 impl Stat {
     pub fn parse(pid: i32, text: &str) -> Option<Self> {
@@ -50,7 +39,6 @@ impl Stat {
             session: fields.get(3)?.parse().ok()?,
             cpu_ticks: number(11)? + number(12)? + number(13)? + number(14)?,
             start_ticks: number(19)?,
-            rss_pages: number(21)?,
         })
     }
 
@@ -152,11 +140,33 @@ pub fn has_variable(pid: i32, line: &str) -> bool {
     })
 }
 
-/// Returns the memory of a process in bytes. Pages that it shares with others are counted in part:
-/// <https://man7.org/linux/man-pages/man5/proc_pid_smaps.5.html>.
+/// The memory of a process in bytes.
+#[derive(Debug, Clone, Copy)]
+pub struct Memory {
+    /// What the kernel cannot take away without swap.
+    pub own: u64,
+    /// Pages of mapped files, which it can read again.
+    pub files: u64,
+    /// The largest sum of both until now.
+    pub peak: u64,
+}
+
+/// Returns `None` if the process has ended.
+pub fn memory(pid: i32) -> Option<Memory> {
+    let text = read(format!("/proc/{pid}/status"))?;
+    Some(Memory {
+        own: kib(&text, "RssAnon:")? + kib(&text, "RssShmem:")?,
+        files: kib(&text, "RssFile:")?,
+        peak: kib(&text, "VmHWM:")?,
+    })
+}
+
+/// Returns [`Memory::own`], but counts a page in part if other processes share it. This is slow:
+/// <https://kernel.org/doc/Documentation/ABI/testing/procfs-smaps_rollup>.
 pub fn proportional_memory(pid: i32) -> Option<u64> {
-    let text = fs::read_to_string(format!("/proc/{pid}/smaps_rollup")).ok()?;
-    kib(&text, "Pss:")
+    let text = read(format!("/proc/{pid}/smaps_rollup"));
+    let exact = text.and_then(|it| Some(kib(&it, "Pss_Anon:")? + kib(&it, "Pss_Shmem:")?));
+    exact.or_else(|| Some(memory(pid)?.own))
 }
 
 /// Returns the largest resident memory that a process ever had, in bytes:
@@ -196,10 +206,7 @@ mod tests {
         let text = "7 (a) b (c)) S 3 7 5 0 -1 0 0 0 0 0 1 2 3 4 20 0 1 0 4242 9000 17 0";
         let stat = Stat::parse(7, text).unwrap();
         assert_eq!((stat.parent, stat.group, stat.session), (3, 7, 5));
-        assert_eq!(
-            (stat.cpu_ticks, stat.start_ticks, stat.rss_pages),
-            (10, 4242, 17)
-        );
+        assert_eq!((stat.cpu_ticks, stat.start_ticks), (10, 4242));
         assert!(!stat.dead);
     }
 
@@ -213,7 +220,6 @@ mod tests {
             session: 0,
             cpu_ticks: 0,
             start_ticks: 0,
-            rss_pages: 0,
         };
         let all = [stat(9, 5), stat(5, 2), stat(2, 1), stat(3, 1), stat(1, 0)];
         let pids: Vec<i32> = with_descendants([2], &all).iter().map(|s| s.pid).collect();
@@ -245,7 +251,7 @@ mod tests {
     fn memory_is_read_from_both_files() {
         let own = nix::unistd::getpid().as_raw();
         assert!(peak_memory(own).unwrap() > 1 << 20);
-        assert!(proportional_memory(own).unwrap() > 1 << 18);
+        assert!(proportional_memory(own).unwrap() > 1 << 16);
         assert_eq!(kib("VmHWM:\t    1234 kB\n", "VmHWM:"), Some(1234 << 10));
         assert_eq!(kib("VmHWM:\t?\n", "VmHWM:"), None);
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use meson_protocol::task::Usage;
 
-use super::procfs::{Stat, TICKS_PER_SECOND, page_bytes};
+use super::procfs::{Stat, TICKS_PER_SECOND, memory, proportional_memory};
 
 /// The pause between two samples.
 pub const SAMPLE_EVERY: Duration = Duration::from_millis(250);
@@ -15,6 +15,8 @@ pub struct UsageMeter {
     peak_rss_bytes: u64,
     /// In the last sample.
     rss_bytes: u64,
+    /// The most that one process has had of mapped files. The kernel's peaks include them.
+    file_bytes: u64,
     /// The largest sum in a sample. A later sum can be smaller, because it lacks processes that have ended.
     cpu_ticks: u64,
     /// The part of it that earlier attempts in the same process have used.
@@ -29,13 +31,24 @@ impl UsageMeter {
 
     /// Adds a sample of all processes of the task.
     pub fn sample(&mut self, members: &[Stat]) {
-        let rss: u64 = members
-            .iter()
-            .filter(|stat| !stat.dead)
-            .map(|stat| stat.rss_pages)
-            .sum();
+        let running = members.iter().filter(|stat| !stat.dead);
+        let running: Vec<_> = running
+            .filter_map(|it| Some((it.pid, memory(it.pid)?)))
+            .collect();
+        for (_, memory) in &running {
+            self.file_bytes = self.file_bytes.max(memory.files);
+            self.add_peak(memory.own);
+            self.add_peak_with_files(memory.peak);
+        }
+        self.rss_bytes = running.iter().map(|(_, memory)| memory.own).sum();
+        // Forked processes share most of their pages.
+        if self.rss_bytes > self.peak_rss_bytes {
+            let each = running
+                .iter()
+                .filter_map(|(pid, _)| proportional_memory(*pid));
+            self.add_peak(each.sum());
+        }
         let cpu = members.iter().map(|stat| stat.cpu_ticks).sum();
-        self.add_resident(rss * page_bytes());
         self.cpu_ticks = self.cpu_ticks.max(cpu);
     }
 
@@ -45,8 +58,12 @@ impl UsageMeter {
         self.add_peak(bytes);
     }
 
-    /// Adds a peak of the memory, which may be older than the last sample.
-    pub fn add_peak(&mut self, bytes: u64) {
+    /// Adds the peak of one process as the kernel reports it. It may be older than the last sample.
+    pub fn add_peak_with_files(&mut self, bytes: u64) {
+        self.add_peak(bytes.saturating_sub(self.file_bytes));
+    }
+
+    fn add_peak(&mut self, bytes: u64) {
         self.peak_rss_bytes = self.peak_rss_bytes.max(bytes);
     }
 
@@ -79,21 +96,22 @@ mod tests {
 
     #[test]
     fn usage_contains_peak_memory_and_total_time() {
-        let stat = |cpu_ticks, rss_pages| Stat {
+        let stat = |cpu_ticks| Stat {
             pid: 1,
-            dead: false,
+            dead: true,
             parent: 0,
             group: 1,
             session: 1,
             cpu_ticks,
             start_ticks: 0,
-            rss_pages,
         };
         let mut meter = UsageMeter::default();
-        meter.sample(&[stat(10, 100), stat(5, 50)]);
-        meter.sample(&[stat(12, 20)]);
+        meter.sample(&[stat(10), stat(5)]);
+        meter.add_resident(150);
+        meter.sample(&[stat(12)]);
+        meter.add_resident(20);
         let usage = meter.usage(Duration::from_millis(1500));
-        assert_eq!(usage.peak_rss_bytes, 150 * page_bytes());
+        assert_eq!(usage.peak_rss_bytes, 150);
         assert_eq!((usage.cpu_ms, usage.wall_ms), (150, 1500));
     }
 }

@@ -92,6 +92,28 @@ async fn a_peak_between_two_samples_is_measured() {
 }
 
 #[tokio::test]
+async fn mapped_files_and_forked_workers_do_not_multiply_the_memory() {
+    let agent = Agent::with(&[("MESON_EXECUTOR_MEMORY", "watch")]).await;
+    let script = r#"python3 - <<END
+import mmap, os, time
+shared = b"x" * (40 << 20)
+with open("large", "wb+") as file:
+    file.truncate(300 << 20)
+    mapped = mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ)
+    mapped[::4096]
+os.fork(), os.fork()
+time.sleep(1.5)
+END"#;
+    let mut payload = shell("r-1.maps.1", script);
+    payload.spec.resources.mem = Bytes::from_mib(128);
+    let used = agent.succeed(&payload).await.usage;
+    assert!(
+        (40 << 20..128 << 20).contains(&used.peak_rss_bytes),
+        "{used:?}"
+    );
+}
+
+#[tokio::test]
 async fn the_memory_of_all_processes_is_added() {
     let agent = Agent::start().await;
     let one = "python3 -c 'import time; x = bytearray(60 << 20); x[::4096] = x[::4096].replace(b\"\\0\", b\"x\"); time.sleep(600)'";

@@ -88,7 +88,7 @@ impl Broker {
                 Some(named.clone())
             }
             (_, Some(_)) => None,
-            (_, None) => launched.first().cloned(),
+            (_, None) => launched.first().or(uncommitted).cloned(),
         };
         self.set_phase(&id, Phase::Ended(receiver.clone()), now);
         for task in &placed {

@@ -2,7 +2,7 @@
 
     items ──► divide ──► a file for each batch ──► loop ──► results, in pages ──► join ──► one value
 
-Both read one batch or one result at a time. See docs/decisions/083-batches-are-files-of-a-step.md.
+Both read one batch or one result at a time. See docs/decisions/085-batches-are-files-of-a-step.md.
 
 Imports point down this list: `__main__`; `divide`, `join`; `parquet`; `kinds`, `lists`, `texts`.
 """
