@@ -20,6 +20,32 @@ meson_progress <- function(percent, message = "") {
 # Writes the report of the step. Replaces an earlier report.
 meson_report <- function(markdown) cat(markdown, file = Sys.getenv("MESON_REPORT"))
 
+# Returns the folder for checkpoints. At the start of an attempt, it has the last committed one, or is empty.
+meson_checkpoint_dir <- function() Sys.getenv("MESON_CHECKPOINT")
+
+# Commits the content of this folder. With `wait = FALSE`, the step continues during the upload.
+meson_checkpoint <- function(wait = TRUE) {
+  request <- paste0(Sys.getenv("MESON_SAVE"), if (!wait) ".background")
+  error <- paste0(Sys.getenv("MESON_SAVE"), ".error")
+  file.create(request)
+  while (file.exists(request)) Sys.sleep(0.01)
+  if (file.exists(error)) {
+    message <- readLines(error, warn = FALSE)
+    unlink(error)
+    .meson_stop(message)
+  }
+}
+
+# Returns whether the step must stop soon. It should then save a checkpoint.
+meson_must_stop <- function() file.exists(Sys.getenv("MESON_NOTICE"))
+
+# Logs metrics, like meson_log(step = epoch, loss = 0.4).
+meson_log <- function(..., step) {
+  values <- vapply(list(...), as.numeric, 0)
+  text <- ifelse(is.na(values), "NaN", .meson_number(values))
+  cat(sprintf("%.0f %s %s\n", step, names(values), text), sep = "", file = Sys.getenv("MESON_METRICS"), append = TRUE)
+}
+
 # Marks the path of a file or folder as a value that Meson stores.
 meson_file <- function(path) structure(list(path = path), class = "meson_file")
 

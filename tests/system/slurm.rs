@@ -500,6 +500,10 @@ fn jobs_run_only_on_the_nodes_of_their_reservation() {
         &users,
     ];
     slurm.run("scontrol", &reserve);
+    wait_for("Slurm marks the node", SOON, || {
+        let node = slurm.run("scontrol", &["show", "node", "n1"]);
+        node.contains("RESERVED").then_some(())
+    });
     let inside = slurm.pool("name = \"inside\"\nreservation = \"ml\"\npacking = \"pack\"");
     let dev = Dev::with_pools(&(slurm.pool("packing = \"spread\"") + &inside));
     let file = r#"

@@ -15,7 +15,7 @@ each = command(
     outputs = ["n", "task"], env = {{"OWN": "${{{{ n }}}}"}},
     run = """
 if [ $OWN = 5 ] && [ $MESON_ATTEMPT = 1 ]; then exit 3; fi
-echo log of $OWN; echo n=$OWN >> $MESON_OUTPUT; echo task=t$({task}) >> $MESON_OUTPUT""",
+echo log of $OWN; echo n=$OWN >> $MESON_OUTPUT; echo task=\\"t$({task})\\" >> $MESON_OUTPUT""",
 )
 all = command(
     outputs = ["n", "tasks"], inputs = {{"n": each.n, "tasks": each.task}},
@@ -38,7 +38,7 @@ workflow(name = "sweep", flow = for_each({{"n": range(20)}}, each, max_parallel 
 fn assert_few(tasks: &Value) {
     let different: BTreeSet<_> = tasks
         .as_array()
-        .unwrap()
+        .expect("the step returns a list")
         .iter()
         .map(Value::as_str)
         .collect();

@@ -93,12 +93,13 @@ const PYTHON_FOR_DEMO: [&str; 2] = ["pyspark==3.5.8", "numpy<3"];
 
 /// Packages from PyPI: for Python steps, to install their packages, to verify notifications in tests, to test the HTTP API
 /// and the Python package with its wheels, and to run notebooks and flows of Metaflow.
-const PYTHON_FOR_TESTS: [&str; 16] = [
+const PYTHON_FOR_TESTS: [&str; 17] = [
     "hypothesis==6.178.0",
     "polars==2.2.0",
     "pydantic==2.14.4",
     "scipy==1.17.1",
     "pandas==3.1.2",
+    "tensorboardX==2.6.4",
     "pyarrow==26.0.1",
     "pytest==9.2.0",
     "standardwebhooks==1.4.2",

@@ -7,6 +7,7 @@
 //!
 //! All messages have random delays. Calls to the master get lost, or their answers do. Calls and status updates arrive
 //! twice. Brokers and step actors are killed, and continue from the committed state. With odd seeds, tasks become workers.
+//! With half of the seeds, urgent steps displace preemptible ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -130,6 +131,7 @@ struct Simulation {
     /// The updates that report an end.
     ends: BTreeSet<Vec<u8>>,
     has_workers: bool,
+    has_priorities: bool,
     requested: u32,
     faults_until: u64,
     problem: Option<String>,
@@ -144,7 +146,11 @@ pub(super) fn run(seed: u64) -> Report {
     let all = simulation.attempts.values();
     let in_workers = all.filter(|it| it.seats.iter().any(|seat| seat.agent.contains('/')));
     let (all, in_workers) = (simulation.attempts.len(), in_workers.count());
-    let done = format!("{all} attempts, {in_workers} in workers");
+    let outcomes = simulation.attempts.values().map(|it| &it.outcome);
+    let displaced = outcomes
+        .filter(|it| matches!(it, Some(Outcome::Failed(it)) if it.is_displacement()))
+        .count();
+    let done = format!("{all} attempts, {in_workers} in workers, {displaced} displaced");
     Report::new(seed, ms, simulation.timeline, 0, ended.map(|()| done))
 }
 
@@ -164,6 +170,7 @@ impl Simulation {
             attempts: BTreeMap::new(),
             ends: BTreeSet::new(),
             has_workers: seed % 2 == 1,
+            has_priorities: seed % 4 >= 2,
             requested: 0,
             faults_until: EPOCH + FAULTS,
             problem: None,
@@ -384,6 +391,12 @@ impl Simulation {
     }
 
     /// Starts the actor of an attempt from the committed state.
+    /// Returns -1 for a preemptible step, or else 0 or 1.
+    fn priority(&self, task: &TaskId) -> i32 {
+        let step = task.run.as_str().trim_start_matches("run-").parse::<i32>();
+        step.map_or(0, |step| step % 3 - 1) * i32::from(self.has_priorities)
+    }
+
     fn start_actor(&mut self, task: &TaskId) {
         let Some(attempt) = self.attempts.get_mut(task) else {
             return;
@@ -437,6 +450,8 @@ impl Simulation {
                         resources: attempt.resources(),
                         in_worker: self.has_workers && gang.is_single(),
                         gang,
+                        preemptible: self.priority(task) < 0,
+                        priority: self.priority(task),
                         ..Shape::default()
                     },
                     owner: "ada".into(),
@@ -448,6 +463,8 @@ impl Simulation {
                 agent,
                 claim: self.attempts.get(task).map(|attempt| {
                     Box::new(Allocation {
+                        preemptible: self.priority(task) < 0,
+                        priority: self.priority(task),
                         resources: attempt.resources(),
                         owner: "ada".into(),
                         lasts: None,

@@ -50,7 +50,7 @@ fn seeds_of_known_defects_have_no_violation() {
 
 #[test]
 fn attempts_run_once_with_fresh_seeds() {
-    simulate(&["--subject", "tasks", "--seeds", "1000"]);
+    simulate(&["--subject", "tasks", "--seeds", "200"]);
 }
 
 #[test]

@@ -61,6 +61,14 @@ async fn find(
     query: &OwnerQuery,
 ) -> Result<ArtifactView, Refusal> {
     let mut found = sight.engine.artifacts_with(&name, &id).await?;
+    if found.is_empty() && id.starts_with('@') {
+        let aliases = sight.engine.aliases().await?.into_iter();
+        for alias in aliases.filter(|it| it.alias == format!("{name}{id}")) {
+            let present = alias.history.first().map_or("", |it| &it.id);
+            let versions = sight.engine.artifacts_with(&name, present).await?;
+            found.extend(versions.into_iter().filter(|it| it.owner == alias.owner));
+        }
+    }
     found.retain(|it| sight.engine.shows(&it.owner));
     query.narrow(caller, &mut found, |it| &it.owner);
     if found.iter().any(|it| it.owner != found[0].owner) {

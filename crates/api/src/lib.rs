@@ -22,6 +22,7 @@
 //! * [`options`], [`error`].
 
 mod access;
+mod aliases;
 mod artifacts;
 mod bundles;
 mod cluster;
@@ -59,6 +60,7 @@ mod tasks;
 #[cfg(test)]
 mod tests;
 mod tokens;
+mod training;
 mod uploads;
 mod whose;
 mod workflows;

@@ -5,6 +5,7 @@ use actix_web::web::{Data, Path, Payload, Query};
 use meson_artifacts::{Error, LogInfo, LogKey, LogStore};
 use meson_core::ids::{IdError, RunId, TaskId};
 use meson_protocol::api::LogView;
+use meson_protocol::curves::METRICS;
 use meson_protocol::logs::{END, LogEnd, ORDER};
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -46,7 +47,7 @@ pub(crate) fn task_id(task: &str) -> Result<TaskId, Refusal> {
 
 pub(crate) fn key(task: &str, stream: &str) -> Result<LogKey, Refusal> {
     let task = task_id(task)?;
-    if !matches!(stream, "stdout" | "stderr" | ORDER) {
+    if !matches!(stream, "stdout" | "stderr" | ORDER | METRICS) {
         return Err(Refusal::bad_request(
             format!("unknown stream {stream:?}"),
             "use stdout or stderr",
@@ -71,7 +72,7 @@ pub(crate) async fn append(
     let key = key(&path.0, &path.1)?;
     let bytes = read_body(body, MAX_LOG_BYTES, "a part of a log").await?;
     // The previous release would list the stream, and refuse to read it.
-    if key.stream == ORDER && !state.engine.has_version_3().await? {
+    if matches!(key.stream.as_str(), ORDER | METRICS) && !state.engine.has_version_3().await? {
         return Ok(HttpResponse::NoContent().finish());
     }
     let stored = match query.merge {
@@ -161,7 +162,7 @@ async fn views(store: &LogStore, run: &RunId, logs: &[LogInfo]) -> Result<Vec<Lo
     Ok(views)
 }
 
-fn task_of(run: &RunId, key: &LogKey) -> String {
+pub(crate) fn task_of(run: &RunId, key: &LogKey) -> String {
     let iteration = if key.iteration.is_empty() {
         String::new()
     } else {

@@ -11,9 +11,11 @@ use actix_web::middleware::from_fn;
 use actix_web::web::{self, ServiceConfig, to};
 use actix_web::{HttpRequest, HttpResponse, ResponseError, Route};
 use meson_core::definition::Definition;
-use meson_core::run::view::{FailureGroups, IterationPage, Matrix, StepProgress};
+use meson_core::run::view::{FailureGroups, IterationPage, Matrix, RunCost, StepProgress};
 use meson_protocol::api::*;
-use meson_protocol::task::{GangHosts, GangMember, InputPieces, TaskSecrets, UploadPlace};
+use meson_protocol::task::{
+    GangHosts, GangMember, InputPieces, SaveTraining, TaskSecrets, TrainingState, UploadPlace,
+};
 use utoipa::openapi::path::ParameterIn;
 use utoipa::{IntoParams, ToSchema};
 
@@ -21,9 +23,9 @@ use crate::access::{Permission, Reads, URLS_ROUTE, WORKER_ROUTE, authorize};
 use crate::error::Refusal;
 use crate::openapi::{BYTES, Body, JSON, Shape};
 use crate::{
-    artifacts, bundles, cluster, gates, inputs, interface, log_search, logs, openapi, owners,
-    pause, pools, reports, runs, secrets, sign_in, sign_on, slots, stream, sweeps, tasks, tokens,
-    uploads, whose, workflows,
+    aliases, artifacts, bundles, cluster, gates, inputs, interface, log_search, logs, openapi,
+    owners, pause, pools, reports, runs, secrets, sign_in, sign_on, slots, stream, sweeps, tasks,
+    tokens, training, uploads, whose, workflows,
 };
 
 const PUBLIC: Permission = Permission::Public;
@@ -73,6 +75,8 @@ pub(crate) fn table() -> Vec<Endpoint> {
         get("/v1/stream", VIEWER, FILTERED, "Follow runs and workflows as server-sent events", to(stream::open)).query::<stream::StreamQuery>().returns_media("text/event-stream"),
         get("/v1/runs/{run}/events", VIEWER, OF_RUN, "List the events of a run; `wait` waits for new ones", to(runs::events)).query::<runs::EventsQuery>().lists::<EventView>(),
         get("/v1/runs/{run}/logs", VIEWER, OF_RUN, "List the logs of a run", to(logs::list)).lists::<LogView>(),
+        get("/v1/runs/{run}/curves", VIEWER, OF_RUN, "Get the metrics of steps over time, as points for charts", to(training::curves)).query::<training::CurvesQuery>().returns::<RunCurves>(),
+        get("/v1/runs/{run}/cost", VIEWER, OF_RUN, "Show what a run has reserved and left unused, with its price", to(training::cost)).returns::<RunCost>(),
         get("/v1/runs/{run}/explain", VIEWER, OF_RUN, "Explain why unfinished steps are not running", to(runs::explain_run)).returns::<RunExplanation>(),
         get("/v1/runs/{run}/steps/{step}/iterations", VIEWER, OF_RUN, "List the iterations of a step in a loop, or find some with `where`", to(sweeps::iterations)).query::<sweeps::IterationsQuery>().returns::<IterationPage>(),
         get("/v1/runs/{run}/steps/{step}/states", VIEWER, OF_RUN, "Get the states of all iterations of a step, one byte each", to(runs::states)).query::<runs::StatesQuery>().returns_media(BYTES),
@@ -108,6 +112,8 @@ pub(crate) fn table() -> Vec<Endpoint> {
         post("/v1/tasks/{task}/outputs/{digest}", TASK, FILTERED, "Get a signed URL for an output", to(uploads::output_target)).query::<uploads::TargetQuery>().returns::<UploadPlace>(),
         streamed(put("/v1/tasks/{task}/outputs/{digest}", TASK, FILTERED, "Store an output of an attempt", to(uploads::output))).query::<uploads::OutputQuery>().takes_media(BYTES).returns_nothing(204).also(&[422]),
         streamed(put("/v1/tasks/{task}/outputs/{digest}/pieces", TASK, FILTERED, "Store the list of pieces of an output", to(uploads::output_list))).takes_media(BYTES).returns_nothing(204).also(&[409, 422]),
+        post("/v1/tasks/{task}/training", TASK, FILTERED, "Commit a checkpoint or the score of a trial", to(training::save)).takes::<SaveTraining>().returns::<TrainingState>(),
+        put("/v1/tasks/{task}/curves", TASK, NO_OWNER, "Store the summary of an attempt's metrics", to(training::put_summary)).takes_media(BYTES).returns_nothing(204),
         post("/v1/tasks/{task}/messages", TASK, NO_OWNER, "Report progress or used resources of a running task", to(tasks::message)).takes_media(BYTES).returns_nothing(204),
         get(URLS_ROUTE, TASK, NO_OWNER, "List the URLs of the present coordinators", to(tasks::coordinators)).lists::<String>(),
         post(WORKER_ROUTE, TASK, NO_OWNER, "Report the success of a worker's attempt, and get its next one", to(tasks::work)).takes_media(BYTES).returns_media(BYTES),
@@ -124,9 +130,12 @@ pub(crate) fn table() -> Vec<Endpoint> {
         get("/v1/bundles/{digest}", TASK_OR_VIEWER, FILTERED, "Read the packed files of a workflow", to(bundles::get)).query::<bundles::BundleQuery>().returns_media(BYTES),
         put("/v1/bundles/{digest}", AUTHOR, FILTERED, "Store the packed files of a workflow", to(bundles::put)).takes_media(BYTES).returns_nothing(204),
         get("/v1/artifacts", VIEWER, FILTERED, "List artifacts", to(artifacts::list)).query::<artifacts::ListQuery>().returns::<Page<ArtifactView>>(),
-        get("/v1/artifacts/{name}/{id}", VIEWER, FILTERED, "Show an artifact", to(artifacts::show)).query::<whose::OwnerQuery>().returns::<ArtifactView>(),
+        get("/v1/artifacts/{name}/{id}", VIEWER, FILTERED, "Show an artifact; the id can be an alias like `@champion`", to(artifacts::show)).query::<whose::OwnerQuery>().returns::<ArtifactView>(),
         put("/v1/artifacts/{name}/{id}", AUTHOR, FILTERED, "Register a stored file as an artifact", to(artifacts::register)).takes::<RegisterArtifact>().returns::<ArtifactView>(),
         get("/v1/artifacts/{name}/{id}/content", VIEWER, FILTERED, "Download an artifact; with the header `Range`, a part of it with status 206", to(artifacts::content)).query::<artifacts::ContentQuery>().returns_media(BYTES).also(&[410]),
+        get("/v1/aliases", VIEWER, FILTERED, "List the aliases of artifacts, with their histories", to(aliases::list)).lists::<AliasView>(),
+        put("/v1/aliases/{alias}", AUTHOR, NO_OWNER, "Let an alias like `model@champion` name a version of its artifact", to(aliases::set)).takes::<SetAlias>().returns::<Empty>(),
+        delete("/v1/aliases/{alias}", AUTHOR, NO_OWNER, "Delete an alias with its history", to(aliases::delete)).query::<whose::OwnerQuery>().returns::<Empty>(),
         get("/v1/files/{digest}", VIEWER, FILTERED, "Download a file that an output of a step refers to", to(artifacts::file)).returns_media(BYTES).also(&[410]),
         post("/v1/files/{digest}", AUTHOR, FILTERED, "Ask whether a piece of a file needs an upload", to(uploads::argument_target)).query::<uploads::ArgumentQuery>().returns::<UploadPlace>(),
         streamed(put("/v1/files/{digest}", AUTHOR, FILTERED, "Store a file, or the tar archive of a folder, for a parameter", to(uploads::argument))).query::<uploads::ArgumentQuery>().takes_media(BYTES).returns_nothing(204).also(&[422]),

@@ -45,6 +45,7 @@ mod seal;
 mod sending;
 mod signing;
 mod store;
+mod summaries;
 mod temporary;
 mod upload;
 

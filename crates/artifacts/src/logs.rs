@@ -28,7 +28,7 @@ const MAX_COMPACTED_BYTES: u64 = 16 << 20;
 /// The number of simultaneous requests for the segments of one log.
 const PARALLEL_REQUESTS: usize = 16;
 
-const FOLDER: &str = "logs";
+pub(crate) const FOLDER: &str = "logs";
 
 /// Identifies one output stream of one task.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -435,7 +435,7 @@ pub(crate) fn encode(what: &'static str, name: &str) -> Result<String, Error> {
     Ok(part)
 }
 
-fn decode(part: &str) -> Option<String> {
+pub(crate) fn decode(part: &str) -> Option<String> {
     if part == "=" {
         return Some(String::new());
     }

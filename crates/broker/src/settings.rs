@@ -48,6 +48,8 @@ pub struct OwnerTerms {
     pub weight: u32,
     /// Most resources that the owner's tasks may hold at once in the pool. `None`: no limit.
     pub quota: Option<Resources>,
+    /// Steps with a higher priority get this one. `None`: no limit.
+    pub max_priority: Option<i32>,
 }
 
 impl Default for OwnerTerms {
@@ -55,6 +57,7 @@ impl Default for OwnerTerms {
         Self {
             weight: 1,
             quota: None,
+            max_priority: None,
         }
     }
 }
@@ -121,6 +124,12 @@ impl Settings {
             machine_cpus: None,
             seed: 0,
         }
+    }
+
+    /// Returns the priority that a step of this owner gets.
+    pub fn priority_of(&self, owner: &str, stated: i32) -> i32 {
+        let most = self.owners.get(owner).and_then(|it| it.max_priority);
+        most.map_or(stated, |most| stated.min(most))
     }
 
     /// Returns all roles, in order.

@@ -29,6 +29,7 @@
 //! Modules import each other in one direction only: `automation` uses `run`, `run` uses all others, `validate` uses
 //! `definition`, and `definition` uses `expression`, `matching`, `order` and `sizing`.
 
+pub mod alias;
 pub mod alone;
 pub mod automation;
 pub mod clock;
@@ -43,6 +44,7 @@ pub mod params;
 pub mod resources;
 pub mod run;
 pub mod schedule;
+pub mod search;
 pub mod sizing;
 mod suggest;
 pub mod trigger;

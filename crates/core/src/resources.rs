@@ -66,6 +66,16 @@ impl Resources {
         stated: true,
     };
 
+    /// More than any agent has.
+    pub const UNLIMITED: Self = Self {
+        cpus: MilliCpus(u64::MAX),
+        mem: Bytes(u64::MAX),
+        disk: Bytes(u64::MAX),
+        gpus: u32::MAX,
+        ports: u32::MAX,
+        stated: true,
+    };
+
     /// Rounds processors up to a multiple of `unit`, and to at least one unit. If `unit` is zero,
     /// returns the amounts unchanged.
     #[must_use]

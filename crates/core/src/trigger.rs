@@ -22,7 +22,7 @@ pub enum Trigger {
     },
     /// A signal with this name.
     Signal(String),
-    /// A new artifact with this name, of the same owner.
+    /// A new artifact with this name, of the same owner. For an [alias](crate::alias): each move of it.
     Artifact(String),
     /// A new artifact of an owner that shares with the owner of the workflow. Needs cluster version 3.
     SharedArtifact { name: String, owner: Owner },
@@ -111,7 +111,7 @@ impl Trigger {
             Self::After { .. } => param == "run_id",
             Self::Signal(_) => true,
             Self::Artifact(name) | Self::SharedArtifact { name, .. } => {
-                param == name || param == "artifact_id"
+                param == crate::alias::artifact_of(name) || param == "artifact_id"
             }
         }
     }

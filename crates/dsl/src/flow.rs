@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use meson_core::definition::{Automation, Carried, Items, Join, Replication};
 use meson_core::owner::Owner;
+use meson_core::search::Search;
 use meson_core::units::Duration;
 use starlark::codemap::FileSpan;
 
@@ -38,6 +39,8 @@ pub(crate) enum FlowKind {
         over: Vec<(String, Items)>,
         /// Whether iteration `n` gets the value `n` of each list.
         zip: bool,
+        /// Set if the iterations are trials.
+        search: Option<Search>,
         body: Child,
         max_parallel: Option<u32>,
         max_failures: f64,

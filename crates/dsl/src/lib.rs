@@ -25,7 +25,7 @@
 //! | `flow`, `model` | steps, parameters, flows, workflows |
 //! | `scripts` | read Python and R files |
 //! | `fault`, `suggest`, `signatures` | errors of calls, with suggestions |
-//! | `source`, `files`, `options`, `diagnostic`, `draw`, `edges` | independent of the others |
+//! | `source`, `files`, `options`, `diagnostic`, `draw`, `edges`, `sampling` | independent of the others |
 
 mod arguments;
 mod batches;
@@ -44,6 +44,7 @@ mod model;
 mod names;
 mod options;
 mod order;
+mod sampling;
 mod scope;
 mod scripts;
 mod session;

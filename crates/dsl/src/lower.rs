@@ -10,6 +10,7 @@ use meson_core::definition::{
 };
 use meson_core::expression::{Expression, ExpressionError, Reference, Template};
 use meson_core::ids::NodeId;
+use meson_core::search::Search;
 use sha2::{Digest, Sha256};
 use starlark::codemap::FileSpan;
 
@@ -284,6 +285,7 @@ impl Lowering<'_, '_> {
             FlowKind::ForEach {
                 over,
                 zip,
+                search,
                 body,
                 max_parallel,
                 max_failures,
@@ -309,6 +311,9 @@ impl Lowering<'_, '_> {
                 self.scope.enter_loop(over.iter().map(|(name, _)| name));
                 let body = self.visit(body, Some(id));
                 self.scope.leave_loop(over.len());
+                if let Some(search) = search {
+                    self.make_trial(body, search, site);
+                }
                 let kind = NodeKind::ForEach {
                     over: filled,
                     zip: *zip,
@@ -380,6 +385,22 @@ impl Lowering<'_, '_> {
             // `shape` never returns these as `Shape::One`.
             FlowKind::Empty | FlowKind::Sequence(_) | FlowKind::Parallel(..) => {
                 self.push(parent, NodeKind::Sequence(Vec::new()))
+            }
+        }
+    }
+
+    fn make_trial(&mut self, body: NodeId, search: &Search, site: &CallSite) {
+        match self.nodes.get_mut(body.0 as usize).map(|it| &mut it.kind) {
+            Some(NodeKind::Step(step)) => step.search = Some(search.clone()),
+            _ => {
+                let fault = Fault::new(
+                    "value",
+                    "a trial uses another step that needs its variables",
+                );
+                self.problem(
+                    fault.help("do all work of a trial in one step").arg("do"),
+                    site,
+                );
             }
         }
     }

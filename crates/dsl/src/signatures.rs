@@ -7,7 +7,7 @@ macro_rules! with_common {
             $($own,)* "name", "title", "env", "inputs", "outputs", "produces", "resources", "where", "prefer",
             "preemptible", "spread", "gang", "retries", "timeout", "unreachable", "deadline", "region", "pool",
             "owner", "files", "kind", "limits", "cache", "requirements", "lock", "cleanup",
-            "read_only_inputs", "one_log", "warm", "cold",
+            "read_only_inputs", "one_log", "warm", "cold", "priority",
         ]
     };
 }
@@ -48,11 +48,28 @@ pub(crate) const AFTER: &[&str] = &["workflow", "state"];
 pub(crate) const ON_SIGNAL: &[&str] = &["name"];
 pub(crate) const ON_ARTIFACT: &[&str] = &["name", "owner"];
 pub(crate) const FOR_EACH: &[&str] = &["over", "do", "max_parallel", "max_failures"];
+pub(crate) const SEARCH: &[&str] = &[
+    "space",
+    "do",
+    "minimize",
+    "maximize",
+    "trials",
+    "sampler",
+    "seed",
+    "first_rung",
+    "reduction",
+    "max_parallel",
+    "max_failures",
+];
+pub(crate) const RANGE: &[&str] = &["low", "high"];
+pub(crate) const BEST_TRIAL: &[&str] = &["search", "name", "title"];
+pub(crate) const ALIAS: &[&str] = &["alias", "name", "title"];
+pub(crate) const PROMOTE: &[&str] = &["file", "alias", "name", "title"];
 pub(crate) const WHEN: &[&str] = &["cond", "then", "otherwise"];
 pub(crate) const REPEAT: &[&str] = &["do", "until", "max_rounds", "carry"];
 
 /// Arguments that can be given by position come first.
-const SIGNATURES: [(&str, &[&str]); 33] = [
+const SIGNATURES: [(&str, &[&str]); 40] = [
     ("command", COMMAND),
     ("noop", NOOP),
     ("docker", DOCKER),
@@ -83,6 +100,13 @@ const SIGNATURES: [(&str, &[&str]); 33] = [
     ("on_artifact", ON_ARTIFACT),
     ("file", &["path", "argument"]),
     ("for_each", FOR_EACH),
+    ("search", SEARCH),
+    ("uniform", RANGE),
+    ("log_uniform", RANGE),
+    ("integers", RANGE),
+    ("best_trial", BEST_TRIAL),
+    ("alias", ALIAS),
+    ("promote", PROMOTE),
     ("when", WHEN),
     ("repeat", REPEAT),
     ("parallel", &["join"]),

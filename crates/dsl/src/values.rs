@@ -82,6 +82,10 @@ value! {
     TriggerValue(Trigger)
 }
 value! {
+    /// The result of `uniform(…)`, `log_uniform(…)` and `integers(…)`.
+    RangeValue(crate::sampling::Range)
+}
+value! {
     /// The result of `>>`, `|` and the flow functions.
     FlowValue(Arc<Flow>)
 }
@@ -158,6 +162,12 @@ impl Display for SecretValue {
 impl Display for TriggerValue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "<trigger {}>", self.0)
+    }
+}
+
+impl Display for RangeValue {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("<range of a search>")
     }
 }
 
@@ -345,6 +355,9 @@ impl<'v> StarlarkValue<'v> for SecretValue {
 
 #[starlark_value(type = "trigger")]
 impl<'v> StarlarkValue<'v> for TriggerValue {}
+
+#[starlark_value(type = "search_range")]
+impl<'v> StarlarkValue<'v> for RangeValue {}
 
 #[starlark_value(type = "workflow")]
 impl<'v> StarlarkValue<'v> for WorkflowValue {}

@@ -254,6 +254,7 @@ fn labels(step: &Step) -> Vec<&str> {
         StepKind::Spark { app, .. } => labels.push(&app.0),
         StepKind::Command(_)
         | StepKind::Noop
+        | StepKind::Builtin(_)
         | StepKind::Workflow { .. }
         | StepKind::Signal { .. }
         | StepKind::Approval { .. } => {}
@@ -367,7 +368,10 @@ fn unvalidated_models(session: &Session<'_>, lowered: &Lowered, found: &mut Vec<
             .any(|label| has_word(label, &PUBLISH))
             || matches!(
                 publisher.kind,
-                StepKind::Noop | StepKind::Signal { .. } | StepKind::Approval { .. }
+                StepKind::Noop
+                    | StepKind::Builtin(_)
+                    | StepKind::Signal { .. }
+                    | StepKind::Approval { .. }
             )
         {
             continue;

@@ -36,6 +36,7 @@ const EVENT_QUEUE: usize = 256;
 /// At a shutdown, the percentage of the available time between SIGTERM and SIGKILL. The rest is for the end of
 /// processes, status updates and logs.
 const GRACE_PERCENT: u32 = 60;
+const LAPTOP_GRACE: Duration = Duration::from_secs(3);
 /// At a shutdown, the executor exits this long before the agent kills it.
 const MARGIN: Duration = Duration::from_millis(300);
 /// The longest pause before a status update is sent again.
@@ -431,9 +432,12 @@ impl Executor {
         }
         let time = self.context.settings.mesos.shutdown_grace_period;
         self.deadline = Some(Instant::now() + time);
-        self.decide(Input::Shutdown {
-            grace: time * GRACE_PERCENT / 100,
-        });
+        let grace = match self.context.settings.shells {
+            // On a laptop, most of the time is for the last checkpoint of a training.
+            Some(_) => LAPTOP_GRACE,
+            None => time * GRACE_PERCENT / 100,
+        };
+        self.decide(Input::Shutdown { grace });
     }
 
     /// Waits for log uploads, and kills the remaining processes.

@@ -10,7 +10,7 @@ use meson_protocol::report::MAIN;
 use serde_json::{Value, json};
 
 use crate::failure::TaskFailure;
-use crate::layout::Layout;
+use crate::layout::{Layout, METRICS, NOTICE, SAVE};
 use crate::render::{LocalArtifacts, Quoting, as_file, render, to_text, with_files};
 
 /// Values for variables that are not set in the environment of the executor.
@@ -162,6 +162,16 @@ pub fn for_step(
         ("MESON_PROGRESS", path_for_step(&layout.progress())),
         ("MESON_REPORT", path_for_step(&layout.report().join(MAIN))),
         ("MESON_SANDBOX", path_for_step(layout.root())),
+        ("MESON_CHECKPOINT", path_for_step(&layout.checkpoint())),
+        ("MESON_SAVE", path_for_step(&layout.training().join(SAVE))),
+        (
+            "MESON_NOTICE",
+            path_for_step(&layout.training().join(NOTICE)),
+        ),
+        (
+            "MESON_METRICS",
+            path_for_step(&layout.training().join(METRICS)),
+        ),
         // Otherwise, Python keeps printed lines until its buffer is full, and loses them when it is killed.
         ("PYTHONUNBUFFERED", "1".to_owned()),
     ]

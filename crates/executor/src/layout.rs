@@ -9,7 +9,9 @@
 //!     values              the file MESON_VALUES
 //!     output, progress    the files MESON_OUTPUT and MESON_PROGRESS
 //!     report/             the file MESON_REPORT with its images
+//!     training/           the folder MESON_CHECKPOINT, and the files MESON_SAVE, MESON_NOTICE and MESON_METRICS
 //!   tasks/.spare/         empty folders for later tasks
+//!   saving/<task id>/     the copy of a checkpoint, during its upload
 //!   logs/<task id>/
 //!     stdout, stderr      also stdout.1 and stderr.1: the part before the last rotation; only if they have bytes
 //! ```
@@ -23,6 +25,12 @@ use meson_core::run::{LaunchKind, LaunchSpec};
 
 /// The path of the attempt's folder in a container.
 pub const CONTAINER_ROOT: &str = "/meson";
+
+/// The names in [`Layout::training`].
+pub const CHECKPOINT: &str = "checkpoint";
+pub const SAVE: &str = "save";
+pub const NOTICE: &str = "notice";
+pub const METRICS: &str = "metrics";
 
 /// The folder of an attempt.
 #[derive(Debug, Clone)]
@@ -94,6 +102,14 @@ impl Layout {
     /// The folder of the report.
     pub fn report(&self) -> PathBuf {
         self.root.join("report")
+    }
+
+    pub fn training(&self) -> PathBuf {
+        self.root.join("training")
+    }
+
+    pub fn checkpoint(&self) -> PathBuf {
+        self.training().join(CHECKPOINT)
     }
 
     /// The folder for temporary files of Spark, which a killed driver does not delete.

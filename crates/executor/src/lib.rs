@@ -20,14 +20,15 @@
 //!   stop requests and report events through [`runner`].
 //! * [`storage`], [`downloads`], [`uploads`], [`logs`], [`report`], [`coordinators`]: bundles, artifacts, logs and reports, and the requests to
 //!   coordinators for them.
+//! * `metrics`, `tensorboard`: the curves of a training. `folder`: safe access to folders that a running step can change.
 //! * [`library`]: the Python package and the functions for R that steps can use. [`python`]: the packages of Python steps.
 //! * [`reuse`]: Python processes that serve several attempts.
 //! * [`secrets`]: fetches the secrets of a step. [`masking`]: hides them in text.
 //! * [`settings`]: the configuration, from environment variables. `gpus`: chooses and measures the GPUs of an attempt.
 //!
-//! Imports point down this list: `job`; `agent`; `worker`; `pod`, `leftovers`; `task`; `docker`, `spark`, `reuse`, `storage`; `downloads`, `uploads`; `logs`, `report`, `transfers`, `outputs`,
+//! Imports point down this list: `job`; `agent`; `worker`; `pod`, `leftovers`; `task`; `docker`, `spark`, `reuse`, `storage`; `downloads`, `uploads`; `metrics`; `logs`, `report`, `tensorboard`, `transfers`, `outputs`,
 //! `secrets`, `python`, `gang`, `gpus`; `environment`, `settings`, `coordinators`; `process`, `render`; `runner`, `layout`, `retry`; `machine`,
-//! `progress`; `failure`, `library`, `masking`.
+//! `progress`; `failure`, `folder`, `library`, `masking`.
 //!
 //! All asynchronous code runs on the thread that `main` starts on. Processes must be started on this thread:
 //! the kernel kills them when the *thread* that started them ends.
@@ -40,6 +41,7 @@ pub mod environment;
 pub mod failure;
 #[cfg(test)]
 mod fixtures;
+mod folder;
 mod gang;
 mod gpus;
 pub mod job;
@@ -50,6 +52,7 @@ pub mod logs;
 pub mod machine;
 pub mod masking;
 mod meter;
+mod metrics;
 pub mod outputs;
 pub mod pod;
 pub mod process;
@@ -65,6 +68,7 @@ pub mod settings;
 pub mod spark;
 pub mod storage;
 pub mod task;
+mod tensorboard;
 mod transfers;
 pub mod uploads;
 pub mod worker;

@@ -3,19 +3,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, ErrorKind, Read};
-use std::os::fd::AsRawFd;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use meson_protocol::files::open_file;
 use meson_protocol::report::{MAIN, MAX_FILE_BYTES, MAX_FILES, media_type};
-use nix::fcntl::OFlag;
 use tokio::time::{sleep, timeout};
 
 use crate::coordinators::{Coordinators, REQUEST_TIMEOUT, short_body};
+use crate::folder::Folder;
 use crate::masking::Masker;
 
 /// Pause between two searches for changed files.
@@ -117,22 +115,16 @@ impl Report {
 }
 
 /// Opens the files that differ from the versions in `done`: first the images, then the text that shows them.
-///
-/// A container can replace the folder or a file in it by a link to another file of the agent. So the folder is
-/// opened once without following links, and its files through this descriptor.
 fn changed(
     folder: &Path,
     done: &BTreeMap<String, Version>,
 ) -> io::Result<Vec<(String, Version, File)>> {
-    let flags = (OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW).bits();
-    let opened = File::options().read(true).custom_flags(flags).open(folder);
-    let opened = match opened {
+    let folder = match Folder::open(folder) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
         opened => opened?,
     };
-    let folder = PathBuf::from(format!("/proc/self/fd/{}", opened.as_raw_fd()));
     let mut names = BTreeSet::new();
-    for entry in fs::read_dir(&folder)?.take(MAX_LISTED) {
+    for entry in folder.entries()?.take(MAX_LISTED) {
         let name = entry?.file_name().into_string().unwrap_or_default();
         if media_type(&name).is_some() {
             names.insert((name == MAIN, name));
@@ -141,7 +133,7 @@ fn changed(
     // The text is the last one, and must not be left out.
     let surplus = names.len().saturating_sub(MAX_FILES);
     let open = |(_, name): (bool, String)| {
-        let file = open_file(&folder.join(&name)).ok()?;
+        let file = open_file(&folder.entry(&name)).ok()?;
         let meta = file.metadata().ok()?;
         let version = (meta.len(), meta.modified().ok());
         (done.get(&name) != Some(&version)).then_some((name, version, file))
@@ -151,6 +143,7 @@ fn changed(
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
     use std::os::unix::fs::symlink;
 
     use super::*;

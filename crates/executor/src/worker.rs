@@ -122,7 +122,9 @@ async fn attempt(
             messages = coordinators.ok().map(pod::send_messages);
         }
         // Messages may get lost.
-        let _ = messages.as_ref().map(|to| to.try_send(message));
+        if let Some(to) = &messages {
+            let _ = to.try_send(message);
+        }
     }
 }
 

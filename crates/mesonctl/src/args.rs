@@ -199,6 +199,23 @@ pub(crate) enum Command {
         #[arg(long)]
         owner: Option<Owner>,
     },
+    /// Show the curves of the metrics that the steps of a run have logged.
+    Metrics {
+        /// Run id.
+        run: String,
+        /// Show only this step.
+        step: Option<String>,
+    },
+    /// Show what a run has reserved, how much of that it has not used, and the price.
+    Cost {
+        /// Run id.
+        run: String,
+    },
+    /// List and move aliases like `model@champion`. Each names one version of an artifact.
+    Alias {
+        #[command(subcommand)]
+        command: Option<AliasCommand>,
+    },
     /// Cancel runs and kill their tasks.
     Cancel {
         /// Run id.
@@ -523,6 +540,46 @@ pub(crate) enum LimitCommand {
 }
 
 #[derive(Subcommand)]
+pub(crate) enum AliasCommand {
+    /// List all aliases with their versions. This is the default.
+    List,
+    /// Show the versions that an alias has named, the present one first.
+    History {
+        /// The name of the artifact, `@`, and a name.
+        alias: String,
+        /// Owner of the alias, if it is not the only or the first one of your token.
+        #[arg(long)]
+        owner: Option<Owner>,
+    },
+    /// Let an alias name a version. This starts the workflows with its trigger.
+    Set {
+        /// The name of the artifact, `@`, and a name.
+        alias: String,
+        /// Artifact id.
+        id: String,
+        /// Owner of the alias, if it is not the only or the first one of your token.
+        #[arg(long)]
+        owner: Option<Owner>,
+    },
+    /// Let an alias name its previous version again.
+    Back {
+        /// The name of the artifact, `@`, and a name.
+        alias: String,
+        /// Owner of the alias, if it is not the only or the first one of your token.
+        #[arg(long)]
+        owner: Option<Owner>,
+    },
+    /// Delete an alias with its history. Retention can then delete its versions.
+    Delete {
+        /// The name of the artifact, `@`, and a name.
+        alias: String,
+        /// Owner of the alias, if it is not the only or the first one of your token.
+        #[arg(long)]
+        owner: Option<Owner>,
+    },
+}
+
+#[derive(Subcommand)]
 pub(crate) enum ArtifactCommand {
     /// List artifacts with the run and step that created them.
     List {
@@ -543,7 +600,7 @@ pub(crate) enum ArtifactCommand {
     Fetch {
         /// Artifact name.
         name: String,
-        /// Artifact id.
+        /// Artifact id, or an alias like `@champion`.
         id: String,
         /// Owner of the artifact, if several owners use this name and id. Default: an owner of your token.
         #[arg(long)]

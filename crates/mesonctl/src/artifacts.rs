@@ -81,7 +81,7 @@ fn path(name: &str, id: &str) -> Result<String, Failure> {
 }
 
 /// Percent-encodes an artifact id, which may contain any character.
-fn escape(text: &str) -> String {
+pub(crate) fn escape(text: &str) -> String {
     text.bytes()
         .map(|byte| match byte {
             b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' => {

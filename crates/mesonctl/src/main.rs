@@ -5,7 +5,7 @@
 //! * [`workflow`]: checks and submits workflows. [`step`]: runs one step alone. [`registry`]: registered workflows. [`watch`]: follows a
 //!   run. [`profile`]: resource usage of recent runs. [`runs`]: lists runs, and changes many at once.
 //!   [`pause`]: pauses runs and skips steps. [`failures`]: failed iterations by cause. [`logs`],
-//!   [`artifacts`], [`explain`].
+//!   [`aliases`], [`artifacts`], [`explain`]. [`training`]: metrics and cost.
 //! * [`compile`]: compiles workflow files, with the help of [`python`]. [`arguments`]: values of parameters. [`shell`]: the
 //!   variables for steps on this machine.
 //! * [`limits`], [`secrets`]: objects that workflows share. [`owners`]: their settings. [`gates`]: signals and approvals.
@@ -18,6 +18,7 @@
 //!   [`replies`]: one error message from the replies of several coordinators. [`paths`]: URL paths.
 //! * [`args`]: command-line definitions. [`confirm`]: questions to the user. [`clock`]. [`failure`]: errors and exit codes.
 
+mod aliases;
 mod args;
 mod arguments;
 mod artifacts;
@@ -61,6 +62,7 @@ mod show;
 mod step;
 mod target;
 mod tokens;
+mod training;
 mod transfers;
 mod usage;
 mod watch;
@@ -221,6 +223,9 @@ async fn run(cli: Cli) -> Result<(), Failure> {
             };
             show::print(json, &explanation, |it| explain::step(it) + &failures)
         }
+        Command::Metrics { run, step } => training::metrics(&client()?, &run, step, json).await,
+        Command::Cost { run } => training::cost(&client()?, &run, json).await,
+        Command::Alias { command } => aliases::run(command, &client()?, json).await,
         Command::Profile { workflow, owner } => {
             let profile = profile::fetch(&client()?, &workflow, owner).await?;
             show::print(json, &profile, profile::table)

@@ -29,10 +29,7 @@ pub(crate) async fn run(path: &Path, node: Option<u64>) -> anyhow::Result<()> {
     };
     let one =
         |outcome: anyhow::Result<()>| Vec::from_iter(outcome.err().map(|it| format!("{it:#}")));
-    report(
-        "configuration",
-        one(config.access().map(drop).map_err(Into::into)),
-    );
+    report("configuration", one(config.access().map(drop)));
     report("data folder", one(data_folder(&config.node.data)));
     report(
         "secret and certificates",

@@ -95,6 +95,11 @@ impl Coordinator {
         options.blobs = Some(blobs.clone());
         options.data = Some(data.clone());
         options.retention = config.retention.kept();
+        let prices = config
+            .pools
+            .iter()
+            .filter_map(|it| Some((it.name().to_owned(), it.prices()?.checked().ok()?)));
+        options.prices = prices.collect();
         options.region.clone_from(&config.node.region);
         options.timing.pool_failover = config.failover.after();
         options.limits.run_attempts = config.runs.attempts;

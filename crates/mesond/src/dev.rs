@@ -62,7 +62,7 @@ const PORTS: (usize, usize) = (31_000, 32_000);
 /// The folder with the environment variables of clients.
 const SHELLS: &str = "shells";
 /// Time for agents to stop their executors.
-const AGENT_STOP_TIMEOUT: Duration = Duration::from_secs(8);
+const AGENT_STOP_TIMEOUT: Duration = Duration::from_secs(43);
 /// Pause before an agent that has ended is started again.
 const AGENT_RESTART_DELAY: Duration = Duration::from_millis(200);
 
@@ -171,6 +171,8 @@ fn agent_command(options: &Options, data: &Path, master: &MasterHandle, number: 
         .arg(data.join(format!("mesos/agents/{number}")))
         .args(["--hostname", &format!("agent-{number}")])
         .args(["--attributes", "disk:ssd"])
+        // A training gets 30 seconds for its last checkpoint.
+        .args(["--executor-shutdown-grace-period", "40"])
         .args(["--resources", &resources(options, number)])
         .stdin(Stdio::null())
         .stdout(Stdio::null())
@@ -302,6 +304,7 @@ fn config(options: &Options, data: &Path, master: &MasterHandle) -> anyhow::Resu
             options: [].into(),
         },
         pools: vec![AnyPool::Mesos(Pool {
+            prices: None,
             name: "default".to_owned(),
             region: String::new(),
             masters: MasterNames(vec![master.url()]),

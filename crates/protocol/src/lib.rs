@@ -4,6 +4,7 @@
 //! * [`task`]: messages between a coordinator and the executor of an attempt.
 //! * [`folder`]: the same messages as files, for resource managers that cannot pass them on.
 //!   [`files`]: opens such files safely. [`report`]: the files of a report.
+//! * [`curves`]: metrics over time, and their summaries.
 //! * [`pod`]: the result of an attempt in a Kubernetes Pod. [`worker`]: tasks that run several attempts.
 //! * [`shell`]: the user's environment variables, for steps on the same machine. [`gpus`]: the GPUs of a machine.
 //! * [`wire`]: the encoding of messages: a version byte, MessagePack and a size limit.
@@ -16,6 +17,7 @@
 
 pub mod api;
 pub mod backup;
+pub mod curves;
 pub mod files;
 pub mod folder;
 pub mod gpus;

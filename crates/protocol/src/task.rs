@@ -93,6 +93,9 @@ impl TaskPayload {
                 require: None,
                 prefer: None,
                 preemptible: false,
+                priority: 0,
+                checkpoint: None,
+                metric: None,
                 spread: None,
                 gang: Gang::default(),
                 hosts: Vec::new(),
@@ -195,6 +198,37 @@ pub struct GangMember {
 pub struct GangHosts {
     /// The addresses of all tasks of the gang, by rank. Empty: some have not started yet.
     pub hosts: Vec<String>,
+}
+
+/// The body of `POST /v1/tasks/{task}/training`. Without both fields, it only asks for the [`TrainingState`].
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
+pub struct SaveTraining {
+    #[serde(default)]
+    pub checkpoint: Option<StoredCheckpoint>,
+    /// The newest score of a trial. It is a text, because JSON has no NaN.
+    #[serde(default)]
+    pub score: Option<String>,
+}
+
+/// The uploaded folder of one task.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct StoredCheckpoint {
+    /// Counts the checkpoints of all attempts, from 1.
+    pub number: u32,
+    pub digest: String,
+}
+
+/// The response to `POST /v1/tasks/{task}/training`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
+pub struct TrainingState {
+    /// Whether the attempt is the newest of its step, and has not ended.
+    pub is_current: bool,
+    /// Whether the run wants it to go on.
+    pub is_wanted: bool,
+    /// The number of committed checkpoints.
+    pub checkpoints: u32,
+    /// Whether the search has stopped the trial.
+    pub is_paused: bool,
 }
 
 /// The response to `GET /v1/tasks/{task}/secrets`.

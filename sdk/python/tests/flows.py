@@ -7,6 +7,7 @@ from typing import Annotated, Any
 from meson import (
     File,
     after,
+    alias,
     approval,
     artifact,
     auto,
@@ -18,6 +19,10 @@ from meson import (
     external,
     for_each,
     gang,
+    integers,
+    log_uniform,
+    promote,
+    uniform,
     hive,
     noop,
     on_signal,
@@ -212,3 +217,15 @@ def in_batches(rows: list) -> None:
     fitted = concat(own.map(batches(rows, 100, format="csv")), skip_missing=True)
     check.map(batches([1, 2, 3], 2))
     report(fitted)
+
+
+@workflow
+def with_a_search() -> None:
+    champion = alias("model@champion", name="champion")
+    own = fit.with_options(priority=-3)
+    best = own.search({"part": ["a", "b", "c"], "depth": integers(1, 9)}, minimize="loss", trials=30, seed=5)
+    space = {"models": log_uniform(0.001, 10)}
+    check.search(space, maximize="ok", sampler="random", first_rung=2, reduction=4, max_parallel=2)
+    split.search({"month": uniform(-1, 1)}, minimize="loss")
+    report(champion)
+    promote(best.result, "model@champion", name="publish")

@@ -161,6 +161,22 @@ report = call("report", outputs = [], inputs = {"models": fitted.result})
 workflow(name = "in_batches", params = [rows], flow = for_each({"part": batches(rows, 100, format = "csv")}, fit)
     >> fitted >> for_each({"models": batches([1, 2, 3], 2)}, check) >> report)
 """,
+    "with_a_search": """
+champion = alias("model@champion")
+fit      = call("fit", priority = -3)
+check    = call("check")
+split    = call("split")
+report   = call("report", outputs = [], inputs = {"models": champion.artifact})
+fits     = search({"part": ["a", "b", "c"], "depth": integers(1, 9)}, fit, minimize = "loss", trials = 30, seed = 5)
+checks   = search({"models": log_uniform(0.001, 10)}, check, maximize = "ok", sampler = "random", first_rung = 2,
+                  reduction = 4, max_parallel = 2)
+splits   = search({"month": uniform(-1, 1)}, split, minimize = "loss")
+best     = best_trial(fits, name = "best_trial")
+publish  = promote(best.result, "model@champion")
+
+workflow(name = "with_a_search", flow = champion >> fits >> best >> checks >> best_trial(checks, name = "best_trial_2")
+    >> splits >> best_trial(splits, name = "best_trial_3") >> report >> publish)
+""",
     "packages": """
 common = {"requirements": "requirements.txt", "cache": True, "where": "zone == 'c'", "region": "eu", "files": ["flows.py"]}
 with_packages = call("with_packages", **common)

@@ -14,6 +14,7 @@
 //! | `periodic` | reconciliation, repeated kills, the circuit breaker, maintenance, and when to tick next |
 //! | `gang` | attempts of several tasks, which are placed and launched together |
 //! | `workers` | tasks that run several attempts |
+//! | `displacement` | stops preemptible tasks for requests with a higher priority |
 //! | `memory` | finds the task that used too much memory, if several share a container |
 //! | `task`, `tasks`, `role` | data about one task, all tasks, one role |
 //! | `agents`, `queue` | agents with their capacity; waiting requests, and why they wait |
@@ -24,6 +25,7 @@
 
 mod agents;
 mod circuit_breaker;
+mod displacement;
 mod events;
 mod gang;
 mod hold_timeout;
@@ -58,6 +60,7 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 
 use self::circuit_breaker::CircuitBreaker;
+use self::displacement::Displacements;
 use self::hold_timeout::HoldTimeout;
 pub use self::input::{Input, Output, TaskSignal};
 use self::maintenance::MaintenanceSchedule;
@@ -99,6 +102,7 @@ pub struct Broker {
     /// Tasks that have left the queue.
     tasks: Tasks,
     workers: Workers,
+    displacements: Displacements,
     /// Resources that the tasks of each owner hold.
     held: BTreeMap<String, Resources>,
     reconciler: Reconciler,
@@ -137,6 +141,7 @@ impl Broker {
             roles: roles.collect(),
             tasks: Tasks::default(),
             workers: Workers::default(),
+            displacements: Displacements::default(),
             held: BTreeMap::new(),
             reconciler: Reconciler::default(),
             unacknowledged: BTreeMap::new(),
@@ -169,10 +174,11 @@ impl Broker {
             Input::Event(event) => self.event(event, now, out),
             Input::Enqueue {
                 task,
-                shape,
+                mut shape,
                 owner,
                 deadline,
             } => {
+                shape.priority = self.settings.priority_of(&owner, shape.priority);
                 let request = QueuedRequest {
                     shape,
                     owner,
@@ -221,6 +227,7 @@ impl Broker {
                 self.settle(now, out);
             }
             self.reconcile(now, out);
+            self.make_room_for_urgent(now);
         }
         self.vacate_agents(now);
         self.check_unobserved(now, out);
@@ -250,6 +257,9 @@ impl Broker {
             let agents = role.agents.present().count();
             role.queue.explain(task, connected, agents, now)
         })?;
+        waiting
+            .reasons
+            .splice(..0, self.displacements.explain(task));
         if let Some(pause) = self.breaker.pause() {
             let text = format!(
                 "launches are paused: {}; they resume by themselves, or with `mesonctl pool release`",

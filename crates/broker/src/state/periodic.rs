@@ -20,6 +20,7 @@ impl Broker {
         if self.connected {
             times.push(self.next_use());
             times.push(self.reconciler.next_due());
+            times.push(self.next_displacement());
             times.push(Some(self.next_implicit.min(self.next_explicit)));
         }
         if let Some(before) = self.settings.vacate_before {

@@ -71,6 +71,12 @@ impl Broker {
         let matched = role.queue.place(&offers, &self.held, terms, policy, now);
         let mut missing: BTreeMap<usize, Resources> = BTreeMap::new();
         for placed in matched {
+            if self.takes_claimed_room(&placed, &offers) {
+                if let Some(role) = self.roles.get_mut(name) {
+                    role.queue.add(placed.task, placed.request);
+                }
+                continue;
+            }
             let exceeds = self.exceeds_machine(&placed);
             if let Some(role) = self.roles.get_mut(name)
                 && (exceeds || role.machine_full)

@@ -71,8 +71,12 @@ impl Broker {
         let held = held.or_insert(Resources::ZERO);
         *held = held.plus(&resources);
         role.agents.hold_found(agent, &resources);
+        let claim = Allocation {
+            priority: self.settings.priority_of(&claim.owner, claim.priority),
+            ..claim.clone()
+        };
         role.queue
-            .hold_found(task.clone(), agent, &resources, claim, now);
+            .hold_found(task.clone(), agent, &resources, &claim, now);
     }
 
     pub(super) fn adopt(

@@ -32,8 +32,10 @@ pub(super) struct TrackedTask {
     /// Whether the step actor was informed that the task is unreachable.
     pub(super) unreachable: bool,
     pub(super) killing: bool,
-    /// The task is killed because its agent goes down for maintenance. The attempt counts as failed, not as killed.
+    /// The task is killed to make room, or because its agent goes down for maintenance. The attempt counts as failed, not as killed.
     pub(super) vacating: bool,
+    /// The attempt for which it is vacating, if it is not the maintenance.
+    pub(super) displaced_by: Option<Box<TaskId>>,
     /// How many kill commands were sent.
     pub(super) kills: u32,
     /// When to send the next kill command, or to check whether a run needs the task.
@@ -103,6 +105,7 @@ impl TrackedTask {
             unreachable: false,
             killing: false,
             vacating: false,
+            displaced_by: None,
             kills: 0,
             next_action: None,
             launched_at: None,

@@ -156,6 +156,7 @@ impl Broker {
             }
         };
         let state = self.excuse_memory(&task, state);
+        let state = self.name_displacement(&task, state);
         if state == AttemptState::Unreachable {
             let agent = self.tasks.get(&task).and_then(|known| known.agent.clone());
             self.reconciler.unreachable(task.clone(), agent, now);
@@ -267,7 +268,7 @@ impl Broker {
                     ..
                 },
                 Some(agent),
-            ) => role.queue.lost_on(task, agent, now),
+            ) if known.displaced_by.is_none() => role.queue.lost_on(task, agent, now),
             _ => {}
         }
     }

@@ -9,6 +9,7 @@
 //! fields that were renamed since keep their old names in JSON.
 
 mod batches;
+mod builtin;
 mod downgrade;
 mod graph;
 mod notify;
@@ -21,6 +22,7 @@ use serde_json::Value;
 use utoipa::ToSchema;
 
 pub use self::batches::Batching;
+pub use self::builtin::Builtin;
 pub use self::graph::Graph;
 pub use self::notify::NotifyOn;
 use crate::expression::{Expression, Template};
@@ -29,6 +31,7 @@ use crate::matching::{Gang, Spread};
 use crate::owner::Owner;
 use crate::resources::Resources;
 use crate::schedule::Schedule;
+use crate::search::Search;
 use crate::sizing::Auto;
 use crate::trigger::Trigger;
 use crate::units::Duration;
@@ -92,9 +95,13 @@ pub struct Automation {
 impl Automation {
     /// Returns the cluster version that a deployment needs.
     pub fn needs(&self) -> ClusterVersion {
-        let is_shared = |trigger: &Trigger| matches!(trigger, Trigger::SharedArtifact { .. });
+        let is_new = |trigger: &Trigger| match trigger {
+            Trigger::SharedArtifact { .. } => true,
+            Trigger::Artifact(name) => crate::alias::split(name).is_some(),
+            Trigger::After { .. } | Trigger::Signal(_) => false,
+        };
         match &self.schedule {
-            _ if self.triggers.iter().any(is_shared) => ClusterVersion::V3,
+            _ if self.triggers.iter().any(is_new) => ClusterVersion::V3,
             Some(schedule) => schedule.times.needs(),
             None => ClusterVersion::V2,
         }
@@ -271,6 +278,13 @@ pub struct Step {
     /// use a retry. Only such steps use revocable resources.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub preemptible: bool,
+    /// Steps of one owner with a higher priority are placed first. If there is no room, a step displaces
+    /// preemptible steps with a lower priority.
+    #[serde(default, skip_serializing_if = "crate::matching::is_usual")]
+    pub priority: i32,
+    /// Set if the iterations of the step are the trials of a search. The step is then the whole body of its loop.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub search: Option<Search>,
     /// Whether the step also runs if the earlier nodes of its sequence or graph fail or are cancelled. Its own failure
     /// does not fail the flow.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -322,6 +336,8 @@ impl Step {
     fn needs(&self) -> ClusterVersion {
         let of_kind = match &self.kind {
             _ if self.cleanup || Batching::of(self).is_some() => ClusterVersion::V3,
+            _ if self.priority != 0 || self.search.is_some() => ClusterVersion::V3,
+            StepKind::Builtin(_) => ClusterVersion::V3,
             StepKind::Workflow { .. } if !self.outputs.is_empty() => ClusterVersion::V3,
             StepKind::Workflow { definition, .. } => definition.needs(),
             StepKind::Signal { .. } | StepKind::Approval { .. } => ClusterVersion::V2,
@@ -352,6 +368,8 @@ impl Step {
             require: None,
             prefer: None,
             preemptible: false,
+            priority: 0,
+            search: None,
             cleanup: false,
             spread: None,
             gang: Gang::default(),
@@ -489,6 +507,8 @@ pub enum StepKind {
         /// The possible answers, apart from a rejection.
         choices: Vec<String>,
     },
+    /// Needs no task, and does not wait.
+    Builtin(Builtin),
 }
 
 /// The variable of a step that does not change its inputs. The executor then shares them instead of copying them.
@@ -595,6 +615,13 @@ impl Definition {
         self.step(id).is_some_and(|step| step.cleanup)
     }
 
+    /// Returns the step with the trials that a [`Builtin::BestTrial`] chooses from.
+    pub fn trials_of(&self, best: &Step) -> Option<(NodeId, &Step, &Search)> {
+        let references = best.inputs.get(Builtin::INPUT)?.references().ok()?;
+        let (node, step) = self.step_named(&references.first()?.root)?;
+        Some((node, step, step.search.as_ref()?))
+    }
+
     /// Returns whether a step of this workflow, or of a workflow inside it, takes slots of a limit.
     pub fn uses_limits(&self) -> bool {
         self.steps().any(|(_, step)| {
@@ -643,6 +670,7 @@ impl StepKind {
             Self::Workflow { .. } => "workflow",
             Self::Signal { .. } => "wait_for",
             Self::Approval { .. } => "approval",
+            Self::Builtin(builtin) => builtin.name(),
         }
     }
 
@@ -651,9 +679,11 @@ impl StepKind {
     pub fn has_task(&self) -> bool {
         match self {
             Self::Command(_) | Self::Docker { .. } | Self::Spark { .. } => true,
-            Self::Noop | Self::Workflow { .. } | Self::Signal { .. } | Self::Approval { .. } => {
-                false
-            }
+            Self::Noop
+            | Self::Builtin(_)
+            | Self::Workflow { .. }
+            | Self::Signal { .. }
+            | Self::Approval { .. } => false,
         }
     }
 }

@@ -17,7 +17,7 @@ impl Step {
                 .map(|produces| (format!("produces.{}", produces.name), &produces.id)),
         );
         match &self.kind {
-            StepKind::Noop => {}
+            StepKind::Noop | StepKind::Builtin(_) => {}
             StepKind::Command(Command::Shell(text)) => all.push(("run".to_owned(), text)),
             StepKind::Command(Command::Argv(argv)) => all.extend(numbered("argv", argv)),
             StepKind::Docker {

@@ -17,7 +17,7 @@
 //!   several tasks, all or none.
 //! * `constraint`: conditions on agents. `reason`: why a request waits, and why an offer was not
 //!   used.
-//! * `change`: which changes to a request would let it run.
+//! * `change`: which changes to a request would let it run. `displace`: which tasks make room for an urgent one.
 //!
 //! This module uses `expression`, `resources` and `units`, and no other module of the crate.
 
@@ -25,6 +25,7 @@ mod agent;
 mod capacity;
 mod change;
 mod constraint;
+mod displace;
 mod gang;
 mod order;
 mod place;
@@ -41,12 +42,21 @@ use utoipa::ToSchema;
 pub use self::agent::Agent;
 pub use self::change::Change;
 pub use self::constraint::ConstraintCache;
+pub use self::displace::{Displacement, Holder, Limit, Rooms};
 pub use self::reason::{
     PlacementReport, Predicate, Reason, RemainingCapacity, Shortage, Verdict, explain, nearest,
 };
 use crate::expression::Expression;
 use crate::resources::{MilliCpus, Resources};
 use crate::units::{Duration, Timestamp};
+
+/// The priorities that a step can have.
+pub const PRIORITIES: std::ops::RangeInclusive<i32> = -100..=100;
+
+/// Returns whether a priority is the default one.
+pub fn is_usual(priority: &i32) -> bool {
+    *priority == 0
+}
 
 /// Everything that decides where a task can run. Requests with equal shapes are interchangeable.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
@@ -70,6 +80,8 @@ pub struct Shape {
     /// Whether the attempt can run in the task of an earlier one, a worker.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub in_worker: bool,
+    #[serde(default, skip_serializing_if = "is_usual")]
+    pub priority: i32,
 }
 
 /// Tasks that are placed together or not at all.
@@ -129,6 +141,8 @@ pub struct Class {
     pub reserved_on: Vec<usize>,
     /// Whether an earlier call of an unfinished round found no place for this class.
     pub refused: bool,
+    /// Whether tasks were displaced for this class. It then comes before the fair shares.
+    pub has_displaced: bool,
 }
 
 /// A request for capacity.

@@ -3,15 +3,16 @@
 //! * Between owners: the one with the smallest dominant share, divided by its weight (weighted
 //!   dominant resource fairness:
 //!   <https://www.usenix.org/conference/nsdi11/dominant-resource-fairness-fair-allocation-multiple-resource-types>).
-//! * Between requests of one owner: the earliest deadline, then the oldest request.
+//! * Between requests of one owner: the highest priority, the earliest deadline, then the oldest request.
 //!
-//! So an owner cannot use deadlines to get more than its fair share. An owner that has reached its
-//! quota gets nothing until some of its tasks have ended.
+//! So an owner cannot use deadlines or priorities to get more than its fair share. Only a request that has displaced
+//! tasks comes first, so that it gets their room. An owner that has reached its quota gets nothing until some of its
+//! tasks have ended.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-use super::{Owner, Problem, Request};
+use super::{Class, Owner, Problem, Request};
 use crate::resources::Resources;
 
 /// A share of all resources in billionths. An integer makes the order exact.
@@ -20,12 +21,13 @@ type Share = u64;
 /// Returns requests one at a time, from the owner with the smallest share first.
 pub(super) struct Queue<'a> {
     requests: &'a [Request],
+    classes: &'a [Class],
     owners: &'a [Owner],
     /// The requests of each owner. The next one is last.
     waiting: Vec<Vec<usize>>,
     held: Vec<Resources>,
     total: Resources,
-    heap: BinaryHeap<Reverse<(Share, usize)>>,
+    heap: BinaryHeap<Reverse<(bool, Share, usize)>>,
 }
 
 impl<'a> Queue<'a> {
@@ -35,7 +37,7 @@ impl<'a> Queue<'a> {
             waiting[request.owner].push(index);
         }
         for queue in &mut waiting {
-            queue.sort_unstable_by_key(|&index| Reverse(urgency(problem.requests, index)));
+            queue.sort_unstable_by_key(|&index| Reverse(urgency(problem, index)));
         }
         let mut total = Resources::ZERO;
         for offer in problem.offers {
@@ -43,6 +45,7 @@ impl<'a> Queue<'a> {
         }
         let mut queue = Self {
             requests: problem.requests,
+            classes: problem.classes,
             owners: problem.owners,
             waiting,
             held: problem.owners.iter().map(|owner| owner.held).collect(),
@@ -58,7 +61,7 @@ impl<'a> Queue<'a> {
     /// Returns the next request. Then call [`placed`](Self::placed) or
     /// [`passed_over`](Self::passed_over), so that the owner's next request gets its turn.
     pub(super) fn next(&mut self) -> Option<usize> {
-        let Reverse((_, owner)) = self.heap.pop()?;
+        let Reverse((_, _, owner)) = self.heap.pop()?;
         self.waiting[owner].pop()
     }
 
@@ -81,10 +84,11 @@ impl<'a> Queue<'a> {
     }
 
     fn offer_turn(&mut self, owner: usize) {
-        if !self.waiting[owner].is_empty() {
+        if let Some(next) = self.waiting[owner].last() {
+            let waits = !self.classes[self.requests[*next].class].has_displaced;
             let share = dominant_share(&self.held[owner], &self.total);
             let weight = u64::from(self.owners[owner].weight.max(1));
-            self.heap.push(Reverse((share / weight, owner)));
+            self.heap.push(Reverse((waits, share / weight, owner)));
         }
     }
 }
@@ -98,9 +102,10 @@ pub(super) fn within_quota(owner: &Owner, held: &Resources, more: &Resources) ->
 }
 
 /// The sort key of a request among those of its owner. Lower comes first.
-fn urgency(requests: &[Request], index: usize) -> impl Ord + use<> {
-    let request = &requests[index];
+fn urgency(problem: &Problem<'_>, index: usize) -> impl Ord + use<> {
+    let request = &problem.requests[index];
     (
+        Reverse(problem.classes[request.class].shape.priority),
         request.deadline.is_none(),
         request.deadline,
         request.since,

@@ -31,6 +31,10 @@ use crate::units::Timestamp;
 impl Pass<'_, '_> {
     /// Reserves capacity for all requests that have waited long.
     pub(super) fn reserve(&mut self) {
+        // Otherwise another request could keep the room of the displaced tasks.
+        if self.problem.classes.iter().any(|it| it.has_displaced) {
+            return;
+        }
         let mut agents = (self.problem.offers.len() / 4).max(1);
         let mut gang_allowed = true;
         let most = self.problem.policy.max_work / 2;

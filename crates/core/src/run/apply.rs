@@ -12,6 +12,7 @@ use super::record::{
 };
 use super::records::RecordsMut;
 use super::state::{self, RecordValidity};
+use super::training::Training;
 use crate::ids::{Attempt, Instance, NodeId};
 use crate::sizing::{MeasuredEnd, Usage};
 use crate::units::{Bytes, Timestamp};
@@ -114,6 +115,34 @@ pub fn apply(records: &mut dyn RecordsMut, event: &RunEvent) {
         } => measured(records, instance, *asked_mem, usage, *end),
         RunEvent::ReportWritten { instance, .. } => {
             with_step(records, instance, |step| step.has_report = true)
+        }
+        RunEvent::CheckpointSaved {
+            instance,
+            rank,
+            tasks,
+            folder,
+            at,
+            ..
+        } => with_step(records, instance, |step| {
+            if step
+                .training
+                .get_or_insert_default()
+                .add(*rank, *tasks, folder, *at)
+            {
+                step.failures[FailureClass::Infrastructure as usize] = 0;
+            }
+        }),
+        RunEvent::TrialScored { instance, score } => {
+            with_training(records, instance, |it| it.score = Some(*score));
+        }
+        RunEvent::RungReached { instance } => {
+            with_training(records, instance, |it| it.rungs.extend(it.score))
+        }
+        RunEvent::TrialPaused { instance } => {
+            with_training(records, instance, |it| it.is_paused = true)
+        }
+        RunEvent::TrainingReset { instance } => {
+            with_step(records, instance, |step| step.training = None)
         }
         RunEvent::AttemptRequested { .. }
         | RunEvent::AttemptPoolChanged { .. }
@@ -238,6 +267,16 @@ fn with_step(
     }
 }
 
+fn with_training(
+    records: &mut dyn RecordsMut,
+    instance: &Instance,
+    change: impl FnOnce(&mut Training),
+) {
+    with_step(records, instance, |step| {
+        change(step.training.get_or_insert_default())
+    });
+}
+
 /// Stores the usage of an attempt, and adds it to the samples of its step.
 fn measured(
     records: &mut dyn RecordsMut,
@@ -313,7 +352,12 @@ fn begin(
     at: Timestamp,
 ) {
     let generation = generation(records);
-    let before = state::step_record(records, instance).map(Cow::into_owned);
+    let mut before = state::step_record(records, instance).map(Cow::into_owned);
+    let mut training = before.as_mut().and_then(|before| before.training.take());
+    if let Some(training) = &mut training {
+        training.next.clear();
+        training.is_paused = false;
+    }
     let counted = before
         .as_ref()
         .filter(|before| counts(records, instance.node, before.generation, generation))
@@ -336,6 +380,7 @@ fn begin(
         skipped_by: None,
         has_report: false,
         reuse: None,
+        training,
     };
     let mut record = match before {
         Some(before) if before.generation == generation => StepRecord {
@@ -435,7 +480,7 @@ fn step(records: &mut dyn RecordsMut, event: &RunEvent) {
             step.phase = StepPhase::BackOff;
             step.timer = Some(*retry_at);
             let failures = &mut step.failures[failure.class as usize];
-            *failures = failures.saturating_add(1);
+            *failures = failures.saturating_add((!failure.is_displacement()).into());
             step.failure = Some(Box::new(failure.clone()));
             step.place = None;
             step.kill = None;
@@ -463,6 +508,10 @@ fn step(records: &mut dyn RecordsMut, event: &RunEvent) {
             step.kill = None;
             if *state != StepState::Skipped {
                 step.skipped_by = None;
+            }
+            if let (StepState::Succeeded, Some(training)) = (state, &mut step.training) {
+                training.folders.clear();
+                training.next.clear();
             }
             if state.is_success() {
                 step.failure = None;

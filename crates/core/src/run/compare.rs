@@ -243,7 +243,7 @@ fn settings(step: &Step) -> BTreeMap<String, String> {
         StepKind::Approval { choices, .. } => {
             settings.insert("choices".to_owned(), choices.join(", "));
         }
-        StepKind::Noop | StepKind::Command(_) | StepKind::Docker { .. } => {}
+        StepKind::Noop | StepKind::Builtin(_) | StepKind::Command(_) | StepKind::Docker { .. } => {}
     }
     settings
 }

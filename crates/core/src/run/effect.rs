@@ -12,7 +12,7 @@ use serde_json::Value;
 use super::record::AttemptPlacement;
 use super::reuse::ResultKey;
 use crate::definition::Definition;
-use crate::expression::{Expression, ResolvedText};
+use crate::expression::{ArtifactRef, Expression, ResolvedText};
 use crate::ids::{Attempt, Instance, TaskId};
 use crate::matching::{Gang, Spread};
 use crate::owner::Owner;
@@ -105,6 +105,14 @@ pub struct LaunchSpec {
     pub prefer: Option<Expression>,
     /// Whether the task may be ended to free resources for others.
     pub preemptible: bool,
+    #[serde(default, skip_serializing_if = "crate::matching::is_usual")]
+    pub priority: i32,
+    /// The checkpoint at which the attempt starts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub checkpoint: Option<Checkpoint>,
+    /// The metric with the score, if the step is a trial of a search.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub metric: Option<String>,
     /// How to distribute the iterations of the step.
     pub spread: Option<Spread>,
     pub gang: Gang,
@@ -125,6 +133,15 @@ pub struct LaunchSpec {
     pub region: String,
     /// Empty: the default pool of the region.
     pub pool: String,
+}
+
+/// A committed checkpoint.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Checkpoint {
+    /// From 1.
+    pub number: u32,
+    /// By rank.
+    pub folders: Vec<ArtifactRef>,
 }
 
 /// The program that the executor runs.

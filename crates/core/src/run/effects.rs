@@ -9,7 +9,7 @@ use super::record::{AttemptPlacement, RunState, StepPhase, StepRecord};
 use super::records::Records;
 use super::reuse::result_key;
 use super::state::{status, step_record};
-use crate::definition::StepKind;
+use crate::definition::{Builtin, StepKind};
 use crate::ids::{Attempt, Instance};
 
 /// Number of records to read at once.
@@ -186,9 +186,12 @@ fn start(
     attempt: Attempt,
     place: Option<Box<AttemptPlacement>>,
 ) -> Effect {
-    let noop = plan
-        .step(instance.node)
-        .is_some_and(|step| step.kind == StepKind::Noop);
+    let noop = plan.step(instance.node).is_some_and(|step| {
+        matches!(
+            step.kind,
+            StepKind::Noop | StepKind::Builtin(Builtin::BestTrial)
+        )
+    });
     let instance = instance.clone();
     if noop {
         Effect::CompleteNoop { instance, attempt }

@@ -15,8 +15,10 @@ use super::record::{
     TaskPlacement, Todo,
 };
 use super::reuse::Reuse;
+use super::training::SavedFolder;
 use crate::ids::{Attempt, Instance, NodeId};
 use crate::resources::MilliCpus;
+use crate::search::Score;
 use crate::sizing::{MeasuredEnd, SizedRequest, Usage};
 use crate::units::{Bytes, Timestamp};
 use crate::version::ClusterVersion;
@@ -183,6 +185,33 @@ pub enum RunEvent {
         instance: Instance,
         attempt: Attempt,
     },
+    /// One of the `tasks` of the attempt has stored its folder. The last one completes the checkpoint with this number.
+    CheckpointSaved {
+        instance: Instance,
+        attempt: Attempt,
+        number: u32,
+        rank: u32,
+        tasks: u32,
+        folder: SavedFolder,
+        at: Timestamp,
+    },
+    /// A trial has a new score.
+    TrialScored {
+        instance: Instance,
+        score: Score,
+    },
+    /// A trial has reached the next rung with its newest score.
+    RungReached {
+        instance: Instance,
+    },
+    /// The search has stopped a trial. The end of its attempt follows.
+    TrialPaused {
+        instance: Instance,
+    },
+    /// A retry starts a step from its beginning, without its checkpoint and its scores.
+    TrainingReset {
+        instance: Instance,
+    },
     /// The attempt failed, and another one follows.
     AttemptFailed {
         instance: Instance,
@@ -320,7 +349,12 @@ impl RunEvent {
     #[must_use]
     pub fn needs(&self) -> ClusterVersion {
         match self {
-            Self::GraphMoved { .. } => ClusterVersion::V3,
+            Self::GraphMoved { .. }
+            | Self::CheckpointSaved { .. }
+            | Self::TrialScored { .. }
+            | Self::RungReached { .. }
+            | Self::TrialPaused { .. }
+            | Self::TrainingReset { .. } => ClusterVersion::V3,
             Self::AttemptMeasured { usage, .. } if usage.gpu.is_some() => ClusterVersion::V3,
             Self::Retried { only: Some(_), .. }
             | Self::Paused { .. }
@@ -393,6 +427,11 @@ impl RunEvent {
             | Self::AttemptRunning { instance, .. }
             | Self::AttemptUnreachable { instance, .. }
             | Self::ReportWritten { instance, .. }
+            | Self::CheckpointSaved { instance, .. }
+            | Self::TrialScored { instance, .. }
+            | Self::RungReached { instance }
+            | Self::TrialPaused { instance }
+            | Self::TrainingReset { instance }
             | Self::AttemptFailed { instance, .. }
             | Self::TimerMoved { instance, .. }
             | Self::KillRequested { instance, .. }

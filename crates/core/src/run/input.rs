@@ -8,7 +8,9 @@ use serde_json::Value;
 use super::record::TaskPlacement;
 use super::reuse::Reuse;
 use super::selection::Selection;
+use super::training::SavedFolder;
 use crate::ids::{Attempt, Instance, IterPath, NodeId};
+use crate::search::Score;
 use crate::sizing::Usage;
 use crate::units::Timestamp;
 use crate::version::ClusterVersion;
@@ -77,6 +79,15 @@ pub enum Input {
         instance: Instance,
         attempt: Attempt,
     },
+    /// A task has stored its folder for a checkpoint, or has a new score. It may have sent this before.
+    Saved {
+        instance: Instance,
+        attempt: Attempt,
+        rank: u32,
+        /// With the number of the checkpoint, from 1.
+        folder: Option<(u32, SavedFolder)>,
+        score: Option<Score>,
+    },
     /// The attempt ended.
     Ended {
         instance: Instance,
@@ -140,6 +151,7 @@ impl Input {
     #[must_use]
     pub fn needs(&self) -> ClusterVersion {
         match self {
+            Self::Saved { .. } => ClusterVersion::V3,
             Self::RetryIterations { .. }
             | Self::Pause { .. }
             | Self::Resume { .. }
@@ -177,6 +189,13 @@ pub struct Failure {
 impl Failure {
     /// Longer messages are truncated.
     pub const MAX_MESSAGE_BYTES: usize = 2048;
+    /// A part of the message of an attempt that made room for one with a higher priority.
+    pub const DISPLACED: &str = "displaced by ";
+
+    /// Returns whether the attempt made room for another one. This can happen any number of times.
+    pub fn is_displacement(&self) -> bool {
+        self.class == FailureClass::Infrastructure && self.message.contains(Self::DISPLACED)
+    }
 }
 
 /// The kind of a failure. Each kind has its own limit of retries.

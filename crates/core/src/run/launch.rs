@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::batches;
-use super::effect::{LaunchKind, LaunchSpec, ResolvedArtifact};
+use super::effect::{Checkpoint, LaunchKind, LaunchSpec, ResolvedArtifact};
 use super::plan::Plan;
 use super::record::{RunHeader, RunStatus, StepPhase, StepRecord};
 use super::records::Records;
@@ -84,6 +84,12 @@ pub fn launch_spec(
         require: step.require.clone(),
         prefer: step.prefer.clone(),
         preemptible: step.preemptible,
+        priority: step.priority,
+        checkpoint: record.training.as_ref().map(|it| Checkpoint {
+            number: it.checkpoints,
+            folders: it.folders.clone(),
+        }),
+        metric: step.search.as_ref().map(|it| it.metric.clone()),
         spread: step.spread,
         gang: step.gang.clone(),
         hosts: Vec::new(),
@@ -110,6 +116,10 @@ pub struct Allocation {
     pub deadline: Option<Timestamp>,
     /// When the process started. `None`: not known yet.
     pub started_at: Option<Timestamp>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub preemptible: bool,
+    #[serde(default, skip_serializing_if = "crate::matching::is_usual")]
+    pub priority: i32,
 }
 
 /// Returns the resources of an attempt. `None`: it is not the newest attempt of its instance. This
@@ -144,6 +154,8 @@ fn allocation_of(
                 .after(deadline)
         }),
         started_at: record.started_at,
+        preemptible: step.preemptible,
+        priority: step.priority,
     }
 }
 
@@ -301,7 +313,10 @@ impl Resolver<'_> {
     ) -> Result<LaunchKind, EvalError> {
         Ok(match &step.kind {
             // These steps are never launched. This command has no effect.
-            StepKind::Noop | StepKind::Signal { .. } | StepKind::Approval { .. } => {
+            StepKind::Noop
+            | StepKind::Builtin(_)
+            | StepKind::Signal { .. }
+            | StepKind::Approval { .. } => {
                 LaunchKind::Argv(vec![ResolvedText(vec![Piece::Text("true".to_owned())])])
             }
             StepKind::Command(Command::Shell(text)) => {

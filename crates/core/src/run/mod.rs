@@ -38,6 +38,7 @@
 //! * `reuse`: which earlier result a step can use instead of running.
 //! * `scope`, `launch`: collect the variables of expressions, and evaluate those of an attempt.
 //!   `gate`: steps that wait for a signal or a decision. `batches`: pages of results.
+//! * `training`: the checkpoint and the scores of a step.
 //! * `decide`: the rules. It uses the other files, and they do not use it.
 
 mod apply;
@@ -62,11 +63,12 @@ mod reuse;
 mod scope;
 pub mod selection;
 mod state;
+mod training;
 pub mod view;
 
 pub use apply::{apply, create};
 pub use decide::{Rejected, abandon, back_off, decide};
-pub use effect::{Effect, LaunchKind, LaunchSpec, ResolvedArtifact};
+pub use effect::{Checkpoint, Effect, LaunchKind, LaunchSpec, ResolvedArtifact};
 pub use effects::{effects, recover};
 pub use event::{LateReport, RunEvent};
 pub use gate::{AwaitedSignal, Decision, Gate, gate};
@@ -84,3 +86,4 @@ pub use records::{MemoryRecords, RecordOverlay, Records, RecordsMut};
 pub use reuse::{ResultKey, Reuse, result_key};
 pub use selection::{SelectError, Selection, select};
 pub use state::{status, step_record, summary};
+pub use training::{SavedFolder, Training};

@@ -13,6 +13,7 @@ use super::codec::{counters, decode, encode};
 use super::input::{Failure, FailureClass};
 use super::reuse::Reuse;
 use super::selection::Selection;
+use super::training::Training;
 use crate::definition::Definition;
 use crate::ids::{Attempt, Instance, NodeId, RunId};
 use crate::owner::Owner;
@@ -342,7 +343,7 @@ pub enum StepState {
     TimedOut,
     /// The step was ended because the run was cancelled, or another branch succeeded first.
     Killed,
-    /// The step is on a branch that was not taken.
+    /// The step is on a branch that was not taken, or is a trial that its search has stopped.
     Skipped,
     /// The step used an earlier result, so it did not run.
     Memoized,
@@ -469,6 +470,9 @@ pub struct StepRecord {
     /// Whether the step used an earlier result. `None`: it did not search for one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reuse: Option<Box<Reuse>>,
+    /// `None`: no attempt has saved a checkpoint or a score.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub training: Option<Box<Training>>,
 }
 
 impl StepRecord {

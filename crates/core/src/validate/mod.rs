@@ -12,6 +12,7 @@
 mod nodes;
 mod references;
 mod steps;
+mod training;
 mod tree;
 mod triggers;
 

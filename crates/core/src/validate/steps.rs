@@ -35,6 +35,7 @@ pub(super) fn check<'a>(problems: &mut Problems<'a>, id: NodeId, step: &'a Step,
         checker.resources();
     }
     checker.kind(level);
+    super::training::check(problems, id, step);
 }
 
 impl Checker<'_, '_> {
@@ -146,7 +147,9 @@ impl Checker<'_, '_> {
             StepKind::Spark { .. } => "Spark distributes its work itself",
             StepKind::Noop => "a noop step runs nothing",
             StepKind::Workflow { .. } => "a workflow step uses no resources itself",
-            StepKind::Signal { .. } | StepKind::Approval { .. } => "the step runs nothing",
+            StepKind::Signal { .. } | StepKind::Approval { .. } | StepKind::Builtin(_) => {
+                "the step runs nothing"
+            }
             StepKind::Command(_) | StepKind::Docker { .. } => return,
         };
         if tasks > 1 {
@@ -173,7 +176,7 @@ impl Checker<'_, '_> {
         }
         let (reason, remedy) = match &self.step.kind {
             StepKind::Noop => ("a noop step runs nothing", "leave `limits` out"),
-            StepKind::Signal { .. } | StepKind::Approval { .. } => {
+            StepKind::Signal { .. } | StepKind::Approval { .. } | StepKind::Builtin(_) => {
                 ("the step runs nothing", "leave `limits` out")
             }
             // The outer step would hold its slots while an inner one waits.

@@ -19,6 +19,10 @@ pub(super) fn check(problems: &mut Problems<'_>) {
             Trigger::Signal(name) => ("signal", name),
             Trigger::Artifact(name) | Trigger::SharedArtifact { name, .. } => ("artifact", name),
         };
+        let name = match what {
+            "artifact" => crate::alias::artifact_of(name),
+            _ => name,
+        };
         problems.check_name(None, "triggers", what, name);
         if triggers[..index]
             .iter()

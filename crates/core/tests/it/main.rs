@@ -35,6 +35,7 @@ mod schedule;
 mod sizing;
 mod stored;
 mod sweeps;
+mod training;
 mod validation;
 mod views;
 mod width;

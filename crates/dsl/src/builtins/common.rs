@@ -8,7 +8,7 @@ use meson_core::definition::{
 };
 use meson_core::expression::Expression;
 use meson_core::expression::Template;
-use meson_core::matching::{Gang, Spread};
+use meson_core::matching::{Gang, PRIORITIES, Spread};
 use meson_core::units::Duration;
 use starlark::eval::Evaluator;
 use starlark::values::ValueLike as _;
@@ -113,6 +113,8 @@ pub(super) fn step(
         require,
         prefer,
         preemptible: args.boolean("preemptible")?,
+        priority: priority(&args)?,
+        search: None,
         cleanup: args.boolean("cleanup")?,
         spread,
         gang,
@@ -152,6 +154,26 @@ pub(super) fn step(
     Ok(StepValue(session.add_step(step)?))
 }
 
+fn priority(args: &Arguments<'_>) -> Result<i32, Fault> {
+    let Some(value) = args.take("priority") else {
+        return Ok(0);
+    };
+    value
+        .unpack_i32()
+        .filter(|it| PRIORITIES.contains(it))
+        .ok_or_else(|| {
+            Fault::new(
+                "value",
+                format!(
+                    "`priority` must be an integer from -100 to 100, not {}",
+                    describe(value)
+                ),
+            )
+            .help("the default is 0; a step displaces preemptible steps with a lower priority")
+            .arg("priority")
+        })
+}
+
 fn refuse_warm(args: &Arguments<'_>, gang: &Gang, kind: &StepKind) -> Result<(), Fault> {
     let calls_function = matches!(kind, StepKind::Command(Command::Argv(words))
         if words.get(2).is_some_and(|it| it.0 == "meson.call"));
@@ -187,7 +209,7 @@ fn refuse_gang(gang: &Gang, kind: &StepKind) -> Result<(), Fault> {
             "run_workflow() does not run a task itself",
             "set `gang` in the steps of that workflow",
         ),
-        StepKind::Signal { .. } | StepKind::Approval { .. } => {
+        StepKind::Signal { .. } | StepKind::Approval { .. } | StepKind::Builtin(_) => {
             ("it does not run a task", "remove `gang`")
         }
         StepKind::Command(_) | StepKind::Docker { .. } => return Ok(()),

@@ -2,6 +2,7 @@
 
 use meson_core::definition::{Carried, Items, Join};
 use meson_core::expression::Expression;
+use meson_core::search::Search;
 use starlark::codemap::FileSpan;
 use starlark::collections::SmallMap;
 use starlark::docs::{DocItem, DocMember};
@@ -264,7 +265,7 @@ fn grid<'v>(
 }
 
 /// Reads the values of a loop variable.
-fn items<'v>(name: &str, value: Value<'v>, heap: Heap<'v>) -> Result<Items, Fault> {
+pub(super) fn items<'v>(name: &str, value: Value<'v>, heap: Heap<'v>) -> Result<Items, Fault> {
     if let Some(items) = list(value) {
         return literal(name, &items);
     }
@@ -334,6 +335,31 @@ fn max_failures(args: &Arguments<'_>) -> Result<f64, Fault> {
         })
 }
 
+/// Returns the loop of `for_each` or `search`.
+pub(super) fn loop_over<'v>(
+    args: &Arguments<'v>,
+    over: Vec<(String, Items)>,
+    zip: bool,
+    search: Option<Search>,
+    eval: &mut Evaluator<'v, '_, '_>,
+) -> starlark::Result<FlowValue> {
+    let called = args.required("do")?;
+    let body = match parameters(called) {
+        Some(parameters) => called_body(called, &parameters, &over, eval)?,
+        None => body(args, "do", eval)?,
+    };
+    let kind = FlowKind::ForEach {
+        over,
+        zip,
+        search,
+        body: body.clone(),
+        max_parallel: args.integer("max_parallel", 1)?,
+        max_failures: max_failures(args)?,
+        site: site(eval),
+    };
+    Ok(function(kind, &[&body], eval)?)
+}
+
 #[starlark_module]
 pub(super) fn functions(builder: &mut GlobalsBuilder) {
     /// Runs the parts in order, like `>>`.
@@ -383,20 +409,7 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
         let named = with_new_names(named, FOR_EACH, eval)?;
         let args = Arguments::new("for_each", FOR_EACH, &positional.items, named, 2)?;
         let (over, zip) = loop_variables(&args, eval.heap())?;
-        let called = args.required("do")?;
-        let body = match parameters(called) {
-            Some(parameters) => called_body(called, &parameters, &over, eval)?,
-            None => body(&args, "do", eval)?,
-        };
-        let kind = FlowKind::ForEach {
-            over,
-            zip,
-            body: body.clone(),
-            max_parallel: args.integer("max_parallel", 1)?,
-            max_failures: max_failures(&args)?,
-            site: site(eval),
-        };
-        Ok(function(kind, &[&body], eval)?)
+        loop_over(&args, over, zip, None, eval)
     }
 
     /// Pairs the values of several lists by their position, for `for_each`. Lists without a name get Starlark's `zip`.

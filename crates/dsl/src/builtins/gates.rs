@@ -1,9 +1,10 @@
 //! `wait_for` and `approval`: steps that wait for a signal, or for the decision of a person.
 
+use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
 use meson_core::definition::{APPROVAL_OUTPUTS, Step, StepKind};
-use meson_core::expression::Expression;
+use meson_core::expression::{Expression, Template};
 use starlark::collections::SmallMap;
 use starlark::environment::GlobalsBuilder;
 use starlark::eval::Evaluator;
@@ -25,10 +26,11 @@ use crate::values::StepValue;
 const APPROVE: &str = "approve";
 
 /// Creates a step that runs nothing.
-fn step(
+pub(super) fn step(
     args: &Arguments<'_>,
     kind: StepKind,
     outputs: Vec<String>,
+    inputs: BTreeMap<String, Template>,
     eval: &Evaluator<'_, '_, '_>,
 ) -> Result<StepValue, Fault> {
     let session = context(eval)?.session;
@@ -40,6 +42,7 @@ fn step(
     let step = Step {
         title: args.string("title")?.unwrap_or_default(),
         outputs,
+        inputs,
         retries: 0,
         timeout: positive_duration(args, "timeout")?,
         ..Step::new("", kind)
@@ -70,7 +73,7 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
             condition: condition.map(|text| Expression(strip_braces(&text).to_owned())),
         };
         let outputs = args.names("outputs")?;
-        Ok(step(&args, kind, outputs, eval)?)
+        Ok(step(&args, kind, outputs, BTreeMap::new(), eval)?)
     }
 
     /// Waits for the decision of a person.
@@ -90,6 +93,6 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
             choices,
         };
         let outputs = APPROVAL_OUTPUTS.map(str::to_owned).to_vec();
-        Ok(step(&args, kind, outputs, eval)?)
+        Ok(step(&args, kind, outputs, BTreeMap::new(), eval)?)
     }
 }

@@ -3,6 +3,7 @@
 //!
 //! Each function reads its arguments with [`Arguments`](crate::arguments::Arguments), and returns a value of `values`.
 
+mod aliases;
 mod bundle;
 mod common;
 mod environments;
@@ -15,6 +16,7 @@ mod operators;
 mod renamed;
 mod resources;
 mod schedules;
+mod search;
 mod secrets;
 mod steps;
 mod triggers;
@@ -62,6 +64,8 @@ pub(crate) fn globals() -> Globals {
         .with(schedules::functions)
         .with(secrets::functions)
         .with(flows::functions)
+        .with(search::functions)
+        .with(aliases::functions)
         .with(workflows::functions)
         .with(operators::functions)
         .build()

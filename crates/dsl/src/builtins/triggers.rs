@@ -37,7 +37,8 @@ pub(super) fn triggers(args: &Arguments<'_>) -> Result<Vec<Trigger>, Fault> {
 fn name(args: &Arguments<'_>, argument: &str) -> Result<String, Fault> {
     args.required(argument)?;
     let name = args.string(argument)?.unwrap_or_default();
-    if meson_core::ids::is_name(&name) {
+    let is_alias = args.function() == "on_artifact" && meson_core::alias::split(&name).is_some();
+    if is_alias || meson_core::ids::is_name(&name) {
         return Ok(name);
     }
     Err(Fault::new("name", format!("{name:?} is not a valid name"))

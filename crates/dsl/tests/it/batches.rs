@@ -16,7 +16,7 @@ fn source(flow: &str) -> String {
 
 fn with(flow: &str) -> Definition {
     let definition = definition(&source(flow));
-    validate(&definition).unwrap();
+    validate(&definition).expect("it is valid");
     definition
 }
 

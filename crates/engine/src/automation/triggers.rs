@@ -55,6 +55,7 @@ pub(super) async fn facts(
             (Some(run), Some(values))
         }
         NewsEvent::ArtifactStored { name, id, .. } => {
+            let name = meson_core::alias::artifact_of(&name).to_owned();
             let (key, owner) = (
                 ShardKey::artifact(&name, &id),
                 Some(cause.trigger.producer(&owner).clone()),

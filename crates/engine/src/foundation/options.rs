@@ -1,5 +1,6 @@
 //! The settings of an engine.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,6 +10,7 @@ use meson_actors::{ArbiterSpawner, Intensity, LocalSpawner, Spawner};
 use meson_artifacts::BlobStore;
 use meson_broker::BrokerFactory;
 use meson_core::clock::{Clock, SharedClock};
+use meson_core::run::view::Prices;
 use meson_core::units;
 use meson_core::version::ClusterVersion;
 use meson_protocol::token::ClusterSecret;
@@ -46,6 +48,8 @@ pub struct EngineOptions {
     pub blobs: Option<BlobStore>,
     /// How long data is kept.
     pub retention: Retention,
+    /// By pool.
+    pub prices: BTreeMap<String, Prices>,
     /// Assigns objects to shards, with as many shards as the node was opened with. `None`: all
     /// shards form one group.
     pub layout: Option<Layout>,
@@ -238,6 +242,7 @@ impl EngineOptions {
             notifier: Arc::new(LogNotifier),
             traces: None,
             brokers: None,
+            prices: BTreeMap::new(),
             release: env!("CARGO_PKG_VERSION").to_owned(),
             newest_version: ClusterVersion::NEWEST,
             default_pool: "default".to_owned(),

@@ -223,7 +223,7 @@ impl ShardCall for JoinGang {
 
 impl Leader {
     /// Returns the actor of a live attempt.
-    async fn step(&self, task: &TaskId) -> Option<ChildRef<StepActor>> {
+    pub(super) async fn step(&self, task: &TaskId) -> Option<ChildRef<StepActor>> {
         let steps = self.actor(&task.run).await?.send(GetSteps).await.ok()?;
         steps.child(&task.first().to_string())
     }
@@ -352,10 +352,10 @@ impl Trace {
 }
 
 /// The step of a task, as stored.
-struct StepOf {
+pub(super) struct StepOf {
     header: RunHeader,
-    plan: Arc<Plan>,
-    record: StepRecord,
+    pub(super) plan: Arc<Plan>,
+    pub(super) record: StepRecord,
 }
 
 impl StepOf {
@@ -381,7 +381,11 @@ impl StepOf {
     }
 
     /// Returns `None` if the run or the step does not exist, or the step has not started.
-    fn find(leader: &Leader, reader: &Reader, task: &TaskId) -> Result<Option<Self>, EngineError> {
+    pub(super) fn find(
+        leader: &Leader,
+        reader: &Reader,
+        task: &TaskId,
+    ) -> Result<Option<Self>, EngineError> {
         let Some(header) = reader.header(&task.run)? else {
             return Ok(None);
         };

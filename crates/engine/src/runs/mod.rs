@@ -18,6 +18,7 @@
 //!   repeats iterations.
 //! * [`results`]: results of steps that later runs reuse.
 //! * [`attempts`], [`artifacts`], [`bundles`], [`owners`], [`profiles`], [`secrets`]: calls about these objects.
+//! * [`aliases`]: movable names of artifacts. [`training`]: commits checkpoints and scores.
 //! * [`inbox`]: passes requests to the automation of a shard.
 //! * [`limits`]: takes and releases the slots of attempts and runs.
 //! * [`signals`]: calls that send and read signals. [`news`]: wakes attempts that wait for them.
@@ -27,6 +28,7 @@
 //! May import [`foundation`](crate::foundation), [`machine`](crate::machine),
 //! [`cluster`](crate::cluster) and [`pools`](crate::pools).
 
+pub(crate) mod aliases;
 pub(crate) mod artifacts;
 pub(crate) mod attempts;
 pub(crate) mod bundles;
@@ -52,6 +54,7 @@ pub(crate) mod submit;
 #[cfg(test)]
 mod supervision_tests;
 pub(crate) mod traces;
+pub(crate) mod training;
 pub(crate) mod updates;
 
 pub(crate) use self::call::{DONE, Json, Leader, ShardCall};

@@ -8,6 +8,7 @@ use super::Engine;
 use super::backup::ReadApplied;
 use super::changes::{FindEarlier, ReadFacts};
 use super::cluster::{RaiseVersion, TransferLeadership};
+use super::cost::ReadCost;
 use super::explain::{ExplainWaiting, ShowStep, ShowUnfinished};
 use super::gates::{Decide, ListApprovals};
 use super::iterations::{ListFailures, ReadStates};
@@ -28,6 +29,7 @@ use crate::foundation::error::EngineError;
 use crate::pools::broker_connection;
 use crate::pools::messages::Opening;
 use crate::retention::{Delete, DeleteRun, IsIdle, MarkIdle, ReadDigests, ReadParent};
+use crate::runs::aliases::{MoveAlias, ReadAliases};
 use crate::runs::artifacts::{FindArtifact, FindArtifacts, ListArtifacts, PutArtifact};
 use crate::runs::attempts::{
     HasEnded, IsWanted, JoinGang, MarkReport, ReadAccess, ReadUsedSecrets, TellStep,
@@ -44,6 +46,7 @@ use crate::runs::retry::RetryIterations;
 use crate::runs::secrets::{ListSecrets, PutSecret, ReadSealed, RemoveSecret};
 use crate::runs::signals::{ReadNewestSignal, ReadSignals, SendSignal};
 use crate::runs::submit::CreateRun;
+use crate::runs::training::Save;
 use crate::runs::{Leader, ShardCall};
 
 /// Generates an enum of all calls to shard leaders. The name of a variant is the name of the call
@@ -160,6 +163,11 @@ shard_calls! {
     News: ReadNews,
     SendSignal: SendSignal,
     Signals: ReadSignals,
+    // Training.
+    Aliases: ReadAliases,
+    Cost: ReadCost,
+    MoveAlias: MoveAlias,
+    Save: Save,
 }
 
 async fn serve<C: ShardCall>(call: C, leader: Leader) -> Bytes {

@@ -252,6 +252,41 @@ fn describe(event: &RunEvent) -> (&'static str, Option<Attempt>, String) {
             Some(*attempt),
             "wrote a report".to_owned(),
         ),
+        RunEvent::CheckpointSaved {
+            attempt,
+            number,
+            rank,
+            tasks,
+            folder,
+            ..
+        } => {
+            let text = match tasks {
+                1 => format!("saved checkpoint {number} with {} bytes", folder.bytes.0),
+                _ => format!(
+                    "task {rank} saved its part of checkpoint {number} with {} bytes",
+                    folder.bytes.0
+                ),
+            };
+            ("checkpoint_saved", Some(*attempt), text)
+        }
+        RunEvent::TrialScored { score, .. } => {
+            ("trial_scored", None, format!("has the score {}", score.0))
+        }
+        RunEvent::RungReached { .. } => (
+            "rung_reached",
+            None,
+            "is compared with the other trials".to_owned(),
+        ),
+        RunEvent::TrialPaused { .. } => (
+            "trial_paused",
+            None,
+            "stops, unless later trials are worse".to_owned(),
+        ),
+        RunEvent::TrainingReset { .. } => (
+            "training_reset",
+            None,
+            "starts again without its checkpoint".to_owned(),
+        ),
         RunEvent::Paused { pause, .. } => (
             "paused",
             None,

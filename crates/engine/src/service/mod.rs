@@ -17,6 +17,7 @@
 //! * [`gates`]: signals, and steps that wait for a decision.
 //! * [`explain`]: why a step is not running. [`profile`]: the resource usage of steps.
 //! * [`pools`]: the state of pools. [`tokens`]: tokens of the HTTP API; [`sign_on`]: those from sign-ons.
+//! * [`aliases`]: movable names of artifacts. [`cost`]: what a run has reserved, and its price.
 //! * [`owners`]: the settings of owners.
 //! * [`privacy`]: leaves out the data of private owners.
 //! * [`cluster`]: nodes, shards and leaders; [`membership`]: adds and removes nodes; [`replicas`]:
@@ -29,10 +30,12 @@
 //!
 //! May import all other layers.
 
+mod aliases;
 mod answer;
 mod backup;
 mod changes;
 mod cluster;
+mod cost;
 mod data;
 mod events;
 mod explain;

@@ -2,12 +2,17 @@
 
 use meson_broker::messages::Signal;
 use meson_core::ids::TaskId;
-use meson_protocol::task::ExecutorMessage;
+use meson_core::run::SavedFolder;
+use meson_core::search::Score;
+use meson_core::version::ClusterVersion;
+use meson_protocol::task::{ExecutorMessage, TrainingState};
 
 use super::Engine;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
+use crate::machine::require;
 use crate::runs::attempts::{AttemptAccess, JoinGang, MarkReport, ReadAccess, TellStep};
+use crate::runs::training::Save;
 
 impl Engine {
     /// Returns what an attempt may read. `None`: the attempt has ended or does not exist.
@@ -48,6 +53,32 @@ impl Engine {
     pub async fn report_written(&self, task: TaskId) -> Result<(), EngineError> {
         let key = ShardKey::run(&task.run);
         self.node.call(&key, MarkReport { task }).await
+    }
+
+    /// Commits the folder of a task for the checkpoint with this number, and the score of a trial.
+    ///
+    /// # Errors
+    /// An upgrade is not finished, or the run's shard is unavailable.
+    pub async fn save_training(
+        &self,
+        task: TaskId,
+        folder: Option<(u32, SavedFolder)>,
+        score: Option<Score>,
+    ) -> Result<TrainingState, EngineError> {
+        let key = ShardKey::run(&task.run);
+        if let Some(shard) = self.node.shard_at(&key) {
+            require(&shard, ClusterVersion::V3).await?;
+        }
+        self.node
+            .call(
+                &key,
+                Save {
+                    task,
+                    folder,
+                    score,
+                },
+            )
+            .await
     }
 
     /// Passes on a message of an executor about its task. It may get lost.

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use meson_protocol::curves::METRICS;
 use meson_protocol::logs::{ORDER, Turn};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::sync::watch;
@@ -27,6 +28,8 @@ pub enum Stream {
     Stderr,
     /// See [`ORDER`].
     Order,
+    /// See [`METRICS`].
+    Metrics,
 }
 
 impl Stream {
@@ -36,6 +39,7 @@ impl Stream {
             Self::Stdout => "stdout",
             Self::Stderr => "stderr",
             Self::Order => ORDER,
+            Self::Metrics => METRICS,
         }
     }
 }
@@ -191,7 +195,7 @@ impl Log {
         let _ = match state.copy {
             Some(Stream::Stdout) => io::stdout().write_all(bytes),
             Some(Stream::Stderr) => io::stderr().write_all(bytes),
-            Some(Stream::Order) | None => Ok(()),
+            Some(Stream::Order | Stream::Metrics) | None => Ok(()),
         };
         if state.dropped > 0 {
             let count = state.dropped;

@@ -32,6 +32,7 @@ const KILLED_WAITS: Duration = Duration::from_millis(250);
 pub(crate) struct Logs {
     pub(crate) stdout: Log,
     pub(crate) stderr: Log,
+    pub(crate) metrics: Log,
     /// `None`: both streams are one log.
     order: Option<Log>,
     /// See [`Upload::is_working`]. Closed at the end of the upload.
@@ -75,6 +76,7 @@ impl Logs {
             log
         };
         let stdout = create(Stream::Stdout);
+        let metrics = create(Stream::Metrics);
         let (stderr, order) = match is_one {
             true => (stdout.clone(), None),
             false => (create(Stream::Stderr), Some(create(Stream::Order))),
@@ -85,6 +87,7 @@ impl Logs {
         Self {
             stdout,
             stderr,
+            metrics,
             order,
             uploads,
         }
@@ -99,7 +102,12 @@ impl Logs {
             Some(_) => &[&self.stdout, &self.stderr],
             None => &[&self.stdout],
         };
-        for log in streams.iter().copied().chain(&self.order) {
+        for log in streams
+            .iter()
+            .copied()
+            .chain(&self.order)
+            .chain([&self.metrics])
+        {
             log.close();
         }
         let all = futures::future::join_all(self.uploads.iter_mut().map(|upload| async move {

@@ -198,6 +198,13 @@ impl Files {
         }
         empty(&layout.artifacts())?;
         empty(&layout.report())?;
+        for entry in fs::read_dir(layout.training()).into_iter().flatten() {
+            let path = entry?.path();
+            if path != layout.checkpoint() {
+                remove(&path)?;
+            }
+        }
+        empty(&layout.checkpoint())?;
         // New files, because ext4 writes a truncated one to the disk at once.
         for file in [layout.values(), layout.output(), layout.progress()] {
             let _ = remove(&file);

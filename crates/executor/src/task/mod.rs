@@ -2,11 +2,13 @@
 //!
 //! 1. [`prepare`] creates the folder, and downloads the files of the workflow and the `inputs`.
 //! 2. `process_runner` or `warm_runner` runs the step as a process, under a `supervisor`. Containers run in [`crate::docker`].
+//!    Meanwhile, `training` commits its `checkpoints` and reads its metrics.
 //! 3. `collect` reads the outputs, and `results` stores their files.
 //!
 //! The worker sends [`TaskEvent`](crate::runner::TaskEvent)s. After the last one, `Ended`, none of its processes is
 //! left.
 
+mod checkpoints;
 mod collect;
 mod external;
 mod inputs;
@@ -17,6 +19,7 @@ mod process_runner;
 mod results;
 mod retention;
 mod supervisor;
+mod training;
 mod warm_runner;
 
 use std::path::Path;
@@ -30,6 +33,7 @@ use meson_protocol::task::{TaskPayload, TaskResult, Usage};
 use tokio::time::{sleep, timeout};
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
+use self::training::{Interruption, Training};
 use crate::coordinators::{Clients, Coordinators};
 use crate::docker;
 use crate::environment;
@@ -273,9 +277,14 @@ impl Attempt<'_> {
                 "another step uses the same GPU, because the agent offers more GPUs than it has";
             self.logs.stderr.note(note);
         }
-        let step = Box::pin(self.run_step(artifacts, secrets, stop));
-        let (result, gpu) = tokio::select! {
-            measured = self.gpus.measure(&self.context.children, step) => measured,
+        let (training, mut stop_process) = match Training::new(self, secrets.masker()) {
+            Ok(training) => training,
+            Err(failure) => return Outcome::failed(failure),
+        };
+        let step = Box::pin(self.run_step(artifacts, secrets, &mut stop_process));
+        let step = self.gpus.measure(&self.context.children, step);
+        let ((result, gpu), interruption) = tokio::select! {
+            served = Box::pin(training.serve(step, stop)) => served,
             never = report.follow() => match never {},
         };
         drop(progress);
@@ -286,6 +295,14 @@ impl Attempt<'_> {
         };
         let usage = Usage { gpu, ..usage };
         match cause {
+            _ if interruption == Some(Interruption::Stopped) => killed(usage),
+            // As a success, the task can stay as a worker. The run knows that the trial has not finished.
+            _ if interruption == Some(Interruption::Paused) => {
+                Outcome::Completed(Box::new(TaskResult {
+                    usage,
+                    ..TaskResult::default()
+                }))
+            }
             EndCause::Stopped => killed(usage),
             EndCause::OutOfMemory(reason) => failed(TaskFailure::out_of_memory(reason), usage),
             EndCause::TimedOut => {
@@ -311,8 +328,12 @@ impl Attempt<'_> {
                         None => failed(failure, usage),
                     };
                 }
+                let collect = async {
+                    training.commit_score().await?;
+                    collect::outputs(self, secrets).await
+                };
                 let collected = tokio::select! {
-                    collected = collect::outputs(self, secrets) => collected,
+                    collected = collect => collected,
                     _ = stop.requested() => return killed(usage),
                 };
                 match collected {

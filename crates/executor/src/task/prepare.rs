@@ -11,7 +11,7 @@ use meson_artifacts::remove_folder;
 use nix::unistd::Uid;
 
 use super::inputs::{Provided, folders, provide};
-use super::{Attempt, Retention};
+use super::{Attempt, Retention, checkpoints};
 use crate::docker::ContainerUser;
 use crate::environment::{input_file, long_values, values_file};
 use crate::failure::TaskFailure;
@@ -47,6 +47,8 @@ pub fn create_folders(layout: &Layout, retention: &Retention) -> io::Result<()> 
         layout.inputs(),
         layout.artifacts(),
         layout.report(),
+        layout.training(),
+        layout.checkpoint(),
     ] {
         retention.create_folder(&folder)?;
     }
@@ -64,6 +66,8 @@ pub fn open_to_container(layout: &Layout, user: ContainerUser) -> io::Result<()>
         (layout.work(), 0o777),
         (layout.artifacts(), 0o777),
         (layout.report(), 0o777),
+        (layout.training(), 0o777),
+        (layout.checkpoint(), 0o777),
         (layout.output(), 0o666),
         (layout.progress(), 0o666),
     ];
@@ -129,6 +133,7 @@ pub(super) async fn download(
         }
     }
     let provided = provide(attempt, secrets).await?;
+    checkpoints::restore(attempt).await?;
     if let Some(kept) = kept.filter(|it| !it.knows(&inputs)) {
         blocking(move || kept.remember(&inputs)).await?;
     }

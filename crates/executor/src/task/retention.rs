@@ -57,7 +57,12 @@ impl Spare {
         for entry in fs::read_dir(folder)? {
             let entry = entry?;
             match entry.file_type()?.is_dir() {
-                true if entry.file_name() == "report" => self.recycle(&entry.path(), spare)?,
+                true if ["report", "training", "checkpoint"]
+                    .map(Some)
+                    .contains(&entry.file_name().to_str()) =>
+                {
+                    self.recycle(&entry.path(), spare)?
+                }
                 true => meson_artifacts::remove_folder(&entry.path())?,
                 false => fs::remove_file(entry.path())?,
             }
@@ -109,6 +114,8 @@ impl Retention {
         let removal = tokio::task::spawn_blocking(move || {
             let place = layout.root().with_file_name(".spare");
             let remove = |folder: &Path| report(folder, spare.recycle(folder, &place));
+            // The store has the checkpoint.
+            remove(&layout.training());
             if succeeded {
                 for folder in [layout.work(), layout.inputs(), layout.artifacts()] {
                     remove(&folder);

@@ -11,6 +11,7 @@ use serde::Deserialize;
 use super::mesos::{Packing, default_pool, executor_mem, yes};
 use super::owners::{OwnerEntry, terms};
 use super::pools::{check_environment, check_name, worker_life_s};
+use super::prices::PoolPrices;
 
 /// A namespace of a Kubernetes cluster.
 #[derive(Debug, Clone, Deserialize)]
@@ -72,6 +73,8 @@ pub(crate) struct KubernetesPool {
     pub(crate) worker_life_s: u32,
     #[serde(default, rename = "owner")]
     pub(crate) owners: BTreeMap<String, OwnerEntry>,
+    #[serde(default)]
+    pub(crate) prices: Option<PoolPrices>,
 }
 
 /// The executor, which starts the step in each Pod.

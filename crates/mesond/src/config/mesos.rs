@@ -11,6 +11,7 @@ use super::cache;
 use super::masters::{self, CredentialFile, MasterNames, MasterTls, PoolEncoding};
 use super::owners::{OwnerEntry, terms};
 use super::pools::check_name;
+use super::prices::PoolPrices;
 use super::users::{check_mounts, check_users, step_user};
 
 /// A configuration key, and the problem with its value.
@@ -96,6 +97,8 @@ pub(crate) struct Pool {
     pub(crate) worker_life_s: u32,
     #[serde(default, rename = "owner")]
     pub(crate) owners: BTreeMap<String, OwnerEntry>,
+    #[serde(default)]
+    pub(crate) prices: Option<PoolPrices>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]

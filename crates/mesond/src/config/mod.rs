@@ -17,6 +17,7 @@ mod mesos;
 mod notify;
 mod owners;
 mod pools;
+mod prices;
 #[cfg(test)]
 mod reference;
 mod renamed;

@@ -28,6 +28,9 @@ pub(crate) struct OwnerEntry {
     /// Quota for ports.
     #[serde(default)]
     pub(crate) ports: Option<u32>,
+    /// The highest priority of this owner's steps. Steps that state a higher one get this one.
+    #[serde(default)]
+    pub(crate) max_priority: Option<i32>,
 }
 
 fn one() -> u32 {
@@ -68,6 +71,7 @@ impl OwnerEntry {
             cpus.is_some() || mem.is_some() || self.gpus.is_some() || self.ports.is_some();
         Ok(OwnerTerms {
             weight: self.weight,
+            max_priority: self.max_priority,
             quota: limited.then(|| Resources {
                 cpus: cpus.unwrap_or(MilliCpus(u64::MAX)),
                 mem: mem.unwrap_or(Bytes(u64::MAX)),

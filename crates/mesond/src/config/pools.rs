@@ -7,6 +7,7 @@ use serde::{Deserialize, Deserializer};
 
 use super::Pool;
 use super::kubernetes::KubernetesPool;
+use super::prices::PoolPrices;
 use super::slurm::SlurmPool;
 
 #[derive(Debug, Clone)]
@@ -26,8 +27,17 @@ impl AnyPool {
         }
     }
 
+    pub(crate) fn prices(&self) -> Option<PoolPrices> {
+        match self {
+            Self::Mesos(pool) => pool.prices,
+            Self::Slurm(pool) => pool.prices,
+            Self::Kubernetes(pool) => pool.prices,
+        }
+    }
+
     /// Returns the key and the problem of an invalid value.
     pub(super) fn check(&self) -> Result<(), (&'static str, String)> {
+        self.prices().map(PoolPrices::checked).transpose()?;
         match self {
             Self::Mesos(pool) => pool.check(),
             Self::Slurm(pool) => pool.check(),

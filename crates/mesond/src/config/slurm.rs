@@ -12,6 +12,7 @@ use serde::Deserialize;
 use super::mesos::{Packing, default_pool, executor_mem, yes};
 use super::owners::{OwnerEntry, terms};
 use super::pools::{check_environment, check_name, worker_life_s};
+use super::prices::PoolPrices;
 use super::users::{check_mounts, container_variables, step_user};
 
 /// A Slurm partition.
@@ -78,6 +79,8 @@ pub(crate) struct SlurmPool {
     pub(crate) worker_life_s: u32,
     #[serde(default, rename = "owner")]
     pub(crate) owners: BTreeMap<String, OwnerEntry>,
+    #[serde(default)]
+    pub(crate) prices: Option<PoolPrices>,
 }
 
 /// The executor, which starts tasks on Slurm nodes.

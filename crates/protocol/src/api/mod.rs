@@ -17,6 +17,7 @@ mod runs;
 mod secrets;
 mod sign_on;
 mod stream;
+mod training;
 mod workflows;
 
 use std::borrow::Cow;
@@ -54,6 +55,7 @@ pub use self::sign_on::{
     FinishSignOn, ProviderView, SignOnJob, SignOnStarted, SignedOn, StartSignOn,
 };
 pub use self::stream::StepEvent;
+pub use self::training::{AliasVersion, AliasView, CurveView, RunCurves, SetAlias};
 pub use self::workflows::{
     BackfillStarted, BackfillView, DeployWorkflow, OmittedRun, PauseWorkflow, RecentRun,
     ScheduleTimes, ScheduleView, StartBackfill, StartRun, VersionDetail, VersionView,

@@ -15,6 +15,8 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from pathlib import Path
 
+    from .aliases import alias as alias
+    from .aliases import promote as promote
     from .batch_steps import batches as batches
     from .batch_steps import concat as concat
     from .encoding import Pickle
@@ -49,6 +51,9 @@ if TYPE_CHECKING:
     from .programs import wait_for as wait_for
     from .runs import Run as Run
     from .runs import RunFailed as RunFailed
+    from .sampling import integers as integers
+    from .sampling import log_uniform as log_uniform
+    from .sampling import uniform as uniform
     from .script import inputs as inputs
     from .script import items as items
     from .script import output as output
@@ -56,6 +61,10 @@ if TYPE_CHECKING:
     from .script import progress as progress
     from .script import report as report
     from .steps import step as step
+    from .training import checkpoint as checkpoint
+    from .training import checkpoint_dir as checkpoint_dir
+    from .training import log as log
+    from .training import must_stop as must_stop
     from .workflows import run_workflow as run_workflow
     from .workflows import workflow as workflow
 
@@ -68,10 +77,13 @@ _NAMES = {
     "Run": ("meson.runs", "Run"),
     "RunFailed": ("meson.runs", "RunFailed"),
     "after": ("meson.options", "after"),
+    "alias": ("meson.aliases", "alias"),
     "approval": ("meson.programs", "approval"),
     "artifact": ("meson.options", "artifact"),
     "auto": ("meson.options", "auto"),
     "batches": ("meson.batch_steps", "batches"),
+    "checkpoint": ("meson.training", "checkpoint"),
+    "checkpoint_dir": ("meson.training", "checkpoint_dir"),
     "command": ("meson.programs", "command"),
     "concat": ("meson.batch_steps", "concat"),
     "cron": ("meson.options", "cron"),
@@ -82,7 +94,11 @@ _NAMES = {
     "gang": ("meson.options", "gang"),
     "hive": ("meson.programs", "hive"),
     "inputs": ("meson.script", "inputs"),
+    "integers": ("meson.sampling", "integers"),
     "items": ("meson.script", "items"),
+    "log": ("meson.training", "log"),
+    "log_uniform": ("meson.sampling", "log_uniform"),
+    "must_stop": ("meson.training", "must_stop"),
     "noop": ("meson.programs", "noop"),
     "on_artifact": ("meson.options", "on_artifact"),
     "on_signal": ("meson.options", "on_signal"),
@@ -92,6 +108,7 @@ _NAMES = {
     "params": ("meson.script", "params"),
     "pickle": ("meson.encoding", "Pickle"),
     "progress": ("meson.script", "progress"),
+    "promote": ("meson.aliases", "promote"),
     "python": ("meson.programs", "python"),
     "r": ("meson.programs", "r"),
     "repeat": ("meson.flow", "repeat"),
@@ -105,6 +122,7 @@ _NAMES = {
     "spark": ("meson.programs", "spark"),
     "step": ("meson.steps", "step"),
     "text": ("meson.placeholders", "text"),
+    "uniform": ("meson.sampling", "uniform"),
     "wait_for": ("meson.programs", "wait_for"),
     "when": ("meson.flow", "when"),
     "workflow": ("meson.workflows", "workflow"),
@@ -113,6 +131,7 @@ _NAMES = {
 # `from meson import *` leaves out the names that would replace usual variables and modules.
 if not TYPE_CHECKING:
     _USUAL = {"batches", "concat", "inputs", "items", "output", "params", "pickle", "r", "text"}
+    _USUAL |= {"alias", "checkpoint", "checkpoint_dir", "integers", "log", "log_uniform", "must_stop", "promote", "uniform"}
     __all__ = ["MesonError", *sorted(_NAMES.keys() - _USUAL)]
 
 # The packages that a template has imported, although the step has not come to their import yet. See `forks`.

@@ -83,6 +83,8 @@ class Call(Source):
         self.run_locally: Callable[[dict[str, Any], Uploads], dict[str, Any]] | None = None
         # The workflow that the step runs.
         self.workflow: Recorded | None = None
+        # The step of the trials, if this step returns the best one.
+        self.best_of: Call | None = None
         self.outputs: tuple[str, ...] = step.outputs
         self._loops = _loops()
 

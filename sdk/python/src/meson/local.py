@@ -14,7 +14,7 @@ from contextlib import contextmanager
 from datetime import datetime, timezone
 from itertools import product
 
-from . import MesonError, edges, long, parameters, targets
+from . import MesonError, edges, halving, long, parameters, targets, training
 from .encoding import ARRAY, FILE, FLOAT, OBJECT, PART, TABLE, Encoder, decode, is_file
 from .flow import Call, ForEach, LoopVariable, Parallel, Parameter, Recorded, Repeat, When, calls, flat, name_calls, parts_in
 from .functions import Function
@@ -82,15 +82,19 @@ def run(workflow: Workflow, given: dict[str, object]) -> LocalRun:
     looped = {call for part in parts_in(recorded.flow) if isinstance(part, ForEach) for call in calls(part)}
     for call in name_calls(recorded.flow):
         rows = local.rows.get(call, [])
-        results[call.name] = StepResult(call.name, rows[-1]["state"] if rows else "skipped", call in looped, rows, decode)
+        results[call.name] = StepResult(call.name, rows[-1]["state"] if rows else "skipped", call in looped, rows, decode, _logged)
     return LocalRun(results, result)
+
+
+def _logged(rows: list[Row]) -> list[list[tuple[int, str, float]]]:
+    return [row["logged"] for row in rows]
 
 
 def _refuse_programs(recorded: Recorded) -> None:
     for call in calls(recorded.flow):
         if call.workflow:
             _refuse_programs(call.workflow)
-        elif call.is_program and not (call.is_passing or call.is_external or call.run_locally) and call.fields["kind"] != "noop":
+        elif call.is_program and not (call.is_passing or call.is_external or call.run_locally or call.best_of) and call.fields["kind"] != "noop":
             raise MesonError(f"cannot run step {call.name}{call.place} with local(): it is not a function; use submit()")
 
 
@@ -102,6 +106,8 @@ class _Local:
         self._external: set[str] = set()
         # Whether a loop around the running step has `max_failures`.
         self._allows_failures = False
+        # The newest search of each step with trials.
+        self._searches: dict[Call, halving.Search] = {}
         now = datetime.now(timezone.utc).isoformat(timespec="milliseconds").replace("+00:00", "Z")
         self._run: Known = {RUN_ID: "local", SCHEDULED: {OBJECT: {"type": "datetime", "value": now}}}
 
@@ -206,6 +212,8 @@ class _Local:
         iterations: list[Known] = []
         errors = []
         rounds = combinations(lists, loop.zip)
+        if steps and "search" in steps[0].fields:
+            return self._search(loop, steps[0], rounds, known)
         around = self._allows_failures
         for items in rounds:
             self._allows_failures = around or loop.max_failures > 0
@@ -223,6 +231,29 @@ class _Local:
         for call in steps:
             results = [inner.get(call, {}) for inner in iterations]
             known[call] = {name: [result.get(name) for result in results] for name in call.outputs}
+
+    def _search(self, loop: ForEach, call: Call, rounds: list[tuple[Any, ...]], known: Known) -> None:
+        variables = [variable for variable, _ in loop.over]
+        params = [{it.name: value for it, value in zip(variables, items)} for items in rounds]
+        search = self._searches[call] = halving.Search(call.fields["search"], params)
+        rows: dict[int, Row] = {}
+        for trial in search.order():
+            inner = {**known, **dict(zip(variables, rounds[trial.number]))}
+            try:
+                self._call(call, inner, trial)
+                search.finish(trial, inner[call])
+            except halving.Paused:
+                self.rows[call][-1]["state"] = "skipped"
+            except Exception:
+                self.rows[call][-1]["state"] = "failed"
+                if sum(row["state"] == "failed" for row in rows.values()) + 1 > loop.max_failures * len(rounds):
+                    raise
+            rows[trial.number] = self.rows[call].pop()
+            rows[trial.number]["score"] = trial.score
+        for trial in search.trials:
+            trial.close()
+        self.rows.setdefault(call, []).extend(rows.values())
+        known[call] = {name: [(it.outputs or {}).get(name) for it in search.trials] for name in call.outputs}
 
     def _repeat(self, loop: Repeat, known: Known) -> None:
         steps = [call for part in loop.parts for call in calls(part)]
@@ -247,15 +278,18 @@ class _Local:
             raise MesonError(f"cannot use {value!r} as a condition: it has the value {result!r}; return True or False")
         return result
 
-    def _call(self, call: Call, known: Known) -> None:
+    def _call(self, call: Call, known: Known, trial: halving.Trial | None = None) -> None:
         arguments = _resolve(call.arguments, known)
         items = {source.name: value for source, value in known.items() if isinstance(source, LoopVariable)}
-        row: Row = {"items": items, "outputs": {}, "state": "failed", "error": None, "seconds": None}
+        attempt = trial or training.Attempt()
+        row: Row = {"items": items, "outputs": {}, "state": "failed", "error": None, "seconds": None, "logged": attempt.values}
         self.rows.setdefault(call, []).append(row)
         started = time.perf_counter()
         try:
             if call.workflow:
                 row["outputs"] = dict.fromkeys(call.outputs, self.run_workflow(call.workflow, arguments))
+            elif call.best_of:
+                row["outputs"] = self._searches[call.best_of].result()
             elif call.is_external:
                 row["outputs"] = {"data": self._in_place(_text(call.arguments["url"], known))}
             elif call.run_locally:
@@ -263,11 +297,12 @@ class _Local:
             elif call.is_program:
                 row["outputs"] = {name: chosen(arguments) for name in call.outputs}
             else:
-                with _as_step(call, known):
+                with _as_step(call, known, attempt):
                     row["outputs"] = self._outputs(call, arguments)
         except Exception as error:
             row["error"] = f"{type(error).__name__}: {error}"
             raise
+        attempt.close()
         row["state"], row["seconds"] = "succeeded", time.perf_counter() - started
         known[call] = row["outputs"]
 
@@ -314,15 +349,17 @@ class _Local:
 
 
 @contextmanager
-def _as_step(call: Call, known: Known) -> Iterator[None]:
+def _as_step(call: Call, known: Known, attempt: training.Attempt) -> Iterator[None]:
     """Gives a function the command line and the variables that it has on an agent, and restores its folder."""
     variables = {name: _text(value, known) for name, value in call.fields.get("env", {}).items()}
     argv, folder, before = sys.argv, os.getcwd(), {name: os.environ.get(name) for name in variables}
     sys.argv = argv[:1]
     os.environ.update(variables)
+    training.local_attempts.append(attempt)
     try:
         yield
     finally:
+        training.local_attempts.pop()
         sys.argv = argv
         os.chdir(folder)
         for name, value in before.items():

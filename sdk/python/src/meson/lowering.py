@@ -163,6 +163,8 @@ class _Lowering:
         if step.cached:
             fields["cache"] = {"files": files}
         inputs = {name: template(name, value, compiler.uploads, call.place) for name, value in arguments.items()}
+        if call.best_of is not None:
+            inputs = {"of": f"${{{{ {call.best_of.name} }}}}"}
         if call.workflow is not None:
             fields["kind"] = {"workflow": {"definition": compiler.definition(call.workflow), "params": inputs}}
             return fields

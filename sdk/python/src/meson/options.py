@@ -37,6 +37,7 @@ if TYPE_CHECKING:
         prefer: str
         spread: Literal["agents", "zones"]
         preemptible: bool
+        priority: int
         cleanup: bool
         read_only_inputs: bool
         one_log: bool
@@ -138,6 +139,12 @@ def _integer(name: str, value: object) -> int:
     if isinstance(value, bool) or not isinstance(value, int) or value < 0:
         raise _wrong(name, value, "an integer, 0 or more")
     return value
+
+
+def _priority(name: str, value: object) -> int | None:
+    if type(value) is not int or abs(value) > 100:
+        raise _wrong(name, value, "an integer from -100 to 100")
+    return value or None
 
 
 def _truth(name: str, value: object) -> bool:
@@ -267,6 +274,7 @@ _STEP: dict[str, Callable[[str, object], dict[str, Any]]] = {
     "prefer": _single("prefer", _text),
     "spread": _single("spread", _text),
     "preemptible": _single("preemptible", _truth),
+    "priority": _single("priority", _priority),
     "cleanup": _single("cleanup", _truth),
     "read_only_inputs": _single("read_only_inputs", _truth),
     "one_log": _single("one_log", _truth),
@@ -408,7 +416,10 @@ def on_signal(name: str) -> Setting:
 
 
 def on_artifact(name: str, *, owner: str | None = None) -> Setting:
-    """Starts a run for each new artifact with this name. `owner` is another owner that shares its artifacts."""
+    """Starts a run for each new artifact with this name, or for each move of an alias like `model@champion`.
+
+    `owner` is another owner that shares its artifacts.
+    """
     if owner is not None:
         return Setting("trigger", {"shared_artifact": {"name": _text("name", name), "owner": _text("owner", owner)}})
     return Setting("trigger", {"artifact": _text("name", name)})

@@ -330,9 +330,9 @@ def _for_arguments(values: str) -> list[str]:
         if path.endswith(ARRAY):
             modules.append("numpy")
         elif path.endswith(TABLE):
-            from .tables import _read_note
+            from .tables import read_note
 
-            writer = _read_note(path)[0].get("library", "")
+            writer = read_note(path)[0].get("library", "")
             modules += {"pandas": ["pandas", "pyarrow.parquet"], "pyarrow": ["pyarrow.parquet"]}.get(writer, [writer])
     return [*filter(None, modules), *(["meson.tables"] if modules else [])]
 

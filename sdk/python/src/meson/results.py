@@ -13,7 +13,16 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import Any, TypedDict
 
-    class Row(TypedDict):
+    from .curves import Value
+
+    class Training(TypedDict, total=False):
+        # Of a trial.
+        score: float | None
+        # Its number on a cluster, or its metrics in a local run.
+        iteration: str
+        logged: list[Value]
+
+    class Row(Training):
         """An iteration of a step. A step without a loop has one."""
 
         items: dict[str, Any]
@@ -26,13 +35,23 @@ if TYPE_CHECKING:
 class StepResult:
     """The results of a step: `run["fit"].result`, or `run["fit"].table()` for a step in a loop."""
 
-    def __init__(self, name: str, state: str, is_loop: bool, rows: list[Row], read: Callable[[object], Any]) -> None:
+    def __init__(
+        self,
+        name: str,
+        state: str,
+        is_loop: bool,
+        rows: list[Row],
+        read: Callable[[object], Any],
+        logged: Callable[[list[Row]], list[list[Value]]],
+    ) -> None:
         self.name = name
         self.state = state
         self._is_loop = is_loop
         self._rows = rows
         # Returns an output with the content of its files.
         self._read = read
+        # Returns the metrics of each row.
+        self._logged = logged
 
     def __repr__(self) -> str:
         count = f", {len(self._rows)} iterations" if self._is_loop else ""
@@ -61,6 +80,7 @@ class StepResult:
         return [
             {
                 **{name: self._shown(value) for name, value in {**row["items"], **self._columns(row)}.items()},
+                **({"score": row["score"]} if "score" in row else {}),
                 "state": row["state"],
                 "seconds": row["seconds"],
             }
@@ -86,13 +106,24 @@ class StepResult:
 
     def table(self) -> Any:
         """Returns `rows()` as a table of pandas."""
-        from importlib import import_module
+        return _table(self.rows())
 
-        try:
-            pandas: Any = import_module("pandas")
-        except ImportError:
-            raise MesonError("table() needs pandas; install it with `pip install pandas`, or use rows()") from None
-        return pandas.DataFrame(self.rows())
+    @property
+    def metrics(self) -> Any:
+        """`metrics()` returns a table of pandas with the logged metrics: a row for each step, with the loop variables.
+
+        If the step has an output with the name `metrics`, this is that output.
+        """
+        return self._output("metrics") if "metrics" in self._names() else self._metrics
+
+    def _metrics(self) -> Any:
+        from .curves import rows
+
+        found: list[dict[str, Any]] = []
+        for number, (row, values) in enumerate(zip(self._rows, self._logged(self._rows))):
+            items = {name: self._shown(value) for name, value in row["items"].items()}
+            found += rows(values, {"iteration": number, **items} if self._is_loop else {})
+        return _table(found)
 
     def _names(self) -> list[str]:
         return list(dict.fromkeys(name for row in self._rows for name in row["outputs"]))
@@ -104,6 +135,16 @@ class StepResult:
     def _explain(self) -> str:
         names = self._names()
         return f"its outputs are {', '.join(names)}" if names else f"it has none, and its state is {self.state}"
+
+
+def _table(rows: list[dict[str, Any]]) -> Any:
+    from importlib import import_module
+
+    try:
+        pandas: Any = import_module("pandas")
+    except ImportError:
+        raise MesonError("a table needs pandas; install it with `pip install pandas`, or use rows()") from None
+    return pandas.DataFrame(rows)
 
 
 class _Value(NamedTuple):

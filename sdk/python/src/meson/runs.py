@@ -98,7 +98,16 @@ class Run:
         view = views[step]
         is_loop = view["iterations"] is not None
         items = self._iterations(step) if is_loop else [{**view, "items": {}}]
-        return StepResult(step, view["state"], is_loop, [_row(item) for item in items], self._read)
+        rows = [_row(item) for item in items]
+        return StepResult(step, view["state"], is_loop, rows, self._read, lambda rows: self._logged(step, is_loop, rows))
+
+    def _logged(self, step: str, is_loop: bool, rows: list[Row]) -> list[list[tuple[int, str, float]]]:
+        from .curves import download
+
+        iterations = [row["iteration"] for row in rows]
+        found = download(self._client, self.id, step, iterations if is_loop else None)
+        # In a `repeat`, only the last round counts.
+        return [found.get(it, []) for it in iterations] if is_loop else [[*found.values()][-1] if found else []]
 
     def _iterations(self, step: str) -> list[dict[str, Any]]:
         """Returns all iterations of a step. In a `repeat`, only the last round counts."""
@@ -148,10 +157,15 @@ def _row(item: dict[str, Any]) -> Row:
         for name in ("started_at", "finished_at")
     )
     seconds = (finished - started).total_seconds() if started and finished else None
-    return {
+    training = item.get("training") or {}
+    row: Row = {
+        "iteration": item.get("iteration", ""),
         "items": item["items"],
         "outputs": item["outputs"],
         "state": item["state"],
         "error": item["error"],
         "seconds": seconds,
     }
+    if training.get("score") is not None or training.get("diverged"):
+        row["score"] = float("nan") if training["diverged"] else training["score"]
+    return row

@@ -12,8 +12,8 @@ from . import MesonError
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable
-    from typing import Any, Generic, TypeVar, overload
+    from collections.abc import Callable, Mapping
+    from typing import Any, Generic, Literal, TypeVar, overload
 
     from typing_extensions import ParamSpec, Unpack
 
@@ -39,6 +39,8 @@ else:
 pairs = zip
 # The output of a step that does not name its outputs.
 RESULT = "result"
+# What `training` keeps for each call of a step outside of workflows, the outermost first.
+plain_calls: list[dict[str, Any]] = []
 
 
 class Step(Generic[Arguments, Result]):
@@ -135,7 +137,11 @@ class Step(Generic[Arguments, Result]):
     def __call__(self, *positional: Arguments.args, **named: Arguments.kwargs) -> Result:
         flow = _open_flow()
         if flow is None:
-            return self.__wrapped__(*positional, **{**self._fixed, **named})  # type: ignore[arg-type]
+            plain_calls.append({})
+            try:
+                return self.__wrapped__(*positional, **{**self._fixed, **named})  # type: ignore[arg-type]
+            finally:
+                plain_calls.pop()
         from .placeholders import Placeholder
 
         call = flow.Call(self, *self._bind(positional, {**self._fixed, **named}))
@@ -167,6 +173,35 @@ class Step(Generic[Arguments, Result]):
             return [self(**dict(pairs(items, values))) for values in combinations([*items.values()], zip)]  # type: ignore[call-arg]
         with flow.for_each(max_parallel=max_parallel, max_failures=max_failures, zip=zip, **items) as variables:
             return self(**dict(pairs(items, variables if len(items) > 1 else [variables])))  # type: ignore[call-arg]
+
+    def search(
+        self,
+        space: Mapping[str, object],
+        *,
+        minimize: str | None = None,
+        maximize: str | None = None,
+        trials: int = 20,
+        sampler: Literal["quasi-random", "random"] = "quasi-random",
+        seed: int = 0,
+        first_rung: int = 1,
+        reduction: int = 3,
+        max_parallel: int | None = None,
+        max_failures: float | str = 0.0,
+    ) -> Any:
+        """Runs the step for several points of a space, and stops bad trials at their checkpoints.
+
+        `best = train.search({"rate": meson.log_uniform(1e-4, 1), "layers": [1, 2]}, minimize="loss")` has the outputs of
+        the best trial, like `best.result`, and its `params`, `score` and `trial`. `best.scores` has all scores.
+
+        Args:
+            space: For each argument a range, a list to choose from, or the result of a step with a value for each trial.
+            minimize: The metric with the score, if lower is better. Otherwise use `maximize`.
+            first_rung: The number of checkpoints after which trials are compared first. With 0, none stops early.
+            reduction: One of this many trials continues, until it has this many times the checkpoints.
+        """
+        from .search import add_search
+
+        return add_search(self, space, locals())
 
     def partial(self, **named: object) -> Step[..., Result]:
         """Returns the step with some of its arguments, for example to pass the same value to each iteration of `map`."""

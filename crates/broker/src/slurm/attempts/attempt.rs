@@ -20,8 +20,8 @@ const REPORT_AGAIN: Duration = Duration::from_secs(10);
 const LAST_UPDATE: Duration = Duration::from_secs(5);
 /// How long a failure that the executor reports waits for the end of its job, which may show a better cause.
 const JOB_END: Duration = Duration::from_secs(15);
-/// A job that does not end after SIGTERM is cancelled after this time.
-const CANCEL_AFTER: Duration = Duration::from_secs(30);
+/// A job that does not end after SIGTERM is cancelled after this time. A training needs 30 seconds for its checkpoint.
+const CANCEL_AFTER: Duration = Duration::from_secs(45);
 /// A job whose node is unavailable is given up after this time. After a restart of the controller, all nodes are
 /// unavailable for a moment.
 const NO_NODE: Duration = Duration::from_secs(20);

@@ -81,7 +81,14 @@ impl Queue {
     }
 
     fn view(&self, task: &TaskId, request: &QueuedRequest, agents_known: usize) -> WaitingView {
-        let urgency = |it: &QueuedRequest| (it.deadline.is_none(), it.deadline, it.since);
+        let urgency = |it: &QueuedRequest| {
+            (
+                -it.shape.priority,
+                it.deadline.is_none(),
+                it.deadline,
+                it.since,
+            )
+        };
         let own = urgency(request);
         let (mut position, mut position_of_owner) = (0, 0);
         let mut others: BTreeMap<&str, usize> = BTreeMap::new();

@@ -54,6 +54,15 @@ impl Groups {
         }
     }
 
+    /// Returns the `most` oldest tasks of each group with a priority above `priority`.
+    pub(super) fn above(&self, priority: i32, most: usize) -> impl Iterator<Item = &TaskId> {
+        let higher = self
+            .0
+            .iter()
+            .filter(move |(key, _)| key.shape.priority > priority);
+        higher.flat_map(move |(_, group)| group.iter().take(most).map(|(_, task)| task))
+    }
+
     /// Returns the tasks that a matching against `offers` has to look at, sorted: of each group the oldest, one more
     /// than could be placed, and as many as could get room reserved.
     pub(super) fn candidates(&self, offers: &[Offer]) -> Vec<&TaskId> {

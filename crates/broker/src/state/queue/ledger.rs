@@ -3,7 +3,7 @@
 //! Nothing of it is stored. It covers the tasks that this broker has placed, and adopted tasks as soon as their step
 //! actors report what they hold.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use meson_core::ids::{Attempt, IterPath, RunId, TaskId};
 use meson_core::resources::Resources;
@@ -22,6 +22,8 @@ const MAX_AVOIDED: usize = 16;
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
     holdings: BTreeMap<TaskId, Holding>,
+    /// The preemptible ones, with their priorities.
+    pub(super) preemptible: BTreeSet<(i32, TaskId)>,
     durations: BTreeMap<Step, Durations>,
     losses: BTreeMap<Step, BTreeMap<String, Timestamp>>,
 }
@@ -30,11 +32,13 @@ type Step = (RunId, String);
 
 /// The resources of a task.
 #[derive(Debug, Clone)]
-pub(super) struct Holding {
-    pub(super) agent: String,
-    pub(super) resources: Resources,
-    pub(super) owner: String,
-    pub(super) since: Timestamp,
+pub(in crate::state) struct Holding {
+    pub(in crate::state) agent: String,
+    pub(in crate::state) resources: Resources,
+    pub(in crate::state) owner: String,
+    pub(in crate::state) since: Timestamp,
+    /// The priority of a preemptible task.
+    yields: Option<i32>,
     /// Whether `since` is the start of the task. If not, it does not tell how long the task takes.
     is_start: bool,
     /// The step's timeout.
@@ -69,6 +73,7 @@ impl Holding {
             owner: request.owner.clone(),
             since: now,
             is_start: true,
+            yields: request.shape.preemptible.then_some(request.shape.priority),
             timeout: request.shape.lasts,
             deadline: request.deadline,
         }
@@ -87,6 +92,7 @@ impl Holding {
             owner: claim.owner.to_string(),
             since: claim.started_at.unwrap_or(now),
             is_start: claim.started_at.is_some(),
+            yields: claim.preemptible.then_some(claim.priority),
             timeout: claim.lasts,
             deadline: claim.deadline,
         }
@@ -95,11 +101,20 @@ impl Holding {
 
 impl Ledger {
     pub(super) fn add(&mut self, task: TaskId, holding: Holding) {
+        self.released(&task);
+        self.preemptible
+            .extend(holding.yields.map(|it| (it, task.clone())));
         self.holdings.insert(task, holding);
     }
 
     pub(super) fn released(&mut self, task: &TaskId) {
-        self.holdings.remove(task);
+        if let Some(priority) = self.holdings.remove(task).and_then(|it| it.yields) {
+            self.preemptible.remove(&(priority, task.clone()));
+        }
+    }
+
+    pub(super) fn holding(&self, task: &TaskId) -> Option<&Holding> {
+        self.holdings.get(task)
     }
 
     #[cfg(test)]

@@ -257,6 +257,7 @@ impl Queue {
             let mut class = Class {
                 shape: key.shape.clone(),
                 refused: self.refused.contains(key),
+                has_displaced: self.displacing.contains(&key.shape),
                 ..Class::default()
             };
             if let Some(reserved) = self.reserved.get(key) {

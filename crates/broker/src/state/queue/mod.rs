@@ -3,6 +3,7 @@
 //! * `groups`: requests that are interchangeable, in the order in which they are served.
 //! * `matching`: matches them against offers.
 //! * `ledger`: which task holds what, how long tasks of a step take, and on which agents they were lost.
+//! * `urgent`: the requests that can displace tasks.
 //! * `explain`: why a request waits. `refusal`: why no request can use an offer.
 
 mod explain;
@@ -12,6 +13,7 @@ mod matching;
 mod refusal;
 #[cfg(test)]
 mod tests;
+mod urgent;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -50,6 +52,8 @@ impl From<&QueuedRequest> for Allocation {
             lasts: request.shape.lasts,
             deadline: request.deadline,
             started_at: None,
+            preemptible: request.shape.preemptible,
+            priority: request.shape.priority,
         }
     }
 }
@@ -74,6 +78,8 @@ pub(super) struct Queue {
     unfinished: bool,
     /// Classes that found no place since the last matching that was finished. The next one looks at the others.
     refused: HashSet<ClassKey>,
+    /// The shapes of the requests that have displaced tasks.
+    displacing: HashSet<Shape>,
 }
 
 /// Requests that are interchangeable for the matching.

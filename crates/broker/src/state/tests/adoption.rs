@@ -7,6 +7,8 @@ use crate::settings::OwnerTerms;
 
 fn claim(cpus: u64) -> Allocation {
     Allocation {
+        preemptible: false,
+        priority: 0,
         resources: resources(cpus, 64),
         owner: "ada".into(),
         lasts: Some(Duration::from_secs(600)),

@@ -2,6 +2,7 @@
 
 mod adoption;
 mod agents;
+mod displacement;
 mod gangs;
 mod limits;
 mod placement;

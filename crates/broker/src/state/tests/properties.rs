@@ -186,6 +186,8 @@ impl Pool {
                 claim: cpus.map(|cpus| {
                     let IterPath(path) = &task.path;
                     Box::new(Allocation {
+                        preemptible: false,
+                        priority: 0,
                         resources: resources(cpus, 16),
                         owner: format!("owner-{}", path[0] % 2).into(),
                         lasts: None,

@@ -102,6 +102,8 @@ impl World {
 
     fn adopt_in_worker(&mut self, n: u32) -> Vec<Output> {
         let claim = Allocation {
+            preemptible: false,
+            priority: 0,
             resources: resources(1, 64),
             owner: "ada".into(),
             lasts: None,

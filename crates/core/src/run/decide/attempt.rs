@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{Rejected, Transition, back_off, outputs, truncate};
-use crate::definition::{StepKind, UnreachablePolicy};
+use crate::definition::{Builtin, StepKind, UnreachablePolicy};
 use crate::ids::{Attempt, Instance, TaskId};
 use crate::run::event::{LateReport, RunEvent};
 use crate::run::input::{Failure, FailureClass, Outcome};
@@ -239,13 +239,26 @@ impl Transition<'_> {
             });
         }
         self.measure(instance, &record, outcome, usage);
+        if self.end_paused_trial(instance) {
+            return Ok(());
+        }
         match outcome {
+            Outcome::Succeeded { .. }
+                if let Some(step) = self
+                    .plan
+                    .step(instance.node)
+                    .filter(|it| it.kind == StepKind::Builtin(Builtin::BestTrial)) =>
+            {
+                self.return_best_trial(instance, step);
+            }
             // If the attempt succeeded before the kill request arrived, the step succeeded.
             Outcome::Succeeded { outputs } => {
                 let Some(step) = self.plan.step(instance.node) else {
                     return Ok(());
                 };
-                match outputs::check(step, outputs) {
+                match outputs::check(step, outputs)
+                    .and_then(|()| self.score_trial(instance, step, outputs))
+                {
                     Ok(()) => self.end_step(instance, StepState::Succeeded, None, outputs.clone()),
                     Err(failure) => self.attempt_failed(instance, &record, failure),
                 }
@@ -300,8 +313,8 @@ impl Transition<'_> {
             FailureClass::OutOfMemory => u32::from(limits::MEMORY_RETRIES),
             FailureClass::Timeout => 0,
         };
-        let again =
-            failure.retryable && u32::from(failures) < budget && self.state().is_needed(instance);
+        let is_allowed = u32::from(failures) < budget || failure.is_displacement();
+        let again = failure.retryable && is_allowed && self.state().is_needed(instance);
         if again || given_up.is_some() {
             let wait = || {
                 self.task(instance, record.attempt)
@@ -393,6 +406,9 @@ impl Transition<'_> {
 
     /// Replaces an attempt after its agent was unreachable for too long.
     fn give_up(&mut self, instance: &Instance, record: &StepRecord) {
+        if self.end_paused_trial(instance) {
+            return;
+        }
         let failure = match record.kill {
             Some(KillReason::Withdrawn) => return self.withdrawn(instance, record),
             Some(KillReason::Timeout) => self.timeout_failure(instance),

@@ -8,6 +8,7 @@ use crate::definition::NodeKind;
 use crate::ids::{Instance, NodeId};
 use crate::run::event::RunEvent;
 use crate::run::key::RecordKey;
+use crate::run::limits;
 use crate::run::record::{GroupProgress, GroupState, LoopProgress, Record, Todo, Work};
 use crate::run::records::Records;
 
@@ -146,7 +147,20 @@ impl Transition<'_> {
         let mut more = false;
         // If there is a `Todo` record, its handler starts the next iterations.
         if !rules.has_stopped(&progress) && (proceeding || !has_todo) {
+            let room = |progress: &LoopProgress| {
+                rules
+                    .max_parallel
+                    .saturating_sub(progress.running)
+                    .min(limits::STARTS)
+            };
+            let most = room(&progress);
+            self.promote_trials(&instance, rules.body, &mut progress, most);
             more = self.start_iterations(&instance, rules, &mut progress);
+            if progress.running == 0 && !more {
+                // After a retry, all trials may be done or paused.
+                let most = room(&progress);
+                self.promote_trials(&instance, rules.body, &mut progress, most);
+            }
         }
         if before != Some(GroupProgress::ForEach(progress)) {
             self.emit(RunEvent::LoopMoved {

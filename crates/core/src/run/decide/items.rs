@@ -11,6 +11,7 @@ use crate::run::limits;
 use crate::run::record::{ItemsList, Record};
 use crate::run::records::Records;
 use crate::run::scope::Scope;
+use crate::search::MAX_TRIALS;
 
 /// The lists of a loop as records: an index, and chunks of values.
 #[derive(Default)]
@@ -98,7 +99,10 @@ impl Transition<'_> {
         if self.list_bytes == 0 {
             return Ok(None);
         }
-        let NodeKind::ForEach { over, zip, .. } = self.plan.kind(instance.node) else {
+        let NodeKind::ForEach {
+            over, zip, body, ..
+        } = self.plan.kind(instance.node)
+        else {
             return Ok(Some(0));
         };
         let lists = self.evaluate_lists(instance, over)?;
@@ -109,6 +113,12 @@ impl Transition<'_> {
         let iterations = lists
             .iterations(over, *zip)
             .map_err(|error| format!("for_each: {error}"))?;
+        if iterations > MAX_TRIALS && self.plan.step(*body).is_some_and(|it| it.search.is_some()) {
+            return Err(format!(
+                "search: {iterations} trials are more than the limit of {MAX_TRIALS}"
+            )
+            .into());
+        }
         Ok(self.store_lists(instance, lists).then_some(iterations))
     }
 

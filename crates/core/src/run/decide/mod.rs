@@ -21,8 +21,10 @@ mod items;
 mod outputs;
 mod pause;
 mod repeat;
+mod search;
 mod sizing;
 mod step;
+mod training;
 
 use std::collections::VecDeque;
 
@@ -201,6 +203,16 @@ impl Transition<'_> {
             Input::ReportWritten { instance, attempt } => {
                 self.check(instance, *attempt)?;
                 self.report_written(instance, *attempt);
+            }
+            Input::Saved {
+                instance,
+                attempt,
+                rank,
+                folder,
+                score,
+            } => {
+                self.check(instance, *attempt)?;
+                self.saved(instance, *attempt, *rank, folder.as_ref(), *score);
             }
             Input::Ended {
                 instance,

@@ -26,6 +26,7 @@ impl Transition<'_> {
         {
             return;
         }
+        self.reset_training(&instance);
         let force = header(&self.records).is_some_and(|header| header.force);
         if (step.produces.is_empty() && step.cache.is_none()) || force {
             return self.start_attempt(instance);

@@ -134,10 +134,50 @@ pub struct StepView {
     /// Whether the newest attempt has written a report. Always false for a step in a `for_each`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_report: bool,
+    /// The checkpoints of the step, and its score as a trial. Absent without both, and for all iterations together.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub training: Option<TrainingView>,
     /// Whether the step used an earlier result: `reused from run …` or `not reused: …`. `None`: it did not
     /// search for one, or it is in a `for_each`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reuse: Option<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct TrainingView {
+    /// The number of committed checkpoints, of all attempts.
+    pub checkpoints: u32,
+    /// The size of the newest one. 0 after the success of the step.
+    pub bytes: u64,
+    /// RFC 3339.
+    pub saved_at: Option<String>,
+    /// The newest score of a trial. `null`: it has none, or has diverged.
+    #[schema(value_type = Option<f64>)]
+    pub score: Value,
+    /// Whether that score is NaN or infinite.
+    pub diverged: bool,
+    /// Whether the search has stopped the trial. It may continue while the search runs.
+    pub stopped: bool,
+}
+
+impl TrainingView {
+    pub(super) fn of(record: &StepRecord) -> Option<Self> {
+        let training = record.training.as_ref()?;
+        Some(Self {
+            checkpoints: training.checkpoints,
+            bytes: training
+                .folders
+                .iter()
+                .map(|it| it.bytes.0)
+                .fold(0, u64::saturating_add),
+            saved_at: training.saved_at.map(crate::units::Timestamp::to_rfc3339),
+            score: serde_json::json!(training.score.map(|it| it.0)),
+            diverged: training
+                .score
+                .is_some_and(crate::search::Score::has_diverged),
+            stopped: training.is_paused,
+        })
+    }
 }
 
 /// The usage of one or several attempts.
@@ -284,6 +324,9 @@ pub struct IterationView {
     /// Whether the newest attempt has written a report.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_report: bool,
+    /// The checkpoints of the step, and its score as a trial. Absent without both, and for all iterations together.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub training: Option<TrainingView>,
     /// Whether the step used an earlier result. `None`: it did not search for one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reuse: Option<String>,

@@ -13,6 +13,7 @@
 
 mod bodies;
 mod cause;
+mod cost;
 mod failures;
 mod iterated;
 mod loop_variables;
@@ -29,9 +30,10 @@ use serde_json::Value;
 pub use self::bodies::{
     AskedView, Axis, Distribution, Durations, FailureGroup, FailureGroups, FailureSummary,
     IterationPage, IterationView, Iterations, LoopVariable, Matrix, PauseView, RetriesUsed,
-    RunView, StepProgress, StepView, UsageView,
+    RunView, StepProgress, StepView, TrainingView, UsageView,
 };
 pub use self::cause::cause;
+pub use self::cost::{Hours, Ledger, Prices, RunCost, StepCost};
 pub use self::failures::{MAX_GROUPS, failures};
 pub(super) use self::iterated::current_path;
 pub use self::matrix::{MatrixError, MatrixQuery, matrix};
@@ -188,6 +190,7 @@ fn view_step(state: &State<'_>, node: NodeId) -> Option<StepView> {
         asked: None,
         skipped_by: None,
         has_report: false,
+        training: None,
         reuse: None,
     };
     if iterated {
@@ -225,6 +228,7 @@ fn view_step(state: &State<'_>, node: NodeId) -> Option<StepView> {
             view.finished_at = record.ended_at.map(|at| at.to_rfc3339());
             view.skipped_by = record.skipped_by.as_deref().map(str::to_owned);
             view.has_report = record.has_report;
+            view.training = TrainingView::of(&record);
             view.reuse = record.reuse.as_deref().map(ToString::to_string);
             view.retry_at = record.retry_at().map(|at| at.to_rfc3339());
             view.host = place(record.place.as_deref(), |place| &place.host);
@@ -271,6 +275,7 @@ fn view_iteration(
         usage: record.usage.as_deref().copied(),
         asked: AskedView::of(record),
         has_report: record.has_report,
+        training: TrainingView::of(record),
         reuse: record.reuse.as_deref().map(ToString::to_string),
     }
 }

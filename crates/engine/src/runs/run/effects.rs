@@ -101,6 +101,9 @@ impl RunActor {
             error!(run = %self.seed.run, ?instance, "cannot start an attempt of an unknown step");
             return;
         };
+        if let Some(builtin) = self.run.builtin(instance) {
+            return self.use_alias(builtin, instance, attempt, ctx);
+        }
         let node = &self.seed.node;
         let signal = match self.run.gate(instance) {
             None => None,
@@ -237,7 +240,7 @@ impl RunActor {
             && kind.work == AttemptWork::Tasks
             && is_full
             && self.steps.child::<StepActor>(&key).is_none();
-        if waits_for_actor || kind.work == AttemptWork::Approval {
+        if waits_for_actor || matches!(kind.work, AttemptWork::Approval | AttemptWork::Builtin) {
             // The attempt has neither an actor nor a task, so it ends at once.
             return self.end_attempt(instance, attempt, Outcome::Killed);
         }
@@ -252,7 +255,7 @@ impl RunActor {
                 .steps
                 .child::<SignalActor>(&key)
                 .map(|child| child.try_send(KillStep)),
-            AttemptWork::Tasks | AttemptWork::Approval => self
+            AttemptWork::Tasks | AttemptWork::Approval | AttemptWork::Builtin => self
                 .steps
                 .child::<StepActor>(&key)
                 .map(|child| child.try_send(KillStep)),

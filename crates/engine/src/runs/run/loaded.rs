@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use meson_consensus::Shard;
 use meson_core::automation::{self, notifications};
-use meson_core::definition::StepKind;
+use meson_core::definition::{Builtin, StepKind};
 use meson_core::expression::EvalError;
 use meson_core::ids::{Attempt, Instance, RunId, TaskId};
 use meson_core::run::record::{StepPhase, StepRecord, Work};
@@ -47,6 +47,8 @@ pub(super) enum AttemptWork {
     Signal,
     /// It waits for a decision, without an actor.
     Approval,
+    /// The run carries it out, without an actor.
+    Builtin,
 }
 
 impl AttemptWork {
@@ -55,6 +57,7 @@ impl AttemptWork {
             StepKind::Workflow { .. } => Self::ChildRun,
             StepKind::Signal { .. } => Self::Signal,
             StepKind::Approval { .. } => Self::Approval,
+            StepKind::Builtin(_) => Self::Builtin,
             _ => Self::Tasks,
         }
     }
@@ -243,6 +246,13 @@ impl LoadedRun {
             limits: step.limits.clone(),
         };
         Some((task, kind))
+    }
+
+    pub(super) fn builtin(&self, instance: &Instance) -> Option<Builtin> {
+        match &self.plan.step(instance.node)?.kind {
+            StepKind::Builtin(builtin) => Some(builtin.clone()),
+            _ => None,
+        }
     }
 
     /// Returns what a step without a task waits for.

@@ -19,6 +19,7 @@
 //! actor stops, and the next one loads the stored state. If the actor crashes during a proposal, the
 //! next one first waits for the result.
 
+mod aliases;
 mod artifacts;
 mod commit;
 mod effects;

@@ -246,6 +246,19 @@ impl Handler<Signal> for StepActor {
     }
 }
 
+/// Asks whether the attempt has to stop, for example because a task of its gang has failed.
+#[derive(Debug, Clone, Copy, Message)]
+#[rtype(result = "bool")]
+pub(in crate::runs) struct IsUnwanted;
+
+impl Handler<IsUnwanted> for StepActor {
+    type Result = bool;
+
+    fn handle(&mut self, _: IsUnwanted, _: &mut Self::Context) -> bool {
+        self.state.is_unwanted()
+    }
+}
+
 impl Handler<Join> for StepActor {
     type Result = MessageResult<Join>;
 

@@ -30,7 +30,9 @@ mod state_tests;
 
 #[cfg(test)]
 pub(super) use self::actor::PanicStep;
-pub(super) use self::actor::{AttemptDetails, Join, KillStep, StepActor, StepSeed, child};
+pub(super) use self::actor::{
+    AttemptDetails, IsUnwanted, Join, KillStep, StepActor, StepSeed, child,
+};
 pub(super) use self::child_run::{ChildRunActor, child_run};
 pub use self::events::{Action, Event};
 pub(super) use self::signal::{SignalActor, wait_for_signal};

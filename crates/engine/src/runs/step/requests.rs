@@ -95,6 +95,7 @@ impl StepActor {
                     region: spec.region,
                     gang: spec.gang,
                     preemptible: spec.preemptible,
+                    priority: spec.priority,
                     spread: spec.spread,
                     lasts: spec.timeout,
                 },
@@ -197,7 +198,8 @@ impl StepActor {
             // The step may continue another trace.
             spec.env.entry("TRACEPARENT".to_owned()).or_insert(parent);
         }
-        let artifacts = spec.artifacts().into_iter();
+        let saved = spec.checkpoint.iter().flat_map(|it| it.folders.clone());
+        let artifacts = spec.artifacts().into_iter().chain(saved);
         let payload = TaskPayload {
             worker: self.worker_terms(&spec),
             bundle,

@@ -232,6 +232,8 @@ impl Fuzz {
             Op::Adopt { task: n, agent } => {
                 self.open.insert(task(n));
                 let claim = Allocation {
+                    preemptible: false,
+                    priority: 0,
                     resources: resources(1, 64),
                     owner: owner(n).into(),
                     lasts: None,

@@ -1,0 +1,44 @@
+//! Aliases of artifacts: list, set, delete.
+
+use actix_web::HttpResponse;
+use actix_web::web::{Data, Json, Path, Query};
+use meson_protocol::api::SetAlias;
+
+use crate::access::{Caller, Sight};
+use crate::error::Refusal;
+use crate::options::ApiOptions;
+use crate::runs::empty;
+use crate::uploads::chosen_owner;
+use crate::whose::OwnerQuery;
+
+type Response = Result<HttpResponse, Refusal>;
+
+pub(crate) async fn list(Sight { engine, .. }: Sight) -> Response {
+    Ok(HttpResponse::Ok().json(engine.aliases().await?))
+}
+
+pub(crate) async fn set(
+    state: Data<ApiOptions>,
+    caller: Caller,
+    alias: Path<String>,
+    body: Json<SetAlias>,
+) -> Response {
+    let owner = chosen_owner(&caller, body.owner.as_ref())?;
+    let by = caller.token_name().unwrap_or_default();
+    state
+        .engine
+        .set_alias(&alias, owner, Some(&body.id), by)
+        .await?;
+    empty()
+}
+
+pub(crate) async fn delete(
+    state: Data<ApiOptions>,
+    caller: Caller,
+    alias: Path<String>,
+    query: Query<OwnerQuery>,
+) -> Response {
+    let owner = chosen_owner(&caller, query.owner.as_ref())?;
+    state.engine.set_alias(&alias, owner, None, "").await?;
+    empty()
+}

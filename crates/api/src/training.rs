@@ -1,0 +1,186 @@
+//! Checkpoints and curves of steps, and the cost of runs.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use actix_web::HttpResponse;
+use actix_web::http::StatusCode;
+use actix_web::web::{Data, Json, Path, Payload, Query};
+use futures::{StreamExt, TryStreamExt};
+use meson_artifacts::{Error, LogKey, LogStore};
+use meson_core::run::SavedFolder;
+use meson_core::search::Score;
+use meson_core::units::Bytes;
+use meson_protocol::api::{CurveView, RunCurves};
+use meson_protocol::curves::{Curve, MAX_SUMMARY_BYTES, Summary, chart};
+use meson_protocol::task::SaveTraining;
+use serde::Deserialize;
+use utoipa::IntoParams;
+
+use crate::access::{Caller, Sight};
+use crate::bundles::read as read_body;
+use crate::error::Refusal;
+use crate::logs::{key, task_id, task_of};
+use crate::options::ApiOptions;
+use crate::runs::run_id;
+use crate::uploads::{digest, owner_of};
+
+/// The default and the maximum of `limit`.
+const MAX_SHOWN: usize = 100;
+/// The number of steps and iterations whose summaries are read at a time.
+const PARALLEL_READS: usize = 16;
+
+type Response = Result<HttpResponse, Refusal>;
+
+pub(crate) async fn save(
+    state: Data<ApiOptions>,
+    caller: Caller,
+    sight: Sight,
+    task: Path<String>,
+    body: Json<SaveTraining>,
+) -> Response {
+    let (task, SaveTraining { checkpoint, score }) = (task_id(&task)?, body.into_inner());
+    let score = score.map(|it| it.parse().map(Score)).transpose();
+    let score = score.map_err(|_| Refusal::bad_request("the score is not a number", ""))?;
+    let mut folder = None;
+    if let Some(checkpoint) = checkpoint {
+        let digest = digest(&checkpoint.digest)?;
+        let found = sight
+            .locate(&state.blobs, &digest, &owner_of(caller))
+            .await?;
+        let found = found.ok_or_else(|| {
+            let problem = format!("the store does not contain {digest}");
+            Refusal::new(
+                StatusCode::CONFLICT,
+                "no_such_file",
+                problem,
+                "upload it first",
+            )
+        })?;
+        let (hash, bytes) = (digest.to_hex(), Bytes(found.bytes));
+        folder = Some((checkpoint.number, SavedFolder { hash, bytes }));
+    }
+    Ok(HttpResponse::Ok().json(state.engine.save_training(task, folder, score).await?))
+}
+
+pub(crate) async fn put_summary(
+    state: Data<ApiOptions>,
+    task: Path<String>,
+    body: Payload,
+) -> Response {
+    let key = key(&task, "stdout")?;
+    let bytes = read_body(body, MAX_SUMMARY_BYTES, "a summary of metrics").await?;
+    Summary::decode(&bytes).map_err(|error| Refusal::bad_request(error.to_string(), ""))?;
+    if key.rank == 0 {
+        let stored = state.logs.put_summary(&key, bytes).await;
+        stored.map_err(|error| Refusal::store("store metrics", &error))?;
+    }
+    Ok(HttpResponse::NoContent().finish())
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct CurvesQuery {
+    /// Only this step.
+    step: Option<String>,
+    /// Only these iterations, like `0,7,12`.
+    iterations: Option<String>,
+    /// Only this metric.
+    name: Option<String>,
+    /// Maximum number of steps and iterations, at most 100.
+    limit: Option<usize>,
+}
+
+pub(crate) async fn curves(
+    state: Data<ApiOptions>,
+    run: Path<String>,
+    query: Query<CurvesQuery>,
+) -> Response {
+    let failed = |error: Error| Refusal::store("read metrics", &error);
+    let run = run_id(&run)?;
+    let mut keys = state
+        .logs
+        .summaries(run.as_str(), query.step.as_deref())
+        .await
+        .map_err(failed)?;
+    if let Some(wanted) = &query.iterations {
+        let wanted: BTreeSet<&str> = wanted.split(',').collect();
+        keys.retain(|it| wanted.contains(it.iteration.as_str()));
+    }
+    let numbers = |it: &LogKey| {
+        Vec::from_iter(
+            it.iteration
+                .split('-')
+                .filter_map(|it| it.parse::<u32>().ok()),
+        )
+    };
+    keys.sort_by_cached_key(|it| (it.step.clone(), numbers(it), it.attempt));
+    let mut all: Vec<&[LogKey]> = keys
+        .chunk_by(|a, b| (&a.step, &a.iteration) == (&b.step, &b.iteration))
+        .collect();
+    let limit = query.limit.unwrap_or(MAX_SHOWN).min(MAX_SHOWN);
+    let omitted = all.len().saturating_sub(limit);
+    all.truncate(limit);
+    let tasks = all
+        .iter()
+        .copied()
+        .flatten()
+        .map(|it| task_of(&run, it))
+        .collect();
+    let read = futures::stream::iter(all).map(|attempts| views(&state.logs, attempts));
+    let found: Vec<_> = read
+        .buffered(PARALLEL_READS)
+        .try_collect()
+        .await
+        .map_err(failed)?;
+    let mut curves: Vec<CurveView> = found.into_iter().flatten().collect();
+    let names = BTreeSet::from_iter(curves.iter().map(|it| it.name.clone()))
+        .into_iter()
+        .collect();
+    curves.retain(|it| query.name.as_ref().is_none_or(|name| it.name == *name));
+    Ok(HttpResponse::Ok().json(RunCurves {
+        curves,
+        names,
+        tasks,
+        omitted,
+    }))
+}
+
+/// Joins the summaries of the attempts of one step or iteration.
+async fn views(store: &LogStore, attempts: &[LogKey]) -> Result<Vec<CurveView>, Error> {
+    let mut summaries = Vec::new();
+    for attempt in attempts {
+        // `put_summary` has checked it.
+        summaries.extend(Summary::decode(&store.summary(attempt).await?));
+    }
+    let mut by_name: BTreeMap<&String, Vec<&Curve>> = BTreeMap::new();
+    for (name, curve) in summaries.iter().flat_map(|it| &it.0) {
+        by_name.entry(name).or_default().push(curve);
+    }
+    let view = |(name, curves): (&String, Vec<&Curve>)| {
+        let (steps, values) = chart(&curves).into_iter().unzip();
+        let sum = |part: fn(&Curve) -> u64| {
+            curves
+                .iter()
+                .map(|it| part(it))
+                .fold(0, u64::saturating_add)
+        };
+        CurveView {
+            step: attempts[0].step.clone(),
+            iteration: attempts[0].iteration.clone(),
+            name: name.clone(),
+            steps,
+            values,
+            last: curves
+                .last()
+                .map(|it| it.last.1)
+                .filter(|it| it.is_finite()),
+            logged: sum(|it| it.values),
+            not_finite: sum(|it| it.not_finite),
+        }
+    };
+    Ok(by_name.into_iter().map(view).collect())
+}
+
+pub(crate) async fn cost(state: Data<ApiOptions>, run: Path<String>) -> Response {
+    Ok(HttpResponse::Ok().json(state.engine.cost(&run_id(&run)?).await?))
+}

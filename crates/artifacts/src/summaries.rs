@@ -1,0 +1,66 @@
+//! Summaries of metrics, one for each attempt. They are stored beside the logs of their run, so they are deleted with them.
+
+use bytes::Bytes;
+use futures::TryStreamExt;
+
+use crate::error::Error;
+use crate::logs::{FOLDER, LogKey, LogStore, decode, encode};
+
+/// No step has this name after [`encode`].
+const SUMMARIES: &str = "=summaries";
+
+fn folder(run: &str) -> Result<String, Error> {
+    Ok(format!("{FOLDER}/{}/{SUMMARIES}", encode("run", run)?))
+}
+
+fn object(key: &LogKey) -> Result<String, Error> {
+    let (step, iteration) = (
+        encode("step", &key.step)?,
+        encode("iteration", &key.iteration)?,
+    );
+    Ok(format!(
+        "{}/{step}/{iteration}/{}",
+        folder(&key.run)?,
+        key.attempt
+    ))
+}
+
+impl LogStore {
+    /// Stores the summary of an attempt, or replaces it. `key` names any stream of the attempt.
+    ///
+    /// # Errors
+    /// [`Error::Name`], or an error of the store.
+    pub async fn put_summary(&self, key: &LogKey, bytes: Bytes) -> Result<(), Error> {
+        self.store.backend.put(&object(key)?, bytes).await
+    }
+
+    /// # Errors
+    /// [`Error::Name`], or an error of the store.
+    pub async fn summary(&self, key: &LogKey) -> Result<Bytes, Error> {
+        self.store.backend.get(&object(key)?).await
+    }
+
+    /// Returns the attempts of a run or a step that have a summary, in no order.
+    ///
+    /// # Errors
+    /// [`Error::Name`], or an error of the store.
+    pub async fn summaries(&self, run: &str, step: Option<&str>) -> Result<Vec<LogKey>, Error> {
+        let mut folder = folder(run)?;
+        if let Some(step) = step {
+            folder = format!("{folder}/{}", encode("step", step)?);
+        }
+        let key = |path: &str| {
+            let mut parts = path.rsplit('/');
+            Some(LogKey {
+                attempt: parts.next()?.parse().ok()?,
+                iteration: decode(parts.next()?)?,
+                step: decode(parts.next()?)?,
+                run: run.to_owned(),
+                rank: 0,
+                stream: String::new(),
+            })
+        };
+        let objects: Vec<_> = self.store.backend.list(&folder, None).try_collect().await?;
+        Ok(objects.iter().filter_map(|it| key(&it.path)).collect())
+    }
+}

@@ -1,0 +1,75 @@
+//! Commits the checkpoints of a step.
+
+use super::Transition;
+use crate::ids::{Attempt, Instance};
+use crate::run::event::RunEvent;
+use crate::run::record::StepPhase;
+use crate::run::training::{SavedFolder, Training};
+use crate::search::Score;
+
+impl Transition<'_> {
+    pub(super) fn training(&self, instance: &Instance) -> Training {
+        let training = self.step_record(instance).and_then(|it| it.training);
+        training.map(|it| *it).unwrap_or_default()
+    }
+
+    /// Ignores stale attempts and repeated requests. The sender reads from the record whether its checkpoint counts.
+    pub(super) fn saved(
+        &mut self,
+        instance: &Instance,
+        attempt: Attempt,
+        rank: u32,
+        folder: Option<&(u32, SavedFolder)>,
+        score: Option<Score>,
+    ) {
+        let record = self.step_record(instance);
+        let is_current =
+            record.is_some_and(|it| it.attempt == attempt && it.phase == StepPhase::Attempt);
+        let Some(step) = self.plan.step(instance.node).filter(|_| is_current) else {
+            return;
+        };
+        let (known, tasks) = (self.training(instance), step.gang.tasks);
+        let is_next = |number: u32| {
+            number.checked_sub(1) == Some(known.checkpoints) && !known.next.contains_key(&rank)
+        };
+        if known.is_paused || rank >= tasks || folder.is_some_and(|(number, _)| !is_next(*number)) {
+            return;
+        }
+        if let Some(score) =
+            score.filter(|it| rank == 0 && step.search.is_some() && known.score != Some(*it))
+        {
+            let instance = instance.clone();
+            self.emit(RunEvent::TrialScored { instance, score });
+        }
+        let Some((number, folder)) = folder.cloned() else {
+            return;
+        };
+        self.emit(RunEvent::CheckpointSaved {
+            instance: instance.clone(),
+            attempt,
+            number,
+            rank,
+            tasks,
+            folder,
+            at: self.now,
+        });
+        if let Some(search) = step
+            .search
+            .as_ref()
+            .filter(|_| known.next.len() + 1 >= tasks as usize)
+        {
+            self.rate_trial(instance, search);
+        }
+    }
+
+    /// Discards the checkpoint of a step that a retry starts from its beginning.
+    pub(super) fn reset_training(&mut self, instance: &Instance) {
+        let has_any = self
+            .step_record(instance)
+            .is_some_and(|it| it.training.is_some());
+        if has_any && self.state().step(instance).is_none() {
+            let instance = instance.clone();
+            self.emit(RunEvent::TrainingReset { instance });
+        }
+    }
+}

@@ -1,0 +1,203 @@
+//! Searches: loops whose iterations are trials with a score.
+//!
+//! Bad trials stop early by asynchronous successive halving (ASHA, <https://arxiv.org/abs/1810.05934>). A trial reaches a
+//! *rung* with its checkpoints 1, 3, 9 and so on. It continues only while it is in the best third of all trials that have
+//! reached this rung. Otherwise it pauses, and may continue when later trials are worse.
+//!
+//! `meson.halving` in the Python package has the same rules, for `local()`.
+
+use std::cmp::Ordering;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// Maximum number of trials. Each decision reads the scores of all of them.
+pub const MAX_TRIALS: u32 = 2_000;
+
+/// The settings of a step whose iterations are trials.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Search {
+    /// The metric with the score of a trial.
+    pub metric: String,
+    pub maximize: bool,
+    /// The number of checkpoints at the first rung. 0: no trial stops early.
+    pub first_rung: u32,
+    /// One of this many trials continues at a rung. The next rung has this many times the checkpoints.
+    pub reduction: u32,
+}
+
+/// A value of the metric. A trial has diverged if it is not finite.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Score(pub f64);
+
+impl PartialEq for Score {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.to_bits() == other.0.to_bits()
+    }
+}
+
+impl Eq for Score {}
+
+impl Score {
+    pub fn has_diverged(self) -> bool {
+        !self.0.is_finite()
+    }
+}
+
+/// What the decisions know about a trial.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Trial {
+    /// Its score at each rung that it has reached.
+    pub rungs: Vec<Score>,
+    /// Its newest score.
+    pub score: Option<Score>,
+    pub state: TrialState,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum TrialState {
+    /// It has not started, runs, or has failed.
+    #[default]
+    Other,
+    Paused,
+    Finished,
+}
+
+impl Trial {
+    fn usable_score(&self) -> Option<Score> {
+        self.score.filter(|it| !it.has_diverged())
+    }
+}
+
+impl Search {
+    /// Returns whether a trial reaches a rung with this number of checkpoints.
+    pub fn is_rung(&self, checkpoints: u32) -> bool {
+        let next = |rung: &u32| rung.checked_mul(self.reduction).filter(|it| it > rung);
+        std::iter::successors(Some(self.first_rung), next).any(|rung| rung == checkpoints)
+    }
+
+    /// The better score is less. Of equal ones, that of the earlier trial is.
+    fn compare(&self, a: (usize, Score), b: (usize, Score)) -> Ordering {
+        let loss = |score: Score| match () {
+            () if score.has_diverged() => f64::INFINITY,
+            () if self.maximize => -score.0,
+            () => score.0,
+        };
+        let by_loss = loss(a.1).partial_cmp(&loss(b.1));
+        by_loss.unwrap_or(Ordering::Equal).then(a.0.cmp(&b.0))
+    }
+
+    /// Returns the trials that may pass a rung, the best first. These are `at_least` as many, if there are enough.
+    fn leaders(&self, trials: &[Trial], rung: usize, at_least: usize) -> Vec<usize> {
+        let all = trials.iter().enumerate();
+        let mut all: Vec<_> = all
+            .filter_map(|(index, it)| Some((index, *it.rungs.get(rung)?)))
+            .collect();
+        all.sort_unstable_by(|a, b| self.compare(*a, *b));
+        all.truncate((all.len() / self.reduction.max(1) as usize).max(at_least));
+        all.into_iter().map(|(index, _)| index).collect()
+    }
+
+    /// Returns whether a trial continues at the rung that it has just reached.
+    pub fn continues(&self, trials: &[Trial], trial: usize) -> bool {
+        let rung = trials
+            .get(trial)
+            .and_then(|it| it.rungs.len().checked_sub(1));
+        rung.is_none_or(|rung| self.leaders(trials, rung, 0).contains(&trial))
+    }
+
+    /// Returns the paused trials that continue now, those of the highest rung first.
+    ///
+    /// With `is_last`, no trial runs and none is left to start. Then the best trial of each rung continues, however few
+    /// have reached it, and the search goes on until one has finished.
+    pub fn promoted(&self, trials: &[Trial], is_last: bool) -> Vec<usize> {
+        let rungs = trials.iter().map(|it| it.rungs.len()).max().unwrap_or(0);
+        let waiting = |at_least: usize| -> Vec<usize> {
+            let of_rung = |rung: usize| {
+                let leaders = self.leaders(trials, rung, at_least).into_iter();
+                leaders.filter(move |&index| {
+                    let trial = &trials[index];
+                    trial.state == TrialState::Paused
+                        && trial.rungs.len() == rung + 1
+                        && trial.usable_score().is_some()
+                })
+            };
+            (0..rungs).rev().flat_map(of_rung).collect()
+        };
+        let mut found = waiting(usize::from(is_last));
+        if found.is_empty() && is_last && self.best(trials).is_none() {
+            found.extend(waiting(usize::MAX).first());
+        }
+        found
+    }
+
+    /// Returns the finished trial with the best score. `None`: none has finished with a finite one.
+    pub fn best(&self, trials: &[Trial]) -> Option<usize> {
+        let all = trials.iter().enumerate();
+        let finished = all.filter(|(_, it)| it.state == TrialState::Finished);
+        let scores = finished.filter_map(|(index, it)| Some((index, it.usable_score()?)));
+        scores.min_by(|a, b| self.compare(*a, *b)).map(|it| it.0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn search(maximize: bool) -> Search {
+        Search {
+            metric: "loss".to_owned(),
+            maximize,
+            first_rung: 1,
+            reduction: 3,
+        }
+    }
+
+    fn trial(state: TrialState, rungs: &[f64]) -> Trial {
+        let rungs: Vec<Score> = rungs.iter().copied().map(Score).collect();
+        let score = rungs.last().copied();
+        Trial {
+            rungs,
+            score,
+            state,
+        }
+    }
+
+    fn paused(scores: &[f64]) -> Vec<Trial> {
+        let all = scores.iter();
+        all.map(|it| trial(TrialState::Paused, &[*it])).collect()
+    }
+
+    #[test]
+    fn rungs_grow_by_the_reduction() {
+        let rungs = |search: Search| Vec::from_iter((1..30).filter(|it| search.is_rung(*it)));
+        assert_eq!(rungs(search(false)), [1, 3, 9, 27]);
+        let never = Search {
+            first_rung: 0,
+            ..search(false)
+        };
+        assert!(rungs(never).is_empty());
+    }
+
+    #[test]
+    fn best_third_of_a_rung_continues() {
+        let trials = paused(&[0.5, 0.1, f64::NAN, 0.9, 0.3, 0.7]);
+        assert_eq!(search(false).promoted(&trials, false), [1, 4]);
+        assert_eq!(search(true).promoted(&trials, false), [3, 5]);
+        assert!(search(false).continues(&trials, 4) && !search(false).continues(&trials, 0));
+        assert!(search(false).promoted(&trials[..2], false).is_empty());
+        assert_eq!(search(false).promoted(&trials[..2], true), [1]);
+    }
+
+    #[test]
+    fn next_trial_continues_if_the_leader_has_diverged() {
+        let mut trials = paused(&[0.5, 0.1, 0.3]);
+        trials[1].score = Some(Score(f64::NEG_INFINITY));
+        assert!(search(false).promoted(&trials, false).is_empty());
+        assert_eq!(search(false).promoted(&trials, true), [2]);
+        trials[2] = trial(TrialState::Finished, &[0.3, 0.2]);
+        assert!(search(false).promoted(&trials, true).is_empty());
+        assert_eq!(search(false).best(&trials), Some(2));
+    }
+}

@@ -1,0 +1,71 @@
+//! The call with which an executor commits a checkpoint or a score.
+
+use meson_core::ids::{Instance, TaskId};
+use meson_core::run::record::StepPhase;
+use meson_core::run::{Input, SavedFolder};
+use meson_core::search::Score;
+use meson_protocol::task::TrainingState;
+use serde::{Deserialize, Serialize};
+
+use super::attempts::StepOf;
+use super::call::{Leader, ShardCall};
+use super::control::ChangeRun;
+use super::step::IsUnwanted;
+use crate::foundation::error::EngineError;
+
+/// See [`Input::Saved`]. Needs cluster version 3.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Save {
+    pub(crate) task: TaskId,
+    pub(crate) folder: Option<(u32, SavedFolder)>,
+    pub(crate) score: Option<Score>,
+}
+
+impl ShardCall for Save {
+    type Reply = TrainingState;
+    const ACTION: &'static str = "commit a checkpoint";
+    const NAMES: (&'static str, &'static str) = ("Save", "Training");
+
+    async fn serve(self, leader: Leader) -> Result<TrainingState, EngineError> {
+        let Self {
+            task,
+            folder,
+            score,
+        } = self;
+        let current = async || {
+            let found = StepOf::find(&leader, &leader.read().await?, &task)?;
+            Ok::<_, EngineError>(found.filter(|it| {
+                it.record.attempt == task.attempt && it.record.phase == StepPhase::Attempt
+            }))
+        };
+        let mut found = current().await?;
+        let node = found.as_ref().and_then(|it| it.plan.step_named(&task.step));
+        if let Some(node) = node.filter(|_| folder.is_some() || score.is_some()) {
+            let path = task.path.clone();
+            let input = Input::Saved {
+                instance: Instance { node, path },
+                attempt: task.attempt,
+                rank: task.rank,
+                folder,
+                score,
+            };
+            let run = task.run.clone();
+            ChangeRun { run, input }.serve(leader.clone()).await?;
+            found = current().await?;
+        }
+        let Some(StepOf { record, .. }) = found else {
+            return Ok(TrainingState::default());
+        };
+        let is_unwanted = match leader.step(&task).await {
+            Some(step) => step.send(IsUnwanted).await.unwrap_or(false),
+            None => false,
+        };
+        let training = record.training.unwrap_or_default();
+        Ok(TrainingState {
+            is_current: true,
+            is_wanted: record.kill.is_none() && !is_unwanted,
+            checkpoints: training.checkpoints,
+            is_paused: training.is_paused,
+        })
+    }
+}

@@ -1,0 +1,101 @@
+//! Lists, sets and deletes aliases of artifacts.
+
+use meson_core::alias;
+use meson_core::automation::news::Source;
+use meson_core::owner::Owner;
+use meson_core::version::ClusterVersion;
+use meson_protocol::api::{AliasVersion, AliasView};
+
+use super::Engine;
+use crate::foundation::error::EngineError;
+use crate::foundation::layout::ShardKey;
+use crate::machine::require;
+use crate::runs::ShardCall;
+use crate::runs::aliases::{AliasEntry, MoveAlias, ReadAliases, Version};
+use crate::runs::artifacts::FindArtifact;
+
+impl Engine {
+    /// Returns the aliases of all visible owners.
+    ///
+    /// # Errors
+    /// The shard of the cluster is unavailable.
+    pub async fn aliases(&self) -> Result<Vec<AliasView>, EngineError> {
+        if !self.has_version_3().await? {
+            return Ok(Vec::new());
+        }
+        let prefix = String::new();
+        let all = self
+            .node
+            .call(&ShardKey::cluster(), ReadAliases { prefix })
+            .await?;
+        let visible = all.into_iter().filter(|it| self.shows(&it.owner));
+        Ok(visible.map(alias_view).collect())
+    }
+
+    /// Lets an alias name the artifact with this id, or deletes it. `by` is the name of the token.
+    ///
+    /// # Errors
+    /// The alias is invalid, the artifact does not exist, an upgrade is not finished, or a shard is unavailable.
+    pub async fn set_alias(
+        &self,
+        alias: &str,
+        owner: Owner,
+        id: Option<&str>,
+        by: &str,
+    ) -> Result<(), EngineError> {
+        let (name, _) = alias::split(alias).ok_or_else(|| EngineError::BadInput {
+            action: MoveAlias::ACTION,
+            reason: format!("{alias:?} is not an alias"),
+            remedy: alias::REMEDY.to_owned(),
+        })?;
+        let key = ShardKey::cluster();
+        if let Some(shard) = self.node.shard_at(&key) {
+            require(&shard, ClusterVersion::V3).await?;
+        }
+        let mut to = None;
+        if let Some(id) = id {
+            let (place, name, id) = (ShardKey::artifact(name, id), name.to_owned(), id.to_owned());
+            let find = FindArtifact {
+                name: name.clone(),
+                id: id.clone(),
+                owner: Some(owner.clone()),
+            };
+            let entry = self.node.call(&place, find).await?;
+            let entry = entry.ok_or(EngineError::ArtifactNotFound { name, id })?;
+            to = Some(Version {
+                id: entry.id,
+                blob: entry.blob,
+                run: entry.run,
+                by: by.to_owned(),
+                at: self.node.now(),
+            });
+        }
+        let call = MoveAlias {
+            alias: alias.to_owned(),
+            // Like an upload, it starts the workflows with its trigger.
+            source: Source {
+                owner,
+                depth: Some(0),
+            },
+            to,
+            is_step: false,
+        };
+        self.node.call(&key, call).await
+    }
+}
+
+fn alias_view(entry: AliasEntry) -> AliasView {
+    let version = |it: Version| AliasVersion {
+        id: it.id,
+        digest: it.blob.digest,
+        bytes: it.blob.bytes.0,
+        run: it.run,
+        by: it.by,
+        at: it.at.to_rfc3339(),
+    };
+    AliasView {
+        alias: entry.alias,
+        owner: entry.owner,
+        history: entry.history.into_iter().map(version).collect(),
+    }
+}

@@ -1,0 +1,92 @@
+//! Folders that a running step can change.
+//!
+//! A container can replace a folder by a link to another one of the agent. So a folder is opened once without following
+//! links, and its entries through this descriptor.
+
+use std::ffi::OsStr;
+use std::fs::{self, File};
+use std::io;
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt, symlink};
+use std::path::{Path, PathBuf};
+
+use meson_protocol::files::open_file;
+use nix::fcntl::OFlag;
+
+/// The deepest folder that is copied.
+const MAX_DEPTH: usize = 64;
+
+#[derive(Debug)]
+pub(crate) struct Folder(File);
+
+impl Folder {
+    pub(crate) fn open(path: &Path) -> io::Result<Self> {
+        let flags = (OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW).bits();
+        File::options()
+            .read(true)
+            .custom_flags(flags)
+            .open(path)
+            .map(Self)
+    }
+
+    /// Returns the path of an entry. It is valid while the folder is open.
+    pub(crate) fn entry(&self, name: impl AsRef<OsStr>) -> PathBuf {
+        PathBuf::from(format!("/proc/self/fd/{}", self.0.as_raw_fd())).join(name.as_ref())
+    }
+
+    pub(crate) fn entries(&self) -> io::Result<fs::ReadDir> {
+        fs::read_dir(self.entry(""))
+    }
+
+    /// Copies files, folders and links to the new folder `target`. Blocks the thread.
+    pub(crate) fn copy_to(&self, target: &Path) -> io::Result<()> {
+        self.copy_within(target, MAX_DEPTH)
+    }
+
+    fn copy_within(&self, target: &Path, depth: usize) -> io::Result<()> {
+        let depth = depth
+            .checked_sub(1)
+            .ok_or_else(|| io::Error::other(format!("it has more than {MAX_DEPTH} levels")))?;
+        fs::create_dir(target)?;
+        for entry in self.entries()? {
+            let entry = entry?;
+            let (from, to, kind) = (
+                entry.path(),
+                target.join(entry.file_name()),
+                entry.file_type()?,
+            );
+            if kind.is_dir() {
+                Self::open(&from)?.copy_within(&to, depth)?;
+            } else if kind.is_symlink() {
+                symlink(fs::read_link(&from)?, &to)?;
+            } else if kind.is_file() {
+                let (mut from, mut to) = (open_file(&from)?, File::create_new(&to)?);
+                io::copy(&mut from, &mut to)?;
+                let mode = from.metadata()?.permissions().mode();
+                to.set_permissions(PermissionsExt::from_mode(mode & 0o777 | 0o400))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn copy_does_not_follow_links() {
+        let root = tempfile::tempdir().unwrap();
+        let at = |name: &str| root.path().join(name);
+        fs::create_dir_all(at("own/sub")).unwrap();
+        fs::write(at("own/sub/weights"), "1").unwrap();
+        symlink("/etc", at("own/link")).unwrap();
+        assert!(Folder::open(&at("own/link")).is_err());
+        Folder::open(&at("own"))
+            .unwrap()
+            .copy_to(&at("copy"))
+            .unwrap();
+        assert_eq!(fs::read(at("copy/sub/weights")).unwrap(), b"1");
+        assert!(at("copy/link").is_symlink());
+    }
+}

@@ -1,0 +1,144 @@
+//! Restores and commits the folder `MESON_CHECKPOINT`.
+//!
+//! ```text
+//!   copy the folder ──► upload its new pieces ──► commit its digest ──► in a gang: wait for the other tasks
+//! ```
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use meson_artifacts::{BlobRef, Error, Links, fetch, send};
+use meson_protocol::task::{SaveTraining, StoredCheckpoint, TrainingState};
+
+use super::Attempt;
+use super::prepare::remove_old;
+use crate::coordinators::{Coordinators, REQUEST_TIMEOUT, short_body};
+use crate::downloads::Inputs;
+use crate::failure::TaskFailure;
+use crate::folder::Folder;
+use crate::layout::CHECKPOINT;
+use crate::retry::Retry;
+use crate::storage::blocking;
+use crate::uploads::Outputs;
+
+/// A commit is repeated for this time while no coordinator answers, like the upload of an output.
+const RETRY_FOR: Duration = Duration::from_secs(90 * 60);
+const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+
+/// Downloads the checkpoint at which an attempt starts.
+pub(super) async fn restore(attempt: &Attempt<'_>) -> Result<(), TaskFailure> {
+    let spec = &attempt.payload.spec;
+    let saved = spec.checkpoint.as_ref();
+    let Some((number, folder)) =
+        saved.and_then(|it| Some((it.number, it.folders.get(spec.task.rank as usize)?)))
+    else {
+        return Ok(());
+    };
+    let failed = |cause: String| {
+        TaskFailure::infrastructure(format!(
+            "cannot restore checkpoint {number}: {cause}; to start without it, use `mesonctl retry {} --from {}`",
+            spec.task.run, spec.task.step
+        ))
+    };
+    let blob = BlobRef::from_parts(&folder.digest, folder.bytes.0, true)
+        .map_err(|error| failed(error.to_string()))?;
+    let (inputs, path) = (
+        Inputs::new(attempt.coordinators, attempt.payload, false),
+        attempt.layout.checkpoint(),
+    );
+    remove_old(&path).map_err(|error| failed(error.to_string()))?;
+    let fetched = fetch(&inputs, &blob, &path).await;
+    attempt.coordinators.meter().finish();
+    fetched.map_err(|error: Error| failed(error.to_string()).retryable(error.is_retryable()))?;
+    attempt
+        .logs
+        .stderr
+        .note(&format!("continuing from checkpoint {number}"));
+    Ok(())
+}
+
+/// A copy of the checkpoint's folder, where the step cannot change it. Dropping it deletes the copy.
+pub(super) struct Snapshot(PathBuf);
+
+impl Snapshot {
+    pub(super) async fn take(training: Arc<Folder>, path: PathBuf) -> Result<Self, String> {
+        let copied = blocking(move || {
+            let snapshot = Self(path);
+            remove_old(&snapshot.0)?;
+            std::fs::create_dir_all(snapshot.0.parent().unwrap_or(Path::new("")))?;
+            Folder::open(&training.entry(CHECKPOINT))?
+                .copy_to(&snapshot.0)
+                .map(|()| snapshot)
+        });
+        copied.await.map_err(|failure| failure.0.message)?.map_err(|error| match error.kind() {
+            std::io::ErrorKind::StorageFull => "the disk of the agent has no room for a copy of its folder; delete old \
+                                                files in $MESON_CHECKPOINT, or request `disk` for twice their size"
+                .to_owned(),
+            _ => format!("cannot copy its folder: {error}; do not change $MESON_CHECKPOINT until Meson has answered"),
+        })
+    }
+
+    /// Returns when the checkpoint with this number is committed.
+    pub(super) async fn commit(
+        self,
+        coordinators: &Coordinators,
+        number: u32,
+        score: Option<f64>,
+    ) -> Result<TrainingState, String> {
+        let sent = send(&Outputs(coordinators), &self.0, Links::Keep).await;
+        coordinators.meter().finish();
+        drop(self);
+        let digest = sent.map_err(|error| error.to_string())?.digest.to_string();
+        let mut request = SaveTraining {
+            checkpoint: Some(StoredCheckpoint { number, digest }),
+            score: score.map(|it| it.to_string()),
+        };
+        let mut pause = Retry::new(LONGEST_PAUSE);
+        loop {
+            match tell(coordinators, &std::mem::take(&mut request)).await? {
+                state if !state.is_current => {
+                    return Err("a later attempt has replaced this one".to_owned());
+                }
+                state if state.checkpoints >= number => return Ok(state),
+                _ => drop(pause.wait().await),
+            }
+        }
+    }
+}
+
+impl Drop for Snapshot {
+    fn drop(&mut self) {
+        let _ = remove_old(&self.0);
+    }
+}
+
+/// Sends a request until a coordinator has answered.
+pub(super) async fn tell(
+    coordinators: &Coordinators,
+    request: &SaveTraining,
+) -> Result<TrainingState, String> {
+    let path = format!("/v1/tasks/{}/training", coordinators.task());
+    let mut retry = Retry::within(RETRY_FOR, LONGEST_PAUSE);
+    loop {
+        let response = coordinators.request(REQUEST_TIMEOUT, |client, url| {
+            client.post(format!("{url}{path}")).json(request)
+        });
+        let error = match response.await {
+            Ok(response) if !response.status().is_success() => {
+                return Err(format!(
+                    "a coordinator refused it: {}",
+                    short_body(response).await
+                ));
+            }
+            Ok(response) => match response.json().await {
+                Ok(state) => return Ok(state),
+                Err(error) => error.to_string(),
+            },
+            Err(error) => error,
+        };
+        if coordinators.count() == 0 || !retry.wait().await {
+            return Err(error);
+        }
+    }
+}

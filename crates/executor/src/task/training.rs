@@ -1,0 +1,339 @@
+//! Serves a running step: commits its checkpoints, reads its metrics, and gives it notice before a stop.
+//!
+//! | the step creates | the executor deletes the file |
+//! |---|---|
+//! | `$MESON_SAVE` | when the checkpoint is committed |
+//! | `$MESON_SAVE.background` | when it has copied the folder |
+//!
+//! After a failure, it first writes the reason to `$MESON_SAVE.error`.
+
+use std::convert::Infallible;
+use std::fs;
+use std::io::{self, Write};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use meson_protocol::task::SaveTraining;
+use tokio::sync::{Mutex, watch};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio_util::sync::CancellationToken;
+
+use super::Attempt;
+use super::checkpoints::{Snapshot, tell};
+use crate::failure::TaskFailure;
+use crate::folder::Folder;
+use crate::layout::{NOTICE, SAVE};
+use crate::masking::Masker;
+use crate::metrics::Metrics;
+use crate::runner::StopSignal;
+use crate::storage::{blocking, now};
+
+/// The time that a step gets for its last checkpoint.
+const NOTICE_TIME: Duration = Duration::from_secs(30);
+/// A step gets no notice unless a coordinator says within this time that the run wants it.
+const ASK_WITHIN: Duration = Duration::from_secs(2);
+/// The pause between two looks for a request.
+const LOOK_EVERY: Duration = Duration::from_millis(25);
+/// The pause between two reads of the metrics. It is longer by a second for each `SUMMARY_BYTES_PER_SECOND`.
+const READ_EVERY: Duration = Duration::from_secs(1);
+const SUMMARY_BYTES_PER_SECOND: f64 = 100_000.0;
+/// After the end of the step, its last summary must be uploaded within this time.
+const FINISH_WITHIN: Duration = Duration::from_secs(30);
+/// After this time, the log says why a task of a gang waits.
+const GANG_PATIENCE: Duration = Duration::from_secs(60);
+
+const BACKGROUND: &str = "save.background";
+const ERROR: &str = "save.error";
+
+/// Why a step has ended, apart from its exit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Interruption {
+    /// A stop was requested. A step that exits after the notice has not finished its work.
+    Stopped,
+    /// The search has paused the trial.
+    Paused,
+}
+
+pub(super) struct Training<'a> {
+    attempt: &'a Attempt<'a>,
+    folder: Arc<Folder>,
+    metrics: Arc<Mutex<Metrics>>,
+    /// Stops the process.
+    stop: watch::Sender<Option<Duration>>,
+    has_ended: CancellationToken,
+    has_checkpoint: AtomicBool,
+    has_notice: AtomicBool,
+    has_saved_after_notice: CancellationToken,
+    is_stopped: AtomicBool,
+    is_paused: AtomicBool,
+}
+
+impl<'a> Training<'a> {
+    /// Also returns the signal for the process.
+    pub(super) fn new(
+        attempt: &'a Attempt<'a>,
+        masker: Masker,
+    ) -> Result<(Self, StopSignal), TaskFailure> {
+        let folder = Folder::open(&attempt.layout.training()).map(Arc::new);
+        let folder = folder.map_err(|error| {
+            TaskFailure::infrastructure(format!("cannot open the task folder: {error}"))
+        })?;
+        let metrics = Metrics::new(
+            Arc::clone(&folder),
+            attempt.layout,
+            attempt.logs,
+            masker,
+            now(),
+        );
+        let (stop, signal) = StopSignal::new();
+        let training = Self {
+            attempt,
+            folder,
+            metrics: Arc::new(Mutex::new(metrics)),
+            stop,
+            has_ended: CancellationToken::new(),
+            has_checkpoint: attempt.payload.spec.checkpoint.is_some().into(),
+            has_notice: false.into(),
+            has_saved_after_notice: CancellationToken::new(),
+            is_stopped: false.into(),
+            is_paused: false.into(),
+        };
+        Ok((training, signal))
+    }
+
+    /// Serves the step until it has ended, and its last checkpoint and metrics are stored.
+    pub(super) async fn serve<T>(
+        &self,
+        step: impl Future<Output = T>,
+        stop: &mut StopSignal,
+    ) -> (T, Option<Interruption>) {
+        let step = async {
+            let result = step.await;
+            self.has_ended.cancel();
+            result
+        };
+        let store = async {
+            tokio::select! {
+                () = self.save_on_request() => {}
+                never = self.follow_metrics() => match never {},
+            }
+            let _ = timeout(FINISH_WITHIN, self.finish_metrics()).await;
+        };
+        let beside = async {
+            tokio::select! {
+                () = store => {}
+                () = self.pass_on(stop) => {}
+            }
+        };
+        let (result, ()) = tokio::join!(step, beside);
+        let interruption = match () {
+            () if self.is_stopped.load(Ordering::Relaxed) => Some(Interruption::Stopped),
+            () => self
+                .is_paused
+                .load(Ordering::Relaxed)
+                .then_some(Interruption::Paused),
+        };
+        (result, interruption)
+    }
+
+    /// Commits the last score of a trial that has succeeded.
+    pub(super) async fn commit_score(&self) -> Result<(), TaskFailure> {
+        let Some(score) = self.score().await else {
+            return Ok(());
+        };
+        let request = SaveTraining {
+            checkpoint: None,
+            score: Some(score.to_string()),
+        };
+        let told = tell(self.attempt.coordinators, &request).await;
+        told.map(drop).map_err(|error| {
+            TaskFailure::infrastructure(format!("cannot commit the score: {error}"))
+        })
+    }
+
+    async fn score(&self) -> Option<f64> {
+        let metric = self.attempt.payload.spec.metric.as_ref()?;
+        self.metrics.lock().await.last(metric)
+    }
+
+    /// Passes stop requests on to the process, after the notice. Returns when the time for uploads is over too.
+    async fn pass_on(&self, stop: &mut StopSignal) {
+        let mut grace = stop.requested().await;
+        self.is_stopped.store(true, Ordering::Relaxed);
+        let deadline = Instant::now()
+            + if self.give_notice().await {
+                NOTICE_TIME
+            } else {
+                Duration::ZERO
+            };
+        tokio::select! {
+            () = sleep_until(deadline) => {}
+            () = self.has_saved_after_notice.cancelled() => {}
+            () = self.has_ended.cancelled() => {}
+        }
+        loop {
+            self.stop.send_replace(Some(grace));
+            tokio::select! {
+                again = stop.requested() => grace = again,
+                () = self.has_ended.cancelled() => break,
+            }
+        }
+        sleep_until(deadline.max(Instant::now() + READ_EVERY)).await;
+    }
+
+    /// Creates `$MESON_NOTICE` if the step will continue later, and may have something to save.
+    async fn give_notice(&self) -> bool {
+        if !self.attempt.payload.spec.preemptible && !self.has_checkpoint.load(Ordering::Relaxed) {
+            return false;
+        }
+        let state = timeout(
+            ASK_WITHIN,
+            tell(self.attempt.coordinators, &SaveTraining::default()),
+        )
+        .await;
+        let is_given =
+            matches!(state, Ok(Ok(state)) if state.is_wanted) && self.create(NOTICE, "").is_ok();
+        if is_given {
+            let note = format!(
+                "the step must stop, and has {} seconds to save a checkpoint",
+                NOTICE_TIME.as_secs()
+            );
+            self.attempt.logs.stderr.note(&note);
+        }
+        self.has_notice.store(is_given, Ordering::Relaxed);
+        is_given
+    }
+
+    /// Creates a file at once. It follows no link of the step.
+    fn create(&self, name: &str, content: &str) -> io::Result<()> {
+        let _ = fs::remove_file(self.folder.entry(name));
+        fs::File::create_new(self.folder.entry(name))?.write_all(content.as_bytes())
+    }
+
+    async fn save_on_request(&self) {
+        let Attempt {
+            payload,
+            coordinators,
+            context,
+            logs,
+            events,
+            ..
+        } = self.attempt;
+        let spec = &payload.spec;
+        let mut committed = spec.checkpoint.as_ref().map_or(0, |it| it.number);
+        // The failure of a checkpoint for which the step has not waited.
+        let mut late_error = None;
+        while let Some(request) = self.next_request().await {
+            self.has_checkpoint.store(true, Ordering::Relaxed);
+            let is_last = self.has_notice.load(Ordering::Relaxed);
+            // A trial must not train beyond the decision about it.
+            let waits = request == SAVE || is_last || spec.metric.is_some();
+            let answer = |error: Option<String>| {
+                let _ = error.map(|error| self.create(ERROR, &error));
+                let _ = fs::remove_file(self.folder.entry(request));
+            };
+            if let Some(error) = late_error.take() {
+                answer(Some(error));
+                continue;
+            }
+            let copy = context.settings.sandbox.join("saving").join(events.task());
+            let snapshot = Snapshot::take(Arc::clone(&self.folder), copy).await;
+            let is_answered = !waits && snapshot.is_ok();
+            if is_answered {
+                answer(None);
+            }
+            // The curves reach the checkpoint, even if the agent is lost right after it.
+            self.update_metrics().await;
+            let commit = async {
+                snapshot?
+                    .commit(coordinators, committed + 1, self.score().await)
+                    .await
+            };
+            let saved = tokio::select! {
+                saved = commit => saved,
+                () = self.watch_gang() => return,
+            };
+            let error = match saved {
+                Ok(state) if state.is_paused => {
+                    logs.stderr.note(
+                        "the search has stopped this trial; it continues if later trials are worse",
+                    );
+                    self.is_paused.store(true, Ordering::Relaxed);
+                    self.stop.send_replace(Some(Duration::ZERO));
+                    return self.has_ended.cancelled().await;
+                }
+                Ok(_) if is_last => {
+                    self.has_saved_after_notice.cancel();
+                    return self.has_ended.cancelled().await;
+                }
+                Ok(state) => {
+                    committed = state.checkpoints;
+                    None
+                }
+                Err(error) => Some(format!("cannot save checkpoint {}: {error}", committed + 1)),
+            };
+            error.iter().for_each(|error| logs.stderr.note(error));
+            match is_answered {
+                true => late_error = error,
+                false => answer(error),
+            }
+        }
+    }
+
+    /// Returns the name of the next request. `None`: the step has ended.
+    async fn next_request(&self) -> Option<&'static str> {
+        loop {
+            self.has_ended
+                .run_until_cancelled(sleep(LOOK_EVERY))
+                .await?;
+            let exists = |name: &&str| self.folder.entry(name).symlink_metadata().is_ok();
+            if let Some(request) = [SAVE, BACKGROUND].into_iter().find(exists) {
+                return Some(request);
+            }
+        }
+    }
+
+    /// Explains a long wait for a checkpoint of a gang. Returns if the step has ended by then: the other tasks may never save.
+    async fn watch_gang(&self) {
+        if self.attempt.payload.spec.gang.is_single() {
+            return std::future::pending().await;
+        }
+        sleep(GANG_PATIENCE).await;
+        self.attempt
+            .logs
+            .stderr
+            .note("the checkpoint is not committed yet; it needs a save of every task of the gang");
+        self.has_ended.cancelled().await;
+    }
+
+    /// Returns the size of the uploaded summary.
+    async fn update_metrics(&self) -> usize {
+        let mut metrics = Arc::clone(&self.metrics).lock_owned().await;
+        let read = blocking(move || {
+            metrics.read();
+            metrics
+        });
+        match read.await {
+            Ok(mut metrics) => metrics.upload(self.attempt.coordinators).await,
+            Err(_) => 0,
+        }
+    }
+
+    async fn follow_metrics(&self) -> Infallible {
+        let mut sent = 0;
+        loop {
+            sleep(READ_EVERY + Duration::from_secs_f64(sent as f64 / SUMMARY_BYTES_PER_SECOND))
+                .await;
+            sent = self.update_metrics().await;
+        }
+    }
+
+    async fn finish_metrics(&self) {
+        self.update_metrics().await;
+        while self.attempt.coordinators.count() > 0 && !self.metrics.lock().await.is_uploaded() {
+            sleep(READ_EVERY).await;
+            self.update_metrics().await;
+        }
+    }
+}

@@ -1,0 +1,206 @@
+//! Reads the scalars in the event files of TensorBoard, while a step writes them.
+//!
+//! A file is a sequence of records: the length in eight bytes, a checksum in four, an `Event`, and another checksum. The
+//! messages are in <https://github.com/tensorflow/tensorboard/tree/master/tensorboard/compat/proto>.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::Path;
+
+use meson_protocol::curves::Point;
+use meson_protocol::files::open_file;
+use prost::Message;
+
+use crate::folder::Folder;
+
+/// A search looks at this many entries, down to this depth.
+const MAX_ENTRIES: usize = 5_000;
+const MAX_DEPTH: usize = 6;
+const MAX_FILES: usize = 64;
+/// Larger records are images or graphs, and are not read.
+const MAX_RECORD_BYTES: u64 = 1 << 20;
+const HEADER_BYTES: u64 = 12;
+const FOOTER_BYTES: u64 = 4;
+/// Keras writes the same tags to these folders.
+const SPLITS: [&str; 4] = ["train", "validation", "eval", "test"];
+/// `DT_FLOAT` and `DT_DOUBLE`.
+const FLOAT: i32 = 1;
+const DOUBLE: i32 = 2;
+
+#[derive(Clone, Message)]
+struct Event {
+    #[prost(double, tag = "1")]
+    wall_time: f64,
+    #[prost(int64, tag = "2")]
+    step: i64,
+    #[prost(message, optional, tag = "5")]
+    summary: Option<Summary>,
+}
+
+#[derive(Clone, Message)]
+struct Summary {
+    #[prost(message, repeated, tag = "1")]
+    values: Vec<Value>,
+}
+
+#[derive(Clone, Message)]
+struct Value {
+    #[prost(string, tag = "1")]
+    tag: String,
+    #[prost(float, optional, tag = "2")]
+    simple_value: Option<f32>,
+    #[prost(message, optional, tag = "8")]
+    tensor: Option<Tensor>,
+}
+
+#[derive(Clone, Message)]
+struct Tensor {
+    #[prost(int32, tag = "1")]
+    kind: i32,
+    #[prost(bytes = "vec", tag = "4")]
+    content: Vec<u8>,
+    #[prost(float, repeated, tag = "5")]
+    floats: Vec<f32>,
+    #[prost(double, repeated, tag = "6")]
+    doubles: Vec<f64>,
+}
+
+impl Value {
+    /// Returns `None` for everything but one number.
+    fn scalar(&self) -> Option<f64> {
+        // This keeps the digits that the step has written: 0.1, and not 0.10000000149.
+        let widen = |value: f32| value.to_string().parse().ok();
+        let Some(tensor) = &self.tensor else {
+            return widen(self.simple_value?);
+        };
+        match (
+            tensor.kind,
+            &tensor.floats[..],
+            &tensor.doubles[..],
+            &tensor.content[..],
+        ) {
+            (FLOAT, [value], ..) => widen(*value),
+            (DOUBLE, _, [value], _) => Some(*value),
+            (FLOAT, _, _, content) => widen(f32::from_le_bytes(content.try_into().ok()?)),
+            (DOUBLE, _, _, content) => Some(f64::from_le_bytes(content.try_into().ok()?)),
+            _ => None,
+        }
+    }
+}
+
+struct EventFile {
+    file: File,
+    /// The beginning of the next record.
+    offset: u64,
+    /// What comes before each tag.
+    prefix: String,
+}
+
+/// The event files of an attempt.
+pub(crate) struct EventFiles {
+    /// By inode.
+    files: BTreeMap<u64, EventFile>,
+    /// Seconds since 1970. Earlier events have come with the workflow or a checkpoint.
+    since: f64,
+}
+
+impl EventFiles {
+    pub(crate) fn new(since: f64) -> Self {
+        let files = BTreeMap::new();
+        Self { files, since }
+    }
+
+    /// Opens the new event files below a folder.
+    pub(crate) fn search(&mut self, root: &Path) {
+        // A step may delete a folder at any time.
+        let _ = self.search_in(root, "", MAX_DEPTH, &mut MAX_ENTRIES.clone());
+    }
+
+    fn search_in(
+        &mut self,
+        path: &Path,
+        prefix: &str,
+        depth: usize,
+        budget: &mut usize,
+    ) -> io::Result<()> {
+        let folder = Folder::open(path)?;
+        let (mut folders, mut has_events) = (Vec::new(), false);
+        for entry in folder.entries()?.take(*budget) {
+            *budget -= 1;
+            let entry = entry?;
+            let name = entry.file_name().to_string_lossy().into_owned();
+            if entry.file_type()?.is_dir() {
+                folders.extend((depth > 0 && !name.starts_with('.')).then(|| (name, entry.path())));
+            } else if name.contains("tfevents") && self.files.len() < MAX_FILES {
+                has_events = true;
+                let (file, prefix) = (open_file(&entry.path())?, prefix.to_owned());
+                let inode = file.metadata()?.ino();
+                self.files.entry(inode).or_insert(EventFile {
+                    file,
+                    offset: 0,
+                    prefix,
+                });
+            }
+        }
+        for (name, path) in folders {
+            // `add_scalars` writes one tag to several folders beside the main file.
+            let is_named = has_events || SPLITS.contains(&name.as_str());
+            let prefix = if is_named {
+                format!("{name}/")
+            } else {
+                String::new()
+            };
+            let _ = self.search_in(&path, &prefix, depth - 1, budget);
+        }
+        Ok(())
+    }
+
+    /// Passes on the scalars of the new records. A cut record waits for its rest. Returns whether a record was damaged.
+    pub(crate) fn read(&mut self, mut found: impl FnMut(&str, Point)) -> bool {
+        let mut is_damaged = false;
+        for file in self.files.values_mut() {
+            while let Some(record) = file.next_record() {
+                let Ok(event) = Event::decode(&record[..]) else {
+                    is_damaged = true;
+                    continue;
+                };
+                let values = event.summary.filter(|_| event.wall_time >= self.since);
+                for value in values.iter().flat_map(|it| &it.values) {
+                    if let Some(scalar) = value.scalar() {
+                        found(
+                            &format!("{}{}", file.prefix, value.tag),
+                            (event.step, scalar),
+                        );
+                    }
+                }
+            }
+        }
+        is_damaged
+    }
+}
+
+impl EventFile {
+    /// Returns the next complete record. A large one is empty.
+    fn next_record(&mut self) -> Option<Vec<u8>> {
+        let mut length = [0; 8];
+        self.file.read_exact_at(&mut length, self.offset).ok()?;
+        // No event is empty. This also ends a file that is filled with zeros.
+        let length = Some(u64::from_le_bytes(length)).filter(|it| *it > 0)?;
+        let start = self.offset + HEADER_BYTES;
+        let end = start.checked_add(length)?.checked_add(FOOTER_BYTES)?;
+        self.file.read_exact_at(&mut [0], end - 1).ok()?;
+        let mut record = vec![
+            0;
+            if length > MAX_RECORD_BYTES {
+                0
+            } else {
+                length as usize
+            }
+        ];
+        self.file.read_exact_at(&mut record, start).ok()?;
+        self.offset = end;
+        Some(record)
+    }
+}
