@@ -28,8 +28,11 @@ pub const DEADLINE: Duration = Duration::from_secs(600);
 /// Pause between two checks of a condition.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Returns the folder of the programs that were built with this test.
+/// Returns the folder of the programs that were built with this test, or the one in `MESON_BIN`.
 pub fn binaries() -> PathBuf {
+    if let Some(folder) = std::env::var_os("MESON_BIN") {
+        return folder.into();
+    }
     let mut path = std::env::current_exe().unwrap_or_default();
     path.pop();
     if path.ends_with("deps") {
