@@ -29,17 +29,17 @@ pub(crate) async fn run(path: &Path, node: Option<u64>) -> anyhow::Result<()> {
     };
     let one =
         |outcome: anyhow::Result<()>| Vec::from_iter(outcome.err().map(|it| format!("{it:#}")));
-    report("configuration", one(config.access().map(drop)));
+    report(
+        "configuration",
+        one(config.access().map(drop).map_err(Into::into)),
+    );
     report("data folder", one(data_folder(&config.node.data)));
     report(
         "secret and certificates",
         certificates(&config).unwrap_or_else(|error| one(Err(error))),
     );
     if config.notify.is_some() {
-        report(
-            "notifications",
-            one(Targets::new(&config).map(drop).map_err(Into::into)),
-        );
+        report("notifications", one(Targets::new(&config).map(drop)));
     }
     match BlobStore::open(&config.store) {
         Err(error) => report("store", vec![error.to_string()]),
