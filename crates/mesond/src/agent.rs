@@ -2,6 +2,7 @@
 //! like agents of a real cluster.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::Args;
 use minimesos::agent::{AgentOptions, parse_attributes, parse_resources};
@@ -36,6 +37,8 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
     agent.attributes = parse_attributes(&options.attributes)?;
     agent.hostname = Some(options.hostname);
     agent.limit_memory = options.limit_memory;
+    // A training gets 30 seconds for its last checkpoint.
+    agent.timeouts.executor_shutdown_grace = Duration::from_secs(40);
     minimesos::agent::run(agent).await?;
     Ok(())
 }

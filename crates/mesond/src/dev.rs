@@ -171,8 +171,6 @@ fn agent_command(options: &Options, data: &Path, master: &MasterHandle, number: 
         .arg(data.join(format!("mesos/agents/{number}")))
         .args(["--hostname", &format!("agent-{number}")])
         .args(["--attributes", "disk:ssd"])
-        // A training gets 30 seconds for its last checkpoint.
-        .args(["--executor-shutdown-grace-period", "40"])
         .args(["--resources", &resources(options, number)])
         .stdin(Stdio::null())
         .stdout(Stdio::null())

@@ -44,7 +44,10 @@ pub(super) fn step(
         outputs,
         inputs,
         retries: 0,
-        timeout: positive_duration(args, "timeout")?,
+        timeout: match kind {
+            StepKind::Builtin(_) => None,
+            _ => positive_duration(args, "timeout")?,
+        },
         ..Step::new("", kind)
     };
     let step = StepDef {

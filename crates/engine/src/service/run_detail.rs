@@ -113,6 +113,7 @@ fn unreadable(run: &RunId, records: &dyn Records, stuck: &Stuck) -> view::RunVie
         cancelling: false,
         retries: 0,
         version,
+        bundle: None,
         tags,
         scheduled_at: scheduled_at.map(Timestamp::to_rfc3339),
         paused: None,

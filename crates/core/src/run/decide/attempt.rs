@@ -316,9 +316,15 @@ impl Transition<'_> {
         let is_allowed = u32::from(failures) < budget || failure.is_displacement();
         let again = failure.retryable && is_allowed && self.state().is_needed(instance);
         if again || given_up.is_some() {
+            // An attempt with a checkpoint has made progress, so the pause does not grow.
+            let saved_at = record.training.as_ref().and_then(|it| it.saved_at);
+            let in_a_row = match saved_at.zip(record.started_at) {
+                Some((saved_at, started_at)) if saved_at >= started_at => 1,
+                _ => failures.saturating_add(1),
+            };
             let wait = || {
                 self.task(instance, record.attempt)
-                    .map(|t| back_off(&t, failure.class, failures.saturating_add(1)))
+                    .map(|t| back_off(&t, failure.class, in_a_row))
             };
             let retry_at = given_up.unwrap_or_else(|| self.now.after(wait().unwrap_or_default()));
             self.emit(RunEvent::AttemptFailed {

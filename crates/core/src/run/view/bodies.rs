@@ -37,6 +37,9 @@ pub struct RunView {
     /// The version of the registered workflow. `None`: the run has a definition of its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<u32>,
+    /// The digest of the bundle with the workflow's files.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bundle: Option<String>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub tags: BTreeMap<String, String>,
     /// RFC 3339. The time of the schedule for which the run was started.

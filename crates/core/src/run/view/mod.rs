@@ -70,6 +70,7 @@ pub fn run(plan: &Plan, records: &dyn Records) -> Option<RunView> {
         cancelling: status.cancelling.is_some() && status.finished_at.is_none(),
         retries: status.generation,
         version: header.version,
+        bundle: header.bundle.clone(),
         tags: header.tags.clone(),
         scheduled_at: header.scheduled_at.map(|at| at.to_rfc3339()),
         paused: status.paused.as_ref().map(PauseView::from),
