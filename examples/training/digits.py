@@ -61,3 +61,8 @@ def digits() -> None:
     with when(result.is_better):
         meson.approval(meson.text("Promote the network with the accuracy ", result.accuracy, "?"), name="review")
         meson.promote(best.result, "digits@champion")
+
+
+if __name__ == "__main__":
+    run = digits.submit()
+    print(run.id, run.url)
