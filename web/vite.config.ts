@@ -10,7 +10,7 @@ const PROXY = { target: coordinator, changeOrigin: true, headers: { origin: coor
 
 /** `mesond` sends the same policy. */
 const POLICY =
-  "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' blob:; connect-src 'self'; worker-src 'self'";
+  "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data: blob:; connect-src 'self'; worker-src 'self'";
 
 /** Fails the build if the first visit of a page loads too much. */
 function checkPageSizes(): Plugin {
@@ -47,7 +47,7 @@ export default defineConfig({
   plugins: [react(), checkPageSizes()],
   server: { proxy: { "/v1": PROXY, "/health": PROXY } },
   preview: { headers: { "Content-Security-Policy": POLICY } },
-  // The content security policy allows no data URLs.
+  // The content security policy allows data URLs only for images.
   // Only the code that draws charts is large. Pages load it later, and `checkPageSizes` watches the rest.
   build: { assetsInlineLimit: 0, modulePreload: { polyfill: false }, chunkSizeWarningLimit: 900 },
   worker: { format: "es" },

@@ -13,17 +13,19 @@ import { workflowOf } from "../../parts/ids";
 import { useUrlValue } from "../../parts/url";
 import { ContentView } from "./ContentView";
 import { Lineage } from "./Lineage";
+import { ReturnedFile } from "./ReturnedFile";
 import { Trend } from "./Trend";
-import { choiceOf, contentUrl, useVersions } from "./versions";
+import { choiceOf, contentUrl, sourceOf, useVersions } from "./versions";
 import "./artifacts.css";
 
 /** One artifact: its content, where it comes from, and its versions. */
 export default function Artifact() {
   const { name: encoded = "" } = useParams();
-  const name = decodeURIComponent(encoded);
+  const name = decodeName(encoded);
   const [chosen, setChosen] = useUrlValue("version");
   const { data: versions, error } = useVersions(name);
   const artifact = chosen ? versions?.find(({ id, digest }) => id === chosen || digest === chosen) : versions?.[0];
+  if (versions && !artifact && chosen.startsWith("sha256:")) return <ReturnedFile name={name} digest={chosen} />;
   return (
     <Page
       title={name}
@@ -48,7 +50,7 @@ export default function Artifact() {
         <div className="columns">
           <div className="stack">
             <Card title="Content">
-              <ContentView key={artifact.digest} artifact={artifact} />
+              <ContentView source={sourceOf(artifact)} />
             </Card>
             <Trend versions={versions} selected={artifact} onSelect={setChosen} />
           </div>
@@ -63,6 +65,11 @@ export default function Artifact() {
       )}
     </Page>
   );
+}
+
+/** The router has decoded a part of the name, so a percent sign can be left. */
+function decodeName(encoded: string): string {
+  return encoded.replace(/%(2[346BC]|3[ABDF]|40)/g, (escape) => decodeURIComponent(escape));
 }
 
 function Origin({ artifact }: { artifact: ArtifactView }) {

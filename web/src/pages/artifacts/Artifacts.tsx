@@ -95,6 +95,13 @@ function NothingFound({ hasAny }: { hasAny: boolean }) {
       <p>
         A step stores files for later runs with <code>{'produces = artifact("model", id = "…")'}</code>
       </p>
+      <p>
+        The files that steps return are on the pages of their{" "}
+        <Link href="/runs" className="ref">
+          runs
+        </Link>
+        .
+      </p>
     </Empty>
   );
 }

@@ -3,7 +3,7 @@ import type { ArtifactView } from "../../api/schema";
 import { Card } from "../../parts/Card";
 import { Plot } from "../../parts/plot/Plot";
 import { contentOf } from "./content";
-import { choiceOf } from "./versions";
+import { choiceOf, sourceOf } from "./versions";
 
 const VERSIONS = 30;
 /** Longer artifacts are no numbers. */
@@ -22,7 +22,7 @@ export function Trend({ versions, selected, onSelect }: Props) {
     .slice(0, VERSIONS)
     .filter(({ bytes, directory }) => bytes <= MAX_BYTES && !directory)
     .reverse();
-  const contents = useQueries({ queries: short.map(contentOf) });
+  const contents = useQueries({ queries: short.map(sourceOf).map(contentOf) });
   const points = short.flatMap(({ id, digest, created_at }, i) => {
     const content = contents[i]?.data;
     if (content?.kind !== "number") return [];

@@ -1,92 +1,75 @@
 import { queryOptions } from "@tanstack/react-query";
-import { client } from "../../api/client";
-import type { ArtifactView } from "../../api/schema";
-import { unpack } from "../../parts/diff/tar";
+import { type Listing, listFolder } from "./listFolder";
 import { parseTable } from "./parseTable";
+import { type Bytes, type Source, hasMark, readerOf } from "./source";
 
 const MAX_TEXT = 256 * 1024;
+/** Enough for some rows of a table with thousands of columns. */
+const FIRST_BYTES = 1024 * 1024;
 const MAX_IMAGE = 16 * 1024 * 1024;
-const MAX_FOLDER = 16 * 1024 * 1024;
 
 export type Content =
   | { kind: "image"; blob: Blob }
   | { kind: "number"; value: number }
   | { kind: "table"; rows: string[][]; isCut: boolean }
+  | { kind: "parquet" | "array" }
   | { kind: "text"; text: string; isCut: boolean }
-  | { kind: "folder"; files: { name: string; bytes: number }[] }
-  | { kind: "unknown" };
+  | ({ kind: "folder" } & Listing)
+  | { kind: "unknown"; reason: string };
 
-/** Reads as much of an artifact as a page can show. */
-export function contentOf(artifact: ArtifactView) {
+const UNKNOWN: Content = { kind: "unknown", reason: "This format has no preview." };
+
+/** Reads as much of a file as a page can show. */
+export function contentOf(source: Source) {
   return queryOptions({
-    queryKey: ["content", artifact.digest],
-    queryFn: ({ signal }) => readContent(artifact, signal),
+    queryKey: ["content", source.digest, source.start, source.name],
+    queryFn: ({ signal }) => readContent(source, signal),
     staleTime: "static",
   });
 }
 
-async function readContent(artifact: ArtifactView, signal: AbortSignal): Promise<Content> {
-  if (artifact.directory && artifact.bytes > MAX_FOLDER) return { kind: "unknown" };
-  const { name, id, owner } = artifact;
-  const { data, error } = await client.GET("/v1/artifacts/{name}/{id}/content", {
-    params: { path: { name, id }, query: { owner } },
-    parseAs: "stream",
-    signal,
-  });
-  if (!data) throw error;
-  if (artifact.directory) {
-    const files = await unpack(await new Response(data).blob());
-    return { kind: "folder", files: [...files].map(([name, { length }]) => ({ name, bytes: length })) };
-  }
-  const { bytes, isCut } = await readStart(data);
+async function readContent(source: Source, signal: AbortSignal): Promise<Content> {
+  const read = readerOf(source, signal);
+  if (source.directory) return { kind: "folder", ...(await listFolder(read)) };
+  const bytes = await read(0, FIRST_BYTES);
+  if (/\.parquet$/i.test(source.name) || hasMark(bytes, "PAR1\x15")) return { kind: "parquet" };
+  if (hasMark(bytes, "\x93NUMPY")) return { kind: "array" };
   const type = imageType(bytes);
-  if (type) return isCut ? { kind: "unknown" } : { kind: "image", blob: new Blob([bytes], { type }) };
-  return parseText(bytes, isCut);
+  if (!type) return parseText(source.name, bytes, bytes.length < source.bytes);
+  if (source.bytes > MAX_IMAGE) return { kind: "unknown", reason: "This picture is too large for a preview." };
+  return { kind: "image", blob: new Blob([bytes, await read(bytes.length, source.bytes)], { type }) };
 }
 
-/** Only these formats are shown as images: others, like SVG, can have scripts. */
-function imageType(bytes: Uint8Array): string | undefined {
-  const startsWith = (...start: number[]) => start.every((byte, i) => bytes[i] === byte);
-  if (startsWith(0x89, 0x50, 0x4e, 0x47)) return "image/png";
-  return startsWith(0xff, 0xd8, 0xff) ? "image/jpeg" : undefined;
+export const SVG = "image/svg+xml";
+
+function imageType(bytes: Bytes): string | undefined {
+  if (hasMark(bytes, "\x89PNG")) return "image/png";
+  if (hasMark(bytes, "\xff\xd8\xff")) return "image/jpeg";
+  if (hasMark(bytes, "GIF87a") || hasMark(bytes, "GIF89a")) return "image/gif";
+  if (hasMark(bytes, "RIFF") && hasMark(bytes, "WEBP", 8)) return "image/webp";
+  // The first element follows the declaration, the type of the document, and comments.
+  const start = new TextDecoder().decode(bytes.subarray(0, 2048)).trimStart();
+  return start.startsWith("<") && /<(\w+)/.exec(start)?.[1] === "svg" ? SVG : undefined;
 }
 
-async function readStart(stream: ReadableStream<Uint8Array>) {
-  const reader = stream.getReader();
-  const parts: Uint8Array<ArrayBuffer>[] = [];
-  let size = 0;
-  let limit = MAX_TEXT;
-  for (;;) {
-    const { done, value } = await reader.read();
-    if (done) break;
-    parts.push(value as Uint8Array<ArrayBuffer>);
-    size += value.length;
-    if (parts.length === 1 && imageType(value)) limit = MAX_IMAGE;
-    if (size > limit) {
-      void reader.cancel();
-      break;
-    }
-  }
-  const bytes = new Uint8Array(await new Blob(parts).arrayBuffer());
-  return { bytes: bytes.subarray(0, limit), isCut: size > limit };
-}
-
-function parseText(bytes: Uint8Array, isCut: boolean): Content {
+function parseText(name: string, bytes: Bytes, isCut: boolean): Content {
   let text: string;
   try {
     // A character at the cut may be incomplete.
     text = new TextDecoder("utf-8", { fatal: true }).decode(bytes, { stream: isCut });
   } catch {
-    return { kind: "unknown" };
+    return UNKNOWN;
   }
-  if (text.includes("\0")) return { kind: "unknown" };
+  if (text.includes("\0")) return UNKNOWN;
   try {
     const value: unknown = JSON.parse(text);
     if (typeof value === "number") return { kind: "number", value };
     // JavaScript would change long numbers.
-    return { kind: "text", text: /\d{16}/.test(text) ? text : JSON.stringify(value, null, 2), isCut };
+    if (!/(?<![.\d])\d{16}/.test(text)) text = JSON.stringify(value, null, 2);
   } catch {
-    const rows = parseTable(isCut ? text.slice(0, text.lastIndexOf("\n") + 1) : text);
-    return rows ? { kind: "table", rows, isCut } : { kind: "text", text, isCut };
+    const isNamed = /\.[ct]sv$/i.test(name);
+    const rows = isNamed || !name.includes(".") ? parseTable(text, { isCut, isNamed }) : undefined;
+    if (rows) return { kind: "table", rows, isCut };
   }
+  return { kind: "text", text: text.slice(0, MAX_TEXT), isCut: isCut || text.length > MAX_TEXT };
 }

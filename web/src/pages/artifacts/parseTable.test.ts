@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { parseTable, widthsOf } from "./parseTable";
+import { parseTable } from "./parseTable";
 
 test("cells can have quotes, separators and line breaks", () => {
   expect(parseTable('user,text\n1,"a, ""b""\nc"\r\n2,\n')).toEqual([
@@ -23,11 +23,13 @@ test("other texts are no tables", () => {
   expect(parseTable("")).toBeUndefined();
 });
 
-test("column is as wide as its longest cell, up to a limit", () => {
-  expect(
-    widthsOf([
-      ["id", "segment", "note"],
-      ["C62963", "", "x".repeat(500)],
-    ]),
-  ).toEqual([6, 7, 40]);
+test("the last cell can be empty, and an incomplete row is left out", () => {
+  expect(parseTable("a,b\n1,")?.[1]).toEqual(["1", ""]);
+  expect(parseTable("a,b\n1,2\n3,4", { isCut: true })).toHaveLength(2);
+  expect(parseTable('a,b\n1,2\n3,"two\nli', { isCut: true })).toHaveLength(2);
+});
+
+test("a file with the name of a table can have one column or semicolons", () => {
+  expect(parseTable("a\n1\n", { isNamed: true })).toEqual([["a"], ["1"]]);
+  expect(parseTable("a;b\n1,5;2\n\n", { isNamed: true })?.slice(1)).toEqual([["1,5", "2"]]);
 });

@@ -1,6 +1,7 @@
 import { useQuery } from "@tanstack/react-query";
 import { client, readPages } from "../../api/client";
 import type { ArtifactView } from "../../api/schema";
+import type { Source } from "./source";
 
 const PAGE = 500;
 const MAX_PAGES = 10;
@@ -20,6 +21,11 @@ async function findVersions(name: string): Promise<ArtifactView[]> {
 
 export const contentUrl = ({ name, id, owner = "" }: ArtifactView) =>
   `/v1/artifacts/${encodeURIComponent(name)}/${encodeURIComponent(id)}/content?owner=${encodeURIComponent(owner)}`;
+
+export const sourceOf = (artifact: ArtifactView): Source => {
+  const { digest, name, bytes, directory } = artifact;
+  return { url: contentUrl(artifact), digest, name, start: 0, bytes, directory };
+};
 
 /** Returns what selects a version in the address: its id, or its digest if another owner uses the same id. */
 export const choiceOf = (versions: ArtifactView[], { id, digest }: Pick<ArtifactView, "id" | "digest">) =>
