@@ -1,7 +1,8 @@
 import { type FormEvent, type KeyboardEvent, type ReactNode, memo, useEffect, useRef, useState } from "react";
 import { Button } from "../Button";
 import { Problem } from "../Problem";
-import { type LogId, logUrl } from "./read";
+import { save } from "../save";
+import { type LogId, logUrl, mergedOf } from "./read";
 import { useFind } from "./useFind";
 import { useLog } from "./useLog";
 import { LINE_PX, useScroll } from "./useScroll";
@@ -76,9 +77,15 @@ export function Log({ task, stream, live, children }: Props) {
           <Button look="quiet" onClick={() => void showEnd()}>
             End
           </Button>
-          <a className="btn quiet" href={logUrl({ task, stream })} download={`${task}.${stream}.log`}>
-            Download
-          </a>
+          {stream === "both" ? (
+            <Button look="quiet" onClick={() => save(`${task}.log`, new Blob([mergedOf(task).bytes]))}>
+              Download
+            </Button>
+          ) : (
+            <a className="btn quiet" href={logUrl({ task, stream })} download={`${task}.${stream}.log`}>
+              Download
+            </a>
+          )}
         </span>
       </form>
       {error !== undefined && <Problem error={error} />}

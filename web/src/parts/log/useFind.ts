@@ -1,7 +1,9 @@
 import { useRef, useState } from "react";
 import { client, problemOf } from "../../api/client";
-import type { LogMatch } from "../../api/schema";
-import type { LogId } from "./read";
+import type { LogMatch, LogMatches } from "../../api/schema";
+import type { Stream } from "./merge";
+import { type LogId, NEWLINE, mergedOf } from "./read";
+import { screenOf } from "./terminal";
 
 /** What to find: a text, or errors of common programs. */
 export type Wanted = { text: string } | { errors: true };
@@ -22,11 +24,8 @@ export function useFind({ task, stream }: LogId, show: (match: LogMatch) => Prom
     setStatus("searching…");
     try {
       for (;;) {
-        const { data, error } = await client.GET("/v1/tasks/{task}/logs/{stream}/search", {
-          params: { path: { task, stream }, query: { ...wanted, offset, line, limit: 1 } },
-          signal,
-        });
-        if (error) throw error;
+        const query = { ...wanted, offset, line };
+        const data = await (stream === "both" ? findInBoth(task, query, signal) : find(task, stream, query, signal));
         [offset, line] = [data.next_offset, data.next_line ?? undefined];
         const [match] = data.matches;
         if (match) {
@@ -42,4 +41,36 @@ export function useFind({ task, stream }: LogId, show: (match: LogMatch) => Prom
     }
   };
   return { status, findLine };
+}
+
+type Query = Wanted & { offset: number; line?: number };
+
+async function find(task: string, stream: Stream, query: Query, signal: AbortSignal): Promise<LogMatches> {
+  const { data, error } = await client.GET("/v1/tasks/{task}/logs/{stream}/search", {
+    params: { path: { task, stream }, query: { ...query, limit: 1 } },
+    signal,
+  });
+  if (error) throw error;
+  return data;
+}
+
+/** Searches each stream, and returns the earlier match with its place in the merged log. */
+async function findInBoth(task: string, query: Query, signal: AbortSignal): Promise<LogMatches> {
+  const merged = mergedOf(task);
+  await merged.update();
+  const first = async (stream: Stream) => {
+    for (let offset = merged.offsetAt(stream, query.offset); ;) {
+      const { matches, ended, next_offset } = await find(task, stream, { ...query, offset, line: undefined }, signal);
+      if (matches[0]) return merged.positionOf(stream, matches[0].offset) ?? Infinity;
+      if (ended) return Infinity;
+      offset = next_offset;
+    }
+  };
+  const position = Math.min(...(await Promise.all([first("stdout"), first("stderr")])));
+  const { bytes } = merged;
+  if (position === Infinity) return { matches: [], ended: true, next_offset: bytes.length };
+  const offset = bytes.subarray(0, position).lastIndexOf(NEWLINE) + 1;
+  const line = screenOf(new TextDecoder().decode(bytes.subarray(0, offset))).length;
+  const next_offset = bytes.indexOf(NEWLINE, position) + 1 || bytes.length;
+  return { matches: [{ offset, line, column: 0, text: "" }], ended: false, next_offset };
 }

@@ -1,6 +1,6 @@
 import { useCallback, useEffect, useReducer, useRef, useState } from "react";
 import type { LogMatch } from "../../api/schema";
-import { type LogId, type LogPart, PART_BYTES, countLines, findEnd, readAfter, readBefore } from "./read";
+import { type LogId, type LogPart, PART_BYTES, countLines, findEnd, join, readAfter, readBefore } from "./read";
 
 /** The browser keeps about 2 MB of a log. */
 const MAX_PARTS = 8;
@@ -30,13 +30,12 @@ function apply(shown: Shown, change: Change): Shown {
   const { append } = change;
   const last = parts.at(-1);
   if (!last || append.start !== last.end) return shown;
-  if (append.lines.length === 0 && append.rest === last.rest) return shown;
+  if (append.end === last.end && append.open === last.open) return shown;
   if (append.end - last.start > PART_BYTES) {
     const kept = parts.slice(1 - MAX_PARTS);
     return { ...shown, parts: [...kept, append], number: number && number + countLines(parts) - countLines(kept) };
   }
-  const joined = { ...append, start: last.start, lines: [...last.lines, ...append.lines] };
-  return { ...shown, parts: [...parts.slice(0, -1), joined] };
+  return { ...shown, parts: [...parts.slice(0, -1), join(last, append)] };
 }
 
 /** Keeps the part of a log that is on screen, and reads more in both directions. */
@@ -89,8 +88,15 @@ export function useLog({ task, stream }: LogId, live: boolean) {
 
   const poll = useRef(showMore);
   poll.current = showMore;
+  const wasLive = useRef(live);
   useEffect(() => {
+    if (!live && wasLive.current) {
+      // The process wrote its last lines after the last poll.
+      const timer = setTimeout(() => poll.current(), POLL_MS);
+      return () => clearTimeout(timer);
+    }
     if (!live) return;
+    wasLive.current = true;
     const timer = setInterval(() => !document.hidden && poll.current(), POLL_MS);
     return () => clearInterval(timer);
   }, [live]);

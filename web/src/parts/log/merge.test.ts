@@ -1,0 +1,18 @@
+import { expect, test } from "vitest";
+import { Merged } from "./merge";
+
+test("streams are merged by their turns, and later bytes are appended", async () => {
+  const log = { stdout: "a\nc\n", stderr: "B\n", order: "o2\ne2\n" };
+  const merged = new Merged(async (stream, offset) => {
+    const bytes = new TextEncoder().encode(log[stream].slice(offset, offset + 3));
+    return { bytes, next: offset + bytes.length, isLast: bytes.length < 3, missing: 0 };
+  });
+  await merged.update();
+  expect(new TextDecoder().decode(merged.bytes)).toBe("a\nB\nc\n");
+  Object.assign(log, { stdout: "a\nc\nd\nf\n", stderr: "B\nE\n", order: "o2\ne2\no6\ne4\n" });
+  await Promise.all([merged.update(), merged.update()]);
+  expect(new TextDecoder().decode(merged.bytes)).toBe("a\nB\nc\nd\nE\nf\n");
+  expect([merged.positionOf("stderr", 2), merged.offsetAt("stdout", 8), merged.offsetAt("stderr", 8)]).toEqual([
+    8, 6, 2,
+  ]);
+});
