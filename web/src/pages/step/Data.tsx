@@ -1,23 +1,52 @@
+import { Suspense, lazy } from "react";
 import type { Step } from "../../api/schema";
 import { Json } from "../../parts/Json";
+import { Problem } from "../../parts/Problem";
+import { fileOf, filesIn, flatten, storedUrl } from "../../parts/values";
 import type { Execution } from "./place";
+import { useInputs } from "./useInputs";
 
-/** The values that a step gets and returns. Inputs are shown as the workflow file has them. */
+const ContentView = lazy(() => import("../artifacts/ContentView").then((module) => ({ default: module.ContentView })));
+
+/** Further files of a step have only links. */
+const MAX_PREVIEWS = 6;
+
+/** Returns whether the results of a step say more than its log. */
+export const hasResults = ({ outputs, iteration }: Execution) =>
+  iteration ? filesIn(outputs).length > 0 : Object.keys(outputs).length > 0;
+
+/** The values that a step gets and returns. The files that it returns have a preview. */
 export function Data({ settings, execution }: { settings: Step; execution: Execution }) {
-  const { inputs = {}, env = {}, produces = [] } = settings;
-  const artifacts = Object.fromEntries(produces.map(({ name, id }) => [name, id]));
+  const {
+    inputs = {},
+    open = [],
+    params = {},
+    env = {},
+    artifacts = {},
+    program = {},
+    error,
+  } = useInputs(settings, execution);
   return (
     <div className="content data">
       <Values
         title="Outputs"
         values={execution.outputs}
         empty={execution.finished_at ? "No outputs" : "No outputs yet"}
+        hasPreviews
       />
+      {error && <Problem error={error} />}
       <Values title="Artifacts" values={artifacts} />
       <Values title="Loop variables" values={execution.items} />
       <Values title="Inputs" values={inputs} />
+      {open.length > 0 && (
+        <p className="muted">
+          Shown as written: {open.join(", ")}. Such a value is calculated, comes from a long loop, or does not exist
+          yet.
+        </p>
+      )}
+      <Values title="Parameters of the run" values={params} />
       <Values title="Environment" values={env} />
-      <Values title="Program" values={programOf(settings)} />
+      <Values title="Program" values={program} />
     </div>
   );
 }
@@ -27,36 +56,38 @@ interface ValuesProps {
   values: Record<string, unknown>;
   /** Shown if there are no values. Without it, the title is hidden too. */
   empty?: string;
+  hasPreviews?: boolean;
 }
 
-export function Values({ title, values, empty }: ValuesProps) {
-  const entries = Object.entries(values);
+export function Values({ title, values, empty, hasPreviews }: ValuesProps) {
+  const entries = flatten(values);
   if (entries.length === 0 && !empty) return null;
+  const shown = hasPreviews ? filesIn(values).filter(({ name }) => !/\/|\.pickle$/.test(name)) : [];
+  const previews = new Set(shown.slice(0, MAX_PREVIEWS));
   return (
     <section>
       <h3>{title}</h3>
       {entries.length === 0 && <p className="muted">{empty}</p>}
       <dl className="facts">
-        {entries.map(([name, value]) => (
-          <div key={name}>
-            <dt className="cut" title={name}>
-              {name}
-            </dt>
+        {entries.map(([name, value], i) => (
+          <div key={i}>
+            <dt>{name}</dt>
             <dd>
               <Json value={value} label={name} />
             </dd>
+            {filesIn(value)
+              .filter((file) => previews.has(file))
+              .map((file, i) => (
+                <dd key={i} className="wide">
+                  {!fileOf(value) && <p className="muted">{file.name}</p>}
+                  <Suspense>
+                    <ContentView source={{ ...file, url: storedUrl(file.digest), start: 0 }} isBrief />
+                  </Suspense>
+                </dd>
+              ))}
           </div>
         ))}
       </dl>
     </section>
   );
-}
-
-function programOf({ kind }: Step): Record<string, unknown> {
-  if (typeof kind !== "object") return {};
-  if ("command" in kind)
-    return "shell" in kind.command ? { shell: kind.command.shell } : { command: kind.command.argv.join(" ") };
-  if ("docker" in kind) return { image: kind.docker.image, arguments: kind.docker.args.join(" ") };
-  if ("spark" in kind) return { application: kind.spark.app, arguments: kind.spark.args.join(" ") };
-  return {};
 }

@@ -5,7 +5,7 @@ import { StateChip } from "../../parts/StateChip";
 import { type TabContent, Tabs } from "../../parts/Tabs";
 import { stepState } from "../../parts/states";
 import { useUrlValue } from "../../parts/url";
-import { Data } from "./Data";
+import { Data, hasResults } from "./Data";
 import { Resources } from "./Resources";
 import { StepActions } from "./StepActions";
 import { StepLog } from "./StepLog";
@@ -38,7 +38,7 @@ export function StepView({ run, definition, step, title, children }: Props) {
   // Only the newest attempt tells whether it has a report.
   const mayHaveReport = execution?.has_report || (attempt && Number(attempt) !== execution?.attempts);
   const { content: report, isLoading } = useReport(mayHaveReport ? task : undefined);
-  const first = hadSucceeded && report ? "report" : "log";
+  const first = !hadSucceeded ? "log" : report ? "report" : execution && hasResults(execution) ? "data" : "log";
   const tabs: TabContent[] = [];
   if (execution && settings && (tab || !hadSucceeded || !isLoading)) {
     if (task && report) {
