@@ -3,6 +3,10 @@ import { type Key, type ReactNode, useEffect, useLayoutEffect, useRef, useState 
 
 export interface Column<Row> {
   head: string;
+  /** Shown instead of `head`. */
+  title?: ReactNode;
+  /** Set if the rows are sorted by this column. */
+  order?: "ascending" | "descending";
   cell: (row: Row) => ReactNode;
   /** A CSS width. Columns without one share the rest. */
   width?: string;
@@ -71,9 +75,9 @@ export function Table<Row>({ label, columns, rows, rowKey, rowHeight = 40, onEnd
       </colgroup>
       <thead>
         <tr>
-          {columns.map(({ head, className }) => (
-            <th key={head} scope="col" className={className}>
-              {head}
+          {columns.map(({ head, title, order, className }) => (
+            <th key={head} scope="col" className={className} aria-sort={order}>
+              {title ?? head}
             </th>
           ))}
         </tr>

@@ -1,5 +1,5 @@
 import { keepPreviousData } from "@tanstack/react-query";
-import { useState } from "react";
+import { useEffect, useMemo, useState } from "react";
 import { Link } from "wouter";
 import { api, pages, problemOf } from "../../api/client";
 import type { RunSummary } from "../../api/schema";
@@ -10,31 +10,25 @@ import { Empty } from "../../parts/Empty";
 import { Filter } from "../../parts/Filter";
 import { Page } from "../../parts/Page";
 import { Problem } from "../../parts/Problem";
-import { StateChip } from "../../parts/StateChip";
 import { type Column, Table, listOf } from "../../parts/Table";
-import { Duration, Time, formatShort } from "../../parts/Time";
+import { Time, formatShort } from "../../parts/Time";
+import { formatPlural } from "../../parts/amounts";
+import { quote } from "../../parts/cel";
+import { save } from "../../parts/save";
 import { useUrlValue } from "../../parts/url";
 import { MAX_RUNS } from "../compare/rows";
 import { ChangeMany } from "./ChangeMany";
+import { ColumnChoice } from "./ColumnChoice";
+import { columnOf } from "./columns";
+import { formatCsv } from "./csv";
+import { type Experiment, type Field, fieldsOf, sortRuns, usualFields } from "./fields";
+import { useFigures } from "./useFigures";
 import { RUN_VARIABLES } from "./variables";
 import "./runs.css";
 
-const COLUMNS: Column<RunSummary>[] = [
-  { head: "State", width: "clamp(126px, 12vw, 140px)", cell: (run) => <StateChip state={run.state} /> },
-  {
-    head: "Started",
-    width: "clamp(90px, 12vw, 170px)",
-    cell: (run) => (run.started_at ? <Time at={run.started_at} /> : "–"),
-  },
-  {
-    head: "Time",
-    width: "110px",
-    className: "hide-s",
-    cell: (run) => <Duration from={run.started_at} to={run.finished_at} />,
-  },
-  { head: "Started by", width: "140px", className: "hide-m", cell: (run) => run.started_by ?? "–" },
-  { head: "Owner", width: "120px", className: "hide-m", cell: (run) => run.owner || "–" },
-];
+/** To sort, the page reads up to this many runs by itself. */
+const SORTED_RUNS = 1000;
+const NAME_PX = "clamp(150px, 20vw, 280px)";
 
 const VIEWS = [
   { name: "All", where: "" },
@@ -43,13 +37,18 @@ const VIEWS = [
   { name: "Succeeded", where: "state == 'succeeded'" },
 ];
 
+/** The runs as a table of experiments, with their parameters and numeric results. */
 export default function Runs() {
   const [where, setWhere] = useUrlValue("where");
+  const [workflow, setWorkflow] = useUrlValue("workflow");
+  const [sort, setSort] = useUrlValue("sort");
+  const [chosen, setChosen] = useUrlValue("columns");
+  const [isChoosing, setChoosing] = useState(false);
   const [isChanging, setChanging] = useState(false);
   const [compared, setCompared] = useState<string[]>([]);
   const toggle = (id: string) =>
     setCompared(compared.includes(id) ? compared.filter((other) => other !== id) : [...compared, id]);
-  const name: Column<RunSummary> = {
+  const name: Column<Experiment> = {
     head: "Run",
     cell: (run) => (
       <Name
@@ -64,10 +63,30 @@ export default function Runs() {
   const query = api.useInfiniteQuery(
     "get",
     "/v1/runs",
-    { params: { query: { where, limit: 100 } } },
+    { params: { query: { where, workflow, limit: 100 } } },
     { ...pages, placeholderData: keepPreviousData },
   );
-  const { rows, onEnd } = listOf(query);
+  const { onEnd } = listOf(query);
+  const listed = useMemo(() => query.data?.pages.flatMap((page) => page.items) ?? [], [query.data]);
+  const figures = useFigures(listed);
+  const { fields, shown, rows, sorted } = useMemo(() => {
+    const runs = listed.map((run): Experiment => ({ ...run, figures: figures.data?.get(run.id) }));
+    const fields = fieldsOf(runs);
+    const ids = chosen.split(",");
+    const shown = chosen ? fields.filter(({ id }) => ids.includes(encodeURIComponent(id))) : usualFields(fields, runs);
+    const sorted = fields.find(({ id }) => sort === id || sort === `-${id}`);
+    return { fields, shown, sorted, rows: sorted ? sortRuns(runs, sorted, sort !== sorted.id) : runs };
+  }, [listed, figures.data, chosen, sort]);
+  const choose = (fields: Field[] | undefined) =>
+    setChosen(fields ? fields.map(({ id }) => encodeURIComponent(id)).join() || "none" : "");
+  const needsMore = sort !== "" && listed.length < SORTED_RUNS && !query.isError;
+  useEffect(() => {
+    if (needsMore) onEnd?.();
+  });
+  const isReading = figures.isPending || figures.isPlaceholderData || (needsMore && query.hasNextPage);
+  const columns = shown.map((field) => columnOf(field, rows, sort, setSort));
+  const workflows = [...new Set([workflow, ...listed.map((run) => run.workflow)])].filter(Boolean).sort();
+  const condition = workflow ? `workflow == ${quote(workflow)}${where && ` && (${where})`}` : where;
   const isWrongFilter = query.error && where && problemOf(query.error).code === "bad_input";
   return (
     <Page
@@ -88,34 +107,82 @@ export default function Runs() {
       }
     >
       <div className="views" role="group" aria-label="Usual filters">
+        <select
+          className="field small"
+          aria-label="Workflow"
+          value={workflow}
+          onChange={(event) => setWorkflow(event.target.value)}
+        >
+          <option value="">All workflows</option>
+          {workflows.map((name) => (
+            <option key={name}>{name}</option>
+          ))}
+        </select>
         {VIEWS.map((view) => (
           <Button key={view.name} look="quiet" aria-pressed={view.where === where} onClick={() => setWhere(view.where)}>
             {view.name}
           </Button>
         ))}
-        {compared.length > 0 && (
-          <Link href={`/compare?runs=${compared}`} className="btn">
-            Compare {compared.length === 1 ? "with the run before" : `${compared.length} runs`}
-          </Link>
-        )}
+        <span className="tools">
+          {compared.length > 0 && (
+            <Link href={`/compare?runs=${compared}`} className="btn">
+              Compare {compared.length === 1 ? "with the run before" : `${compared.length} runs`}
+            </Link>
+          )}
+          {rows.length > 0 && (
+            <>
+              <Button onClick={() => setChoosing(true)}>Columns…</Button>
+              <Button
+                busy={isReading || figures.isError}
+                title={`${formatPlural(rows.length, "run")}, with the columns that are shown`}
+                onClick={() => exportRuns(rows, shown)}
+              >
+                Export CSV
+              </Button>
+            </>
+          )}
+        </span>
       </div>
       {query.error && !isWrongFilter && <Problem error={query.error} />}
-      {rows && (
+      {figures.error && <Problem error={figures.error} />}
+      {sorted && (isReading || query.hasNextPage) && (
+        <p className="soft partly" role="status">
+          {isReading
+            ? "Reading more runs to sort them…"
+            : `This order covers the newest ${formatPlural(rows.length, "run")}. `}
+          {!isReading && <Button onClick={onEnd}>Add older runs</Button>}
+        </p>
+      )}
+      {query.data && (
         <Card>
-          <Table
-            label="Runs"
-            columns={[name, ...COLUMNS]}
-            rows={rows}
-            rowKey={(run) => run.id}
-            rowHeight={44}
-            onEnd={onEnd}
-          />
-          {rows.length === 0 && !query.hasNextPage && <NothingFound where={where} />}
+          <div className="wide" tabIndex={0} role="region" aria-label="Table of runs">
+            <div style={{ minWidth: `calc(${NAME_PX} + ${columns.reduce((sum, { px }) => sum + px, 0)}px)` }}>
+              <Table
+                label="Runs"
+                columns={[name, ...columns.map(({ column }) => column)]}
+                rows={rows}
+                rowKey={(run) => run.id}
+                rowHeight={44}
+                onEnd={sort ? undefined : onEnd}
+              />
+            </div>
+          </div>
+          {rows.length === 0 && !query.hasNextPage && <NothingFound where={condition} />}
         </Card>
       )}
-      {isChanging && <ChangeMany where={where} onClose={() => setChanging(false)} />}
+      {isChanging && <ChangeMany where={condition} onClose={() => setChanging(false)} />}
+      {isChoosing && (
+        <ColumnChoice fields={fields} shown={shown} onChange={choose} onClose={() => setChoosing(false)} />
+      )}
     </Page>
   );
+}
+
+function exportRuns(runs: Experiment[], fields: Field[]) {
+  const head = ["run.id", "run.workflow", ...fields.map(({ id }) => id)];
+  const rows = runs.map((run) => [run.id, run.workflow, ...fields.map(({ valueOf }) => valueOf(run))]);
+  // Excel needs the byte order mark to recognize UTF-8.
+  save("runs.csv", new Blob(["\ufeff", formatCsv([head, ...rows])], { type: "text/csv" }));
 }
 
 interface NameProps {
@@ -143,6 +210,7 @@ function Name({ run, isCompared, isFull, onCompare }: NameProps) {
         {run.workflow}
       </Link>{" "}
       {run.version && <span className="muted">v{run.version} </span>}
+      <span className="muted id">{run.id.split("-").at(-1)} </span>
       {run.scheduled_at && (
         <span className="soft">
           for <Time at={run.scheduled_at} />{" "}

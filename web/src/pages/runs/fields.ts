@@ -1,0 +1,91 @@
+import type { RunDetail, RunSummary } from "../../api/schema";
+import { flatten, formatReadable, numberOf } from "../../parts/values";
+
+/** The parameters and results of a run that can be columns. A longer object is data. */
+const MAX_FIELDS = 1000;
+/** The parameters, and the results, that are shown until the user chooses. */
+const FIRST_COLUMNS = 4;
+
+/** The parameters and numeric results of a run, by names like `params.rate` and `fit.mae`. */
+export type Figures = Map<string, unknown>;
+
+/** A row of the table. */
+export interface Experiment extends RunSummary {
+  /** `undefined`: they are not read yet. */
+  figures?: Figures;
+}
+
+/** A column that can be chosen, sorted and exported. */
+export interface Field {
+  id: string;
+  title: string;
+  group: "Run" | "Parameters" | "Results";
+  /** `undefined`: the run has no value. */
+  valueOf: (run: Experiment) => unknown;
+}
+
+export function figuresOf({ params, steps }: Pick<RunDetail, "params" | "steps">): Figures {
+  const results = steps.flatMap(({ name, outputs }) => {
+    // All that a Python function returns has the name `result`.
+    const isFunction = Object.keys(outputs).join() === "result";
+    return flatten({ [name]: isFunction ? outputs.result : outputs }, MAX_FIELDS);
+  });
+  const settings = flatten(params, MAX_FIELDS).filter(([, value]) => value !== null && value !== "");
+  return new Map([
+    ...settings.map(([name, value]) => [`params.${name}`, numberOf(value) ?? value] as const),
+    ...results.flatMap(([name, value]) => (numberOf(value) === undefined ? [] : [[name, numberOf(value)] as const])),
+  ]);
+}
+
+const secondsOf = ({ started_at, finished_at }: Experiment) =>
+  started_at ? ((finished_at ? Date.parse(finished_at) : Date.now()) - Date.parse(started_at)) / 1000 : undefined;
+
+const OF_RUN: Field[] = [
+  { id: "run.state", title: "State", group: "Run", valueOf: (run) => run.state },
+  { id: "run.started_at", title: "Started", group: "Run", valueOf: (run) => run.started_at ?? undefined },
+  { id: "run.seconds", title: "Time", group: "Run", valueOf: secondsOf },
+  { id: "run.started_by", title: "Started by", group: "Run", valueOf: (run) => run.started_by || undefined },
+  { id: "run.owner", title: "Owner", group: "Run", valueOf: (run) => run.owner || undefined },
+];
+
+/** Returns the columns in which at least one run has a value. */
+export function fieldsOf(runs: Experiment[]): Field[] {
+  const ids = new Set(runs.flatMap((run) => [...(run.figures?.keys() ?? [])]));
+  const own = [...ids].map((id): Field => {
+    const title = id.replace(/^params\./, "");
+    return { id, title, group: title === id ? "Results" : "Parameters", valueOf: (run) => run.figures?.get(id) };
+  });
+  return [
+    ...OF_RUN.filter(({ valueOf }) => runs.some((run) => valueOf(run) !== undefined)),
+    ...own.filter(({ group }) => group === "Parameters"),
+    ...own.filter(({ group }) => group === "Results"),
+  ];
+}
+
+/** Chooses the columns that tell the runs apart: those whose values differ, and of these the ones that most runs have. */
+export function usualFields(fields: Field[], runs: Experiment[]): Field[] {
+  const scored = fields.map((field) => {
+    const values = runs.map(field.valueOf).filter((value) => value !== undefined);
+    const first = formatReadable(values[0]);
+    const differs = values.some((value) => value !== values[0] && formatReadable(value) !== first);
+    return { field, score: values.length + (differs ? runs.length : 0) };
+  });
+  scored.sort((a, b) => b.score - a.score);
+  const best = (group: Field["group"]) => scored.filter(({ field }) => field.group === group).slice(0, FIRST_COLUMNS);
+  const chosen = new Set([...best("Parameters"), ...best("Results")].map(({ field }) => field));
+  return fields.filter((field) => field.group === "Run" || chosen.has(field));
+}
+
+/** Sorts numbers before texts. Runs without a value, or with NaN, are last in both directions. */
+export function sortRuns(runs: Experiment[], { valueOf }: Field, isDescending: boolean): Experiment[] {
+  const rank = (value: unknown) =>
+    value === undefined ? 3 : Number.isNaN(value) ? 2 : typeof value === "number" ? 0 : 1;
+  const compare = (a: unknown, b: unknown) =>
+    typeof a === "number" && typeof b === "number"
+      ? Number(a > b) - Number(a < b)
+      : formatReadable(a).localeCompare(formatReadable(b), "en", { numeric: true });
+  return runs
+    .map((run) => ({ run, value: valueOf(run) }))
+    .sort((a, b) => rank(a.value) - rank(b.value) || (isDescending ? -1 : 1) * compare(a.value, b.value))
+    .map(({ run }) => run);
+}
