@@ -1,7 +1,6 @@
 import { useState } from "react";
 import { Link } from "wouter";
 import { api, pages } from "../../api/client";
-import type { WorkflowView } from "../../api/schema";
 import { useCan } from "../../api/session";
 import { Button } from "../../parts/Button";
 import { Card } from "../../parts/Card";
@@ -15,6 +14,7 @@ import { Duration, Time } from "../../parts/Time";
 import { durationMs, formatDuration } from "../../parts/durations";
 import { useUrlValue } from "../../parts/url";
 import { StartForm } from "../../parts/start/StartForm";
+import { type Listed, useSubmitted } from "./useSubmitted";
 import "./workflows.css";
 
 export default function Workflows() {
@@ -22,10 +22,12 @@ export default function Workflows() {
   const [started, setStarted] = useState<string>();
   const mayStart = useCan("author");
   const query = api.useInfiniteQuery("get", "/v1/workflows", {}, pages);
-  const { rows: all, onEnd } = listOf(query);
+  const { rows: registered, onEnd } = listOf(query);
+  const { submitted, query: runs } = useSubmitted();
+  const all = registered && join(registered, submitted ?? [], query.hasNextPage);
   const shown = all?.filter((workflow) => matches(workflow, search));
 
-  const columns: Column<WorkflowView>[] = [
+  const columns: Column<Listed>[] = [
     { head: "Workflow", cell: (workflow) => <Name workflow={workflow} /> },
     { head: "Last runs", width: "128px", className: "hide-s", cell: ({ recent = [] }) => <RunBars runs={recent} /> },
     {
@@ -35,20 +37,28 @@ export default function Workflows() {
       cell: (workflow) => <LastResult workflow={workflow} />,
     },
     { head: "Median time", width: "110px", className: "hide-m", cell: ({ recent = [] }) => medianTime(recent) },
-    { head: "Next run", width: "150px", className: "hide-m", cell: (workflow) => <NextRun workflow={workflow} /> },
-    { head: "Owner", width: "110px", className: "hide-m", cell: ({ owner }) => owner || "–" },
-    {
+  ];
+  if (all?.some(({ schedule, triggers = [], paused }) => schedule || triggers.length > 0 || paused))
+    columns.push({
+      head: "Next run",
+      width: "150px",
+      className: "hide-m",
+      cell: (workflow) => <NextRun workflow={workflow} />,
+    });
+  if (all?.some(({ owner }) => owner))
+    columns.push({ head: "Owner", width: "110px", className: "hide-m", cell: ({ owner }) => owner || "–" });
+  if (mayStart && registered?.length)
+    columns.push({
       head: "Start",
       width: "clamp(76px, 8vw, 98px)",
       className: "action",
-      cell: ({ name }) =>
-        mayStart && (
+      cell: ({ name, version }) =>
+        version !== undefined && (
           <Button aria-label={`Run ${name}…`} onClick={() => setStarted(name)}>
             Run…
           </Button>
         ),
-    },
-  ];
+    });
   return (
     <Page
       title="Workflows"
@@ -65,6 +75,7 @@ export default function Workflows() {
       }
     >
       {query.error && <Problem error={query.error} />}
+      {!query.error && runs.error && <Problem error={runs.error} />}
       {shown && (
         <Card>
           <Table
@@ -75,15 +86,31 @@ export default function Workflows() {
             rowHeight={52}
             onEnd={onEnd}
           />
-          {shown.length === 0 && !query.hasNextPage && <NothingFound hasAny={all!.length > 0} />}
+          {shown.length === 0 && !query.hasNextPage && !runs.isPending && <NothingFound hasAny={all!.length > 0} />}
         </Card>
+      )}
+      {runs.hasNextPage && (
+        <p className="soft older">
+          Older runs may belong to more workflows that are not deployed.{" "}
+          <Button busy={runs.isFetchingNextPage} onClick={() => void runs.fetchNextPage()}>
+            Search older runs
+          </Button>
+        </p>
       )}
       {started && <StartForm workflow={started} onClose={() => setStarted(undefined)} />}
     </Page>
   );
 }
 
-function matches({ name, owner, doc }: WorkflowView, search: string): boolean {
+/** Sorts both kinds of workflows by name. While more registered ones can follow, the names after the last one must wait. */
+function join(registered: Listed[], submitted: Listed[], hasMore: boolean): Listed[] {
+  const names = new Set(registered.map(({ name }) => name));
+  const last = registered.at(-1)?.name ?? "";
+  const others = submitted.filter(({ name }) => !names.has(name) && (!hasMore || name < last));
+  return [...registered, ...others].sort((a, b) => (a.name < b.name ? -1 : 1));
+}
+
+function matches({ name, owner, doc }: Listed, search: string): boolean {
   const text = `${name} ${owner} ${doc}`.toLowerCase();
   return search
     .toLowerCase()
@@ -91,18 +118,18 @@ function matches({ name, owner, doc }: WorkflowView, search: string): boolean {
     .every((word) => text.includes(word));
 }
 
-function Name({ workflow: { name, doc } }: { workflow: WorkflowView }) {
+function Name({ workflow: { name, doc, version } }: { workflow: Listed }) {
   return (
     <>
       <Link href={`/workflows/${name}`} className="cover name cut">
         {name}
       </Link>
-      <span className="muted cut">{doc}</span>
+      <span className="muted cut">{version === undefined ? "submitted, not deployed" : doc}</span>
     </>
   );
 }
 
-function LastResult({ workflow: { recent = [], problem, paused } }: { workflow: WorkflowView }) {
+function LastResult({ workflow: { recent = [], problem, paused } }: { workflow: Listed }) {
   const run = recent[0];
   if (problem) return <span className="error">{problem}</span>;
   if (!run) return <span className="muted">{paused ? "paused, " : ""}no runs yet</span>;
@@ -116,7 +143,7 @@ function LastResult({ workflow: { recent = [], problem, paused } }: { workflow: 
   );
 }
 
-function NextRun({ workflow: { schedule, triggers = [], paused } }: { workflow: WorkflowView }) {
+function NextRun({ workflow: { schedule, triggers = [], paused } }: { workflow: Listed }) {
   if (paused) return <span className="soft">paused</span>;
   if (schedule?.next_run) return <Time at={schedule.next_run} />;
   const [trigger] = triggers;
@@ -126,7 +153,7 @@ function NextRun({ workflow: { schedule, triggers = [], paused } }: { workflow: 
   return "signal" in trigger ? <>on signal {trigger.signal}</> : <>on artifact {trigger.artifact}</>;
 }
 
-function medianTime(recent: NonNullable<WorkflowView["recent"]>): string {
+function medianTime(recent: NonNullable<Listed["recent"]>): string {
   const times = recent.filter((run) => run.state === "succeeded").map(durationMs);
   const median = times.sort((a, b) => a - b)[Math.floor(times.length / 2)];
   return median === undefined ? "–" : formatDuration(median);
@@ -137,7 +164,8 @@ function NothingFound({ hasAny }: { hasAny: boolean }) {
   return (
     <Empty title="No workflows yet">
       <p>
-        Register a workflow file: <code>mesonctl deploy train.star</code>
+        Submit one in Python with <code>train.submit()</code>, or register a file:{" "}
+        <code>mesonctl deploy train.star</code>
       </p>
     </Empty>
   );
