@@ -1,5 +1,5 @@
 import { fileURLToPath } from "node:url";
-import { type Page, expect, mesonctl } from "./story";
+import { type Page, expect, mesonctl, python } from "./story";
 
 /** A page with realistic data. */
 export interface Place {
@@ -23,10 +23,15 @@ export function prepare(runs = 2, seeds = 2): Place[] {
     -1,
   )!;
   const bad = run("churn", "--param", "weeks=12");
+  const rates = ["0.1", "0.03", "0.3", "0.01", "0.05", "0.2"].slice(0, Math.ceil(runs / 2));
+  const prices = python("demo/prices.py", ...rates).split("\n")[0]!;
   return [
     { name: "workflows", path: "/workflows", shows: "forecast" },
     { name: "workflow", path: "/workflows/churn", shows: "growth" },
     { name: "runs", path: "/runs", shows: "forecast" },
+    { name: "experiments", path: "/runs?workflow=prices&sort=fit.mae", shows: "fit.r2" },
+    { name: "results", path: `/runs/${prices}`, shows: "Parameters of the run" },
+    { name: "table", path: `/runs/${prices}/steps/load`, shows: "20,000 rows" },
     { name: "run", path: `/runs/${review}`, shows: /Publish the model of December/ },
     { name: "graph", path: `/runs/${graph}`, shows: /Use the scores of 2 regions/ },
     { name: "failed-run", path: `/runs/${bad}`, shows: /cannot allocate the feature matrix/ },

@@ -1,7 +1,8 @@
 import { execFileSync } from "node:child_process";
-import { mkdtempSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readFileSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { basename, join } from "node:path";
+import { fileURLToPath } from "node:url";
 import { type Page, test as base, expect } from "@playwright/test";
 
 export { expect, type Page };
@@ -47,8 +48,16 @@ export function deploy(text: string, files: Record<string, string> = {}) {
 }
 
 /** Starts a run of a workflow file and returns its id. */
-export function start(text: string): string {
-  return mesonctl("run", join(folder({ "workflow.star": text }), "workflow.star"));
+export function start(text: string, ...options: string[]): string {
+  return mesonctl("run", join(folder({ "workflow.star": text }), "workflow.star"), ...options);
+}
+
+/** Runs a Python file of the stories in a project of its own, and returns what it prints. */
+export function python(file: string, ...args: string[]): string {
+  const name = basename(file);
+  const cwd = folder({ [name]: readFileSync(new URL(file, import.meta.url), "utf8") });
+  const env = { ...process.env, PYTHONPATH: fileURLToPath(new URL("../../sdk/python/src", import.meta.url)) };
+  return execFileSync("python3", [name, ...args], { cwd, env, encoding: "utf8" }).trim();
 }
 
 /** A file that a step waits for, so that the story decides when the step ends. */
