@@ -10,6 +10,7 @@
 //! * [`graphs`]: graphs of steps beside their critical path.
 //! * [`data`]: large inputs and outputs.
 //! * [`batches`]: a table in batches beside a plain loop.
+//! * [`training`]: metrics and searches beside MLflow and Optuna.
 //! * [`history`]: lists, new runs and a restart with many workflows and finished runs.
 //! * [`retention`]: many short runs that are deleted again. Disk usage and commit times must stay constant.
 //! * [`cluster`]: real coordinators: one, three and five of them, three regions, and the web interface in a browser.
@@ -29,6 +30,7 @@ mod offers;
 mod peers;
 mod python;
 mod retention;
+mod training;
 mod usage;
 mod workers;
 mod workflows;
@@ -45,7 +47,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 #[derive(Parser)]
 struct Options {
     /// Measure only these parts.
-    #[arg(long, value_delimiter = ',', value_parser = ["matching", "offers", "scale", "engine", "launches", "python", "workers", "functions", "graphs", "data", "batches", "history", "retention", "cluster", "memory", "regions", "interface", "peers"])]
+    #[arg(long, value_delimiter = ',', value_parser = ["matching", "offers", "scale", "engine", "launches", "python", "workers", "functions", "graphs", "data", "batches", "training", "history", "retention", "cluster", "memory", "regions", "interface", "peers"])]
     only: Vec<String>,
     /// Show how long each stage of a commit on three coordinators takes, and each stage of a launch. Measures nothing else.
     #[arg(long)]
@@ -128,6 +130,9 @@ fn main() -> anyhow::Result<()> {
     }
     if wanted("batches") {
         batches::measure(&mut table, &plan)?;
+    }
+    if wanted("training") {
+        training::measure(&mut table)?;
     }
     if wanted("history") {
         history::measure(&mut table, options.data.as_deref(), options.runs)?;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -23,12 +23,10 @@ const RATIOS: [(&str, &str, &str, &str); 6] = [
 ];
 
 pub(crate) fn measure(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
-    let programs = std::env::var_os("MESON_PYTHON_PEERS")
-        .context("cannot find Ray and Dask: `cargo xtask bench --only python` installs them")?;
     let mut times = BTreeMap::new();
     // Other load on the machine affects all engines, because each round has all of them.
     for _ in 0..plan.rounds {
-        round(Path::new(&programs), &mut times)?;
+        round(&mut times)?;
     }
     let mut medians = BTreeMap::new();
     for ((work, engine), times) in &mut times {
@@ -47,21 +45,28 @@ pub(crate) fn measure(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Adds a time for each work and engine. All engines are new, so each must import the libraries.
-fn round(
-    programs: &Path,
-    times: &mut BTreeMap<(String, String), Vec<Duration>>,
-) -> anyhow::Result<()> {
-    let dev = Dev::start(&[]);
+/// Returns the command for a script in `benches/peers`, with the Python that has the peers.
+pub(crate) fn script(name: &str, dev: &Dev) -> anyhow::Result<Command> {
+    let programs = std::env::var_os("MESON_PYTHON_PEERS")
+        .map(PathBuf::from)
+        .context("cannot find the peers: `cargo xtask bench` installs them")?;
+    let mut command = Command::new(programs.join("python"));
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let path = std::iter::once(PathBuf::from(programs)).chain(std::env::split_paths(&path));
-    let mut compared = Command::new(programs.join("python"))
-        .arg("python_engines.py")
+    let path = std::iter::once(programs).chain(std::env::split_paths(&path));
+    command
+        .arg(name)
         .current_dir(root().join("benches/peers"))
         .env("PATH", std::env::join_paths(path)?)
         .env("MESON_URL", dev.url())
         .env("PYTHONPATH", root().join("sdk/python/src"))
-        .env_remove("PYTHONDONTWRITEBYTECODE")
+        .env_remove("PYTHONDONTWRITEBYTECODE");
+    Ok(command)
+}
+
+/// Adds a time for each work and engine. All engines are new, so each must import the libraries.
+fn round(times: &mut BTreeMap<(String, String), Vec<Duration>>) -> anyhow::Result<()> {
+    let dev = Dev::start(&[]);
+    let mut compared = script("python_engines.py", &dev)?
         .stdout(Stdio::piped())
         .spawn()
         .context("cannot start Python")?;

@@ -16,13 +16,19 @@ const POSTGRESQL: Need = Need {
 };
 
 /// The other engines and the libraries of the part `python`.
-const PYTHON_PEERS: [&str; 6] = [
+const PYTHON_PEERS: [&str; 11] = [
     "ray==2.61.0",
     "dask[distributed]==2026.11.0",
     "scikit-learn==1.9.1",
     "onnxruntime==1.32.0",
     "tokenizers==1.0.1",
     "huggingface_hub==2.8.0",
+    "optuna==5.1.0",
+    "mlflow-skinny==3.19.0",
+    // MLflow needs these for SQLite.
+    "sqlalchemy==2.1.10",
+    "alembic==1.20.1",
+    "pandas==3.1.2",
 ];
 
 #[derive(Args)]
@@ -40,15 +46,15 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     build.args(["build", "--quiet", "--release", "--workspace", "--bins"]);
     shell::run(&mut build)?;
     let mut bench = program(target("release").join("bench"));
-    // Kubernetes is large, and only one part uses it.
+    // Kubernetes is large, and few parts use it.
     let names = |word: &str| options.arguments.iter().any(|it| it.contains(word));
     let selects = names("--only") || names("--trace");
-    if (!selects || names("launches"))
+    if (!selects || names("launches") || names("workers"))
         && let Some(programs) = setup::kubernetes()?
     {
         bench.env("MESON_KUBERNETES", programs);
     }
-    if !selects || names("python") {
+    if !selects || names("python") || names("training") {
         let python = cache()?.join("python-peers");
         setup::venv(&python, &PYTHON_PEERS)?;
         bench.env("MESON_PYTHON_PEERS", python.join("bin"));
