@@ -9,7 +9,7 @@ use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 
-use meson_protocol::curves::Point;
+use meson_protocol::curves::{MAX_METRICS, Point};
 use meson_protocol::files::open_file;
 use prost::Message;
 
@@ -96,32 +96,65 @@ struct EventFile {
     offset: u64,
     /// What comes before each tag.
     prefix: String,
+    /// Its folder, from the root of the search.
+    folder: String,
+}
+
+/// A folder in a search.
+#[derive(Default)]
+struct Place {
+    /// From the root, with a `/` after each name.
+    path: String,
+    prefix: String,
+    is_below_events: bool,
+}
+
+impl Place {
+    /// `add_scalars` writes one tag to several folders below the main file.
+    fn child(&self, name: &str, has_events: bool) -> Self {
+        let prefix = match self.is_below_events {
+            true => format!("{}{name}/", self.prefix),
+            false if has_events || SPLITS.contains(&name) => format!("{name}/"),
+            false => String::new(),
+        };
+        Self {
+            path: format!("{}{name}/", self.path),
+            prefix,
+            is_below_events: self.is_below_events || has_events,
+        }
+    }
 }
 
 /// The event files of an attempt.
 pub(crate) struct EventFiles {
     /// By inode.
     files: BTreeMap<u64, EventFile>,
+    /// The first folder with each name of a metric. In other folders, the name begins with their path.
+    folders: BTreeMap<String, String>,
     /// Seconds since 1970. Earlier events have come with the workflow or a checkpoint.
     since: f64,
 }
 
 impl EventFiles {
     pub(crate) fn new(since: f64) -> Self {
-        let files = BTreeMap::new();
-        Self { files, since }
+        let (files, folders) = Default::default();
+        Self {
+            files,
+            folders,
+            since,
+        }
     }
 
     /// Opens the new event files below a folder.
     pub(crate) fn search(&mut self, root: &Path) {
         // A step may delete a folder at any time.
-        let _ = self.search_in(root, "", MAX_DEPTH, &mut MAX_ENTRIES.clone());
+        let _ = self.search_in(root, &Place::default(), MAX_DEPTH, &mut MAX_ENTRIES.clone());
     }
 
     fn search_in(
         &mut self,
         path: &Path,
-        prefix: &str,
+        place: &Place,
         depth: usize,
         budget: &mut usize,
     ) -> io::Result<()> {
@@ -135,24 +168,18 @@ impl EventFiles {
                 folders.extend((depth > 0 && !name.starts_with('.')).then(|| (name, entry.path())));
             } else if name.contains("tfevents") && self.files.len() < MAX_FILES {
                 has_events = true;
-                let (file, prefix) = (open_file(&entry.path())?, prefix.to_owned());
+                let file = open_file(&entry.path())?;
                 let inode = file.metadata()?.ino();
                 self.files.entry(inode).or_insert(EventFile {
                     file,
                     offset: 0,
-                    prefix,
+                    prefix: place.prefix.clone(),
+                    folder: place.path.clone(),
                 });
             }
         }
         for (name, path) in folders {
-            // `add_scalars` writes one tag to several folders beside the main file.
-            let is_named = has_events || SPLITS.contains(&name.as_str());
-            let prefix = if is_named {
-                format!("{name}/")
-            } else {
-                String::new()
-            };
-            let _ = self.search_in(&path, &prefix, depth - 1, budget);
+            let _ = self.search_in(&path, &place.child(&name, has_events), depth - 1, budget);
         }
         Ok(())
     }
@@ -168,12 +195,19 @@ impl EventFiles {
                 };
                 let values = event.summary.filter(|_| event.wall_time >= self.since);
                 for value in values.iter().flat_map(|it| &it.values) {
-                    if let Some(scalar) = value.scalar() {
-                        found(
-                            &format!("{}{}", file.prefix, value.tag),
-                            (event.step, scalar),
-                        );
+                    let Some(scalar) = value.scalar() else {
+                        continue;
+                    };
+                    let mut name = format!("{}{}", file.prefix, value.tag);
+                    match self.folders.get(&name) {
+                        Some(first) if *first == file.folder => {}
+                        Some(_) => name = format!("./{}{}", file.folder, value.tag),
+                        None if self.folders.len() < MAX_METRICS => {
+                            self.folders.insert(name.clone(), file.folder.clone());
+                        }
+                        None => {}
                     }
+                    found(&name, (event.step, scalar));
                 }
             }
         }

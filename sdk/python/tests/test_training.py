@@ -145,6 +145,9 @@ def train():
             writer.add_scalar("train/loss", 0.1 * epoch, epoch)
             writer.add_scalars("accuracy", {"a": 1, "b": 2}, epoch)
             writer.add_text("note", "text", epoch)
+    for fold in "01":
+        with SummaryWriter(f"folds/{fold}") as writer:
+            writer.add_scalar("fold", 7, 0)
     with SummaryWriter("cut") as writer:
         writer.add_scalar("cut", 5, 0)
         writer.add_scalar("cut", 6, 1)
@@ -159,17 +162,19 @@ if __name__ == "__main__":
     print(flow.submit().wait(show=False).id)
 """
     curves = {it["name"]: it["values"] for it in ctl(project, "metrics", run(project, code))["curves"]}
+    assert curves.pop("./folds/0/fold", None) or curves.pop("./folds/1/fold")
     assert curves == {
         "train/loss": [0, 0.1, 0.2],
-        "accuracy_a/accuracy": [1, 1, 1],
-        "accuracy_b/accuracy": [2, 2, 2],
+        "accuracy/a/accuracy": [1, 1, 1],
+        "accuracy/b/accuracy": [2, 2, 2],
+        "fold": [7],
         "cut": [5],
     }
 
 
 def test_urgent_step_displaces_a_training_which_saves(project):
     code = """
-@step(resources={"cpus": 4}, preemptible=True, retries=0)
+@step(resources={"cpus": 3.5}, preemptible=True, retries=0)
 def train():
     file = meson.checkpoint_dir() / "state"
     if file.exists():
@@ -190,7 +195,8 @@ if __name__ == "__main__":
 """
     id = run(project, code)
     until(lambda: ctl(project, "metrics", id)["curves"])
-    project.write({"urgent.star": 'workflow(name = "urgent", flow = command("true", name = "now", priority = 1))'})
+    urgent = 'command("true", name = "now", priority = 1, resources = {"cpus": 1})'
+    project.write({"urgent.star": f'workflow(name = "urgent", flow = {urgent})'})
     project.run("mesonctl", "run", "urgent.star", "--wait")
     ended = until(lambda: (view := ctl(project, "status", id))["finished_at"] and view)
     assert ended["steps"][0]["outputs"] == {"result": "saved at the notice"}
