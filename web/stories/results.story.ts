@@ -83,6 +83,15 @@ workflow(name = "bars", flow = train)
   await expect(log).toHaveText("epoch 1/2 batch 1/2");
   gate.open();
   await expect(log).toContainText("saved");
+  const status = page.locator(".log").getByRole("status");
+  for (const [text, result] of [
+    ["lost", "not found"],
+    ["batch 2", ""],
+  ]) {
+    await page.getByRole("searchbox", { name: "Find in the log" }).fill(text!);
+    await page.keyboard.press("Enter");
+    await expect(status).toHaveText(result!);
+  }
   await page.getByRole("combobox", { name: "Output" }).selectOption("stderr");
   await expect(log).toHaveText("epoch 2/2 batch 2/2");
 });

@@ -19,7 +19,7 @@ import { useUrlValue } from "../../parts/url";
 import { MAX_RUNS } from "../compare/rows";
 import { ChangeMany } from "./ChangeMany";
 import { ColumnChoice } from "./ColumnChoice";
-import { columnOf } from "./columns";
+import { columnOf, widthsOf } from "./columns";
 import { formatCsv } from "./csv";
 import { type Experiment, type Field, fieldsOf, sortRuns, usualFields } from "./fields";
 import { useFigures } from "./useFigures";
@@ -28,7 +28,8 @@ import "./runs.css";
 
 /** To sort, the page reads up to this many runs by itself. */
 const SORTED_RUNS = 1000;
-const NAME_PX = "clamp(150px, 20vw, 280px)";
+/** The characters of an id that are enough to tell runs apart. */
+const ID_CHARS = 6;
 
 const VIEWS = [
   { name: "All", where: "" },
@@ -155,8 +156,8 @@ export default function Runs() {
       )}
       {query.data && (
         <Card>
-          <div className="wide" tabIndex={0} role="region" aria-label="Table of runs">
-            <div style={{ minWidth: `calc(${NAME_PX} + ${columns.reduce((sum, { px }) => sum + px, 0)}px)` }}>
+          <div className="wide scrolls" tabIndex={0} role="region" aria-label="Table of runs">
+            <div style={widthsOf(columns)}>
               <Table
                 label="Runs"
                 columns={[name, ...columns.map(({ column }) => column)]}
@@ -206,11 +207,11 @@ function Name({ run, isCompared, isFull, onCompare }: NameProps) {
         checked={isCompared}
         onChange={onCompare}
       />
-      <Link href={`/runs/${run.id}`} className="cover name">
+      <Link href={`/runs/${run.id}`} className="cover name" title={run.id}>
         {run.workflow}
       </Link>{" "}
       {run.version && <span className="muted">v{run.version} </span>}
-      <span className="muted id">{run.id.split("-").at(-1)} </span>
+      <span className="muted id">{run.id.split("-").at(-1)!.slice(0, ID_CHARS)} </span>
       {run.scheduled_at && (
         <span className="soft">
           for <Time at={run.scheduled_at} />{" "}

@@ -1,3 +1,4 @@
+import type { CSSProperties } from "react";
 import { StateChip } from "../../parts/StateChip";
 import type { Column } from "../../parts/Table";
 import { Duration, Time } from "../../parts/Time";
@@ -5,16 +6,17 @@ import { formatDigits } from "../../parts/amounts";
 import { formatReadable } from "../../parts/values";
 import type { Experiment, Field } from "./fields";
 
-/** The room for the padding of a cell, and for the arrow in its head. */
-const PADDING_PX = 32;
-const CHAR_PX = 7.5;
-const MAX_CHARS = 26;
+const PADDING_PX = 28;
+/** The room for the arrow in a head, whose letters are smaller. */
+const ARROW_CHARS = 1;
+const CHAR_PX = 8.3;
+const MAX_CHARS = 24;
 /** The width of a column comes from this many runs. */
 const MEASURED = 100;
 
 const OF_RUN: Record<string, { px: number; cell: Column<Experiment>["cell"] }> = {
-  "run.state": { px: 128, cell: (run) => <StateChip state={run.state} /> },
-  "run.started_at": { px: 132, cell: (run) => (run.started_at ? <Time at={run.started_at} /> : "–") },
+  "run.state": { px: 136, cell: (run) => <StateChip state={run.state} /> },
+  "run.started_at": { px: 136, cell: (run) => (run.started_at ? <Time at={run.started_at} /> : "–") },
   "run.seconds": { px: 104, cell: (run) => <Duration from={run.started_at} to={run.finished_at} /> },
 };
 
@@ -23,10 +25,16 @@ export function columnOf(field: Field, runs: Experiment[], sort: string, onSort:
   const { id, title, group, valueOf } = field;
   const textOf = (value: unknown) => (group === "Results" ? formatDigits(value as number) : formatReadable(value));
   const values = runs.map(valueOf).filter((value) => value !== undefined);
-  const chars = Math.max(title.length, 5, ...values.slice(0, MEASURED).map((value) => textOf(value).length));
+  const chars = Math.max(
+    title.length + ARROW_CHARS,
+    5,
+    ...values.slice(0, MEASURED).map((value) => textOf(value).length),
+  );
   const px = OF_RUN[id]?.px ?? Math.ceil(Math.min(chars, MAX_CHARS) * CHAR_PX) + PADDING_PX;
   const order = sort === id ? "ascending" : sort === `-${id}` ? "descending" : undefined;
   const isNumeric = group !== "Run" && values.every((value) => typeof value === "number");
+  // A phone needs its width for the figures.
+  const isMinor = group === "Run" && id !== "run.state" && !order && runs.some((run) => run.figures?.size);
   const column: Column<Experiment> = {
     head: id,
     title: (
@@ -42,8 +50,14 @@ export function columnOf(field: Field, runs: Experiment[], sort: string, onSort:
     ),
     order,
     width: `${px}px`,
-    className: `${group.toLowerCase()}-field ${isNumeric ? "number num" : ""}`,
+    className: `${group.toLowerCase()}-field ${isNumeric ? "number num" : ""} ${isMinor ? "hide-s" : ""}`,
     cell: OF_RUN[id]?.cell ?? ((run) => (valueOf(run) === undefined ? "" : textOf(valueOf(run)))),
   };
-  return { column, px };
+  return { column, px, phonePx: isMinor ? 0 : px };
+}
+
+/** Returns the variables from which the CSS calculates the least width of the table. */
+export function widthsOf(columns: ReturnType<typeof columnOf>[]): CSSProperties {
+  const sum = (key: "px" | "phonePx") => `${columns.reduce((sum, column) => sum + column[key], 0)}px`;
+  return { "--columns": sum("px"), "--phone-columns": sum("phonePx") } as CSSProperties;
 }

@@ -44,6 +44,9 @@ const OF_RUN: Field[] = [
   { id: "run.state", title: "State", group: "Run", valueOf: (run) => run.state },
   { id: "run.started_at", title: "Started", group: "Run", valueOf: (run) => run.started_at ?? undefined },
   { id: "run.seconds", title: "Time", group: "Run", valueOf: secondsOf },
+];
+
+const OF_PEOPLE: Field[] = [
   { id: "run.started_by", title: "Started by", group: "Run", valueOf: (run) => run.started_by || undefined },
   { id: "run.owner", title: "Owner", group: "Run", valueOf: (run) => run.owner || undefined },
 ];
@@ -55,10 +58,12 @@ export function fieldsOf(runs: Experiment[]): Field[] {
     const title = id.replace(/^params\./, "");
     return { id, title, group: title === id ? "Results" : "Parameters", valueOf: (run) => run.figures?.get(id) };
   });
+  const isFilled = ({ valueOf }: Field) => runs.some((run) => valueOf(run) !== undefined);
   return [
-    ...OF_RUN.filter(({ valueOf }) => runs.some((run) => valueOf(run) !== undefined)),
+    ...OF_RUN.filter(isFilled),
     ...own.filter(({ group }) => group === "Parameters"),
     ...own.filter(({ group }) => group === "Results"),
+    ...OF_PEOPLE.filter(isFilled),
   ];
 }
 

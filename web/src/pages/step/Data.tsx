@@ -13,7 +13,7 @@ const MAX_PREVIEWS = 6;
 
 /** Returns whether the results of a step say more than its log. */
 export const hasResults = ({ outputs, iteration }: Execution) =>
-  iteration ? filesIn(outputs).length > 0 : Object.keys(outputs).length > 0;
+  iteration ? filesIn(outputs).length > 0 : Object.values(outputs).some((value) => value !== null);
 
 /** The values that a step gets and returns. The files that it returns have a preview. */
 export function Data({ settings, execution }: { settings: Step; execution: Execution }) {

@@ -1,6 +1,6 @@
 import { api } from "../../api/client";
-import { formatValue } from "../../parts/Json";
 import type { Task } from "../../parts/report/files";
+import { formatReadable } from "../../parts/values";
 import type { Definition, IterationView, Node, RunDetail, Step, StepView } from "../../api/schema";
 
 /** What selects one execution of a step in the URL. */
@@ -118,6 +118,6 @@ export function taskOf(
 /** Names an iteration by its loop variables: `region = emea`. */
 export function formatItems(items: Execution["items"]): string {
   return Object.entries(items)
-    .map(([name, value]) => `${name} = ${formatValue(value)}`)
+    .map(([name, value]) => `${name} = ${formatReadable(value)}`)
     .join(", ");
 }

@@ -27,7 +27,12 @@ const COLUMNS: Column<RunSummary>[] = [
 ];
 
 export function LastRuns({ workflow, runs }: { workflow: string; runs: RunSummary[] }) {
-  const where = new URLSearchParams({ where: `workflow == '${workflow}'` });
+  const where = new URLSearchParams({ workflow });
+  const isFilled: Record<string, boolean> = {
+    Version: runs.some((run) => run.version),
+    "Started by": runs.some((run) => run.started_by),
+  };
+  const columns = COLUMNS.filter(({ head }) => isFilled[head] ?? true);
   return (
     <Card
       title="Last runs"
@@ -39,7 +44,7 @@ export function LastRuns({ workflow, runs }: { workflow: string; runs: RunSummar
     >
       {runs.length === 0 && <p className="content muted">No runs yet</p>}
       {runs.length > 0 && (
-        <Table label="Last runs" columns={COLUMNS} rows={runs.slice(0, SHOWN)} rowKey={({ id }) => id} rowHeight={38} />
+        <Table label="Last runs" columns={columns} rows={runs.slice(0, SHOWN)} rowKey={({ id }) => id} rowHeight={38} />
       )}
     </Card>
   );

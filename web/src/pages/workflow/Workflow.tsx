@@ -35,8 +35,8 @@ export default function Workflow() {
         {error && !isUnregistered && <Problem error={error} />}
         {runs.error && <Problem error={runs.error} />}
         {isUnregistered && (
-          <p className="note waiting">
-            This workflow is not registered, so it has no versions and no schedule. Register its file with{" "}
+          <p className="soft">
+            This workflow is not deployed, so it has no versions and no schedule. Deploy its file with{" "}
             <code>mesonctl deploy FILE</code>.
           </p>
         )}

@@ -108,7 +108,7 @@ function ColumnChoice({ sheet: { matchCount }, wanted: { search, first }, onChan
 function Cells({ name, columns, rows }: { name: string; columns: SheetColumn[]; rows: number }) {
   const look = ({ isNumeric }: SheetColumn) => (isNumeric ? "number" : undefined);
   return (
-    <div className="cells" tabIndex={0} role="region" aria-label={`Rows of ${name}`}>
+    <div className="cells scrolls" tabIndex={0} role="region" aria-label={`Rows of ${name}`}>
       <table>
         <thead>
           <tr>

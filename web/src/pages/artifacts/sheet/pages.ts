@@ -18,7 +18,8 @@ const compressors: Compressors = {
   BROTLI: decompressBrotli,
   GZIP: (input, length) => gunzip(input, new Uint8Array(length)),
   LZ4: decompressLz4,
-  LZ4_RAW: decompressLz4Raw,
+  // The library refuses an empty page.
+  LZ4_RAW: (input, length) => (length === 0 ? new Uint8Array() : decompressLz4Raw(input, length)),
   ZSTD: (input) => decompress(input),
 };
 

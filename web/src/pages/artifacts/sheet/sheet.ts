@@ -6,6 +6,8 @@ export const COLUMNS = 20;
 export const ROWS = 100;
 /** Longer cells are cut. */
 const MAX_CHARS = 1000;
+/** A number of up to this length, such as a price, is not rounded. */
+export const EXACT_CHARS = 8;
 const MAX_ITEMS = 20;
 
 /** Selects the columns of a sheet: those with `search` in their name, from the match number `first` on. */
@@ -66,7 +68,7 @@ export function cellOf(value: unknown): Cell {
 }
 
 export function textOf(value: unknown): string {
-  if (typeof value === "number") return formatDigits(value);
+  if (typeof value === "number") return String(value).length <= EXACT_CHARS ? String(value) : formatDigits(value);
   if (typeof value !== "object" || value === null) return String(value ?? null);
   if (value instanceof Uint8Array) return formatPlural(value.length, "byte");
   if (value instanceof Date) {
