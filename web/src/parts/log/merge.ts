@@ -3,6 +3,14 @@ import type { Chunk } from "./read";
 /** The streams of a longer log are shown one at a time, because the browser must have all bytes to merge them. */
 export const MAX_MERGED = 4 * 1024 * 1024;
 
+/** Starts an empty line, also above a nested progress bar. */
+const NEW_LINE = new TextEncoder().encode("\n\x1b[K");
+const BAR_BYTES = 1024;
+
+/** Returns whether the last line is a progress bar, to which the text of the other stream must not be appended. */
+const endsWithBar = (bytes: Uint8Array): boolean =>
+  /\r[^\r\n]+$/.test(new TextDecoder().decode(bytes.subarray(-BAR_BYTES)));
+
 export type Stream = "stdout" | "stderr";
 /** Reads a stream from a position on. */
 export type ReadStream = (stream: Stream | "order", offset: number) => Promise<Chunk>;
@@ -53,6 +61,10 @@ export class Merged {
         // With the note about a gap, the bytes have other offsets. So such a chunk stays whole.
         const [start, to] = [next - bytes.length, missing === 0 ? Math.min(next, end) : next];
         const part = missing === 0 ? bytes.subarray(from - start, to - start) : bytes;
+        if (this.pieces.at(-1)?.stream !== name && endsWithBar(parts.at(-1)!)) {
+          parts.push(NEW_LINE);
+          position += NEW_LINE.length;
+        }
         parts.push(part);
         this.pieces.push({ stream: name, from, to, position });
         position += part.length;
