@@ -82,14 +82,11 @@ class MesonDeployedFlow(DeployedFlow):
         flow_name : str, optional, default None
             Only list deployments of this flow.
         """
-        client, after = MesonClient(), {}
-        while after is not None:
-            page = client.get("/v1/workflows", **after)
-            for workflow in page["items"]:
-                flow = summary(client, workflow["name"])
-                if flow and flow_name in (None, flow["flow"]):
-                    yield cls._recover(workflow["name"], flow, None)
-            after = {"after": page["next"]} if page.get("next") else None
+        client = MesonClient()
+        for workflow in client.list("/v1/workflows"):
+            flow = summary(client, workflow["name"])
+            if flow and flow_name in (None, flow["flow"]):
+                yield cls._recover(workflow["name"], flow, None)
 
     @classmethod
     def from_deployment(cls, identifier: str, metadata: Optional[str] = None):
