@@ -14,8 +14,7 @@
 //!
 //! * [`url`]: addresses such as `zk://host1:2181,host2:2181/mesos`.
 //!
-//! Existing client libraries start their own threads. This one runs on tokio, so that tests control
-//! its time.
+//! The well-kept library `zookeeper-client` would add 34 crates and a second runtime for sockets.
 
 pub mod detector;
 pub mod election;
