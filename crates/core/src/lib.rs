@@ -22,7 +22,7 @@
 //!   them.
 //! * [`order`]: which steps wait for which, and the simplest flow with these waits.
 //! * [`owner`]: owners, and what may pass between them.
-//! * [`ids`], [`units`]: types for names, ids, times and sizes.
+//! * [`ids`], [`units`]: types for names, ids, times and sizes. [`text`]: shortens errors.
 //! * [`json`]: stores JSON values in binary messages. [`clock`]: the interface to the wall clock.
 //! * [`version`]: the cluster version, which limits what may be written during an upgrade.
 //!
@@ -47,6 +47,7 @@ pub mod schedule;
 pub mod search;
 pub mod sizing;
 mod suggest;
+pub mod text;
 pub mod trigger;
 pub mod units;
 pub mod validate;

@@ -1,6 +1,7 @@
 //! Failures of attempts. `mesonctl` shows their messages as the reason why a step failed.
 
 use meson_core::run::{Failure, FailureClass};
+use meson_core::text::without_middle;
 
 /// The failure of an attempt, as its terminal status update reports it. Its message says what failed, why, and
 /// how to correct it.
@@ -9,8 +10,7 @@ pub struct TaskFailure(pub Failure);
 
 impl TaskFailure {
     fn new(class: FailureClass, message: impl Into<String>, retryable: bool) -> Self {
-        let mut message = message.into();
-        truncate(&mut message, Failure::MAX_MESSAGE_BYTES);
+        let message = without_middle(&message.into(), Failure::MAX_MESSAGE_BYTES).into_owned();
         Self(Failure {
             class,
             message,
@@ -56,18 +56,17 @@ impl TaskFailure {
                 end,
                 "; a step with `cache` finds only its own files of the workflow: add missing ones to `files`",
             );
-            truncate(message, Failure::MAX_MESSAGE_BYTES);
+            *message = without_middle(message, Failure::MAX_MESSAGE_BYTES).into_owned();
         }
         self
     }
 
     /// Adds a last line, which `mesonctl` shows as the reason.
-    pub fn ending_with(mut self, line: &str) -> Self {
+    pub fn ending_with(self, line: &str) -> Self {
         let room = Failure::MAX_MESSAGE_BYTES.saturating_sub(line.len() + 1);
-        truncate(&mut self.0.message, room);
         Self::new(
             self.0.class,
-            format!("{}\n{line}", self.0.message),
+            format!("{}\n{line}", without_middle(&self.0.message, room)),
             self.0.retryable,
         )
     }
@@ -257,9 +256,10 @@ mod tests {
 
     #[test]
     fn long_messages_are_cut_between_characters() {
-        let failure = TaskFailure::step("ü".repeat(4000));
+        let failure = TaskFailure::step("ü".repeat(4000) + "; correct it");
         assert!(failure.0.message.len() <= Failure::MAX_MESSAGE_BYTES);
-        assert!(failure.0.message.ends_with('…'));
+        assert!(failure.0.message.contains("ü…ü"));
+        assert!(failure.0.message.ends_with("ü; correct it"));
         assert_eq!(last_lines(&"ü".repeat(800), 1023).len(), 1022);
     }
 }

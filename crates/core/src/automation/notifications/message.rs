@@ -4,9 +4,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::RunId;
 use crate::owner::Owner;
+use crate::text::without_middle;
 
-/// Maximum length of the reason in a sentence, in characters.
-const REASON_CHARS: usize = 200;
+/// Maximum length of the reason in a sentence, in bytes.
+const REASON_BYTES: usize = 300;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Notification {
@@ -78,8 +79,5 @@ fn one_line(text: &str) -> String {
         Some(last) => format!("{first}: {last}"),
         None => first.to_owned(),
     };
-    if line.chars().count() <= REASON_CHARS {
-        return line;
-    }
-    line.chars().take(REASON_CHARS - 1).chain(['…']).collect()
+    without_middle(&line, REASON_BYTES).into_owned()
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::{Task, Transition, outputs, truncate};
+use super::{Task, Transition, outputs};
 use crate::definition::Step;
 use crate::ids::{Attempt, Instance};
 use crate::run::event::RunEvent;
@@ -14,9 +14,12 @@ use crate::run::limits;
 use crate::run::record::{KillReason, StepPhase, StepState};
 use crate::run::reuse::{Reuse, result_key};
 use crate::run::state::header;
+use crate::text::without_middle;
 
-/// Maximum length of a failure message that is passed to the parent node, in bytes.
+/// The error of a run quotes this many bytes of a failure, or its first and its last line if they are longer.
 const CAUSE_BYTES: usize = 300;
+/// Maximum length of each of these two lines. With the name of the step, they fit into [`limits::REASON_BYTES`].
+const LINE_BYTES: usize = 400;
 
 impl Transition<'_> {
     pub(super) fn enter_step(&mut self, instance: Instance, step: &Step) {
@@ -149,9 +152,7 @@ impl Transition<'_> {
             StepState::Killed => "was killed",
             _ => "failed",
         };
-        let why = failure.map_or_else(String::new, |f| {
-            format!(": {}", shorten(&f.message, CAUSE_BYTES))
-        });
+        let why = failure.map_or_else(String::new, |f| format!(": {}", shorten(&f.message)));
         format!("step {name}{place} {verb}{why}").into()
     }
 
@@ -202,26 +203,18 @@ impl Transition<'_> {
     }
 }
 
-/// Returns `text` in at most `bytes` bytes. Keeps the first line and the last lines, because the last line of
-/// a traceback is the actual error.
-fn shorten(text: &str, bytes: usize) -> Cow<'_, str> {
-    const OMITTED: &str = "\n…\n";
+/// Keeps the first line and the last lines of `text`, because the last line of a traceback is the actual error.
+fn shorten(text: &str) -> Cow<'_, str> {
     let text = text.trim_end();
-    if text.len() <= bytes {
+    if text.len() <= CAUSE_BYTES {
         return text.into();
     }
     let Some((first, rest)) = text.split_once('\n') else {
-        return truncate(text, bytes).into();
+        return without_middle(text, 2 * LINE_BYTES);
     };
-    let first = truncate(first, bytes / 3);
-    let left = bytes - first.len() - OMITTED.len();
+    let first = without_middle(first, LINE_BYTES);
+    let left = CAUSE_BYTES.saturating_sub(first.len());
     let mut end = rest.rsplit('\n').next().unwrap_or(rest);
-    if end.len() > left {
-        // The beginning names the error, and the end its file or its remedy.
-        let half = (left - '…'.len_utf8()) / 2;
-        let last = &end[end.ceil_char_boundary(end.len() - half)..];
-        return format!("{first}{OMITTED}{}…{last}", truncate(end, half)).into();
-    }
     // Adds complete lines before the last one.
     for (start, _) in rest.rmatch_indices('\n') {
         let lines = &rest[start + 1..];
@@ -230,7 +223,8 @@ fn shorten(text: &str, bytes: usize) -> Cow<'_, str> {
         }
         end = lines;
     }
-    format!("{first}{OMITTED}{end}").into()
+    let omitted = if end.len() < rest.len() { "…\n" } else { "" };
+    format!("{first}\n{omitted}{}", without_middle(end, LINE_BYTES)).into()
 }
 
 #[cfg(test)]
@@ -244,21 +238,26 @@ mod tests {
             "exit status 1\nTraceback (most recent call last):\n{}ValueError: no ratings\n",
             frame.repeat(20)
         );
-        let short = shorten(&text, CAUSE_BYTES);
-        assert!(short.len() <= CAUSE_BYTES, "{short}");
+        let short = shorten(&text);
+        assert!(short.len() <= CAUSE_BYTES + "\n…\n".len(), "{short}");
         assert!(short.starts_with("exit status 1\n…\n  File"), "{short}");
         assert!(short.ends_with("\nValueError: no ratings"), "{short}");
-        assert_eq!(shorten("exit status 1\n", CAUSE_BYTES), "exit status 1");
-        let long = "é".repeat(900);
-        assert_eq!(shorten(&long, CAUSE_BYTES), long[..CAUSE_BYTES]);
-        let short =
-            shorten(&format!("exit status 1\nValueError: {long}"), CAUSE_BYTES).into_owned();
-        assert!(
-            short.starts_with("exit status 1\n…\nValueError: é"),
-            "{short}"
-        );
-        assert!(short.len() <= CAUSE_BYTES);
-        let missing = format!("exit status 1\nOSError: /{long}/settings.yaml");
-        assert!(shorten(&missing, CAUSE_BYTES).ends_with("/settings.yaml"));
+        assert_eq!(shorten("exit status 1\n"), "exit status 1");
+    }
+
+    #[test]
+    fn shortened_lines_keep_their_remedies() {
+        for length in [60, 900] {
+            let line = format!("cannot read {}; add it to `files`", "é".repeat(length));
+            for count in [1, 2, 9] {
+                let text = vec![line.as_str(); count].join("\n");
+                let short = shorten(&text);
+                assert!(short.len() <= 2 * LINE_BYTES + "\n…\n".len(), "{short}");
+                for kept in short.lines().filter(|kept| *kept != "…") {
+                    assert!(kept.starts_with("cannot read é"), "{short}");
+                    assert!(kept.ends_with("é; add it to `files`"), "{short}");
+                }
+            }
+        }
     }
 }

@@ -2,8 +2,10 @@
 
 use std::borrow::Cow;
 
-/// Maximum length of a cause, in characters.
-const MAX_CHARS: usize = 200;
+use crate::text::without_middle;
+
+/// Maximum length of a cause.
+const MAX_BYTES: usize = 300;
 /// A number after one of these words is a part of the cause, as in `exit status 137`.
 const CODES: [&str; 6] = ["status", "code", "signal", "errno", "error", "http"];
 
@@ -22,10 +24,7 @@ pub fn cause(message: &str) -> String {
         cause.push_str(separators);
         (before, rest) = (word, next);
     }
-    match cause.char_indices().nth(MAX_CHARS) {
-        Some((end, _)) => format!("{}…", &cause[..end]),
-        None => cause,
-    }
+    without_middle(&cause, MAX_BYTES).into_owned()
 }
 
 fn is_separator(c: char) -> bool {
@@ -146,8 +145,8 @@ mod tests {
 
     #[test]
     fn long_cause_is_shortened() {
-        let short = cause(&"é".repeat(900));
-        assert_eq!(short.chars().count(), MAX_CHARS + 1);
-        assert!(short.ends_with('…'));
+        let short = cause(&("é".repeat(900) + "; correct it"));
+        assert!(short.len() <= MAX_BYTES);
+        assert!(short.ends_with("é; correct it"));
     }
 }

@@ -1,0 +1,14 @@
+//! Shortens errors.
+
+use std::borrow::Cow;
+
+/// Returns an error in at most `bytes` bytes. Its beginning names the problem, and its end the file or the remedy.
+pub fn without_middle(error: &str, bytes: usize) -> Cow<'_, str> {
+    if error.len() <= bytes {
+        return error.into();
+    }
+    let half = bytes.saturating_sub('…'.len_utf8()) / 2;
+    let start = &error[..error.floor_char_boundary(half)];
+    let end = &error[error.ceil_char_boundary(error.len() - half)..];
+    format!("{start}…{end}").into()
+}
