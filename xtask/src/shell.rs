@@ -1,7 +1,6 @@
 //! Runs programs. Prints each command first, and fails with the program's own output.
 
 use std::ffi::OsStr;
-use std::io::{BufRead, BufReader};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
@@ -123,28 +122,6 @@ pub(crate) fn run_beside<T>(
         bail!("{text}: {status}");
     }
     Ok(done)
-}
-
-/// Runs a command, with its output shown. Returns the first line.
-pub(crate) fn run_and_read(command: &mut Command) -> anyhow::Result<String> {
-    let text = describe(command);
-    println!("   $ {text}");
-    let mut process = command
-        .stdout(Stdio::piped())
-        .spawn()
-        .with_context(|| format!("cannot start: {text}"))?;
-    let output = process.stdout.take().map(BufReader::new);
-    let mut first = None;
-    for line in output.into_iter().flat_map(BufRead::lines) {
-        let line = line?;
-        println!("{line}");
-        first.get_or_insert(line);
-    }
-    let status = process.wait()?;
-    if !status.success() {
-        bail!("{text}: {status}");
-    }
-    first.with_context(|| format!("{text}: no output"))
 }
 
 /// Runs a command. Its output is shown only in the error.

@@ -33,6 +33,7 @@ struct Cluster {
 pub(super) fn run(cohort: &str, tools: &Tools) -> anyhow::Result<()> {
     let mut cluster = Cluster::start(tools)?;
     say("three coordinators, one Mesos master, two agents");
+    println!("   their logs are in {}", cluster.folder.display());
     cluster.show(&["cluster", "status"])?;
 
     let pipeline = root().join("examples/recommendations/recommendations.star");
@@ -109,6 +110,10 @@ pub(super) fn run(cohort: &str, tools: &Tools) -> anyhow::Result<()> {
     cluster.coordinator(leader.as_u64().context("a coordinator has a number")?)?;
     cluster.await_up()?;
     cluster.show(&["cluster", "status"])?;
+    say(format!(
+        "✓ {run} succeeded, although its coordinator was killed"
+    ));
+    super::result::print(cluster.command(&[]), cohort)?;
     super::serve("http://127.0.0.1:7071", &run)
 }
 

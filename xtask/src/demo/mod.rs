@@ -1,10 +1,13 @@
 //! `cargo xtask demo`: runs the recommendation pipeline on a local coordinator. With `--cluster`, it runs on
-//! three coordinators, one of which is killed meanwhile ([`cluster`]).
+//! three coordinators, one of which is killed meanwhile ([`cluster`]). [`build`] shows the progress of the build, and
+//! [`result`] the errors of the models.
 
+mod build;
 mod cluster;
+mod result;
 
+use std::fs::File;
 use std::io::{BufRead, BufReader, IsTerminal};
-use std::panic::resume_unwind;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc;
@@ -14,9 +17,8 @@ use anyhow::{Context, bail};
 use clap::Args;
 use nix::sys::signal::{SigSet, Signal};
 
-use crate::setup::{self, Tools};
-use crate::shell::{self, cache, cargo, program, root, say, target};
-use crate::web;
+use crate::setup::Tools;
+use crate::shell::{self, cache, program, say, target};
 
 /// The profile in `Cargo.toml` with the shortest first build.
 const PROFILE: &str = "demo";
@@ -39,7 +41,7 @@ pub(crate) struct Options {
 }
 
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
-    let tools = build_and_install()?;
+    let tools = build::with_tools()?;
     if options.cluster {
         return cluster::run(&options.cohort, &tools);
     }
@@ -48,58 +50,35 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     if options.fresh && data.exists() {
         std::fs::remove_dir_all(&data)?;
     }
-    let coordinator = Coordinator::start(&data, &options.http, &tools)?;
+    let log = cache()?.join("demo.log");
+    let coordinator = Coordinator::start(&data, &options.http, &log, &tools)?;
     say(format!("a coordinator serves at {}", coordinator.url));
+    println!("   its log is in {}", log.display());
 
     say("running the recommendation pipeline");
-    let file = root().join("examples/recommendations/recommendations.star");
     let mut submit = mesonctl(&coordinator.url);
+    // Steps on this machine get the variables of `mesonctl`. Spark needs the Python that has its package.
+    submit.env("PATH", &tools.path);
     submit
-        .arg("run")
-        .arg(file)
+        .args(["run", "examples/recommendations/recommendations.star"])
         .args(["--wait", "--param"])
-        .arg(format!("cohort={}", options.cohort));
-    submit
+        .arg(format!("cohort={}", options.cohort))
         .arg("--param")
         .arg(format!("ratings={}", tools.ratings.display()));
-    let run = shell::run_and_read(&mut submit)?;
-
-    say("errors of the models on held-out ratings, and the published artifact");
-    let artifact = cache()?.join("published");
-    if artifact.exists() {
-        std::fs::remove_dir_all(&artifact)?;
-    }
-    let id = format!("published-{}", options.cohort);
-    shell::run(mesonctl(&coordinator.url).args(["artifacts", "show", "published_model", &id]))?;
-    shell::run_quietly(
-        mesonctl(&coordinator.url)
-            .args(["artifacts", "fetch", "published_model", &id, "--to"])
-            .arg(&artifact),
-    )?;
-    for file in ["manifest.json", "scores.json"] {
-        let path = artifact.join(file);
-        let text = std::fs::read_to_string(&path)
-            .with_context(|| format!("the published artifact has no {}", path.display()))?;
-        println!("{file}: {}", text.trim());
-    }
-    serve(&coordinator.url, &run)
-}
-
-/// Builds Meson, and installs the programs for the steps at the same time.
-fn build_and_install() -> anyhow::Result<Tools> {
-    std::thread::scope(|scope| {
-        let installing = scope.spawn(setup::demo_tools);
-        web::build()?;
-        say("building mesond, mesonctl and the executor");
-        let mut build = cargo();
-        build.args(["build", "--quiet", "--profile", PROFILE]);
-        for package in ["mesond", "mesonctl", "meson-executor", "minimesos"] {
-            build.args(["--package", package]);
-        }
-        shell::run_beside(&mut build, || {
-            (installing.join()).unwrap_or_else(|panic| resume_unwind(panic))
-        })
-    })
+    // The progress is on standard error. Standard output has the id of the run, and then the table of its steps.
+    let output = submit.stderr(Stdio::inherit()).output();
+    let output = output.context("cannot start mesonctl")?;
+    let printed = String::from_utf8_lossy(&output.stdout);
+    let mut lines = printed.lines();
+    let (true, Some(run), Some(end)) = (output.status.success(), lines.next(), lines.next()) else {
+        bail!(
+            "the pipeline did not succeed; the coordinator's log is in {}\n{printed}",
+            log.display()
+        );
+    };
+    say(end);
+    result::print(mesonctl(&coordinator.url), &options.cohort)?;
+    serve(&coordinator.url, run)
 }
 
 /// Prints the address of the run's page. If a person is at the terminal, serves it until Ctrl-C.
@@ -131,7 +110,8 @@ struct Coordinator {
 }
 
 impl Coordinator {
-    fn start(data: &Path, http: &str, tools: &Tools) -> anyhow::Result<Self> {
+    fn start(data: &Path, http: &str, log: &Path, tools: &Tools) -> anyhow::Result<Self> {
+        let file = File::create(log).with_context(|| format!("cannot write {}", log.display()))?;
         let mut process = program(target(PROFILE).join("mesond"))
             .arg("dev")
             .arg("--data")
@@ -140,6 +120,7 @@ impl Coordinator {
             .env("PATH", &tools.path)
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
+            .stderr(file)
             .spawn()
             .context("cannot start mesond")?;
         let stdout = process.stdout.take().context("mesond has no output")?;
@@ -161,7 +142,12 @@ impl Coordinator {
                 return Ok(coordinator);
             }
         }
-        bail!("mesond did not start within a minute; does another program use {http}?");
+        let logged = std::fs::read_to_string(log).unwrap_or_default();
+        bail!(
+            "cannot start mesond at {http}; the last line of {} is: {}",
+            log.display(),
+            logged.lines().last().unwrap_or_default()
+        );
     }
 }
 
