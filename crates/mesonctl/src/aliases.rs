@@ -88,7 +88,7 @@ fn row(version: &AliasVersion) -> [String; 3] {
     [version.id.clone(), at, version.by.clone()]
 }
 
-fn list(all: &[AliasView]) -> String {
+pub(crate) fn list(all: &[AliasView]) -> String {
     if all.is_empty() {
         return "no aliases; set one with `mesonctl alias set model@champion ID`".to_owned();
     }

@@ -155,6 +155,9 @@ pub(crate) enum Command {
         /// Show progress until the run has ended.
         #[arg(long)]
         watch: bool,
+        /// Also show the shard, the states of Mesos, waiting iterations and complete outputs.
+        #[arg(short, long)]
+        verbose: bool,
     },
     /// Print the output of a run's steps: standard output and standard error.
     Logs {
@@ -190,6 +193,9 @@ pub(crate) enum Command {
         /// Iteration of a loop, like `3`, or `2-17` in nested loops.
         #[arg(long, requires = "step")]
         iteration: Option<String>,
+        /// Also show the states of Mesos.
+        #[arg(short, long)]
+        verbose: bool,
     },
     /// Compare the resources that steps requested with those that they used, and suggest values.
     Profile {
@@ -280,6 +286,9 @@ pub(crate) enum Command {
     History {
         /// Run id.
         run: String,
+        /// Also show the states of Mesos.
+        #[arg(short, long)]
+        verbose: bool,
     },
     /// Send a signal to waiting steps, and to workflows that it triggers.
     Signal {

@@ -1,12 +1,80 @@
 //! `mesonctl explain`: why steps are not running, as text.
 
 use meson_protocol::api::{
-    Explanation, GangView, HolderView, IterationCounts, RunChanges, RunExplanation, WaitingView,
+    Explanation, GangView, HolderView, IterationCounts, RunChanges, RunDetail, RunExplanation,
+    WaitingView,
 };
 
-use crate::show::{clock, mark};
+use crate::client::Client;
+use crate::failure::Failure;
+use crate::paths::{run_path, valid_name};
+use crate::show::{self, clock, mark};
+use crate::{errors, failures, terminal};
 
-pub(crate) fn run(explanation: &RunExplanation) -> String {
+pub(crate) async fn print_run(
+    client: &Client,
+    id: &str,
+    json: bool,
+    verbose: bool,
+) -> Result<(), Failure> {
+    let path = run_path(id)?;
+    let explanation: RunExplanation = client.get(&format!("{path}/explain"), &[]).await?;
+    let view: Option<RunDetail> = match explanation.state == "failed" && !json {
+        true => Some(client.get(&path, &[]).await?),
+        false => None,
+    };
+    let error = view.and_then(|view| view.run.error);
+    show::print(json, &explanation, |it| text(it, error.as_deref(), verbose))
+}
+
+pub(crate) async fn print_step(
+    client: &Client,
+    id: &str,
+    name: &str,
+    iteration: Option<String>,
+    json: bool,
+    verbose: bool,
+) -> Result<(), Failure> {
+    let path = format!("{}/steps/{}/explain", run_path(id)?, valid_name(name)?);
+    let query = Vec::from_iter(iteration.map(|it| ("iteration", it)));
+    let explanation: Explanation = client.get(&path, &query).await?;
+    let failures = match explanation.iterations {
+        Some(_) if !json => failures::of_step(client, id, name, verbose).await,
+        _ => String::new(),
+    };
+    show::print(json, &explanation, |it| {
+        tidy(&step(it), verbose) + &failures
+    })
+}
+
+/// Explains a run. `error`: why it has failed.
+pub(crate) fn text(explanation: &RunExplanation, error: Option<&str>, verbose: bool) -> String {
+    let RunExplanation { run: id, state, .. } = explanation;
+    let Some(error) = error else {
+        return tidy(&run(explanation), verbose);
+    };
+    let changes = explanation.changes.as_deref();
+    let step = changes.and_then(|it| it.failed.first());
+    let step = step.map_or_else(String::new, |it| format!(" {}", it.step));
+    let text = format!(
+        "{} {id} {state}\n  {}\n  `mesonctl logs {id}{step}` shows the output\n{}",
+        mark(state),
+        errors::line(error, verbose),
+        changes.map(changed).unwrap_or_default()
+    );
+    terminal::wrap(&text)
+}
+
+/// Fits a text to the terminal. Unless `verbose`, it removes the states of Mesos.
+fn tidy(text: &str, verbose: bool) -> String {
+    if verbose {
+        return terminal::wrap(text);
+    }
+    let lines: Vec<String> = text.split('\n').map(errors::without_mesos_state).collect();
+    terminal::wrap(&lines.join("\n"))
+}
+
+fn run(explanation: &RunExplanation) -> String {
     let mut text = Vec::new();
     if let Some(summary) = &explanation.summary {
         text.push(format!(
@@ -16,7 +84,8 @@ pub(crate) fn run(explanation: &RunExplanation) -> String {
             explanation.state
         ));
     } else if let Some(changes) = &explanation.changes {
-        return changed(changes, &explanation.state);
+        let RunExplanation { run, state, .. } = explanation;
+        return format!("{} {run} {state}\n{}", mark(state), changed(changes));
     } else if explanation.steps.is_empty() {
         return format!("{} {}: nothing waits\n", explanation.run, explanation.state);
     }
@@ -28,9 +97,11 @@ pub(crate) fn run(explanation: &RunExplanation) -> String {
 }
 
 /// Shows what changed since the workflow last succeeded.
-fn changed(changes: &RunChanges, state: &str) -> String {
-    let mut text = format!("{} {} {state}\n", mark(state), changes.run);
-    for step in &changes.failed {
+fn changed(changes: &RunChanges) -> String {
+    let mut text = String::new();
+    // Without a run that succeeded, it is no news that a step has not run.
+    let steps = changes.failed.iter();
+    for step in steps.filter(|step| step.runs > 0 || changes.since.is_some()) {
         let iteration = step.iteration.as_deref().map(|at| format!("[{at}]"));
         text.push_str(&format!(
             "  step {}{}: ",
@@ -72,7 +143,7 @@ fn changed(changes: &RunChanges, state: &str) -> String {
     text
 }
 
-pub(crate) fn step(explanation: &Explanation) -> String {
+fn step(explanation: &Explanation) -> String {
     let mut text = format!(
         "{} {} {}\n{}\n",
         mark(&explanation.state),
@@ -295,16 +366,14 @@ mod tests {
         });
         let mut changes: RunChanges = serde_json::from_value(changes).unwrap();
         assert_eq!(
-            changed(&changes, "failed"),
-            "✗ w-9 failed\n  \
-             step train[3]: it succeeded in 41 of the last 50 runs, last in the run of 2026-12-01T06:00:00.000Z\n\
+            changed(&changes),
+            "  step train[3]: it succeeded in 41 of the last 50 runs, last in the run of 2026-12-01T06:00:00.000Z\n\
              changes since w-8, the last run that succeeded:\n  - parameter month: 1 → 2\n"
         );
         changes.since = None;
         changes.changes.clear();
         assert!(
-            changed(&changes, "failed")
-                .ends_with("no earlier run of this workflow on record succeeded\n")
+            changed(&changes).ends_with("no earlier run of this workflow on record succeeded\n")
         );
     }
 

@@ -1,16 +1,12 @@
 //! Shows why iterations of a step have failed, grouped by cause.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use meson_core::run::view::{FailureGroup, FailureGroups};
-use meson_protocol::api::RunDetail;
-use serde_json::Value;
+use meson_core::run::view::{FailureGroup, FailureGroups, RunView};
 
 use crate::client::Client;
-use crate::failure::Failure;
 use crate::paths::{run_path, valid_name};
-use crate::show;
+use crate::{errors, terminal, values};
 
 /// Time limit for the failures of a step. The rest of the output does not need them.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -19,55 +15,46 @@ const MAX_STEPS: usize = 5;
 /// Maximum number of causes of a step that are shown.
 const MAX_CAUSES: usize = 8;
 
-/// Prints a run. As text, it includes the causes of steps with several failed iterations.
-pub(crate) async fn print_run(
-    client: &Client,
-    detail: &RunDetail,
-    json: bool,
-) -> Result<(), Failure> {
+/// Returns the causes of the steps with several failed iterations, each step after an empty line.
+pub(crate) async fn of_run(client: &Client, run: &RunView, verbose: bool) -> String {
     let mut failures = String::new();
-    let failed = detail.run.steps.iter().filter(|step| {
+    let failed = run.steps.iter().filter(|step| {
         let iterations = step.iterations.as_ref();
-        !json && iterations.is_some_and(|iterations| iterations.failed > 1)
+        iterations.is_some_and(|iterations| iterations.failed > 1)
     });
     for step in failed.take(MAX_STEPS) {
-        let causes = of_step(client, &detail.run.id, &step.name).await;
+        let causes = of_step(client, &run.id, &step.name, verbose).await;
         if !causes.is_empty() {
             let causes = causes.trim_end();
             failures.push_str(&format!("\n\nfailures of {}:\n{causes}", step.name));
         }
     }
-    show::print(json, detail, |detail| {
-        show::run(detail).trim_end().to_owned() + &failures
-    })
+    failures
 }
 
 /// Returns the causes of a step's failures, one per line. Empty if there are none, or if they cannot be
 /// read.
-pub(crate) async fn of_step(client: &Client, run: &str, step: &str) -> String {
+pub(crate) async fn of_step(client: &Client, run: &str, step: &str, verbose: bool) -> String {
     let (Ok(run), Ok(step)) = (run_path(run), valid_name(step)) else {
         return String::new();
     };
     let path = format!("{run}/steps/{step}/failures");
     let groups = client.try_get::<FailureGroups>(&path, TIMEOUT).await;
-    groups.as_ref().map_or_else(String::new, text)
+    groups.map_or_else(String::new, |groups| text(&groups, verbose))
 }
 
-fn text(found: &FailureGroups) -> String {
+fn text(found: &FailureGroups, verbose: bool) -> String {
     let (shown, others) = found.groups.split_at(found.groups.len().min(MAX_CAUSES));
-    let mut text: String = shown.iter().map(line).collect();
+    let mut text: String = shown.iter().map(|group| line(group, verbose)).collect();
     let others = others.iter().map(|group| group.count).sum::<u32>() + found.others;
     if others > 0 {
         text.push_str(&format!("  {others} × other causes\n"));
     }
-    text
+    terminal::wrap(&text)
 }
 
-fn line(group: &FailureGroup) -> String {
-    let text = |items: &BTreeMap<String, Value>| {
-        let items = items.iter().map(|(name, value)| format!("{name}={value}"));
-        show::shorten(&items.collect::<Vec<_>>().join(" "))
-    };
+fn line(group: &FailureGroup, verbose: bool) -> String {
+    let text = |items| values::outputs(items, verbose || terminal::width().is_none());
     let example = if !group.common.is_empty() {
         format!(" (all with {})", text(&group.common))
     } else if group.items.is_empty() {
@@ -79,7 +66,8 @@ fn line(group: &FailureGroup) -> String {
             text(&group.items)
         )
     };
-    format!("  {} × {}{example}\n", group.count, group.cause)
+    let cause = errors::line(&group.cause, verbose);
+    format!("  {} × {cause}{example}\n", group.count)
 }
 
 #[cfg(test)]
@@ -101,7 +89,7 @@ mod tests {
         let mut groups = vec![group(12, "loss is <n>")];
         groups.extend((0..9).map(|_| group(1, "no file <path>")));
         groups[1].common = [("depth".to_owned(), json!(3))].into();
-        let text = text(&FailureGroups { groups, others: 3 });
+        let text = text(&FailureGroups { groups, others: 3 }, false);
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(lines[0], "  12 × loss is <n> (like iteration 17: lr=0.5)");
         assert_eq!(lines[1], "  1 × no file <path> (all with depth=3)");

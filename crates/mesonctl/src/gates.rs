@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use comfy_table::Cell;
 use meson_core::owner::Owner;
 use meson_protocol::api::{ApprovalView, DecideApproval, Page, SendSignal, SignalSent};
 use serde_json::Value;
@@ -12,6 +11,7 @@ use crate::client::Client;
 use crate::failure::Failure;
 use crate::paths::{run_path, valid_name};
 use crate::show;
+use crate::table::Cell;
 
 /// Reads a value as JSON, or as text if it is not JSON.
 pub(crate) fn value(text: &str) -> Value {

@@ -1,6 +1,5 @@
 //! `mesonctl limit`: limits that steps and runs share.
 
-use comfy_table::Cell;
 use meson_protocol::api::{LimitView, SetLimit, SlotHolder};
 use serde_json::Value;
 
@@ -9,6 +8,7 @@ use crate::client::Client;
 use crate::failure::Failure;
 use crate::paths::valid_name;
 use crate::show;
+use crate::table::Cell;
 
 /// Limits per request.
 const PAGE: usize = 200;

@@ -4,7 +4,7 @@
 //!
 //! * [`workflow`]: checks and submits workflows. [`step`]: runs one step alone. [`registry`]: registered workflows. [`watch`]: follows a
 //!   run. [`profile`]: resource usage of recent runs. [`runs`]: lists runs, and changes many at once.
-//!   [`pause`]: pauses runs and skips steps. [`failures`]: failed iterations by cause. [`logs`],
+//!   [`status`]: a run and its steps. [`pause`]: pauses runs and skips steps. [`failures`]: failed iterations by cause. [`logs`],
 //!   [`aliases`], [`artifacts`], [`explain`]. [`training`]: metrics and cost.
 //! * [`compile`]: compiles workflow files, with the help of [`python`]. [`arguments`]: values of parameters. [`shell`]: the
 //!   variables for steps on this machine.
@@ -13,7 +13,8 @@
 //! * [`login`]: gets a token through OpenID Connect.
 //! * [`target`]: finds the cluster that a command addresses. [`local`]: a coordinator on this machine.
 //!   [`contexts`]: saved clusters.
-//! * [`show`]: output as tables or JSON. [`usage`]: resource usage as text.
+//! * [`show`]: output as tables or JSON. [`usage`]: resource usage as text. [`values`]: outputs as text. [`errors`]: errors of
+//!   steps in one line. [`table`], [`terminal`]: the layout for the width of the terminal.
 //! * [`client`]: HTTP requests with retries on other coordinators. [`connection`]: TLS and connection errors.
 //!   [`replies`]: one error message from the replies of several coordinators. [`paths`]: URL paths.
 //! * [`args`]: command-line definitions. [`confirm`]: questions to the user. [`clock`]. [`failure`]: errors and exit codes.
@@ -34,6 +35,7 @@ mod compile;
 mod confirm;
 mod connection;
 mod contexts;
+mod errors;
 mod explain;
 mod failure;
 mod failures;
@@ -59,12 +61,18 @@ mod runs;
 mod secrets;
 mod shell;
 mod show;
+#[cfg(test)]
+mod snapshots;
+mod status;
 mod step;
+mod table;
 mod target;
+mod terminal;
 mod tokens;
 mod training;
 mod transfers;
 mod usage;
+mod values;
 mod watch;
 mod workflow;
 
@@ -72,15 +80,13 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{CommandFactory, Parser};
-use meson_protocol::api::{
-    CancelRun, EventView, Explanation, RetryRun, RunDetail, RunExplanation, RunRetried, Verdict,
-};
+use meson_protocol::api::{CancelRun, EventView, RetryRun, RunDetail, RunRetried, Verdict};
 use serde_json::Value;
 
 use crate::args::{Cli, Command, PoolCommand};
 use crate::client::Client;
 use crate::failure::Failure;
-use crate::paths::{run_path, valid_name};
+use crate::paths::run_path;
 use crate::runs::Action;
 
 fn main() -> ExitCode {
@@ -173,13 +179,17 @@ async fn run(cli: Cli) -> Result<(), Failure> {
             show::warn_missing_shards("runs", &page.missing);
             show::print(json, &page, show::runs)
         }
-        Command::Status { run, watch: true } => {
-            watch::follow(&client()?, &run, json).await.map(drop)
-        }
-        Command::Status { run, watch: false } => {
+        Command::Status {
+            run,
+            watch,
+            verbose,
+        } => {
             let client = client()?;
+            if watch {
+                return watch::follow(&client, &run, json, verbose).await.map(drop);
+            }
             let detail: RunDetail = client.get(&run_path(&run)?, &[]).await?;
-            failures::print_run(&client, &detail, json).await
+            status::print(&client, &detail, json, verbose).await
         }
         Command::Logs {
             run,
@@ -207,22 +217,13 @@ async fn run(cli: Cli) -> Result<(), Failure> {
             run,
             step,
             iteration,
-        } => {
-            let Some(step) = step else {
-                let path = format!("{}/explain", run_path(&run)?);
-                let explanation: RunExplanation = client()?.get(&path, &[]).await?;
-                return show::print(json, &explanation, explain::run);
-            };
-            let (client, path) = (client()?, run_path(&run)?);
-            let path = format!("{path}/steps/{}/explain", valid_name(&step)?);
-            let query: Vec<_> = iteration.map(|it| ("iteration", it)).into_iter().collect();
-            let explanation: Explanation = client.get(&path, &query).await?;
-            let failures = match explanation.iterations {
-                Some(_) if !json => failures::of_step(&client, &run, &step).await,
-                _ => String::new(),
-            };
-            show::print(json, &explanation, |it| explain::step(it) + &failures)
-        }
+            verbose,
+        } => match step {
+            None => explain::print_run(&client()?, &run, json, verbose).await,
+            Some(step) => {
+                explain::print_step(&client()?, &run, &step, iteration, json, verbose).await
+            }
+        },
         Command::Metrics { run, step } => training::metrics(&client()?, &run, step, json).await,
         Command::Cost { run } => training::cost(&client()?, &run, json).await,
         Command::Alias { command } => aliases::run(command, &client()?, json).await,
@@ -274,9 +275,9 @@ async fn run(cli: Cli) -> Result<(), Failure> {
             let answer: Value = client()?.delete(&run_path(&run)?).await?;
             show::print(json, &answer, |_| format!("run {run} is deleted"))
         }
-        Command::History { run } => {
+        Command::History { run, verbose } => {
             let events = history(&client()?, &run).await?;
-            show::print(json, &events, |events| show::history(events))
+            show::print(json, &events, |events| show::history(events, verbose))
         }
         Command::Signal {
             name,

@@ -7,7 +7,7 @@ use crate::args::PoolCommand;
 use crate::client::Client;
 use crate::confirm::confirm;
 use crate::failure::Failure;
-use crate::show;
+use crate::{show, terminal};
 
 /// Maximum number of unreachable agents that are listed by name.
 const MAX_HOSTS: usize = 10;
@@ -75,7 +75,7 @@ pub(crate) fn text(pools: &[PoolView]) -> String {
     if problems.is_empty() {
         return rows.to_string();
     }
-    format!("{rows}\n\n{}", problems.join("\n"))
+    format!("{rows}\n\n{}", terminal::wrap(&problems.join("\n")))
 }
 
 fn state(pool: &PoolView) -> &'static str {

@@ -10,8 +10,8 @@ use meson_protocol::api::{Amounts, Quantiles, StepProfile, WorkflowProfile};
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::paths::{owner_query, valid_name};
-use crate::show;
 use crate::usage::seconds;
+use crate::{show, terminal};
 
 /// Time limit of [`peak_memory`], which must not delay `mesonctl check` without a cluster.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(1);
@@ -116,7 +116,7 @@ pub(crate) fn table(profile: &WorkflowProfile) -> String {
         ));
         reasons.push_str(&format!("\n{}: {}", step.step, step.why));
     }
-    format!("{table}\n{reasons}")
+    format!("{table}\n{}", terminal::wrap(&reasons))
 }
 
 /// Returns dashes if no attempt has succeeded.

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use comfy_table::Cell;
 use meson_artifacts::bundle;
 use meson_core::definition::Definition;
 use meson_protocol::api::{
@@ -20,6 +19,7 @@ use crate::failure::Failure;
 use crate::paths::{segment, workflow_path};
 use crate::shell::Shell;
 use crate::show;
+use crate::table::Cell;
 
 /// Workflows per request.
 const PAGE: usize = 200;

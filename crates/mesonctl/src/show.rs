@@ -2,24 +2,21 @@
 //!
 //! Colors of states: green succeeded, yellow in progress, blue activated, red failed, gray not started.
 
-use std::io::{IsTerminal, Write};
+use std::io::Write;
 
-use comfy_table::presets::NOTHING;
-use comfy_table::{Cell, Color, Table};
+use console::Style;
 use meson_core::run::view::{RunView, StepView};
 use meson_protocol::api::{
-    ArtifactView, ClusterView, EventView, MissingShard, Page, PauseView, RunDetail, RunSummary,
-    ShardView,
+    ArtifactView, ClusterView, EventView, MissingShard, Page, PauseView, RunSummary, ShardView,
 };
 use serde::Serialize;
 
 use crate::failure::Failure;
-use crate::usage;
+use crate::table::{Cell, Table};
+use crate::{errors, terminal, values};
 
-/// Maximum length of an error or of outputs in a line, in characters.
-const MAX_CHARS: usize = 100;
-/// Characters of the reason why a run failed.
-const MAX_REASON_CHARS: usize = 500;
+/// The indent of the further lines of an event.
+const HISTORY_INDENT: usize = 8;
 
 /// Prints `value` as JSON, or as the result of `text`.
 pub(crate) fn print<T: Serialize + ?Sized>(
@@ -78,28 +75,21 @@ pub(crate) fn mark(state: &str) -> &'static str {
     }
 }
 
-fn color(state: &str) -> Color {
+fn color(state: &str) -> Style {
+    let plain = Style::new();
     match state {
-        "succeeded" | "memoized" => Color::Green,
-        "failed" | "timed_out" | "killed" | "upstream_failed" | "cancelled" | "stuck" => Color::Red,
-        "activated" => Color::Blue,
-        "waiting" | "queued" | "skipped" => Color::Grey,
-        _ => Color::Yellow,
+        "succeeded" | "memoized" => plain.green(),
+        "failed" | "timed_out" | "killed" | "upstream_failed" | "cancelled" | "stuck" => {
+            plain.red()
+        }
+        "activated" => plain.blue(),
+        "waiting" | "queued" | "skipped" => plain.dim(),
+        _ => plain.yellow(),
     }
 }
 
 pub(crate) fn table(header: &[&str]) -> Table {
-    let mut table = Table::new();
-    table
-        .load_style(NOTHING)
-        .set_header(header.iter().map(|title| Cell::new(title).fg(Color::Grey)));
-    if let Some(first) = table.column_mut(0) {
-        first.set_padding((0, 1));
-    }
-    if !std::io::stdout().is_terminal() {
-        table.force_no_tty();
-    }
-    table
+    Table::new(header)
 }
 
 /// Returns the time of day of an RFC 3339 time, like `14:20:07Z`.
@@ -117,8 +107,8 @@ pub(crate) fn state_text(state: &str, retry_at: Option<&str>) -> String {
     }
 }
 
-fn state_cell(state: &str) -> Cell {
-    Cell::new(format!("{} {state}", mark(state))).fg(color(state))
+pub(crate) fn state_cell(state: &str, text: &str) -> Cell {
+    Cell::new(format!("{} {text}", mark(state))).styled(color(state))
 }
 
 /// Returns the state of a step in one line.
@@ -132,39 +122,9 @@ pub(crate) fn step_line(step: &StepView) -> String {
         }
     }
     if let Some(error) = &step.error {
-        line.push_str(&format!(": {}", last_line(error)));
+        line.push_str(&format!(": {}", errors::line(error, false)));
     }
     line
-}
-
-/// Returns an error in one line. The last line of a traceback is the actual error.
-fn last_line(error: &str) -> String {
-    let mut lines = error.lines().map(str::trim);
-    shorten(lines.rfind(|line| !line.is_empty()).unwrap_or_default())
-}
-
-/// Returns a sentence that ends with an error in one line. Its first line names the step or the attempt.
-fn first_and_last_line(text: &str) -> String {
-    let mut lines = text.lines().map(str::trim);
-    let first = lines.next().unwrap_or_default();
-    match lines.rfind(|line| !line.is_empty()) {
-        // Its end often names the remedy.
-        Some(last) => format!("{first}: {}", shorten_to(MAX_REASON_CHARS, last)),
-        None => first.to_owned(),
-    }
-}
-
-/// Returns at most [`MAX_CHARS`] characters of a text.
-pub(crate) fn shorten(text: &str) -> String {
-    shorten_to(MAX_CHARS, text)
-}
-
-fn shorten_to(max: usize, text: &str) -> String {
-    if text.chars().count() > max {
-        text.chars().take(max - 1).chain(['…']).collect()
-    } else {
-        text.to_owned()
-    }
 }
 
 /// Warns on standard error that a list is incomplete, because some shards did not answer.
@@ -185,7 +145,7 @@ pub(crate) fn runs(page: &Page<RunSummary>) -> String {
     for run in &page.items {
         table.add_row([
             Cell::new(&run.id),
-            state_cell(&run.state),
+            state_cell(&run.state, &run.state),
             Cell::new(run.started_at.as_deref().unwrap_or("")),
             Cell::new(run.finished_at.as_deref().unwrap_or("")),
         ]);
@@ -193,148 +153,13 @@ pub(crate) fn runs(page: &Page<RunSummary>) -> String {
     table.to_string()
 }
 
-pub(crate) fn run(detail: &RunDetail) -> String {
-    let run = &detail.run;
-    let mut text = format!(
-        "{} {} {} (shard {}, coordinator {}){}\n",
-        mark(&run.state),
-        run.id,
-        run.state,
-        detail.shard,
-        detail.coordinator,
-        detail
-            .remaining_s
-            .map_or_else(String::new, |left| format!(", {}", time_left(left)))
-    );
-    // Empty if a run was cancelled without a reason.
-    if let Some(error) = run.error.as_deref().filter(|error| !error.is_empty()) {
-        text.push_str(&format!("  {}\n", first_and_last_line(error)));
-    }
-    for notification in &detail.undelivered {
-        let next = match notification.given_up {
-            true => "given up after a day",
-            false => "trying again",
-        };
-        text.push_str(&format!(
-            "  notification {} to {} was not delivered: {}; {next}\n",
-            notification.kind, notification.target, notification.error
-        ));
-    }
-    if let Some(pause) = pause(run) {
-        text.push_str(&format!("  {pause}\n"));
-    }
-    let mut table = table(&[
-        "STEP",
-        "KIND",
-        "STATE",
-        "ITERATIONS",
-        "ATTEMPTS",
-        "USED",
-        "",
-    ]);
-    for step in &run.steps {
-        let iterations = step
-            .iterations
-            .as_ref()
-            .map_or_else(String::new, |iterations| {
-                format!(
-                    "{}/{}, {} failed, {} running",
-                    iterations.succeeded, iterations.total, iterations.failed, iterations.running
-                )
-            });
-        let result = match (&step.error, &step.skipped_by) {
-            (Some(error), _) => last_line(error),
-            (None, Some(by)) if !by.is_empty() => format!("skipped by {by}"),
-            _ => {
-                let reuse = step.reuse.clone().filter(|_| step.state == "memoized");
-                let parts = [reuse.unwrap_or_default(), outputs(step)];
-                let parts = parts.iter().filter(|part| !part.is_empty());
-                parts.map(String::as_str).collect::<Vec<_>>().join("; ")
-            }
-        };
-        let attempts = if step.attempts == 0 {
-            String::new()
-        } else {
-            step.attempts.to_string()
-        };
-        let state = state_text(&step.state, step.retry_at.as_deref());
-        table.add_row([
-            Cell::new(&step.name),
-            Cell::new(&step.kind),
-            Cell::new(format!("{} {state}", mark(&step.state))).fg(color(&step.state)),
-            Cell::new(iterations),
-            Cell::new(attempts),
-            Cell::new(usage::of_step(step)),
-            Cell::new(result),
-        ]);
-    }
-    text.push_str(&table.to_string());
-    for live in &detail.live {
-        let iteration = live
-            .iteration
-            .as_deref()
-            .map(|at| format!("[{at}]"))
-            .unwrap_or_default();
-        let details: Vec<String> = [
-            live.host.as_ref().map(|host| {
-                let hosts = [std::slice::from_ref(host), &live.mates].concat();
-                format!("on {}", hosts.join(", "))
-            }),
-            live.pool
-                .as_ref()
-                .filter(|pool| *pool != "default")
-                .map(|pool| format!("in pool {pool}")),
-            live.percent.map(|percent| format!("{percent}%")),
-            live.remaining_s.map(time_left),
-            live.usage.as_ref().map(usage::of_attempt),
-            Some(live.message.clone()).filter(|message| !message.is_empty()),
-            live.url.clone(),
-        ]
-        .into_iter()
-        .flatten()
-        .collect();
-        text.push_str(&format!(
-            "\n▸ {}{iteration} attempt {} {} {}",
-            live.step,
-            live.attempt,
-            state_text(&live.state, live.retry_at.as_deref()),
-            details.join(" ")
-        ));
-    }
-    text
-}
-
-/// Returns an estimate like `about 4min left`.
-fn time_left(seconds: u64) -> String {
-    let time = match seconds {
-        0..120 => format!("{seconds}s"),
-        120..7_200 => format!("{}min", seconds / 60),
-        _ => format!("{}h", seconds / 3_600),
+pub(crate) fn history(events: &[EventView], verbose: bool) -> String {
+    let line = |event: &EventView| {
+        let head = format!("{:>5} {} ", event.seq, event.time);
+        let text = errors::line(&event.text, verbose);
+        terminal::hang(&head, &text, HISTORY_INDENT) + "\n"
     };
-    format!("about {time} left")
-}
-
-/// Returns the outputs in one line.
-fn outputs(step: &StepView) -> String {
-    let text = step
-        .outputs
-        .iter()
-        // Names with `$` are details, such as the number of a signal.
-        .filter(|(name, _)| !name.starts_with('$'))
-        .map(|(name, value)| format!("{name}={value}"))
-        .collect::<Vec<_>>()
-        .join(" ");
-    shorten(&text)
-}
-
-pub(crate) fn history(events: &[EventView]) -> String {
-    events
-        .iter()
-        .map(|event| {
-            let text = first_and_last_line(&event.text);
-            format!("{:>5} {} {text}\n", event.seq, event.time)
-        })
-        .collect()
+    events.iter().map(line).collect()
 }
 
 pub(crate) fn artifacts(list: &[ArtifactView]) -> String {
@@ -342,14 +167,14 @@ pub(crate) fn artifacts(list: &[ArtifactView]) -> String {
         return "no artifacts".to_owned();
     }
     let has_owners = list.iter().any(|it| it.owner != list[0].owner);
-    let columns = ["NAME", "ID", "BYTES", "CREATED BY", "AT", "OWNER"];
+    let columns = ["NAME", "ID", "SIZE", "CREATED BY", "AT", "OWNER"];
     let columns = &columns[..5 + usize::from(has_owners)];
     let mut table = table(columns);
     for artifact in list {
         let row = [
             artifact.name.clone(),
             artifact.id.clone(),
-            artifact.bytes.to_string(),
+            values::size(artifact.bytes),
             format!("{} in {}", artifact.step, artifact.run),
             artifact.created_at.clone(),
             artifact.owner.to_string(),
@@ -433,8 +258,9 @@ pub(crate) fn cluster(cluster: &ClusterView) -> String {
         _ => String::new(),
     };
     format!(
-        "{nodes}{problems}\n\n{shards}{}{version}",
-        majority_warning(cluster)
+        "{nodes}{}\n\n{shards}{}",
+        terminal::wrap(&problems),
+        terminal::wrap(&(majority_warning(cluster) + &version))
     )
 }
 
@@ -521,28 +347,10 @@ mod tests {
     }
 
     #[test]
-    fn traceback_is_shortened_to_its_last_line() {
-        let traceback =
-            "exit status 1\nTraceback (most recent call last):\n  File \"a.py\"\nKeyError: 'x'\n\n";
-        assert_eq!(last_line(traceback), "KeyError: 'x'");
-        assert_eq!(last_line("exit status 1\n"), "exit status 1");
-        assert_eq!(last_line(""), "");
-        let long = last_line(&format!("exit status 1\n{}", "é".repeat(101)));
-        assert_eq!(long, format!("{}…", "é".repeat(99)));
-    }
-
-    #[test]
     fn step_between_attempts_waits_for_a_retry() {
         let at = Some("2026-11-25T14:00:01.250Z");
         assert_eq!(state_text("ready", at), "waits for a retry at 14:00:01Z");
         assert_eq!(state_text("ready", None), "ready");
-    }
-
-    #[test]
-    fn time_left_has_one_unit() {
-        for (seconds, text) in [(90, "90s"), (200, "3min"), (9_000, "2h")] {
-            assert_eq!(time_left(seconds), format!("about {text} left"));
-        }
     }
 
     #[test]
@@ -558,7 +366,7 @@ mod tests {
                 .to_owned(),
         };
         assert_eq!(
-            history(&[event]),
+            history(&[event], false),
             "    7 2026-11-25T14:00:01.250Z train: failed: exit status 1: KeyError: 'x'\n"
         );
     }

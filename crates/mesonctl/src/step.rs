@@ -50,7 +50,7 @@ pub(crate) async fn run(client: &Client, args: StepArgs, json: bool) -> Result<(
     let accepted = workflow::send(client, compiled, arguments, &SubmitOptions::default()).await?;
     let id = accepted.id.as_str();
     let detail = if json {
-        watch::follow(client, id, true).await?
+        watch::follow(client, id, true, false).await?
     } else {
         eprintln!("run {id}; if the step does not start: mesonctl explain {id}");
         let filter = LogFilter {
@@ -65,7 +65,7 @@ pub(crate) async fn run(client: &Client, args: StepArgs, json: bool) -> Result<(
     let (outputs, error) = result(client, &detail, &step).await?;
     if !json {
         for (name, value) in outputs {
-            println!("{name} = {value}");
+            println!("{name} = {}", crate::values::text(&value, true));
         }
     }
     match detail.run.state.as_str() {

@@ -7,6 +7,7 @@ use crate::client::Client;
 use crate::failure::Failure;
 use crate::paths::segment;
 use crate::show;
+use crate::values::digits;
 
 const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 /// The number of bars in a curve.
@@ -33,16 +34,7 @@ pub(crate) async fn cost(client: &Client, run: &str, json: bool) -> Result<(), F
     show::print(json, &found, costs)
 }
 
-/// Returns a number with four significant digits.
-fn digits(value: f64) -> String {
-    let short: f64 = format!("{value:.3e}").parse().unwrap_or(value);
-    match short == 0.0 || (1e-4..1e9).contains(&short.abs()) {
-        true => short.to_string(),
-        false => format!("{short:e}"),
-    }
-}
-
-fn curves(found: &RunCurves) -> String {
+pub(crate) fn curves(found: &RunCurves) -> String {
     if found.curves.is_empty() {
         return "no metrics; a step logs them with meson.log(), or in the file $MESON_METRICS"
             .to_owned();
@@ -84,7 +76,7 @@ fn curve(curve: &CurveView) -> [String; 6] {
     ]
 }
 
-fn costs(found: &RunCost) -> String {
+pub(crate) fn costs(found: &RunCost) -> String {
     if found.steps.is_empty() {
         return "the run has launched nothing".to_owned();
     }

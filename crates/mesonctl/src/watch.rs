@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::paths::run_path;
-use crate::{failures, show};
+use crate::{show, status};
 
 /// Maximum time that a request waits for new events.
 const POLL_SECONDS: u64 = 2;
@@ -22,7 +22,12 @@ const INTERVAL: Duration = Duration::from_millis(200);
 const MAX_LINES: usize = 20;
 
 /// Shows the run until it has ended, and returns its final state.
-pub(crate) async fn follow(client: &Client, run: &str, json: bool) -> Result<RunDetail, Failure> {
+pub(crate) async fn follow(
+    client: &Client,
+    run: &str,
+    json: bool,
+    verbose: bool,
+) -> Result<RunDetail, Failure> {
     let path = run_path(run)?;
     let screen = Screen::new(json);
     // The client allows each coordinator at least this part of its time limit.
@@ -34,7 +39,7 @@ pub(crate) async fn follow(client: &Client, run: &str, json: bool) -> Result<Run
         screen.draw(&detail);
         if !show::is_active(&detail.run.state) {
             screen.finish();
-            failures::print_run(client, &detail, json).await?;
+            status::print(client, &detail, json, verbose).await?;
             return Ok(detail);
         }
         tokio::time::sleep(INTERVAL.min(start.elapsed() / 10)).await;
@@ -78,7 +83,7 @@ impl Screen {
         let all = MultiProgress::new();
         let whole = all.add(ProgressBar::new(1));
         if let Ok(style) = ProgressStyle::with_template(
-            "{prefix:.bold} [{bar:40.green/white}] {pos}/{len} steps {msg}",
+            "{prefix:.bold} [{bar:20.green/white}] {pos}/{len} steps {msg}",
         ) {
             whole.set_style(style.progress_chars("█▓░"));
         }
@@ -122,7 +127,9 @@ impl Screen {
                 whole.set_message(pause.unwrap_or_else(|| detail.run.state.clone()));
                 let mut lines = lines.borrow_mut();
                 let mut wanted = BTreeMap::new();
-                for live in detail.live.iter().take(MAX_LINES) {
+                let mut attempts: Vec<_> = detail.live.iter().collect();
+                attempts.sort_by_key(|live| status::is_queued_iteration(live));
+                for live in attempts.into_iter().take(MAX_LINES) {
                     let iteration = live
                         .iteration
                         .as_deref()
@@ -157,7 +164,7 @@ impl Screen {
                 for (key, text) in wanted {
                     let bar = lines.entry(key).or_insert_with(|| {
                         let bar = all.add(ProgressBar::new_spinner());
-                        if let Ok(style) = ProgressStyle::with_template("{msg}") {
+                        if let Ok(style) = ProgressStyle::with_template("{wide_msg}") {
                             bar.set_style(style);
                         }
                         bar

@@ -16,7 +16,7 @@ use crate::compile::{Workflow, compile, python_file, warn};
 use crate::failure::Failure;
 use crate::paths::workflow_path;
 use crate::shell::Shell;
-use crate::{registry, show, watch};
+use crate::{registry, show, terminal, watch};
 
 #[derive(Default)]
 pub(crate) struct SubmitOptions {
@@ -69,7 +69,7 @@ pub(crate) async fn check(
     }
     let options = DrawOptions {
         color: std::io::stdout().is_terminal(),
-        ..DrawOptions::default()
+        width: terminal::width().unwrap_or(0),
     };
     println!(
         "{}",
@@ -209,7 +209,7 @@ async fn report(
     if !options.json {
         println!("{}", accepted.id);
     }
-    let detail = watch::follow(client, accepted.id.as_str(), options.json).await?;
+    let detail = watch::follow(client, accepted.id.as_str(), options.json, false).await?;
     match detail.run.state.as_str() {
         "succeeded" => Ok(()),
         state => Err(Failure::RunFailed(format!("run {} {state}", accepted.id))),
