@@ -11,6 +11,7 @@
 //! * [`data`]: large inputs and outputs.
 //! * [`batches`]: a table in batches beside a plain loop.
 //! * [`training`]: metrics and searches beside MLflow and Optuna.
+//! * [`torch`]: a gang of PyTorch on each kind of pool.
 //! * [`history`]: lists, new runs and a restart with many workflows and finished runs.
 //! * [`retention`]: many short runs that are deleted again. Disk usage and commit times must stay constant.
 //! * [`cluster`]: real coordinators: one, three and five of them, three regions, and the web interface in a browser.
@@ -30,6 +31,7 @@ mod offers;
 mod peers;
 mod python;
 mod retention;
+mod torch;
 mod training;
 mod usage;
 mod workers;
@@ -47,7 +49,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 #[derive(Parser)]
 struct Options {
     /// Measure only these parts.
-    #[arg(long, value_delimiter = ',', value_parser = ["matching", "offers", "scale", "engine", "launches", "python", "workers", "functions", "graphs", "data", "batches", "training", "history", "retention", "cluster", "memory", "regions", "interface", "peers"])]
+    #[arg(long, value_delimiter = ',', value_parser = ["matching", "offers", "scale", "engine", "launches", "python", "workers", "functions", "graphs", "data", "batches", "training", "torch", "history", "retention", "cluster", "memory", "regions", "interface", "peers"])]
     only: Vec<String>,
     /// Show how long each stage of a commit on three coordinators takes, and each stage of a launch. Measures nothing else.
     #[arg(long)]
@@ -133,6 +135,10 @@ fn main() -> anyhow::Result<()> {
     }
     if wanted("training") {
         training::measure(&mut table)?;
+    }
+    // Only on request, because of its download.
+    if options.only.iter().any(|only| only == "torch") {
+        torch::measure(&mut table)?;
     }
     if wanted("history") {
         history::measure(&mut table, options.data.as_deref(), options.runs)?;

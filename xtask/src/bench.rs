@@ -49,7 +49,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     // Kubernetes is large, and few parts use it.
     let names = |word: &str| options.arguments.iter().any(|it| it.contains(word));
     let selects = names("--only") || names("--trace");
-    if (!selects || names("launches") || names("workers"))
+    if (!selects || ["launches", "workers", "torch"].into_iter().any(names))
         && let Some(programs) = setup::kubernetes()?
     {
         bench.env("MESON_KUBERNETES", programs);
@@ -58,6 +58,12 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
         let python = cache()?.join("python-peers");
         setup::venv(&python, &PYTHON_PEERS)?;
         bench.env("MESON_PYTHON_PEERS", python.join("bin"));
+    }
+    let _engine = names("torch").then(setup::docker).transpose()?;
+    if names("torch") {
+        let programs = setup::conda("torch", &["python=3.12", "pytorch-cpu"], "torchrun")?;
+        let programs = programs.context("the part `torch` needs micromamba")?;
+        bench.env("MESON_TORCH", programs.parent().unwrap_or(&programs));
     }
     if !selects || names("peers") {
         setup::debian(&[POSTGRESQL])?;
