@@ -79,6 +79,28 @@ workflow(name = "slow", flow = for_each({{"part": range(4)}}, train))"#,
 }
 
 #[test]
+fn training_saves_during_a_stop_of_the_coordinator() {
+    let mut dev = Dev::start(&[]);
+    let file = r#"
+train = command(preemptible = True, retries = 0, outputs = ["kept"], run = """
+if [ -e $MESON_CHECKPOINT/kept ]; then echo kept=true >> $MESON_OUTPUT; exit; fi
+echo 40 training >> $MESON_PROGRESS
+until [ -e $MESON_NOTICE ] || [ $MESON_ATTEMPT != 1 ]; do sleep 0.05; done
+[ $MESON_ATTEMPT = 1 ] || exit 1
+touch $MESON_CHECKPOINT/kept $MESON_SAVE; sleep 600""")
+workflow(name = "train", flow = train)
+"#;
+    let run = dev.submit(&dev.workflow("train", &[("train.star", file)]), &[]);
+    wait_for("the training runs", SOON, || {
+        (dev.run(&run)["live"][0]["percent"] == 40).then_some(())
+    });
+    dev.stop();
+    dev.restart();
+    let ended = dev.ended(&run, SOON);
+    assert_eq!(ended["state"], "succeeded", "{ended:#}\n{}", dev.log());
+}
+
+#[test]
 fn task_survives_restart_of_its_agent() {
     let dev = Dev::start(&["--agents", "1"]);
     let (file, starts, gate) = patient(&dev);

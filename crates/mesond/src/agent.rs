@@ -39,6 +39,7 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
     agent.limit_memory = options.limit_memory;
     // A training gets 30 seconds for its last checkpoint.
     agent.timeouts.executor_shutdown_grace = Duration::from_secs(40);
+    agent.unregisters_last = true;
     minimesos::agent::run(agent).await?;
     Ok(())
 }

@@ -207,6 +207,7 @@ async fn start(mut options: AgentOptions) -> Result<Running, AgentError> {
         control: control_rx,
         work_dir: options.work_dir.clone(),
         gc_delay: options.gc_delay,
+        unregisters_last: options.unregisters_last,
         connections: Connections::default(),
     };
     let ended = tokio::spawn(async move {

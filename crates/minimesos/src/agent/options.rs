@@ -41,6 +41,9 @@ pub struct AgentOptions {
     /// Kill containers that use more memory than their executor and tasks requested. The memory is
     /// measured ten times a second.
     pub limit_memory: bool,
+    /// A leaving agent unregisters after the end of its executors, so its tasks count as running until then. Mesos
+    /// unregisters first.
+    pub unregisters_last: bool,
     /// How long the sandbox of an ended executor is kept.
     pub gc_delay: Duration,
     pub timeouts: Timeouts,
@@ -61,6 +64,7 @@ impl AgentOptions {
             domain: None,
             switch_user: None,
             limit_memory: false,
+            unregisters_last: false,
             gc_delay: GC_DELAY,
             timeouts: Timeouts::default(),
         }

@@ -52,6 +52,7 @@ pub(crate) struct Runner {
     pub(crate) control: mpsc::Receiver<Control>,
     pub(crate) work_dir: PathBuf,
     pub(crate) gc_delay: Duration,
+    pub(crate) unregisters_last: bool,
     pub(crate) connections: Connections,
 }
 
@@ -186,7 +187,9 @@ impl Runner {
         let mut flow = Flow::Continue;
         for output in outputs {
             if let Some(call) = call(&output) {
-                self.send_to_master(call);
+                if !(self.unregisters_last && self.state.is_leaving()) {
+                    self.send_to_master(call);
+                }
                 continue;
             }
             match output {
@@ -194,7 +197,12 @@ impl Runner {
                     self.connections.ready = true;
                     self.send_hello();
                 }
-                Output::Left => flow = Flow::Left,
+                Output::Left => {
+                    if self.unregisters_last {
+                        self.send_to_master(FromAgent::Unregister);
+                    }
+                    flow = Flow::Left;
+                }
                 Output::Start { framework, run } => {
                     let agent_id = self.state.info().id.as_ref();
                     let agent_id = agent_id.map(ToString::to_string).unwrap_or_default();
