@@ -139,6 +139,10 @@ pub(crate) fn step_status(
         Some(Ok(gate)) => gates::describe(&gate, &header.id, &step.name, &instance.path),
         _ => describe(&record, &step.kind),
     };
+    let displaced = record.failure.as_deref().filter(|it| it.is_displacement());
+    if let Some(failure) = displaced.filter(|_| record.phase != StepPhase::BackOff) {
+        text = format!("{text}; an earlier attempt has ended: {}", failure.message);
+    }
     if let Some(reuse) = record.reuse.as_deref() {
         text = match record.state {
             StepState::Memoized => format!("not run, {reuse}"),
@@ -322,6 +326,10 @@ fn describe(record: &StepRecord, kind: &StepKind) -> String {
             None => place.host.clone(),
         },
     );
+    if record.training.as_ref().is_some_and(|it| it.is_paused) && !record.state.is_ended() {
+        return "the search has stopped this trial; it continues if later trials are worse"
+            .to_owned();
+    }
     if let (StepPhase::BackOff, Some(at), Some(failure)) = (record.phase, record.timer, failure) {
         return format!(
             "attempt {} failed ({}); the next attempt starts at {}",
