@@ -175,29 +175,31 @@ if __name__ == "__main__":
 def test_urgent_step_displaces_a_training_which_saves(project):
     code = """
 @step(resources={"cpus": 3.5}, preemptible=True, retries=0)
-def train():
+def train(gate):
     file = meson.checkpoint_dir() / "state"
     if file.exists():
         return file.read_text()
     meson.log(step=0, started=1)
-    while not meson.must_stop():
+    while not (meson.must_stop() and os.path.exists(gate)):
         time.sleep(0.02)
     file.write_text("saved at the notice")
     meson.checkpoint()
     return "it goes on after the notice"
 
 @workflow
-def flow():
-    return train()
+def flow(gate: str):
+    return train(gate)
 
 if __name__ == "__main__":
-    print(flow.submit().id)
+    print(flow.submit(os.path.abspath("gate")).id)
 """
     id = run(project, code)
     until(lambda: ctl(project, "metrics", id)["curves"])
     urgent = 'command("true", name = "now", priority = 1, resources = {"cpus": 1})'
     project.write({"urgent.star": f'workflow(name = "urgent", flow = {urgent})'})
-    project.run("mesonctl", "run", "urgent.star", "--wait")
+    other = project.run("mesonctl", "run", "urgent.star").split()[0]
+    until(lambda: f"it displaces {id}" in json.dumps(ctl(project, "explain", other)))
+    project.write({"gate": ""})
     ended = until(lambda: (view := ctl(project, "status", id))["finished_at"] and view)
     assert ended["steps"][0]["outputs"] == {"result": "saved at the notice"}
     assert "displaced by urgent-" in json.dumps(ctl(project, "history", id))
@@ -260,11 +262,39 @@ workflow(name = "serve_net", params = [net], triggers = on_artifact("net@champio
     assert new == first != second
     project.run("mesonctl", "artifacts", "fetch", "net", "@champion", "--to", "fetched")
     assert (project.folder / "fetched").read_text() == "x"
-    [served] = until(
-        lambda: [it for it in ctl(project, "runs", "--workflow", "serve_net")["items"] if it["finished_at"]]
-    )
-    assert ctl(project, "status", served["id"])["steps"][0]["outputs"] == {"text": 1}
+    until(lambda: sum(bool(it["finished_at"]) for it in ctl(project, "runs", "--workflow", "serve_net")["items"]) == 3)
+    served = ctl(project, "runs", "--workflow", "serve_net")["items"]
+    assert sorted(ctl(project, "status", it["id"])["steps"][0]["outputs"]["text"] for it in served) == [1, 1, 2]
     assert "does not exist" in project.error("mesonctl", "alias", "set", "net@champion", "other")
+
+
+def test_any_result_can_be_promoted(project):
+    code = """
+from fractions import Fraction
+
+@step
+def make(size):
+    return [None, {"rate": 0.5}, Fraction(1, 3), Fraction(1, 3**20_000)][size]
+
+@step
+def is_kept(size, champion):
+    return champion == make(size)
+
+@workflow
+def flow(size: int):
+    meson.promote(make(size), "any@champion")
+    meson.promote(make(size), "any@second")
+    return is_kept(size, meson.alias("any@champion"))
+
+if __name__ == "__main__":
+    for start in (flow.local, flow.submit):
+        assert all(start(size).result for size in (1, 2, 3))
+        try:
+            start(0).result
+        except MesonError as error:
+            print("the value is None" in str(error) or error)
+"""
+    assert run(project, code) == "True\nTrue"
 
 
 @step
@@ -277,6 +307,7 @@ def silent(rate):
     [
         ({}, {"minimize": "loss"}, "space is empty"),
         ({"rate": []}, {"minimize": "loss"}, "`rate` has no values"),
+        ({"rate": (0.1, 0.9)}, {"minimize": "loss"}, "write uniform"),
         ({"rate": [1]}, {}, "either `minimize` or `maximize`"),
         ({"rate": [1]}, {"minimize": "loss", "trials": 10_000}, "from 1 to 2,000"),
         ({"rate": [1]}, {"minimize": "loss"}, 'needs the metric "loss"'),

@@ -55,7 +55,14 @@ pub(super) fn check(problems: &mut Problems<'_>) {
                 "the trigger `{trigger}` cannot start a run, because the parameter {:?} has no default",
                 param.name
             );
-            problems.add(None, "params", "missing_default", message, "add a default");
+            let remedy = match trigger {
+                Trigger::Artifact(name) | Trigger::SharedArtifact { name, .. } => format!(
+                    "add a default other than null, or name it {:?} to get the artifact",
+                    crate::alias::artifact_of(name)
+                ),
+                _ => "add a default other than null".to_owned(),
+            };
+            problems.add(None, "params", "missing_default", message, remedy);
         }
     }
 }

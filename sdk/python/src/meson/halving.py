@@ -74,6 +74,8 @@ class Search:
 
     def result(self) -> dict[str, Any]:
         """Returns the outputs of the step after the loop."""
+        if not self.trials:
+            raise MesonError("the search has no trials, because the lists in its space are empty")
         best = self._best()
         if best is None:
             raise MesonError(

@@ -38,10 +38,10 @@ def add_step(function: str, kind: Any, options: dict[str, Any], name: str = "") 
     return call
 
 
-def passing_step(name: str, inputs: dict[str, object]) -> flow.Call:
+def passing_step(name: str, inputs: dict[str, object], function: str = "choice") -> flow.Call:
     """Returns a step whose output is one of its inputs. It is not in the flow yet."""
     kind = {"command": {"argv": ["python3", "-m", "meson.returned"]}}
-    call = _call("return" if name == NAME else "choice", kind, {"outputs": [NAME], "inputs": inputs}, name)
+    call = _call("return" if name == NAME else function, kind, {"outputs": [NAME], "inputs": inputs}, name)
     call.is_passing = True
     return call
 

@@ -74,6 +74,8 @@ def _values(space: Mapping[str, Any], options: dict[str, Any]) -> dict[str, obje
 def _range(name: str, values: Any) -> Range:
     if isinstance(values, Range):
         return values
+    if isinstance(values, tuple) and len(values) == 2 and all(isinstance(it, float) for it in values):
+        raise MesonError(f"`{name}` is {values}; write uniform{values} for a range, or {list(values)} for two values")
     values = values.tolist() if hasattr(values, "tolist") else values
     if not isinstance(values, (list, tuple, range)) or not values:
         raise MesonError(

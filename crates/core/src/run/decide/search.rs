@@ -188,6 +188,11 @@ impl Transition<'_> {
         let (around, body, search) =
             found.ok_or("its search has not run, or is in another loop")?;
         let trials = self.all_trials(&around, body);
+        if trials.is_empty() {
+            return Err(
+                "the search has no trials, because the lists in its space are empty".into(),
+            );
+        }
         let best = search.best(&trials).ok_or_else(|| {
             format!(
                 "none of the {} trials has finished with a finite value of {:?}; look at their curves, and change the space",

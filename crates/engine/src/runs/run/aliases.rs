@@ -43,11 +43,13 @@ impl RunActor {
             owner: header.owner.clone(),
             depth: header.depth(),
         };
+        // The move of an alias is news also in the run of a file. A child run has no depth that could end a circle.
+        let depth = source.depth.or(header.parent.is_none().then_some(0));
         let work = async move {
             let spec = details.spec?;
             loop {
                 let done = match &builtin {
-                    Builtin::Promote(alias) => promote(&node, alias, &source, &spec).await,
+                    Builtin::Promote(alias) => promote(&node, alias, &source, depth, &spec).await,
                     Builtin::Alias(alias) => read(&node, alias, &source).await,
                     Builtin::BestTrial => Ok(Outputs::new()),
                 };
@@ -99,6 +101,7 @@ async fn promote(
     node: &Node,
     alias: &str,
     source: &Source,
+    depth: Option<u32>,
     spec: &LaunchSpec,
 ) -> Result<Outputs, EngineError> {
     let blob = spec
@@ -110,7 +113,7 @@ async fn promote(
         .ok_or_else(|| EngineError::BadInput {
             action: MoveAlias::ACTION,
             reason: "the value is not one stored file or folder".to_owned(),
-            remedy: "return the model from its step as a path, an array or an object".to_owned(),
+            remedy: "let its step return the path of the model".to_owned(),
         })?;
     let (name, task) = (artifact_of(alias), &spec.task);
     let entry = match registered(node, name, source, &blob).await? {
@@ -143,7 +146,10 @@ async fn promote(
     let outputs = Outputs::from([("id".to_owned(), json!(entry.id))]);
     let call = MoveAlias {
         alias: alias.to_owned(),
-        source: source.clone(),
+        source: Source {
+            depth,
+            ..source.clone()
+        },
         to: Some(Version {
             id: entry.id,
             blob,
