@@ -21,6 +21,7 @@ export const routes: Route[] = [
   { path: "/runs/:run", page: lazy(() => import("./pages/run/Run")) },
   { path: "/runs/:run/steps/:step", page: lazy(() => import("./pages/step/Step")) },
   { path: "/runs/:run/loops/:step", page: lazy(() => import("./pages/loop/Loop")) },
+  { path: "/runs/:run/code", page: lazy(() => import("./pages/code/Code")) },
   { path: "/compare", page: lazy(() => import("./pages/compare/Compare")) },
   {
     path: "/attention",

@@ -2,3 +2,9 @@
 export function workflowOf(run: string): string {
   return run.replace(/-[^-]*$/, "");
 }
+
+/** Returns the parts of a task id like `RUN.STEP.2-17.1`. `undefined`: the text is no task id. */
+export function parseTask(task: string): { run: string; step: string; iteration?: string } | undefined {
+  const [, run, step, iteration] = /^([\w-]+-[0-9a-z]{12,26})\.([\w-]+)(?:\.([\d-]+))?\.[\d-]+$/.exec(task) ?? [];
+  return run && step ? { run, step, iteration } : undefined;
+}

@@ -11,9 +11,11 @@ import { Time } from "../../parts/Time";
 import { formatBytes, formatCount } from "../../parts/amounts";
 import { workflowOf } from "../../parts/ids";
 import { useUrlValue } from "../../parts/url";
+import { Aliases } from "./Aliases";
 import { ContentView } from "./ContentView";
 import { Lineage } from "./Lineage";
 import { ReturnedFile } from "./ReturnedFile";
+import { Sources } from "./Sources";
 import { Trend } from "./Trend";
 import { choiceOf, contentUrl, sourceOf, useVersions } from "./versions";
 import "./artifacts.css";
@@ -58,7 +60,9 @@ export default function Artifact() {
             <Card title="Origin">
               <Origin artifact={artifact} />
               <Lineage artifact={artifact} />
+              <Sources artifact={artifact} />
             </Card>
+            <Aliases artifact={artifact} onSelect={(version) => setChosen(choiceOf(versions, version))} />
             <Versions versions={versions} selected={artifact} onSelect={setChosen} />
           </div>
         </div>

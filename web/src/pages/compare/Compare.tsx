@@ -12,6 +12,7 @@ import { stateOf } from "../../parts/states";
 import { useUrlValue } from "../../parts/url";
 import { Differences } from "./Differences";
 import { Numbers } from "./Numbers";
+import { RunCurves } from "./RunCurves";
 import { MAX_RUNS, versionRange } from "./rows";
 import "./compare.css";
 
@@ -89,6 +90,7 @@ export default function Compare() {
       {isComplete && (
         <div className="stack">
           <Differences runs={runs} onRemove={toggle} />
+          <RunCurves runs={runs} />
           <Versions runs={runs} />
           <Numbers runs={recent.data?.items ?? []} marked={ids} onToggle={toggle} />
         </div>

@@ -5,8 +5,9 @@ import { Button } from "../../parts/Button";
 import { Card } from "../../parts/Card";
 import { Json } from "../../parts/Json";
 import { StateChip } from "../../parts/StateChip";
-import { formatAbsolute, formatShort } from "../../parts/Time";
+import { formatAbsolute } from "../../parts/Time";
 import { formatDuration } from "../../parts/durations";
+import { namesOf } from "./names";
 import { type Row, differs, rowsOf } from "./rows";
 
 interface Props {
@@ -17,6 +18,7 @@ interface Props {
 /** A column for each run, and a row for each fact that is not the same in all of them. */
 export function Differences({ runs, onRemove }: Props) {
   const [showsAll, setShowsAll] = useState(false);
+  const names = namesOf(runs);
   const versions = runs.map((run) => run.version);
   const rows: Row[] = [{ section: "Run", name: "version", kind: "version", values: versions }, ...rowsOf(runs)];
   const different = rows.filter(differs);
@@ -37,17 +39,13 @@ export function Differences({ runs, onRemove }: Props) {
           <thead>
             <tr>
               <td className="name" />
-              {runs.map((run) => (
+              {runs.map((run, i) => (
                 <th key={run.id} scope="col">
                   <Link href={`/runs/${run.id}`} title={formatAbsolute(run.created_at)}>
-                    {formatShort(run.created_at)}
+                    {names[i]}
                   </Link>
                   {runs.length > 2 && (
-                    <Button
-                      look="quiet"
-                      aria-label={`Remove the run of ${formatShort(run.created_at)}`}
-                      onClick={() => onRemove(run.id)}
-                    >
+                    <Button look="quiet" aria-label={`Remove the run of ${names[i]}`} onClick={() => onRemove(run.id)}>
                       ✕
                     </Button>
                   )}

@@ -7,7 +7,7 @@ import { formatDuration } from "../../parts/durations";
 import { type Look, stateOf } from "../../parts/states";
 import { formatItems } from "../step/place";
 
-const ORDER: Look[] = ["succeeded", "cached", "running", "waiting", "failed", "idle"];
+const ORDER: (Look | "stopped")[] = ["succeeded", "cached", "stopped", "running", "waiting", "failed", "idle"];
 
 interface Props {
   run: RunDetail;
@@ -15,11 +15,13 @@ interface Props {
 }
 
 /** Answers what people ask first about a loop. */
-export function Answers({ run, progress }: Props) {
+export function Answers({ run, progress, isSearch }: Props & { isSearch: boolean }) {
   const { iterations, states, durations, failures, limited_by } = progress;
   const done = iterations.succeeded + iterations.failed;
+  // A trial that the search has stopped is done, so it must not look like one that has not started.
+  const lookOf = (state: string) => (isSearch && state === "skipped" ? "stopped" : stateOf(state).look);
   const counts = ORDER.map((look) => {
-    const ofLook = Object.entries(states).filter(([state]) => stateOf(state).look === look);
+    const ofLook = Object.entries(states).filter(([state]) => lookOf(state) === look);
     return { look, count: ofLook.reduce((sum, [, count]) => sum + count, 0) };
   });
   const { largest } = failures;

@@ -6,7 +6,6 @@ import { Card } from "../../parts/Card";
 import { Empty } from "../../parts/Empty";
 import { Filter } from "../../parts/Filter";
 import { Problem } from "../../parts/Problem";
-import { StateChip } from "../../parts/StateChip";
 import { type Column, Table, listOf } from "../../parts/Table";
 import { Duration } from "../../parts/Time";
 import { formatPlural, formatNumber } from "../../parts/amounts";
@@ -14,6 +13,8 @@ import { celName } from "../../parts/cel";
 import type { Variable } from "../../parts/completion";
 import { formatItems } from "../step/place";
 import { RetryMany } from "./RetryMany";
+import { TrialChip } from "./TrialChip";
+import { hasEnded, statusOf } from "./trials";
 
 const MAX_OUTPUTS = 2;
 const VARIABLES: Variable[] = [
@@ -57,6 +58,7 @@ export function Found({ ref, run, step, within, progress: { variables, numbers }
     ...numbers.map((name) => ({ name: `${step}.${name}`, doc: "output" })),
     ...VARIABLES,
   ];
+  const isOver = hasEnded(run, run.steps.find(({ name }) => name === step) ?? {});
   const columns: Column<IterationView>[] = [
     {
       head: "Iteration",
@@ -66,7 +68,7 @@ export function Found({ ref, run, step, within, progress: { variables, numbers }
         </button>
       ),
     },
-    { head: "State", width: "clamp(122px, 12vw, 140px)", cell: ({ state }) => <StateChip state={state} /> },
+    { head: "State", width: "clamp(122px, 12vw, 140px)", cell: (row) => <TrialChip status={statusOf(row, isOver)} /> },
     ...numbers.slice(0, MAX_OUTPUTS).map((name) => ({
       head: name,
       width: "100px",

@@ -1,4 +1,4 @@
-import { useRef } from "react";
+import { Suspense, lazy, useRef } from "react";
 import { Link, useParams, useSearchParams } from "wouter";
 import { api } from "../../api/client";
 import { useRun } from "../../api/run";
@@ -22,6 +22,9 @@ import { Outer } from "./Outer";
 import { forEachAround, loopsAround } from "./loops";
 import "./loop.css";
 
+const LoopCurves = lazy(() => import("./LoopCurves"));
+const Trials = lazy(() => import("./Trials"));
+
 /** What belongs to an opened iteration in the URL. */
 const OPENED = ["iteration", "tab", "attempt", "stream", "rank"];
 
@@ -42,6 +45,8 @@ export default function Loop() {
   });
 
   const open = (iteration: string) => setParams({ ...Object.fromEntries(params), iteration }, { state: IS_ABOVE });
+  const openCurves = (iteration: string) =>
+    setParams({ ...Object.fromEntries(params), iteration, tab: "curves" }, { state: IS_ABOVE });
   const close = () => {
     const isAbove = history.state === IS_ABOVE;
     setParams(
@@ -78,6 +83,7 @@ export default function Loop() {
   const siblings = stepsIn(definition, definition.nodes[loop.body]!);
   const inner = progress.data.variables.filter((variable) => !outer.includes(variable.name));
   const { failures, numbers, durations } = progress.data;
+  const search = stepNamed(definition, name)?.search;
   const common = { run, step: name, within };
   return (
     <Page
@@ -91,8 +97,14 @@ export default function Loop() {
       }
       info={
         <span className="soft">
-          {formatPlural(progress.data.iterations.total, "iteration")} over{" "}
+          {formatPlural(progress.data.iterations.total, search ? "trial" : "iteration")} over{" "}
           <b>{[...(within ? [] : outer), loop.over.map(([name]) => name).join(loop.zip ? ", " : " × ")].join(" × ")}</b>
+          {search && (
+            <>
+              {" "}
+              for the {search.maximize ? "highest" : "lowest"} <b>{search.metric}</b>
+            </>
+          )}
         </span>
       }
       actions={
@@ -102,9 +114,13 @@ export default function Loop() {
         </>
       }
     >
-      <Answers run={run} progress={progress.data} />
+      <Answers run={run} progress={progress.data} isSearch={Boolean(search)} />
       {outer.length > 0 && !within ? (
         <p className="soft">Choose a {outer.join(" and a ")} above to see every iteration.</p>
+      ) : search ? (
+        <Suspense>
+          <Trials run={run} step={step} loop={loop} search={search} within={place} onOpen={openCurves} />
+        </Suspense>
       ) : (
         <Grid
           {...common}
@@ -116,13 +132,16 @@ export default function Loop() {
           onOpen={open}
         />
       )}
+      <Suspense>{!search && <LoopCurves {...common} where={where} onOpen={openCurves} />}</Suspense>
       <div className="cards">
-        {(failures.count > 0 || !run.finished_at) && <Failures {...common} onOpen={open} onShow={show} />}
-        {(failures.count > 0 || numbers.length > 0 || durations) && (
+        {(failures.count > 0 || (!search && !run.finished_at)) && <Failures {...common} onOpen={open} onShow={show} />}
+        {!search && (failures.count > 0 || numbers.length > 0 || durations) && (
           <HeatMap {...common} run={id} progress={progress.data} onShow={show} />
         )}
       </div>
-      <Found {...common} ref={found} progress={progress.data} where={where} onFilter={setWhere} onOpen={open} />
+      {(!search || failures.count > 0 || where) && (
+        <Found {...common} ref={found} progress={progress.data} where={where} onFilter={setWhere} onOpen={open} />
+      )}
       {iteration && <Opened run={run} definition={definition} step={step} iteration={iteration} onClose={close} />}
     </Page>
   );

@@ -16,6 +16,7 @@ import { LoopSummary } from "../step/LoopSummary";
 import { StepView } from "../step/StepView";
 import { selectStep } from "../step/place";
 import { Changes } from "./Changes";
+import { Cost } from "./Cost";
 import { Flow } from "./Flow";
 import { History } from "./History";
 import { Legend } from "./Legend";
@@ -75,6 +76,7 @@ export default function Run() {
       <Reports run={run} />
       <Timeline run={run} />
       <RunData run={run} />
+      <Cost key={id} run={run} />
       <History run={id} />
     </div>
   );

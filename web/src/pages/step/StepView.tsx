@@ -1,18 +1,26 @@
-import { type ReactNode, useState } from "react";
+import { type ReactNode, Suspense, lazy, useState } from "react";
 import type { Definition, RunDetail, StepView as StepSummary } from "../../api/schema";
 import { Problem } from "../../parts/Problem";
-import { StateChip } from "../../parts/StateChip";
 import { type TabContent, Tabs } from "../../parts/Tabs";
 import { stepState } from "../../parts/states";
 import { useUrlValue } from "../../parts/url";
+import { TrialChip } from "../loop/TrialChip";
+import { bestTrialOf } from "../loop/best";
+import { hasEnded, statusOf } from "../loop/trials";
 import { Data, hasResults } from "./Data";
 import { Resources } from "./Resources";
 import { StepActions } from "./StepActions";
 import { StepLog } from "./StepLog";
 import { StepReport, useReport } from "./StepReport";
+import { Training } from "./Training";
 import { Why } from "./Why";
 import { formatItems, stepNamed, taskOf, useExecution } from "./place";
+import { useStepCurves } from "./useStepCurves";
 import "./step.css";
+
+const StepCurves = lazy(() => import("./StepCurves"));
+
+const WITHOUT_TASK = ["approval", "wait_for", "noop", "workflow", "best_trial", "alias", "promote"];
 
 interface Props {
   run: RunDetail;
@@ -23,7 +31,7 @@ interface Props {
   children?: ReactNode;
 }
 
-/** Everything about a step: why it failed or waits, its report, its log, its data and its resources. */
+/** Everything about a step: why it failed or waits, its report, its log, its curves, its data and its resources. */
 export function StepView({ run, definition, step, title, children }: Props) {
   const [iteration] = useUrlValue("iteration");
   const [attempt] = useUrlValue("attempt");
@@ -31,13 +39,14 @@ export function StepView({ run, definition, step, title, children }: Props) {
   const [tab, setTab] = useUrlValue("tab");
   // If the step succeeds later, the log stays open.
   const [hadSucceeded] = useState(step.state === "succeeded");
-  const { execution, error } = useExecution(run, step, iteration);
+  const { execution, error } = useExecution(run, step, iteration || (bestTrialOf(definition, run, step.name) ?? ""));
   const settings = stepNamed(definition, step.name);
-  const hasTask = !["approval", "wait_for", "noop", "workflow"].includes(step.kind);
+  const hasTask = !WITHOUT_TASK.includes(step.kind);
   const task = execution && hasTask ? taskOf(run.id, step.name, execution, { attempt, rank }) : undefined;
   // Only the newest attempt tells whether it has a report.
   const mayHaveReport = execution?.has_report || (attempt && Number(attempt) !== execution?.attempts);
   const { content: report, isLoading } = useReport(mayHaveReport ? task : undefined);
+  const curves = useStepCurves(run, step, hasTask ? execution : undefined);
   const first = !hadSucceeded ? "log" : report ? "report" : execution && hasResults(execution) ? "data" : "log";
   const tabs: TabContent[] = [];
   if (execution && settings && (tab || !hadSucceeded || !isLoading)) {
@@ -54,6 +63,20 @@ export function StepView({ run, definition, step, title, children }: Props) {
         title: "Log",
         content: () => <StepLog execution={execution} task={task} />,
       });
+    if (curves.data?.curves.length || (tab === "curves" && (curves.isLoading || curves.error))) {
+      tabs.push({
+        id: "curves",
+        title: "Curves",
+        content: () =>
+          curves.data ? (
+            <Suspense>
+              <StepCurves curves={curves.data.curves} execution={execution} />
+            </Suspense>
+          ) : (
+            curves.error && <Problem error={curves.error} />
+          ),
+      });
+    }
     tabs.push({
       id: "data",
       title: "Inputs and outputs",
@@ -71,7 +94,14 @@ export function StepView({ run, definition, step, title, children }: Props) {
     <div className="step-view">
       <header>
         <h2 className="cut">{title}</h2>
-        {execution && <StateChip state={stepState({ kind: step.kind, state: execution.state })} />}
+        {execution && (
+          <TrialChip
+            status={statusOf(
+              { ...execution, state: stepState({ kind: step.kind, state: execution.state }) },
+              hasEnded(run, step),
+            )}
+          />
+        )}
         {execution && (
           <span className="soft cut" title={formatItems(execution.items)}>
             {formatItems(execution.items)}
@@ -84,6 +114,7 @@ export function StepView({ run, definition, step, title, children }: Props) {
       {children}
       {error !== null && <Problem error={error} />}
       {execution && settings && <Why run={run} step={step} settings={settings} execution={execution} />}
+      {execution && settings && <Training run={run.id} settings={settings} execution={execution} />}
       {tabs.length > 0 && <Tabs label={`Details of ${step.title}`} tabs={tabs} open={tab || first} onOpen={setTab} />}
     </div>
   );

@@ -63,6 +63,7 @@ export type Execution = Pick<
   | "asked"
   | "has_report"
   | "reuse"
+  | "training"
 > & { iteration?: string; items: IterationView["items"] };
 
 /**

@@ -1,0 +1,122 @@
+import { useQuery } from "@tanstack/react-query";
+import { type ReactNode, useMemo } from "react";
+import { api } from "../../api/client";
+import type { RunDetail } from "../../api/schema";
+import { Card } from "../../parts/Card";
+import { Problem } from "../../parts/Problem";
+import { CurveChart } from "../../parts/plot/CurveChart";
+import { LineLegend, useLogScale } from "../../parts/plot/Curves";
+import type { Linked } from "../../parts/plot/Drawing";
+import { COLORS, type Look, sortMetrics } from "../../parts/plot/lines";
+import { MAX_CURVES, curvesOf, useLoopCurves } from "../../parts/plot/useCurves";
+import { stateOf } from "../../parts/states";
+import { useUrlValue } from "../../parts/url";
+import { formatItems } from "../step/place";
+
+export const CHART_PX = 280;
+
+interface CardProps extends Linked {
+  run: RunDetail;
+  step: string;
+  /** The iterations to draw, by their keys. The first one is on top. */
+  looks: Look[];
+  /** The metric that is shown first. */
+  metric: string;
+  /** Below the chart. */
+  children: ReactNode;
+}
+
+/** One metric of many iterations, with a menu for the other metrics. */
+export function CurvesCard({ run, step, looks, metric, children, ...linked }: CardProps) {
+  const [chosen, setChosen] = useUrlValue("metric");
+  const { isLog, logSwitch } = useLogScale();
+  const name = chosen || metric;
+  const keys = looks.map(({ key }) => key);
+  const { data, error } = useLoopCurves(run.id, step, name, keys, !run.finished_at);
+  const lines = useMemo(() => {
+    const curves = new Map(data?.curves.map((curve) => [curve.iteration, curve]));
+    return looks.flatMap((look) => (curves.has(look.key) ? { ...look, curve: curves.get(look.key)! } : []));
+  }, [data, looks]);
+  const names = sortMetrics([...new Set([name, ...(data?.names ?? [])])]);
+  return (
+    <Card
+      title="Curves"
+      className="chart-card"
+      actions={
+        <>
+          <select
+            className="field"
+            aria-label="Metric"
+            value={name}
+            onChange={(event) => setChosen(event.target.value)}
+          >
+            {names.map((name) => (
+              <option key={name} value={name}>
+                {name}
+              </option>
+            ))}
+          </select>
+          {logSwitch}
+        </>
+      }
+    >
+      <div className="content">
+        {error && <Problem error={error} />}
+        {lines.length > 0 ? (
+          <CurveChart name={lines[0]!.curve.name} lines={lines} isLog={isLog} height={CHART_PX} {...linked} />
+        ) : (
+          <p className="muted nothing" style={{ height: CHART_PX }}>
+            {(data || looks.length === 0) && `No iteration has logged ${name}${run.finished_at ? "" : " yet"}.`}
+          </p>
+        )}
+        {children}
+      </div>
+    </Card>
+  );
+}
+
+interface Props {
+  run: RunDetail;
+  step: string;
+  within: string;
+  where: string;
+  onOpen: (iteration: string) => void;
+}
+
+/** The curves of the iterations that match the filter of the page. A loop without metrics has none. */
+export default function LoopCurves({ run, step, within, where, onOpen }: Props) {
+  const { data: first } = useQuery(curvesOf(run.id, { step, limit: 1 }, !run.finished_at));
+  const [metric] = sortMetrics(first?.names ?? []);
+  const { data } = api.useQuery(
+    "get",
+    "/v1/runs/{run}/steps/{step}/iterations",
+    // `after` keeps this query apart from the paged one of `Found`, which caches another shape.
+    { params: { path: { run: run.id, step }, query: { where, within, after: "", limit: MAX_CURVES } } },
+    { enabled: metric !== undefined },
+  );
+  const isFew = (data?.items.length ?? 0) <= COLORS.length;
+  const looks = useMemo(
+    () =>
+      (data?.items ?? [])
+        .map(({ iteration, items, state }, i): Look => ({
+          key: iteration,
+          label: formatItems(items),
+          ...(!isFew && stateOf(state).look === "failed"
+            ? { color: "failed", weight: "strong" }
+            : { color: isFew ? COLORS[i]! : "accent" }),
+        }))
+        .sort((a, b) => Number(b.weight === "strong") - Number(a.weight === "strong")),
+    [data, isFew],
+  );
+  if (metric === undefined) return null;
+  return (
+    <CurvesCard run={run} step={step} looks={looks} metric={metric} onOpen={onOpen}>
+      {isFew && <LineLegend looks={looks} />}
+      <p className="remark">
+        {looks.some(({ color }) => color === "failed") && "Failed iterations are red. "}
+        {where && "These iterations match the filter below. "}
+        {data?.next && `Only the first ${MAX_CURVES} iterations are drawn. The filter below chooses others.`}
+      </p>
+    </CurvesCard>
+  );
+}

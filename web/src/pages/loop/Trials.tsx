@@ -1,0 +1,91 @@
+import { useQuery } from "@tanstack/react-query";
+import { useMemo, useState } from "react";
+import { client, readPages } from "../../api/client";
+import type { NodeKindForEach, RunDetail, Search, StepView } from "../../api/schema";
+import { Card } from "../../parts/Card";
+import { Empty } from "../../parts/Empty";
+import { Problem } from "../../parts/Problem";
+import { LineLegend } from "../../parts/plot/Curves";
+import type { Look } from "../../parts/plot/lines";
+import { MAX_CURVES } from "../../parts/plot/useCurves";
+import { Coordinates } from "./Coordinates";
+import { Leaderboard } from "./Leaderboard";
+import { CHART_PX, CurvesCard } from "./LoopCurves";
+import { formatSample } from "./dimensions";
+import { type Trial, hasEnded, rank } from "./trials";
+
+const ITERATIONS = "/v1/runs/{run}/steps/{step}/iterations";
+const PAGE = 1000;
+/** Parallel coordinates with more variables need the whole width. */
+const MAX_BESIDE = 4;
+
+interface Props {
+  run: RunDetail;
+  step: StepView;
+  loop: NodeKindForEach;
+  search: Search;
+  /** The iteration of the outer loops. */
+  within: string;
+  onOpen: (iteration: string) => void;
+}
+
+/** The trials of a search: their curves, their values and their order. All three highlight the same trial. */
+export default function Trials({ run, step, loop, search, within, onOpen }: Props) {
+  const [active, onActive] = useState<string>();
+  const path = { run: run.id, step: step.name };
+  const { data, error } = useQuery({
+    // The event stream refreshes queries with a key of this shape.
+    queryKey: ["get", ITERATIONS, { params: { path } }, "trials", within],
+    queryFn: () =>
+      readPages((after) => client.GET(ITERATIONS, { params: { path, query: { after, within, limit: PAGE } } })),
+  });
+  const isOver = hasEnded(run, step);
+  const variables = useMemo(() => loop.over.map(([name]) => name), [loop]);
+  const trials = useMemo(() => rank(data ?? [], search.maximize, isOver), [data, search, isOver]);
+  const looks = useMemo(() => trials.map((trial) => lookOf(trial, variables)), [trials, variables]);
+  const leaders = useMemo(() => looks.slice(0, MAX_CURVES), [looks]);
+  if (!data) return error && <Problem error={error} />;
+  if (trials.length === 0)
+    return (
+      <Card>
+        <Empty title={run.finished_at ? "No trial has started" : "No trial has started yet"} />
+      </Card>
+    );
+
+  const linked = { active, onActive, onOpen };
+  const legend = [...new Set(looks.map(({ color }) => color))].map((color) => {
+    const ofColor = trials.filter((_, i) => looks[i]!.color === color);
+    return {
+      color,
+      label: [...new Set(ofColor.map(({ isBest, status }) => (isBest ? "best" : status.label)))].join(" or "),
+    };
+  });
+  return (
+    <>
+      <div className={variables.length > MAX_BESIDE ? "stack" : "cards"}>
+        <CurvesCard run={run} step={step.name} looks={leaders} metric={search.metric} {...linked}>
+          {trials.length > MAX_CURVES && <p className="remark">Only the best {MAX_CURVES} trials are drawn.</p>}
+        </CurvesCard>
+        <Card title="Parallel coordinates" className="chart-card">
+          <div className="content">
+            <Coordinates {...{ trials, looks, variables, search }} height={CHART_PX} {...linked} />
+            <LineLegend looks={legend} />
+          </div>
+        </Card>
+      </div>
+      <Leaderboard {...{ trials, variables, search }} {...linked} />
+    </>
+  );
+}
+
+function lookOf({ iteration, number, items, status, isBest, training }: Trial, variables: string[]): Look {
+  const values = variables.map((name) => `${name} = ${formatSample(items[name])}`).join(", ");
+  const isLeading = status.look === "succeeded" || status.look === "running";
+  return {
+    key: iteration,
+    label: `Trial ${number}, ${status.label}: ${values}`,
+    color: isBest ? "series-2" : status.look === "waiting" ? "idle" : status.look,
+    weight: isBest ? "strong" : isLeading ? undefined : "faint",
+    isOutlier: training?.diverged,
+  };
+}

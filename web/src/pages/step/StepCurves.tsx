@@ -1,0 +1,35 @@
+import { useMemo } from "react";
+import type { CurveView } from "../../api/schema";
+import { Curves, useLogScale } from "../../parts/plot/Curves";
+import type { Line } from "../../parts/plot/lines";
+import type { Execution } from "./place";
+
+/** The metrics of a step over all its attempts. */
+export default function StepCurves({
+  curves,
+  execution: { iteration = "" },
+}: {
+  curves: CurveView[];
+  execution: Execution;
+}) {
+  const { isLog, logSwitch } = useLogScale();
+  const hasRounds = curves.some((curve) => curve.iteration !== iteration);
+  const lines = useMemo(
+    () =>
+      curves.toReversed().map((curve): Line => ({
+        curve,
+        key: curve.iteration,
+        label: hasRounds ? `round ${Number(curve.iteration) + 1}` : "",
+        ...(curve.iteration === iteration ? { color: "accent" } : { color: "idle", weight: "faint" }),
+      })),
+    [curves, iteration, hasRounds],
+  );
+  return (
+    <div className="content step-curves">
+      <Curves lines={lines} isLog={isLog}>
+        <span className="muted">{hasRounds && "Earlier rounds are gray."}</span>
+        {logSwitch}
+      </Curves>
+    </div>
+  );
+}

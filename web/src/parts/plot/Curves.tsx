@@ -1,0 +1,102 @@
+import { type ReactNode, useMemo, useState } from "react";
+import { Button } from "../Button";
+import { formatCount, formatDigits } from "../amounts";
+import { useUrlValue } from "../url";
+import { CurveChart } from "./CurveChart";
+import type { Linked } from "./Drawing";
+import { type Line, type Look, byMetric } from "./lines";
+
+/** More charts than this need a filter or a click. */
+const FIRST_CHARTS = 12;
+
+/** Returns whether the charts of the page have a logarithmic scale, and the switch for it. */
+export function useLogScale() {
+  const [scale, setScale] = useUrlValue("scale");
+  const isLog = scale === "log";
+  const logSwitch = (
+    <label className="log-switch">
+      <input type="checkbox" checked={isLog} onChange={() => setScale(isLog ? "" : "log")} />
+      Log scale
+    </label>
+  );
+  return { isLog, logSwitch };
+}
+
+interface Props extends Linked {
+  /** Keep the array the same while the data is the same. */
+  lines: Line[];
+  isLog: boolean;
+  /** Above the charts. */
+  children?: ReactNode;
+}
+
+/** A chart for each metric. */
+export function Curves({ lines, isLog, children, ...linked }: Props) {
+  const [filter, setFilter] = useState("");
+  const [showsAll, setShowsAll] = useState(false);
+  const all = useMemo(() => byMetric(lines), [lines]);
+  const found = all.filter(([name]) => name.toLowerCase().includes(filter.trim().toLowerCase()));
+  const shown = showsAll ? found : found.slice(0, FIRST_CHARTS);
+  return (
+    <div className="curves">
+      <div className="tools">
+        {all.length > FIRST_CHARTS && (
+          <input
+            type="search"
+            className="search"
+            aria-label="Filter metrics"
+            placeholder={`Filter ${all.length} metrics`}
+            value={filter}
+            onChange={(event) => setFilter(event.target.value)}
+          />
+        )}
+        {children}
+      </div>
+      {found.length === 0 && filter && <p className="muted">No metric has this text in its name.</p>}
+      <div className="charts">
+        {shown.map(([name, lines]) => (
+          <figure key={name}>
+            <figcaption>
+              <b className="cut" title={name}>
+                {name}
+              </b>
+              {lines.length === 1 && <Newest line={lines[0]!} />}
+            </figcaption>
+            <CurveChart name={name} lines={lines} isLog={isLog} height={all.length > 2 ? 180 : 240} {...linked} />
+          </figure>
+        ))}
+      </div>
+      {shown.length < found.length && (
+        <Button onClick={() => setShowsAll(true)}>Show all {found.length} metrics</Button>
+      )}
+    </div>
+  );
+}
+
+function Newest({ line: { curve } }: { line: Line }) {
+  const { last, logged } = curve;
+  return (
+    <>
+      {typeof last === "number" ? (
+        <span className="num">{formatDigits(last)}</span>
+      ) : (
+        <span className="error">NaN</span>
+      )}
+      <span className="muted num">{logged > 1 && `last of ${formatCount(logged)} values`}</span>
+    </>
+  );
+}
+
+/** Names the colors of lines. */
+export function LineLegend({ looks }: { looks: Pick<Look, "label" | "color">[] }) {
+  return (
+    <ul className="line-legend">
+      {looks.map(({ label, color }) => (
+        <li key={label + color}>
+          <i style={{ background: `var(--${color})` }} />
+          <span className="cut">{label}</span>
+        </li>
+      ))}
+    </ul>
+  );
+}
