@@ -11,7 +11,7 @@ export interface Place {
 
 /** Runs the workflows in `demo/` and returns all pages of the interface. More seeds make a larger loop. */
 export function prepare(runs = 2, seeds = 2): Place[] {
-  for (const name of ["churn", "import", "lanes", "recommendations", "sweep"]) {
+  for (const name of ["churn", "digits", "import", "lanes", "recommendations", "sweep"]) {
     mesonctl("deploy", fileURLToPath(new URL(`demo/${name}.star`, import.meta.url)));
   }
   const run = (...args: string[]) => mesonctl("run", ...args).split("\n")[0]!;
@@ -22,6 +22,7 @@ export function prepare(runs = 2, seeds = 2): Place[] {
   const good = Array.from({ length: runs }, (_, i) => run("churn", "--wait", "--param", `day=2026-12-${10 + i}`)).at(
     -1,
   )!;
+  const digits = run("digits");
   const bad = run("churn", "--param", "weeks=12");
   const rates = ["0.1", "0.03", "0.3", "0.01", "0.05", "0.2"].slice(0, Math.ceil(runs / 2));
   const prices = python("demo/prices.py", ...rates).split("\n")[0]!;
@@ -38,6 +39,10 @@ export function prepare(runs = 2, seeds = 2): Place[] {
     { name: "step", path: `/runs/${good}/steps/train?tab=log`, shows: /epoch 30/ },
     { name: "report", path: `/runs/${good}/steps/train?tab=report`, shows: "Churn in the next month" },
     { name: "loop", path: `/runs/${forecast}/loops/fit`, shows: /All done/ },
+    { name: "search", path: `/runs/${digits}/loops/train`, shows: /\d+ stopped early/ },
+    { name: "curves", path: `/runs/${digits}?step=train&tab=curves`, shows: /last of \d+ values/ },
+    { name: "alias", path: "/artifacts/digits", shows: "digits@champion" },
+    { name: "code", path: `/runs/${digits}/code?step=train`, shows: /Imitates a training/ },
     { name: "compare", path: `/compare?runs=${good},${bad}`, shows: "weeks" },
     { name: "attention", path: "/attention", shows: /Publish the model of December/ },
     { name: "artifacts", path: "/artifacts", shows: "churn_scores" },
