@@ -68,6 +68,8 @@ export class Stream {
       this.setConnected(true);
       // Without a position, changes between the first reads and now are unknown.
       if (!this.position) this.add(() => (this.everything = true));
+      // The events of a newly watched run begin now, which is after the page has read the run.
+      for (const run of [...this.listeners.values()].flat()) this.add(() => this.steps.add(run));
     };
     source.onerror = () => {
       this.setConnected(false);
