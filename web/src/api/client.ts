@@ -56,6 +56,9 @@ export async function readPages<Item>(
   return items;
 }
 
+/** Makes an error of a response, from which `problemOf` returns the details. */
+export const errorOf = (body: ErrorBody): Error => Object.assign(new Error(body.error.message), body);
+
 /** Returns the details of anything that a request can throw. */
 export function problemOf(error: unknown): ErrorDetail {
   if (typeof error === "object" && error !== null && "error" in error) return (error as ErrorBody).error;

@@ -18,7 +18,7 @@ interface Props {
 }
 
 /** The files of a folder. An only file is open at once. */
-export function Folder({ source, listing: { files, isCut }, children }: Props) {
+export function Folder({ source, listing: { files, isCut }, children }: Props): ReactNode {
   const [open, setOpen] = useState(files.length === 1 ? files[0] : undefined);
   const [search, setSearch] = useState("");
   const download = useMutation({

@@ -1,4 +1,5 @@
 import { useQuery } from "@tanstack/react-query";
+import type { ReactNode } from "react";
 import { Link } from "wouter";
 import { Card } from "../../parts/Card";
 import { Page } from "../../parts/Page";
@@ -11,7 +12,7 @@ import { ContentView } from "./ContentView";
 import { sizeOf } from "./source";
 
 /** A file that a step has returned. Unlike an artifact in `produces`, it has no id and no versions. */
-export function ReturnedFile({ name, digest }: { name: string; digest: string }) {
+export function ReturnedFile({ name, digest }: { name: string; digest: string }): ReactNode {
   const [run] = useUrlValue("run");
   const [folder] = useUrlValue("folder");
   const url = storedUrl(digest);

@@ -1,4 +1,4 @@
-import { useState } from "react";
+import { type ReactNode, useState } from "react";
 import { Button } from "../../parts/Button";
 import { Dialog } from "../../parts/Dialog";
 import { formatCount } from "../../parts/amounts";
@@ -16,7 +16,7 @@ interface Props {
 }
 
 /** Chooses the columns of the table of runs. */
-export function ColumnChoice({ fields, shown, onChange, onClose }: Props) {
+export function ColumnChoice({ fields, shown, onChange, onClose }: Props): ReactNode {
   const [search, setSearch] = useState("");
   const found = fields.filter(({ title }) => title.toLowerCase().includes(search.trim().toLowerCase()));
   const toggle = (field: Field) => onChange(fields.filter((other) => shown.includes(other) !== (other === field)));

@@ -20,8 +20,15 @@ const OF_RUN: Record<string, { px: number; cell: Column<Experiment>["cell"] }> =
   "run.seconds": { px: 104, cell: (run) => <Duration from={run.started_at} to={run.finished_at} /> },
 };
 
+/** A column with its width, on a wide screen and on a phone. */
+interface Sized {
+  column: Column<Experiment>;
+  px: number;
+  phonePx: number;
+}
+
 /** Returns the column of a field. `sort` is the id of the sorted field, with a minus before it for a descending order. */
-export function columnOf(field: Field, runs: Experiment[], sort: string, onSort: (sort: string) => void) {
+export function columnOf(field: Field, runs: Experiment[], sort: string, onSort: (sort: string) => void): Sized {
   const { id, title, group, valueOf } = field;
   const textOf = (value: unknown) => (group === "Results" ? formatDigits(value as number) : formatReadable(value));
   const values = runs.map(valueOf).filter((value) => value !== undefined);
@@ -57,7 +64,7 @@ export function columnOf(field: Field, runs: Experiment[], sort: string, onSort:
 }
 
 /** Returns the variables from which the CSS calculates the least width of the table. */
-export function widthsOf(columns: ReturnType<typeof columnOf>[]): CSSProperties {
+export function widthsOf(columns: Sized[]): CSSProperties {
   const sum = (key: "px" | "phonePx") => `${columns.reduce((sum, column) => sum + column[key], 0)}px`;
   return { "--columns": sum("px"), "--phone-columns": sum("phonePx") } as CSSProperties;
 }

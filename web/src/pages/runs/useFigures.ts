@@ -1,5 +1,5 @@
-import { keepPreviousData, useQuery } from "@tanstack/react-query";
-import { client, problemOf } from "../../api/client";
+import { type UseQueryResult, keepPreviousData, useQuery } from "@tanstack/react-query";
+import { client, errorOf, problemOf } from "../../api/client";
 import { queries } from "../../api/queries";
 import type { RunSummary } from "../../api/schema";
 import { type Figures, figuresOf } from "./fields";
@@ -10,7 +10,7 @@ const REQUESTS = 3;
 const REFRESH_MS = 15_000;
 
 /** Reads the parameters and results of runs, by id. A run that has ended is read only once. */
-export function useFigures(runs: RunSummary[]) {
+export function useFigures(runs: RunSummary[]): UseQueryResult<Map<string, Figures>> {
   return useQuery({
     queryKey: ["figures", runs.map(versionOf).join()],
     queryFn: ({ signal }) => readAll(runs, signal),
@@ -44,6 +44,6 @@ async function readOne(run: string): Promise<Figures> {
   const { data, error } = await client.GET("/v1/runs/{run}", { params: { path: { run } } });
   if (data) return figuresOf(data);
   // A deleted or damaged run must not hide the figures of the others.
-  if (["unavailable", "unauthorized"].includes(problemOf(error).code)) throw error;
+  if (["unavailable", "unauthorized"].includes(problemOf(error).code)) throw errorOf(error);
   return new Map();
 }

@@ -6,7 +6,7 @@ const VARIABLES: Record<string, unknown> = {
   params: { day: "2026-12-01", none: null },
   fit: { result: { "a b": [1.5, 2] }, long: { $artifact: { ...file, outline: { values: { rmse: 0.5 } } } } },
 };
-const value = (template: string) => valueOf(template, async (name) => VARIABLES[name]);
+const value = (template: string) => valueOf(template, (name) => Promise.resolve(VARIABLES[name]));
 
 test("expressions select and combine values", async () => {
   expect(await value('${{ {"x": {"y": steps.fit.result["a b"][0]}, \'z\': [-1e-3, params.none, "}}"]} }}')).toEqual({

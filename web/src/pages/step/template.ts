@@ -34,7 +34,7 @@ export function partsOf(template: string): (string | { expression: string })[] {
 export async function valueOf(template: string, lookup: Lookup): Promise<unknown> {
   const parts = partsOf(template);
   const values = await Promise.all(
-    parts.map((part) => (typeof part === "string" ? part : evaluate(part.expression, lookup))),
+    parts.map((part) => (typeof part === "string" ? Promise.resolve(part) : evaluate(part.expression, lookup))),
   );
   if (values.length === 1) return values[0];
   if (values.includes(undefined)) return undefined;

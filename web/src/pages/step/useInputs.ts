@@ -1,6 +1,6 @@
 import { useQuery } from "@tanstack/react-query";
 import { useParams } from "wouter";
-import { api, client } from "../../api/client";
+import { api, client, errorOf } from "../../api/client";
 import { useDefinition } from "../../api/definition";
 import type { Step } from "../../api/schema";
 import { type Execution, before } from "./place";
@@ -20,7 +20,10 @@ export interface Inputs {
 }
 
 /** Returns what one execution of a step of the page's run gets. */
-export function useInputs(settings: Step, { iteration, items }: Execution) {
+export function useInputs(
+  settings: Step,
+  { iteration, items }: Execution,
+): Partial<Inputs> & { params?: Values; error: Error | null } {
   const { run: id = "" } = useParams();
   const run = api.useQuery("get", "/v1/runs/{run}", { params: { path: { run: id } } }, { staleTime: Infinity }).data;
   const { definition } = useDefinition(id);
@@ -28,7 +31,7 @@ export function useInputs(settings: Step, { iteration, items }: Execution) {
     const { data, error } = await client.GET("/v1/runs/{run}/steps/{step}/iterations", {
       params: { path: { run: id, step }, query: { after: before(first), limit } },
     });
-    if (!data) throw error;
+    if (!data) throw errorOf(error);
     return data.items;
   };
   const progress = run?.steps.map((step) => [step.state, step.attempts, step.round]);

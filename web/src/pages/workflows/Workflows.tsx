@@ -75,7 +75,7 @@ export default function Workflows() {
       }
     >
       {query.error && <Problem error={query.error} />}
-      {!query.error && runs.error && <Problem error={runs.error} />}
+      {!query.error && runs.isError && <Problem error={runs.error} />}
       {shown && (
         <Card>
           <Table

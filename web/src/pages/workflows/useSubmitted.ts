@@ -1,3 +1,4 @@
+import type { UseInfiniteQueryResult } from "@tanstack/react-query";
 import { api, pages } from "../../api/client";
 import type { RunSummary, WorkflowView } from "../../api/schema";
 
@@ -10,7 +11,7 @@ const RECENT = 10;
 export type Listed = Omit<WorkflowView, "version" | "deployed_at"> & { version?: number };
 
 /** Finds the workflows whose runs were submitted with their own definition, the most recent first. */
-export function useSubmitted() {
+export function useSubmitted(): { submitted?: Listed[]; query: UseInfiniteQueryResult<unknown, unknown> } {
   const query = api.useInfiniteQuery("get", "/v1/runs", { params: { query: { where: WHERE, limit: RUNS } } }, pages);
   const runs = query.data?.pages.flatMap((page) => page.items);
   return { submitted: runs && workflowsOf(runs), query };

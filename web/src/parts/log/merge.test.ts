@@ -4,9 +4,9 @@ import { screenOf } from "./terminal";
 
 test("streams are merged by their turns, and later bytes are appended", async () => {
   const log = { stdout: "a\nc\n", stderr: "B\n", order: "o2\ne2\n" };
-  const merged = new Merged(async (stream, offset) => {
+  const merged = new Merged((stream, offset) => {
     const bytes = new TextEncoder().encode(log[stream].slice(offset, offset + 3));
-    return { bytes, next: offset + bytes.length, isLast: bytes.length < 3, missing: 0 };
+    return Promise.resolve({ bytes, next: offset + bytes.length, isLast: bytes.length < 3, missing: 0 });
   });
   await merged.update();
   expect(new TextDecoder().decode(merged.bytes)).toBe("a\nB\nc\n");
@@ -20,9 +20,9 @@ test("streams are merged by their turns, and later bytes are appended", async ()
 
 test("a printed line does not continue a progress bar", async () => {
   const log = { stdout: "loss\n", stderr: "\r1/2\r2/2", order: "e4\no5\n" };
-  const merged = new Merged(async (stream) => {
+  const merged = new Merged((stream) => {
     const bytes = new TextEncoder().encode(log[stream]);
-    return { bytes, next: bytes.length, isLast: true, missing: 0 };
+    return Promise.resolve({ bytes, next: bytes.length, isLast: true, missing: 0 });
   });
   await merged.update();
   expect(screenOf(new TextDecoder().decode(merged.bytes))).toEqual(["1/2", "loss", "2/2"]);

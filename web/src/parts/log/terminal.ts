@@ -1,3 +1,5 @@
+/* eslint-disable no-control-regex -- Control characters are the subject of this file. */
+
 /** Commands to a terminal, links and titles, and the characters that move the cursor. */
 const CONTROLS = /\x1b\[([0-?]*)[ -/]*([@-~])|\x1b\][^\x07\x1b\n]*(?:\x07|\x1b\\)|\x1b[()]?[0-~]?|[\r\n\b\x07]/g;
 const HAS_CONTROLS = /[\x1b\r\b\x07]/;

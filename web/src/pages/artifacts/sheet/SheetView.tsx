@@ -1,5 +1,5 @@
 import { keepPreviousData, useQuery } from "@tanstack/react-query";
-import { useState } from "react";
+import { type ReactNode, useState } from "react";
 import { Button } from "../../../parts/Button";
 import { Problem } from "../../../parts/Problem";
 import { formatCount, formatPlural } from "../../../parts/amounts";
@@ -17,7 +17,7 @@ interface Props {
 }
 
 /** The first rows of a table, with the type and a summary of each column. A wide table shows some columns at a time. */
-export function SheetView({ source, content, firstRows }: Props) {
+export function SheetView({ source, content, firstRows }: Props): ReactNode {
   const [wanted, setWanted] = useState<Wanted>({ search: "", first: 0 });
   const [showsAll, setShowsAll] = useState(false);
   const { data, error, isPlaceholderData } = useQuery({

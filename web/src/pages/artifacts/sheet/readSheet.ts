@@ -1,4 +1,4 @@
-import type { ErrorBody } from "../../../api/schema";
+import { errorOf } from "../../../api/client";
 import type { Source } from "../source";
 import type { Sheet, Wanted } from "./sheet";
 
@@ -29,5 +29,5 @@ export async function readSheet(task: Task, signal: AbortSignal): Promise<Sheet>
   if ("sheet" in reply) return reply.sheet;
   if ("refusal" in reply) throw reply.refusal;
   const message = `cannot show ${task.source.name}: ${reply.cause}`;
-  throw { error: { code: "unknown", message, remedy: "download the file to examine it" } } satisfies ErrorBody;
+  throw errorOf({ error: { code: "unknown", message, remedy: "download the file to examine it" } });
 }

@@ -48,8 +48,10 @@ export interface Sheet {
   columns: SheetColumn[];
 }
 
+type Selection = Pick<Sheet, "columnCount" | "matchCount"> & { indexes: number[] };
+
 /** Returns the positions of the wanted columns. */
-export function select(count: number, nameOf: (index: number) => string, { search, first }: Wanted) {
+export function select(count: number, nameOf: (index: number) => string, { search, first }: Wanted): Selection {
   const text = search.trim().toLowerCase();
   const indexes: number[] = [];
   let matchCount = 0;
@@ -69,7 +71,8 @@ export function cellOf(value: unknown): Cell {
 
 export function textOf(value: unknown): string {
   if (typeof value === "number") return String(value).length <= EXACT_CHARS ? String(value) : formatDigits(value);
-  if (typeof value !== "object" || value === null) return String(value ?? null);
+  if (typeof value === "string" || typeof value === "bigint" || typeof value === "boolean") return String(value);
+  if (typeof value !== "object" || value === null) return "null";
   if (value instanceof Uint8Array) return formatPlural(value.length, "byte");
   if (value instanceof Date) {
     const text = Number.isNaN(value.getTime()) ? "out of range" : value.toISOString();
