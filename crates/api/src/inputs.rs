@@ -1,5 +1,7 @@
 //! Inputs of attempts. Executors have no credentials for the store, so they ask a coordinator, with the token of their
 //! attempt. If the store signs requests, the executor gets one and reads directly.
+//!
+//! A step could read such credentials from an executor on its machine, and then read or change every artifact.
 
 use actix_web::http::StatusCode;
 use actix_web::http::header::LOCATION;

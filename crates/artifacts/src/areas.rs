@@ -7,6 +7,10 @@
 //!
 //! A blob gets into an area only by an upload of its content. So the areas of a blob show which owners have more than
 //! its digest.
+//!
+//! A reference proves nothing, because a step can write any digest into an output. Each attempt uploads into the area
+//! of its owner, private or not. So no data moves when an owner becomes private, but equal files of two owners are
+//! stored twice.
 
 use std::ops::Range;
 use std::sync::Arc;

@@ -1,4 +1,7 @@
 //! Reports of attempts. Their files are stored beside the logs, so they are deleted with them.
+//!
+//! A report changes while its step runs. Logs can only grow, and artifacts are stored only after a success. So a report
+//! is a folder whose files replace their earlier versions.
 
 use bytes::Bytes;
 use futures::TryStreamExt;

@@ -130,6 +130,8 @@ pub struct Look {
 
 /// Ends all tasks of the pool and gives up its id at the resource manager. Only operators may request this. The
 /// answer is the old id.
+///
+/// The broker never takes a new id because its credential is refused: the old tasks would continue, unknown to their runs.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "Result<String, String>")]
 pub struct Reset;

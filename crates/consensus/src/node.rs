@@ -1,4 +1,7 @@
 //! [`ConsensusNode`]: opens a data directory, starts its shards, and closes it.
+//!
+//! A node has a replica of each shard. Where it does not vote, the replica is empty and costs one sleeping task. So
+//! code that goes through all shards needs no special case.
 
 use std::{
     collections::BTreeMap,

@@ -1,4 +1,7 @@
 //! Counts the messages between replicas.
+//!
+//! Their bytes are counted where they are encoded. QUIC counts the bytes on the network, so the difference is the
+//! overhead of the transport.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

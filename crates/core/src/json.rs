@@ -4,6 +4,8 @@
 //! JSON the value stays as it is. In binary encodings it is written as JSON text. A plain `Value`
 //! is not safe there: if any crate of the build enables `serde_json`'s feature
 //! `arbitrary_precision`, numbers are written as maps.
+//!
+//! For the same reason, do not use an internally tagged enum in a binary message.
 
 use serde::de::{DeserializeOwned, Error as _};
 use serde::ser::Error as _;

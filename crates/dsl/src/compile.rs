@@ -1,4 +1,6 @@
 //! The entry point: compiles a workflow file to a definition.
+//!
+//! Only clients compile. Coordinators never execute a workflow file: they check definitions, which are data.
 
 use std::path::{Path, PathBuf};
 

@@ -1,5 +1,7 @@
 //! The end of an attempt in a Kubernetes Pod. Its executor writes it to the termination message of the container, which
 //! Kubernetes stores with the Pod.
+//!
+//! So a step needs no account for Kubernetes. A result that is too long for the message is stored as an artifact.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

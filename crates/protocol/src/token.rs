@@ -9,6 +9,8 @@
 //!
 //! HMACs are HMAC-SHA256 (RFC 2104) with the secret that all coordinators share. So each
 //! coordinator can check them alone.
+//!
+//! An offline token needs no replicated state. So it can be the first token, and works while no shard has a leader.
 
 use std::fmt;
 

@@ -2,6 +2,8 @@
 //!
 //! The response is sent after its line is written. The log does not contain uploads of attempts, nor requests
 //! without a valid token or ID token, because anyone could fill the log with them.
+//!
+//! It is a local file, so a line costs no commit, and stays when its object is deleted.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};

@@ -1,4 +1,7 @@
 //! The executor that runs tasks on Mesos agents.
+//!
+//! An executor takes longer to start than a step, so many steps share one. It downloads bundles itself, because a
+//! bundle in its description would change its id.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};

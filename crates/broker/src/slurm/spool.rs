@@ -4,6 +4,8 @@
 //!   <spool>/<pool id>/session        the id of the newest session; earlier ones end when they see it
 //!   <spool>/<pool id>/tasks/<task>   a TaskFolder
 //! ```
+//!
+//! Files keep a result if the node cannot reach a coordinator, or if none runs when the task ends.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

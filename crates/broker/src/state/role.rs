@@ -1,4 +1,6 @@
 //! The state of one role: its requests and its capacity. Capacity of a role is used for its own requests only.
+//!
+//! A Mesos master decides about the shares between roles, and the broker about those within a role.
 
 use meson_core::units::{Duration, Timestamp};
 

@@ -6,6 +6,9 @@
 //! <https://github.com/ongardie/dissertation>). The shard's leader detects this, because it
 //! remembers how far the replica's log matched its own. It then stops replicating to the replica,
 //! and requests that it stops for good.
+//!
+//! A new leader does not know what a replica has acknowledged to the old one. So a copy that is restored during a
+//! change of the leader is not noticed.
 
 use std::sync::{
     OnceLock,

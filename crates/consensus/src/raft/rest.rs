@@ -15,6 +15,9 @@
 //!
 //! Nothing here is needed for safety: a replica that ends its rest too late or without need is only a slow or an
 //! impatient follower.
+//!
+//! The first write after a rest takes one more round trip. If two nodes cannot reach each other but both reach the
+//! leader's node, a resting shard may change its leader once.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -278,7 +278,8 @@ impl Store {
     }
 
     /// Like [`commit_now`](Self::commit_now), on a thread that may block. The runtime's threads
-    /// also send heartbeats, so blocking one could cause an election.
+    /// also send heartbeats, so blocking one could cause an election. A commit without an fsync can
+    /// block too, because fjall slows down writers by letting them sleep.
     async fn commit(
         self: &Arc<Self>,
         batch: OwnedWriteBatch,

@@ -4,6 +4,9 @@
 //! of the steps that use the packages. The id of the artifact is derived from everything that decides its content, so
 //! that all workflows of an owner install the packages only once. This includes the interpreter, which an earlier step
 //! reports. `mesonctl` adds the local packages.
+//!
+//! The installation takes minutes and can fail. As a step, it has errors, retries, retention and `explain` like any
+//! other.
 
 use std::path::Path;
 use std::sync::{Arc, OnceLock};

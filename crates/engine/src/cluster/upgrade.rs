@@ -4,6 +4,8 @@
 //! command was proposed that this release cannot read. So after an upgrade of all coordinators an
 //! operator runs `mesonctl cluster upgrade`. A coordinator without a cluster raises the version by
 //! itself.
+//!
+//! The operator chooses the time, because the defects of a release often appear under load, hours later.
 
 use meson_core::version::ClusterVersion;
 

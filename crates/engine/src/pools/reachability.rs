@@ -3,6 +3,9 @@
 //! A pool is reachable if this coordinator can send messages to its broker, and the broker has a
 //! session with the resource manager. For a waiting step it makes no difference which of the two is
 //! missing.
+//!
+//! Coordinators may disagree about a pool. The leader of a run decides from its own view and commits the decision, so
+//! they need no agreement.
 
 use std::time::Duration;
 

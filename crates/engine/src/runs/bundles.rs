@@ -1,4 +1,7 @@
 //! Calls that store and read bundles: the files next to a workflow's definition.
+//!
+//! A bundle is replicated state, so it is as safe as the run that needs it. It makes logs and snapshots larger, so
+//! large data belongs in artifacts.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

@@ -24,7 +24,7 @@ pub(super) const BOOTSTRAP: Service = Service(3);
 const RAFT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Time limit for a part of a snapshot. The receiver answers the last part after it has written the state to
-/// disk.
+/// disk, which may take minutes. If the receiver fails, its connection breaks, and the call ends at once.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Implements the network traits of consensus and engine.

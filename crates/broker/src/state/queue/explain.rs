@@ -1,4 +1,6 @@
 //! Explains why a task waits.
+//!
+//! The reasons are computed on request, so waiting tasks cost nothing until then.
 
 use std::collections::BTreeMap;
 

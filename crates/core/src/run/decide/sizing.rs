@@ -1,4 +1,8 @@
 //! Decides what attempts request, and records what they used. See [`crate::sizing`].
+//!
+//! The amounts are an event, and the profile of earlier runs is read once, into the run's header. So each replica and
+//! each new leader has the same amounts. A loop that must learn starts with few iterations, because a change of its
+//! waiting requests would cost as much as the loop is wide.
 
 use super::Transition;
 use crate::ids::{Instance, NodeId};
