@@ -73,7 +73,7 @@ impl Encoding {
     pub fn encode<T: Serialize + Protobuf>(self, value: &T) -> Result<Vec<u8>, EncodeError> {
         Ok(match self {
             Self::Json => serde_json::to_vec(value)?,
-            Self::Protobuf => protobuf::to_vec(value)?,
+            Self::Protobuf => value.to_protobuf()?,
         })
     }
 
@@ -81,7 +81,7 @@ impl Encoding {
     pub fn decode<T: DeserializeOwned + Protobuf>(self, bytes: &[u8]) -> Result<T, DecodeError> {
         Ok(match self {
             Self::Json => serde_json::from_slice(bytes)?,
-            Self::Protobuf => protobuf::from_slice(bytes)?,
+            Self::Protobuf => T::from_protobuf(bytes)?,
         })
     }
 }

@@ -1,4 +1,4 @@
-//! The JSON form of calls and events: an object with a `type` and, in a field named after the type,
+//! The form of calls and events: an object with a `type` and, in a field named after the type,
 //! its body.
 //!
 //! [`tagged_union!`] declares such a union as an enum. It is deserialized through a struct in which
@@ -55,17 +55,17 @@ macro_rules! tagged_union {
             }
         }
 
-        mod $wire {
+        pub(crate) mod $wire {
             use super::*;
             use crate::wire::MissingField;
 
             #[derive(Default, serde::Serialize, serde::Deserialize)]
             #[serde(default)]
-            pub(super) struct Wire {
+            pub(crate) struct Wire {
                 #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
-                kind: Option<String>,
-                $(#[serde(skip_serializing_if = "Option::is_none")] $head: Option<$HeadTy>,)*
-                $(#[serde(skip_serializing_if = "Option::is_none")] $field: Option<$Ty>,)*
+                pub(crate) kind: Option<String>,
+                $(#[serde(skip_serializing_if = "Option::is_none")] pub(crate) $head: Option<$HeadTy>,)*
+                $(#[serde(skip_serializing_if = "Option::is_none")] pub(crate) $field: Option<$Ty>,)*
             }
 
             impl TryFrom<Wire> for $Envelope {

@@ -1,47 +1,61 @@
-//! The protobuf encoding of calls and events.
+//! The protobuf encoding of the calls and events of the scheduler API.
 //!
-//! Each type has one definition: its serde form, which is also the JSON form. [`tables`] maps the
-//! names of fields and enumeration values to the numbers of protobuf. `encode` is a serde
-//! serializer that looks up the number of each field, `decode` is a deserializer that looks up the
-//! name of each number. So both encodings always contain the same fields.
+//! ```text
+//!   types, scheduler ◄── convert ──► messages ◄── prost ──► bytes
+//! ```
 //!
-//! Fields without a number are left out. Unknown names of enumeration values become `UNKNOWN` if
-//! that value exists, as in Mesos; otherwise they are left out. Unknown numbers become strings.
+//! `prost` knows neither required fields nor the names of enumeration values, and refuses text that is not UTF-8. So it
+//! reads into the structs of `messages`, which are then converted to the types that JSON uses too.
 
-mod decode;
-mod encode;
-mod error;
-mod schema;
-mod tables;
-mod wire;
-
-pub use error::Error;
-pub use schema::Message;
-
-/// A type that is a complete message of an API.
-pub trait Protobuf {
-    const MESSAGE: &'static Message;
-}
-
-impl Protobuf for crate::scheduler::Envelope {
-    const MESSAGE: &'static Message = &tables::scheduler::CALL;
-}
-
-impl Protobuf for crate::scheduler::Event {
-    const MESSAGE: &'static Message = &tables::scheduler::EVENT;
-}
-
-/// Encodes a value.
-pub fn to_vec<T: serde::Serialize + Protobuf>(value: &T) -> Result<Vec<u8>, Error> {
-    let mut out = Vec::new();
-    encode::message(T::MESSAGE, value, &mut out)?;
-    Ok(out)
-}
-
-/// Decodes a value.
-pub fn from_slice<T: serde::de::DeserializeOwned + Protobuf>(bytes: &[u8]) -> Result<T, Error> {
-    decode::message(T::MESSAGE, bytes)
-}
-
+mod convert;
+mod messages;
 #[cfg(test)]
 mod tests;
+
+use prost::Message;
+
+use crate::MissingField;
+use crate::scheduler::{Envelope, Event};
+
+/// Cannot encode or decode a message.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error(transparent)]
+    Malformed(#[from] prost::DecodeError),
+    #[error("invalid field '{field}' of {message}: {problem}")]
+    Field {
+        message: &'static str,
+        field: &'static str,
+        problem: String,
+    },
+    /// A call or event lacks its type, or the body for its type.
+    #[error(transparent)]
+    Incomplete(#[from] MissingField),
+}
+
+/// A type that is a complete message of an API.
+pub trait Protobuf: Sized {
+    fn to_protobuf(&self) -> Result<Vec<u8>, Error>;
+
+    fn from_protobuf(bytes: &[u8]) -> Result<Self, Error>;
+}
+
+impl Protobuf for Envelope {
+    fn to_protobuf(&self) -> Result<Vec<u8>, Error> {
+        Ok(messages::Call::write(self.clone().into())?.encode_to_vec())
+    }
+
+    fn from_protobuf(bytes: &[u8]) -> Result<Self, Error> {
+        Ok(messages::Call::decode(bytes)?.read()?.try_into()?)
+    }
+}
+
+impl Protobuf for Event {
+    fn to_protobuf(&self) -> Result<Vec<u8>, Error> {
+        Ok(messages::Event::write(self.clone().into())?.encode_to_vec())
+    }
+
+    fn from_protobuf(bytes: &[u8]) -> Result<Self, Error> {
+        Ok(messages::Event::decode(bytes)?.read()?.try_into()?)
+    }
+}

@@ -8,15 +8,12 @@ use base64::engine::general_purpose::STANDARD;
 use proptest::prelude::*;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::{Map, Value as Json, json};
+use serde_json::{Value as Json, json};
 
-use super::schema::{Arity, Kind, Message};
-use super::tables::scheduler as scheduler_tables;
-use super::wire::{Piece, begin_nested, end_nested, put_bytes, put_number, take_piece};
-use super::{Error, Protobuf, from_slice, to_vec};
-use crate::scheduler::{Call, Envelope, Event};
-use crate::types::{TaskId, TaskState, TaskStatus};
-use crate::{recordio, scheduler};
+use super::{Error, Protobuf};
+use crate::recordio;
+use crate::scheduler::{Call, Envelope, Event, Update};
+use crate::types::{ContainerId, ContainerStatus, TaskId, TaskState, TaskStatus};
 
 fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/transcripts")
@@ -39,46 +36,6 @@ fn protobuf_record(line: &Json) -> Option<Vec<u8>> {
     Some(STANDARD.decode(text).unwrap())
 }
 
-/// Sorts the fields of every message by number, as a Mesos master writes them.
-fn canonical(message: &'static Message, bytes: &[u8]) -> Vec<u8> {
-    let mut pieces = Vec::new();
-    let mut rest = bytes;
-    while !rest.is_empty() {
-        pieces.push(take_piece(&mut rest).unwrap());
-    }
-    pieces.sort_by_key(|(number, _)| *number);
-    let mut out = Vec::new();
-    for (number, piece) in pieces {
-        let field = message.numbered(number);
-        let pairs = field.is_some_and(|field| field.arity == Arity::Map);
-        match (piece, field.map(|field| field.kind)) {
-            (Piece::Bytes(mut pair), Some(Kind::Message(inner))) if pairs => {
-                let mut sorted = Vec::new();
-                while !pair.is_empty() {
-                    match take_piece(&mut pair).unwrap() {
-                        (2, Piece::Bytes(value)) => {
-                            put_bytes(&mut sorted, 2, &canonical(inner, value));
-                        }
-                        (_, Piece::Bytes(key)) => put_bytes(&mut sorted, 1, key),
-                        other => panic!("{other:?}"),
-                    }
-                }
-                put_bytes(&mut out, number, &sorted);
-            }
-            (Piece::Bytes(bytes), Some(Kind::Message(inner))) => {
-                put_bytes(&mut out, number, &canonical(inner, bytes));
-            }
-            (Piece::Bytes(bytes), _) => put_bytes(&mut out, number, bytes),
-            (Piece::Varint(value), _) => put_number(&mut out, number, value),
-            (Piece::Fixed64(bits), _) => {
-                super::wire::put_double(&mut out, number, f64::from_bits(bits));
-            }
-            (Piece::Fixed32, _) => panic!("no field is of four bytes"),
-        }
-    }
-    out
-}
-
 #[test]
 fn recorded_protobuf_events_are_written_back_identically() {
     let raw = std::fs::read(folder().join("protobuf/17-protobuf.stream.raw")).unwrap();
@@ -92,9 +49,8 @@ fn recorded_protobuf_events_are_written_back_identically() {
     assert!(records.len() >= 3, "{}", records.len());
     assert_eq!(records, recorded[..records.len()]);
     for record in recorded {
-        let event: Event = from_slice(&record).unwrap();
-        let written = to_vec(&event).unwrap();
-        assert_eq!(canonical(Event::MESSAGE, &written), record, "{event:?}");
+        let event = Event::from_protobuf(&record).unwrap();
+        assert_eq!(event.to_protobuf().unwrap(), record, "{event:?}");
     }
 }
 
@@ -116,7 +72,7 @@ fn protobuf_and_json_events_are_equal() {
             .replace("89e42-0002", "89e42-0001")
             .replace("89e42-O2", "89e42-O1");
         let expected: Event = serde_json::from_str(&text).unwrap();
-        let event: Event = from_slice(&protobuf_record(protobuf).unwrap()).unwrap();
+        let event = Event::from_protobuf(&protobuf_record(protobuf).unwrap()).unwrap();
         let (a, b) = (json!(event), json!(expected));
         assert_eq!(a, b);
     }
@@ -128,16 +84,12 @@ fn recorded_protobuf_calls_are_decoded() {
     let note = lines.iter().find(|line| line["text"] == "SUBSCRIBE");
     let bytes = note.unwrap()["body_b64"].as_str().unwrap();
     let bytes = STANDARD.decode(bytes).unwrap();
-    let envelope: Envelope = from_slice(&bytes).unwrap();
+    let envelope = Envelope::from_protobuf(&bytes).unwrap();
     let expected = json!({"type": "SUBSCRIBE", "subscribe": {"framework_info": {
         "user": "root", "name": "pb", "failover_timeout": 10.0, "roles": ["*"],
         "capabilities": [{"type": "MULTI_ROLE"}]}}});
     assert_eq!(json!(envelope), expected);
-    let written = to_vec(&envelope).unwrap();
-    assert_eq!(
-        canonical(Envelope::MESSAGE, &written),
-        canonical(Envelope::MESSAGE, &bytes)
-    );
+    assert_eq!(envelope.to_protobuf().unwrap(), bytes);
 }
 
 /// Encodes and decodes a value with protobuf, and compares the JSON. Numbers are equal if their
@@ -146,16 +98,14 @@ fn survives<T: Protobuf + Serialize + DeserializeOwned>(place: &str, original: &
     let Ok(value) = serde_json::from_value::<T>(original.clone()) else {
         return false;
     };
-    // Skip events for operators, and a call that the recordings invent.
-    let named = original["type"].as_str().unwrap_or_default();
-    let Some(Kind::Enum(types)) = T::MESSAGE.field("type").map(|field| field.kind) else {
-        panic!("{} has a type", T::MESSAGE.name);
-    };
-    if types.entries.iter().all(|entry| entry.name != named) {
+    // The recordings invent this call.
+    if original["type"] == "NO_SUCH_CALL" {
         return false;
     }
-    let bytes = to_vec(&value).unwrap_or_else(|error| panic!("{place}: {error}"));
-    let back: T = from_slice(&bytes).unwrap_or_else(|error| panic!("{place}: {error}"));
+    let bytes = value
+        .to_protobuf()
+        .unwrap_or_else(|error| panic!("{place}: {error}"));
+    let back = T::from_protobuf(&bytes).unwrap_or_else(|error| panic!("{place}: {error}"));
     // The recordings contain an invented capability.
     let said = json!(value).to_string().replace("FROBNICATE", "UNKNOWN");
     let said: Json = serde_json::from_str(&said).unwrap();
@@ -213,279 +163,115 @@ fn recorded_messages_survive_protobuf() {
     );
 }
 
-/// Creates values from bytes, so that proptest can shrink a failing case.
-struct Source<'a>(&'a [u8], usize);
-
-impl Source<'_> {
-    fn byte(&mut self) -> u8 {
-        self.1 += 1;
-        let at = self.1 % self.0.len();
-        // The bytes repeat, but should give different values each time.
-        self.0[at].wrapping_add((self.1 / self.0.len()) as u8)
-    }
-
-    fn word(&mut self) -> u64 {
-        let bytes: [u8; 8] = std::array::from_fn(|_| self.byte());
-        u64::from_le_bytes(bytes) >> (self.byte() % 64)
-    }
-
-    /// Creates an object with all fields of the message.
-    fn object(&mut self, message: &'static Message, within: &mut Vec<&'static str>) -> Json {
-        within.push(message.name);
-        let mut object = Map::new();
-        for field in message.fields {
-            // Containers can be nested endlessly.
-            let again = matches!(field.kind, Kind::Message(inner) if within.contains(&inner.name));
-            if again {
-                continue;
-            }
-            let value = match field.arity {
-                Arity::One => self.value(field.name, field.kind, within),
-                Arity::Many => {
-                    let count = 1 + self.byte() % 8 / 7;
-                    (0..count)
-                        .map(|_| self.value(field.name, field.kind, within))
-                        .collect()
-                }
-                Arity::Map => {
-                    let key = self.text();
-                    json!({key: self.value(field.name, field.kind, within)})
-                }
-            };
-            object.insert(field.name.to_owned(), value);
-        }
-        within.pop();
-        Json::Object(object)
-    }
-
-    fn value(&mut self, name: &str, kind: Kind, within: &mut Vec<&'static str>) -> Json {
-        let long = matches!(name, "nanoseconds" | "begin" | "end");
-        match kind {
-            Kind::Bool => json!(self.byte() < 128),
-            Kind::Signed if long => json!(self.word() as i64),
-            Kind::Signed => json!(self.word() as i32),
-            Kind::Unsigned if long => json!(self.word()),
-            // Ports have 16 bits.
-            Kind::Unsigned => json!(self.word() as u16),
-            Kind::Double => json!(self.word() as i64 as f64 / 1000.0),
-            Kind::String => json!(self.text()),
-            Kind::Bytes => json!(STANDARD.encode(self.word().to_le_bytes())),
-            Kind::Enum(values) => {
-                let at = self.byte() as usize % values.entries.len();
-                json!(values.entries[at].name)
-            }
-            Kind::Message(inner) => self.object(inner, within),
-        }
-    }
-
-    fn text(&mut self) -> String {
-        let length = self.byte() % 6;
-        (0..length)
-            .map(|_| char::from_u32(u32::from(self.byte()) * 37 % 0x2fff).unwrap_or('x'))
-            .collect()
-    }
-
-    /// Creates a call or event: a type and its body.
-    fn union(&mut self, message: &'static Message) -> Json {
-        let mut object = self.object(message, &mut Vec::new());
-        let kind = object["type"].as_str().unwrap_or_default().to_lowercase();
-        let bodies = |name: &str| !matches!(name, "type" | "framework_id" | "executor_id");
-        if let Some(fields) = object.as_object_mut() {
-            fields.retain(|name, _| !bodies(name) || *name == kind);
-        }
-        object
-    }
-
-    /// Removes keys that the type does not require.
-    fn prune<T: DeserializeOwned>(&mut self, whole: Json) -> Json {
-        let mut pointers = Vec::new();
-        collect(&whole, String::new(), &mut pointers);
-        let mut current = whole;
-        for _ in 0..pointers.len().min(8) {
-            let at = self.word() as usize % pointers.len();
-            let Some((parent, key)) = pointers[at].rsplit_once('/') else {
-                continue;
-            };
-            let mut fewer = current.clone();
-            // Protobuf does not distinguish empty and missing maps.
-            if let Some(fields) = fewer.pointer_mut(parent).and_then(Json::as_object_mut)
-                && fields.len() > 1
-            {
-                fields.remove(key);
-            }
-            if serde_json::from_value::<T>(fewer.clone()).is_ok() {
-                current = fewer;
-            }
-        }
-        current
-    }
+/// Returns a call or event of each type with all its fields, as JSON and as protobuf. The bytes come from
+/// another encoder, that of release 0.2.
+fn samples(api: &str) -> Vec<(Json, Vec<u8>)> {
+    let lines = lines(&folder().join("../all-fields.jsonl"));
+    let samples = lines.iter().filter(|line| line.get(api).is_some());
+    let bytes = |line: &Json| STANDARD.decode(line["protobuf"].as_str().unwrap()).unwrap();
+    samples
+        .map(|line| (line[api].clone(), bytes(line)))
+        .collect()
 }
 
-fn collect(value: &Json, path: String, into: &mut Vec<String>) {
-    match value {
-        Json::Object(fields) => fields.iter().for_each(|(key, value)| {
-            let path = format!("{path}/{key}");
-            collect(value, path.clone(), into);
-            into.push(path);
-        }),
-        Json::Array(items) => items
-            .iter()
-            .enumerate()
-            .for_each(|(at, value)| collect(value, format!("{path}/{at}"), into)),
-        _ => {}
+fn compare_samples<T: Protobuf + DeserializeOwned + PartialEq + Debug>(api: &str) -> usize {
+    let samples = samples(api);
+    for (json, bytes) in &samples {
+        let value: T = serde_json::from_value(json.clone()).unwrap();
+        assert_eq!(T::from_protobuf(bytes).unwrap(), value);
+        assert_eq!(&value.to_protobuf().unwrap(), bytes, "{json}");
     }
-}
-
-fn arbitrary_survives<T>(entropy: &[u8]) -> Result<(), TestCaseError>
-where
-    T: Protobuf + Serialize + DeserializeOwned + PartialEq + Debug,
-{
-    let mut source = Source(entropy, 0);
-    let whole = source.union(T::MESSAGE);
-    let Ok(value) = serde_json::from_value::<T>(whole.clone()) else {
-        // `UNKNOWN`, and types without a body.
-        return Ok(());
-    };
-    let fewer = source.prune::<T>(whole);
-    let fewer: T = serde_json::from_value(fewer).unwrap();
-    for value in [value, fewer] {
-        let bytes = to_vec(&value).unwrap();
-        let back: T = from_slice(&bytes).unwrap();
-        prop_assert_eq!(&back, &value);
-        // The fields of untyped JSON objects may have any order.
-        let again = to_vec(&back).unwrap();
-        prop_assert!(canonical(T::MESSAGE, &again) == canonical(T::MESSAGE, &bytes));
-    }
-    Ok(())
-}
-
-fn entropy() -> impl Strategy<Value = Vec<u8>> {
-    proptest::collection::vec(any::<u8>(), 1..200)
-}
-
-proptest! {
-    #![proptest_config(ProptestConfig::with_cases(32))]
-
-    #[test]
-    fn random_calls_survive_protobuf(entropy in entropy()) {
-        arbitrary_survives::<scheduler::Envelope>(&entropy)?;
-    }
-
-    #[test]
-    fn random_events_survive_protobuf(entropy in entropy()) {
-        arbitrary_survives::<scheduler::Event>(&entropy)?;
-    }
-
-    #[test]
-    fn damaged_bytes_never_panic(entropy in entropy(), at: usize, to: u8) {
-        let whole = Source(&entropy, 0).union(&scheduler_tables::EVENT);
-        if let Ok(event) = serde_json::from_value::<Event>(whole) {
-            let mut bytes = to_vec(&event).unwrap();
-            let at = at % bytes.len();
-            bytes[at] = to;
-            let _ = from_slice::<Event>(&bytes);
-            let _ = from_slice::<Event>(&bytes[..at]);
-        }
-        let _ = from_slice::<Envelope>(&entropy);
-    }
+    samples.len()
 }
 
 #[test]
-fn field_numbers_and_names_are_unique() {
-    fn visit(message: &'static Message, seen: &mut Vec<&'static Message>) {
-        if seen.iter().any(|other| std::ptr::eq(*other, message)) {
-            return;
+fn all_fields_keep_their_numbers() {
+    assert_eq!(compare_samples::<Envelope>("call"), 14);
+    assert_eq!(compare_samples::<Event>("event"), 10);
+}
+
+#[test]
+fn damaged_bytes_never_panic() {
+    let samples = [samples("call"), samples("event")].concat();
+    proptest!(|(sample in 0..samples.len(), at: usize, to: u8)| {
+        let mut bytes = samples[sample].1.clone();
+        let at = at % bytes.len();
+        bytes[at] = to;
+        for bytes in [&bytes[..], &bytes[..at], &bytes[at..]] {
+            let _ = Event::from_protobuf(bytes);
+            let _ = Envelope::from_protobuf(bytes);
         }
-        seen.push(message);
-        for (at, field) in message.fields.iter().enumerate() {
-            let before = &message.fields[..at];
-            assert!(
-                before
-                    .iter()
-                    .all(|it| it.number < field.number && it.name != field.name),
-                "{}.{}",
-                message.name,
-                field.name
-            );
-            match field.kind {
-                Kind::Message(inner) => visit(inner, seen),
-                Kind::Enum(values) => {
-                    let names = values.entries.iter().map(|entry| entry.name);
-                    let names: std::collections::BTreeSet<_> = names.collect();
-                    assert_eq!(names.len(), values.entries.len(), "{}", field.name);
-                }
-                _ => {}
-            }
-        }
-    }
-    let mut seen = Vec::new();
-    for root in [&scheduler_tables::CALL, &scheduler_tables::EVENT] {
-        visit(root, &mut seen);
-    }
-    assert!(seen.len() > 60, "{} messages", seen.len());
+    });
+}
+
+fn update(change: impl FnOnce(&mut TaskStatus)) -> Event {
+    let mut status = TaskStatus::new(TaskId::new("t"), TaskState::Running);
+    change(&mut status);
+    Event::Update(Update { status })
 }
 
 #[test]
 fn unknown_enum_numbers_are_kept() {
-    let status = TaskStatus::new(TaskId::new("t"), TaskState::Other("77".to_owned()));
-    let event = Event::Update(scheduler::Update { status });
-    let bytes = to_vec(&event).unwrap();
-    assert_eq!(from_slice::<Event>(&bytes).unwrap(), event);
-    // An unknown type is an unknown event.
-    let mut bytes = Vec::new();
-    put_number(&mut bytes, 1, 99);
-    put_bytes(&mut bytes, 99, b"a body");
-    assert_eq!(
-        from_slice::<Event>(&bytes).unwrap(),
-        Event::Unknown("99".to_owned())
-    );
+    let event = update(|status| status.state = TaskState::Other("77".to_owned()));
+    let bytes = event.to_protobuf().unwrap();
+    assert_eq!(Event::from_protobuf(&bytes).unwrap(), event);
+    // The type 99, with a body in field 99.
+    let event = Event::from_protobuf(&[0x08, 99, 0x9a, 0x06, 1, b'x']).unwrap();
+    assert_eq!(event, Event::Unknown("99".to_owned()));
+}
+
+#[test]
+fn types_without_a_number_become_unknown() {
+    let bytes = Envelope {
+        framework_id: None,
+        body: Call::Unknown("NONSENSE".to_owned()),
+    }
+    .to_protobuf();
+    let read = Envelope::from_protobuf(&bytes.unwrap()).unwrap();
+    assert_eq!(read.body, Call::Unknown("UNKNOWN".to_owned()));
+}
+
+#[test]
+fn text_that_is_not_utf8_is_replaced() {
+    let message = |text: &str| update(|status| status.message = Some(text.to_owned()));
+    let mut bytes = message("a?").to_protobuf().unwrap();
+    *bytes.last_mut().unwrap() = 0xff;
+    assert_eq!(Event::from_protobuf(&bytes).unwrap(), message("a\u{fffd}"));
 }
 
 #[test]
 fn deeply_nested_messages_are_rejected() {
-    // Nested containers.
-    let container = |bytes: &[u8]| {
-        let mut out = Vec::new();
-        put_bytes(&mut out, 1, b"c");
-        let start = begin_nested(&mut out, 2);
-        out.extend_from_slice(bytes);
-        end_nested(&mut out, start);
-        out
+    let read = |depth| {
+        let id = (0..depth).fold(ContainerId::new("c"), |parent, _| ContainerId {
+            parent: Some(Box::new(parent)),
+            ..ContainerId::new("c")
+        });
+        let container = ContainerStatus {
+            container_id: Some(id),
+            executor_pid: None,
+        };
+        let event = update(|status| status.container_status = Some(container));
+        Event::from_protobuf(&event.to_protobuf().unwrap())
     };
-    let mut bytes = Vec::new();
-    put_bytes(&mut bytes, 1, b"c");
-    for _ in 0..200 {
-        bytes = container(&bytes);
-    }
-    let read = super::decode::message::<Json>(container_id(), &bytes);
-    assert!(matches!(read, Err(Error::Depth(_))), "{read:?}");
-}
-
-fn container_id() -> &'static Message {
-    let path = ["update", "status", "container_status", "container_id"];
-    path.iter().fold(&scheduler_tables::EVENT, |message, name| {
-        match message.field(name).unwrap().kind {
-            Kind::Message(inner) => inner,
-            _ => panic!("{name} is not a message"),
-        }
-    })
+    read(50).unwrap();
+    let error = read(200).unwrap_err().to_string();
+    assert!(error.contains("recursion limit"), "{error}");
 }
 
 #[test]
-fn errors_name_the_missing_field() {
-    let mut bytes = Vec::new();
-    put_number(&mut bytes, 2, 6);
-    let error = from_slice::<Envelope>(&bytes).unwrap_err();
-    assert!(
-        error.to_string().contains("Expecting 'kill' to be present"),
-        "{error}"
-    );
-    assert!(from_slice::<Envelope>(&[0xff, 0xff, 0xff]).is_err());
-    let call = Envelope {
-        framework_id: None,
-        body: Call::Unknown("NONSENSE".to_owned()),
-    };
-    // Types without a number become `UNKNOWN`, as in Mesos.
-    let read: Envelope = from_slice(&to_vec(&call).unwrap()).unwrap();
-    assert_eq!(read.body, Call::Unknown("UNKNOWN".to_owned()));
+fn errors_name_the_field() {
+    let error = |bytes: &[u8]| Envelope::from_protobuf(bytes).unwrap_err();
+    // KILL without a body, and with an empty one.
+    let without_body = error(&[0x10, 6]).to_string();
+    assert_eq!(without_body, "Expecting 'kill' to be present");
+    let empty = error(&[0x10, 6, 0x32, 0]).to_string();
+    assert_eq!(empty, "invalid field 'task_id' of Kill: it is missing");
+    assert!(matches!(error(&[0xff; 3]), Error::Malformed(_)));
+
+    let call = json!({"type": "SUBSCRIBE", "subscribe": {
+        "framework_info": {"user": "root", "name": "f"},
+        "offer_constraints": {"role_constraints": {"*": {"groups": 5}}}}});
+    let call: Envelope = serde_json::from_value(call).unwrap();
+    let error = call.to_protobuf().unwrap_err().to_string();
+    assert!(error.contains("'groups' of RoleConstraints"), "{error}");
 }

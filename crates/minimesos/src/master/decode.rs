@@ -1,7 +1,7 @@
 //! Decodes the calls of schedulers. Errors have the wording of Mesos, as it was recorded.
 
 use meson_mesos::encoding::Encoding;
-use meson_mesos::protobuf;
+use meson_mesos::protobuf::{self, Protobuf};
 use meson_mesos::scheduler::{Call, Envelope};
 use serde_json::Value as Json;
 
@@ -75,13 +75,9 @@ fn invalid(why: impl std::fmt::Display) -> ErrorText {
 }
 
 fn protobuf(body: &[u8]) -> Result<Envelope, ErrorText> {
-    let envelope: Envelope = protobuf::from_slice(body).map_err(|error| {
-        let why = error.to_string();
-        if why.starts_with("Expecting '") {
-            invalid(why)
-        } else {
-            "Failed to parse body into Call protobuf".to_owned()
-        }
+    let envelope = Envelope::from_protobuf(body).map_err(|error| match error {
+        protobuf::Error::Incomplete(why) => invalid(why),
+        _ => "Failed to parse body into Call protobuf".to_owned(),
     })?;
     if matches!(envelope.body, Call::Unknown(_)) {
         return Err(invalid("Expecting 'type' to be present"));
