@@ -32,6 +32,8 @@ fn events(id: &str, run: &RunAtEnd, findings: &mut Findings) {
         attempt: u32,
         failed: Option<u32>,
         ended: bool,
+        /// A search has paused the trial. It may start again after its end.
+        paused: bool,
     }
     let mut steps: BTreeMap<Place<'_>, Seen> = BTreeMap::new();
     let mut run_ended = 0;
@@ -48,6 +50,7 @@ fn events(id: &str, run: &RunAtEnd, findings: &mut Findings) {
         match event.kind.as_str() {
             "attempt_started" => {
                 let attempt = event.attempt.unwrap_or(0);
+                seen.ended &= !std::mem::take(&mut seen.paused);
                 if seen.ended {
                     findings.add(
                         id,
@@ -65,6 +68,7 @@ fn events(id: &str, run: &RunAtEnd, findings: &mut Findings) {
                 }
                 seen.attempt = attempt;
             }
+            "trial_paused" => seen.paused = true,
             "attempt_failed" => {
                 if seen.ended || (event.attempt.is_some() && seen.failed == event.attempt) {
                     findings.add(

@@ -19,6 +19,8 @@ mod replicas;
 #[cfg(test)]
 mod samples;
 mod schedule;
+mod search;
+mod training;
 
 use std::fmt;
 
@@ -61,10 +63,14 @@ pub enum Promise {
     Owners,
     /// Runs and cached results are kept until they are deleted or expire.
     Kept,
+    /// No committed checkpoint is lost, and a training ends with the weights of an undisturbed one.
+    Checkpoints,
+    /// No score or decision of a search is lost or changed, and its result is the best trial.
+    Decisions,
 }
 
 impl Promise {
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 18] = [
         Self::Durable,
         Self::OneCompletion,
         Self::OneLeader,
@@ -81,6 +87,8 @@ impl Promise {
         Self::Events,
         Self::Owners,
         Self::Kept,
+        Self::Checkpoints,
+        Self::Decisions,
     ];
 
     /// Returns the promise as text.
@@ -103,6 +111,8 @@ impl Promise {
             Self::Events => "one run for each event, none for an ignored one",
             Self::Owners => "nothing crosses owners",
             Self::Kept => "runs and results are kept until they expire",
+            Self::Checkpoints => "a training continues from its last checkpoint",
+            Self::Decisions => "a search keeps its scores and decisions",
         }
     }
 
@@ -124,6 +134,8 @@ impl Promise {
             Self::Events => history.end.automation.due().len(),
             Self::Owners => history.end.automation.runs.len(),
             Self::Kept => history.end.automation.started.len(),
+            Self::Checkpoints => training::evidence(history),
+            Self::Decisions => search::evidence(history),
             Self::Artifacts => history.end.artifacts.len(),
             Self::BadInput => seen(|what| {
                 matches!(
@@ -159,6 +171,8 @@ impl Promise {
             Self::Recovery => "recoveries",
             Self::Elsewhere => "runs and moves",
             Self::Schedule => "scheduled runs",
+            Self::Checkpoints => "starts from a checkpoint",
+            Self::Decisions => "scores and decisions",
         }
     }
 }
@@ -227,6 +241,8 @@ pub fn check(history: &History) -> Vec<Violation> {
         automation::events::check,
         automation::owners::check,
         automation::kept::check,
+        training::check,
+        search::check,
     ]
     .into_iter()
     .flat_map(|check| check(history).found)

@@ -8,6 +8,7 @@ use super::{Promise, check};
 use crate::{
     history::{
         ArtifactAtEnd, Effect, End, Entry, History, Member, Moment, Replica, RunAtEnd, What,
+        training::Training,
     },
     load::Workload,
 };
@@ -15,7 +16,7 @@ use crate::{
 /// The run of [`good`].
 pub(super) const RUN: &str = "pair-1";
 
-fn event(kind: &str, step: Option<&str>, attempt: Option<u32>, text: &str) -> EventView {
+pub(super) fn event(kind: &str, step: Option<&str>, attempt: Option<u32>, text: &str) -> EventView {
     EventView {
         seq: 0,
         time: "1970-01-01T00:00:01.000Z".to_owned(),
@@ -106,6 +107,7 @@ pub(super) fn good() -> History {
                 effect(Moment::End, "second", 1_140),
             ],
             automation: super::automation::sample::good(),
+            training: Training::default(),
             tasks: Vec::new(),
             processes: Vec::new(),
             scheduled: (1..4)

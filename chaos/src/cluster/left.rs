@@ -32,6 +32,13 @@ pub(super) fn find(folder: &Path, word: &str) -> Vec<i32> {
         .collect()
 }
 
+/// Returns the parent of a process (`ppid` in `proc_pid_stat(5)`).
+pub(super) fn parent(pid: i32) -> Option<i32> {
+    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    let (_, fields) = stat.rsplit_once(')')?;
+    fields.split_whitespace().nth(1)?.parse().ok()
+}
+
 /// Sends SIGKILL to a process, if it still works in the folder.
 pub(super) fn kill_one(pid: i32, folder: &Path) {
     let works_here =

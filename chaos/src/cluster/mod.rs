@@ -415,8 +415,22 @@ impl Cluster {
         self.kubernetes.as_ref().map(pods::left).unwrap_or_default()
     }
 
-    /// Sends SIGKILL to an executor only.
-    pub fn kill_executor(&self, pid: i32) {
+    /// Returns the executor that has started a process.
+    #[must_use]
+    pub fn executor_of(&self, pid: i32) -> Option<i32> {
+        let executors = self.executors();
+        let ancestors = std::iter::successors(left::parent(pid), |it| left::parent(*it));
+        ancestors.filter(|it| executors.contains(it)).last()
+    }
+
+    /// Returns the agent that has this file.
+    #[must_use]
+    pub fn agent_of(&self, file: &Path) -> Option<u64> {
+        (1..=self.settings.agents).find(|agent| file.starts_with(self.layout.agent(*agent)))
+    }
+
+    /// Sends SIGKILL to one process on an agent, but not to its children.
+    pub fn kill_process(&self, pid: i32) {
         left::kill_one(pid, &self.layout.agents());
     }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use meson_protocol::api::EventView;
 use serde::{Deserialize, Serialize};
 
-use super::{Automation, Effect};
+use super::{Automation, Effect, training::Training};
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct End {
@@ -28,6 +28,8 @@ pub struct End {
     /// The work of the owners who use limits, triggers and signals. Their runs are not in `runs`.
     #[serde(default)]
     pub automation: Automation,
+    #[serde(default)]
+    pub training: Training,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

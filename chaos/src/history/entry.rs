@@ -37,6 +37,8 @@ pub enum FaultKind {
     Upgrade,
     /// SIGKILL for the object store.
     Store,
+    /// SIGKILL for the process of a step.
+    Step,
 }
 
 impl FaultKind {
@@ -55,6 +57,7 @@ impl FaultKind {
             Self::Clock => "clock",
             Self::Upgrade => "upgrade",
             Self::Store => "store",
+            Self::Step => "step",
         }
     }
 }

@@ -5,12 +5,14 @@
 //! * `effects`: lines that the steps' processes wrote.
 //! * `end`: the state of the cluster at the end.
 //! * `automation`: the work of the owners who use limits, triggers and signals.
+//! * `training`: reports of trainings and trials.
 
 pub mod automation;
 mod effects;
 mod end;
 mod entry;
 mod record;
+pub mod training;
 
 use std::collections::BTreeMap;
 

@@ -22,5 +22,5 @@ pub(crate) use self::{
     schedule::SCHEDULED,
     stream::{Load, LoadPlan},
     submit::Submitter,
-    workload::{SWEEP, at_home},
+    workload::{BATCH, SEARCH, SWEEP, TRAININGS, at_home},
 };

@@ -19,6 +19,15 @@ pub(crate) const SWEEP: &str = "sweep";
 /// The same holds for this workflow with large files.
 pub(crate) const DATA: &str = "data";
 
+/// The trainings with their numbers of tasks. Each has one run, whose id is its name.
+pub(crate) const TRAININGS: [(&str, u32); 2] = [("training", 1), ("team", 2)];
+
+/// The name of the search, and the id of its run.
+pub(crate) const SEARCH: &str = "search";
+
+/// The number of trials for each round.
+pub(crate) const BATCH: u32 = 50;
+
 const FILES: [(&str, &str); 17] = [
     ("data.star", include_str!("workflows/data.star")),
     ("traced.star", include_str!("workflows/traced.star")),
@@ -100,6 +109,26 @@ impl Workload {
                 self.chosen.push(definition.name.clone());
                 definitions.insert(definition.name.clone(), definition);
             }
+        }
+        self.definitions = Arc::new(definitions);
+        Ok(self)
+    }
+
+    /// Adds the trainings, and a search for this number of rounds. The stream of runs leaves them out.
+    pub(crate) fn with_trainings(mut self, rounds: u32) -> Result<Self> {
+        let trainings = TRAININGS.map(|(name, tasks)| {
+            include_str!("workflows/training.star")
+                .replace("NAME", name)
+                .replace("TASKS", &tasks.to_string())
+        });
+        let search = include_str!("workflows/search.star")
+            .replace("BATCH", &BATCH.to_string())
+            .replace("TRIALS", &rounds.saturating_mul(BATCH).to_string());
+        let mut definitions = (*self.definitions).clone();
+        for text in trainings.into_iter().chain([search]) {
+            let files = files().with("saving.star", include_str!("workflows/saving.star"));
+            let definition = compile_one("long.star", &files.with("long.star", text))?;
+            definitions.insert(definition.name.clone(), definition);
         }
         self.definitions = Arc::new(definitions);
         Ok(self)

@@ -60,6 +60,15 @@ pub(crate) async fn fetch(
     Ok(end)
 }
 
+/// Returns the outputs of a run's last step.
+pub(crate) async fn last_outputs(http: &Http, directory: &Directory, run: &str) -> Result<Value> {
+    let run: Value = Asker { http, directory }
+        .ask(&format!("/v1/runs/{run}"))
+        .await?;
+    let last = run["steps"].as_array().and_then(|steps| steps.last());
+    Ok(last.map_or(Value::Null, |step| step["outputs"].clone()))
+}
+
 struct Asker<'a> {
     http: &'a Http,
     directory: &'a Directory,

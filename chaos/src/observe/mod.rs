@@ -1,7 +1,12 @@
-//! Reads the state of a running cluster for the history: `watch` records the leaders during a scenario, and
-//! `fetch` reads everything at its end.
+//! Reads the state of a running cluster for the history: `watch` records the leaders during a scenario,
+//! `follow` the events of runs, and `fetch` reads everything at its end.
 
 mod fetch;
+mod follow;
 mod watch;
 
-pub(crate) use self::{fetch::fetch, watch::watch};
+pub(crate) use self::{
+    fetch::{fetch, last_outputs},
+    follow::Followers,
+    watch::watch,
+};

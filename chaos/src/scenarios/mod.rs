@@ -2,7 +2,8 @@
 //!
 //! * `run`: starts a cluster under load, injects faults round after round, and checks the history.
 //! * `stage`: the cluster and the random choices of a round.
-//! * `processes`, `networks`, `resources`, `kubernetes`, `regions`, `replace`, `store`, `upgrades`: the rounds.
+//! * `processes`, `networks`, `resources`, `kubernetes`, `regions`, `replace`, `search`, `store`, `training`,
+//!   `upgrades`: the rounds.
 
 mod absence;
 mod kubernetes;
@@ -12,8 +13,10 @@ mod regions;
 mod replace;
 mod resources;
 mod run;
+mod search;
 mod stage;
 mod store;
+mod training;
 mod upgrades;
 
 use meson_core::definition::Replication;
@@ -52,10 +55,12 @@ pub enum Scenario {
     Store,
     Workers,
     Replace,
+    Training,
+    Search,
 }
 
 impl Scenario {
-    pub const ALL: [Self; 24] = [
+    pub const ALL: [Self; 26] = [
         Self::LeaderKill,
         Self::RandomKill,
         Self::KillAll,
@@ -80,6 +85,8 @@ impl Scenario {
         Self::Store,
         Self::Workers,
         Self::Replace,
+        Self::Training,
+        Self::Search,
     ];
 
     /// Scenarios that break the network between coordinators.
@@ -119,6 +126,8 @@ impl Scenario {
             Self::Store => "store",
             Self::Workers => "workers",
             Self::Replace => "replace",
+            Self::Training => "training",
+            Self::Search => "search",
         }
     }
 
@@ -197,6 +206,14 @@ impl Scenario {
                 "each of three rounds replaces one of the first coordinators by a new one, while steps exchange large \
                  folders: new nodes can join, and artifacts and logs stay whole"
             }
+            Self::Training => {
+                "SIGKILL for the steps, executors, agents and coordinators of a training and of a gang, often during a \
+                 save: no committed checkpoint is lost, and the weights are those of an undisturbed training"
+            }
+            Self::Search => {
+                "SIGKILL for the leader of a search, once in 50 trials: no score or decision is lost or changed, and \
+                 the result is the best trial"
+            }
         }
     }
 
@@ -243,7 +260,12 @@ impl Scenario {
         }
         if matches!(
             self,
-            Self::Upgrade | Self::Kubernetes | Self::Store | Self::Replace
+            Self::Upgrade
+                | Self::Kubernetes
+                | Self::Store
+                | Self::Replace
+                | Self::Training
+                | Self::Search
         ) {
             // These scenarios do not measure the speed of elections on a busy machine.
             let timing = &mut settings.timing;
@@ -272,6 +294,16 @@ impl Scenario {
             settings.fault_ms = settings.fault_ms.max(5_000);
             settings.recover_ms = settings.recover_ms.max(120_000);
             settings.end_ms = settings.end_ms.max(600_000);
+        }
+        if matches!(self, Self::Training | Self::Search) {
+            // The rounds wait for the progress of their own runs, and are short, so that there can be many.
+            settings.steady_ms = 0;
+            settings.direct = true;
+            settings.fault_ms = settings.fault_ms.min(1_000);
+            settings.load.runs_per_second = settings.load.runs_per_second.min(0.1);
+            settings.load.runs_per_fault = 0;
+            settings.load.automation = false;
+            settings.recover_ms = settings.recover_ms.max(120_000);
         }
         settings.workers |= self == Self::Workers;
         if self == Self::Replace && settings.spares == 0 {
@@ -329,6 +361,8 @@ impl Scenario {
                                 | Self::Store
                                 | Self::Workers
                                 | Self::Replace
+                                | Self::Training
+                                | Self::Search
                         )
                     })
                     .collect(),

@@ -42,7 +42,7 @@ pub(super) async fn executor_kill(stage: &mut Stage) -> Result<()> {
                 &[],
                 format!("SIGKILL for executor {pid}"),
             );
-            stage.cluster.kill_executor(*pid);
+            stage.cluster.kill_process(*pid);
         }
         stage.a_while(1_000).await?;
     }

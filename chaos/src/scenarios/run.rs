@@ -17,16 +17,21 @@ use super::{
     processes::{clock_jump, kill_all, leader_kill, pause, random_kill},
     regions::regions,
     resources::{SMALL_DISK, agent_kill, disk_full, executor_kill, master_restart},
+    search::search,
     stage::Stage,
     store::store,
+    training::{self, training},
     upgrades::upgrade,
 };
 use crate::{
     check::{Violation, check},
     cluster::{Cluster, Http},
-    history::{Automation, End, History, Recorder, What},
+    history::{
+        Automation, End, History, Recorder, What,
+        training::{Report, Training},
+    },
     load::{Automated, AutomationPlan, Load, LoadPlan, Submitter, Workload, schedule},
-    observe,
+    observe::{self, Followers},
     settings::Settings,
 };
 
@@ -80,9 +85,14 @@ pub async fn run(plan: &Plan) -> Result<Outcome> {
     let recorder = Recorder::create(&plan.folder.join("history.jsonl"), plan.loud)?;
     let pools = settings.pools();
     let regions = pools.iter().filter(|region| !region.is_empty());
-    let workload = Workload::compile()?
+    let mut workload = Workload::compile()?
         .of_regions(&regions.cloned().collect::<Vec<_>>())?
         .choose(&settings.load.workflows)?;
+    match plan.scenario {
+        Scenario::Training => workload = workload.with_trainings(1)?,
+        Scenario::Search => workload = workload.with_trainings(plan.rounds)?,
+        _ => {}
+    }
     let disk = (plan.scenario == Scenario::DiskFull).then_some(SMALL_DISK);
     let cluster = Cluster::start(
         &plan.bin,
@@ -125,6 +135,7 @@ pub async fn run(plan: &Plan) -> Result<Outcome> {
         random: StdRng::seed_from_u64(plan.seed),
         recorder: recorder.clone(),
         submitter,
+        followers: Followers::default(),
         settings,
         seed: plan.seed,
         round: 0,
@@ -144,6 +155,9 @@ pub async fn run(plan: &Plan) -> Result<Outcome> {
         if !recovered(&mut stage).await? {
             break;
         }
+    }
+    if plan.scenario == Scenario::Training {
+        training::finish(&stage)?;
     }
     if let Err(error) = schedule::end(&http, &directory).await {
         let text = format!("cannot pause the schedule: {error:#}");
@@ -203,6 +217,8 @@ async fn one_round(scenario: Scenario, stage: &mut Stage) -> Result<()> {
         Scenario::Kubernetes => kubernetes(stage).await,
         Scenario::Store => store(stage).await,
         Scenario::Replace => super::replace::replace(stage).await,
+        Scenario::Training => training(stage).await,
+        Scenario::Search => search(stage).await,
         Scenario::Workers => match stage.round % 4 {
             1 => leader_kill(stage).await,
             2 => executor_kill(stage).await,
@@ -220,6 +236,10 @@ async fn one_round(scenario: Scenario, stage: &mut Stage) -> Result<()> {
 
 /// Waits until every node is healthy and a new run succeeds. Returns whether that happened.
 async fn recovered(stage: &mut Stage) -> Result<bool> {
+    let has_failed = |what: &What| matches!(what, What::NotRecovered { .. });
+    if stage.recorder.count(has_failed) > 0 {
+        return Ok(false);
+    }
     let began = Instant::now();
     let limit = Duration::from_millis(stage.settings.recover_ms);
     for node in stage.others(&[]) {
@@ -273,6 +293,15 @@ async fn end(
         stage.pass(CHECK_INTERVAL).await?;
     }
     stage.recorder.note(What::Over);
+    let mut training = Training {
+        seen: std::mem::take(&mut stage.followers).seen(),
+        reports: Report::read(&directory.traces)?,
+        ..Training::default()
+    };
+    for run in training.seen.keys() {
+        let outputs = observe::last_outputs(http, &directory, run).await?;
+        training.outputs.insert(run.clone(), outputs);
+    }
     let deadline = Instant::now() + SETTLE;
     loop {
         let mut end = observe::fetch(http, &directory, workload.definitions()).await?;
@@ -280,7 +309,11 @@ async fn end(
         end.tasks.extend(stage.cluster.pods());
         let quiet = end.tasks.is_empty() && end.processes.is_empty();
         if quiet || Instant::now() > deadline {
-            return Ok(End { automation, ..end });
+            return Ok(End {
+                automation,
+                training,
+                ..end
+            });
         }
         stage.pass(CHECK_INTERVAL).await?;
     }

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
+use meson_protocol::api::RunDetail;
 use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
 use tokio::time::{Instant, sleep};
 
@@ -10,6 +11,7 @@ use crate::{
     cluster::Cluster,
     history::{FaultKind, Recorder, What},
     load::{Submitter, minority},
+    observe::Followers,
     settings::Settings,
 };
 
@@ -25,6 +27,7 @@ pub(super) struct Stage {
     pub(super) random: StdRng,
     pub(super) recorder: Recorder,
     pub(super) submitter: Submitter,
+    pub(super) followers: Followers,
     pub(super) settings: Settings,
     pub(super) seed: u64,
     /// Begins at 1.
@@ -130,6 +133,35 @@ impl Stage {
             Some(node) => node,
             None => self.any_node(),
         }
+    }
+
+    /// Returns the node that manages a run.
+    pub(super) async fn leader_of(&mut self, run: &str) -> Result<u64> {
+        let deadline = self.deadline();
+        while Instant::now() < deadline {
+            for url in self.submitter.directory.nodes.values() {
+                let answer = self
+                    .submitter
+                    .http
+                    .get(&format!("{url}/v1/runs/{run}"))
+                    .await;
+                if let Some(detail) = answer.and_then(|it| it.json::<RunDetail>()) {
+                    return Ok(detail.coordinator);
+                }
+            }
+            self.pass(CHECK_INTERVAL).await?;
+        }
+        bail!("no node returns the run {run}")
+    }
+
+    /// Submits a run with the name of its workflow, and follows its events.
+    pub(super) async fn start_followed(&mut self, run: &str) -> Result<()> {
+        let submitter = &self.submitter;
+        let is_accepted = submitter.submit(run, run, &self.others(&[])).await?;
+        ensure!(is_accepted, "no node accepts the run {run}");
+        self.followers
+            .follow(&submitter.http, &submitter.directory, run);
+        Ok(())
     }
 
     /// Sends requests to nodes that are cut off and are a majority of no shard. They must not serve them.

@@ -170,3 +170,15 @@ async fn artifacts_and_logs_survive_new_coordinators() {
     let outcome = rounds(Scenario::Replace, 3, 36, Settings::default()).await;
     assert!(Promise::Artifacts.evidence(&outcome.history) >= 4);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn trainings_survive_killed_steps_and_a_leader() {
+    let outcome = rounds(Scenario::Training, 2, 37, Settings::default()).await;
+    assert!(seen(&outcome, Promise::Checkpoints) >= 3, "no task resumed");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn search_survives_a_killed_leader() {
+    let outcome = one_round(Scenario::Search, 38).await;
+    assert!(seen(&outcome, Promise::Decisions) > 50, "hardly any trials");
+}
