@@ -5,11 +5,10 @@ use meson_core::automation::notifications::{self, Delivery};
 use meson_core::ids::RunId;
 use meson_core::run::RunState;
 use meson_core::units::Timestamp;
-use serde::{Deserialize, Serialize};
 use tracing::{info, warn};
 
 use crate::foundation::error::EngineError;
-use crate::runs::{Leader, Node, ShardCall};
+use crate::runs::{Leader, Node, ShardCall, shard_call};
 
 /// Number of recent runs in each shard that are searched for the previous result of a workflow.
 const RECENT: usize = 50;
@@ -65,20 +64,19 @@ pub(super) async fn previous_end(
     notifications::PreviousEnd { before, end }
 }
 
-/// Returns when and how the last run of a registered workflow in one shard ended. Ignores cancelled
-/// runs.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct PreviousEnd {
-    workflow: String,
-    /// This run is ignored.
-    run: RunId,
-    before: Timestamp,
+shard_call! {
+    /// Returns when and how the last run of a registered workflow in one shard ended. Ignores cancelled
+    /// runs.
+    pub(crate) struct PreviousEnd {
+        workflow: String,
+        /// This run is ignored.
+        run: RunId,
+        before: Timestamp,
+    } -> Option<(Timestamp, RunState)>;
 }
 
 impl ShardCall for PreviousEnd {
-    type Reply = Option<(Timestamp, RunState)>;
     const ACTION: &'static str = "read the previous result of the workflow";
-    const NAMES: (&'static str, &'static str) = ("PreviousEnd", "PreviousEnd");
 
     async fn serve(self, leader: Leader) -> Result<Self::Reply, EngineError> {
         let reader = leader.read().await?;

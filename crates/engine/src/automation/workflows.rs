@@ -11,30 +11,28 @@ use meson_core::automation::workflows::{
 use meson_core::automation::{Input, Reply};
 use meson_core::definition::Definition;
 use meson_core::owner::Owner;
-use serde::{Deserialize, Serialize};
 
 use super::triggers::positions;
 use crate::foundation::error::EngineError;
 use crate::machine::{Definitions, Reader, Stored, codec, digest_of};
 use crate::runs::inbox::unexpected;
-use crate::runs::{DONE, Leader, ShardCall};
+use crate::runs::{Leader, ShardCall, shard_call};
 
-/// Registers a version, and makes it the current one.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct Deploy {
-    /// The definition as JSON.
-    pub(crate) definition: String,
-    pub(crate) bundle: Option<String>,
-    /// The owner of runs, if the definition has none.
-    pub(crate) owner: Option<Owner>,
-    pub(crate) author: String,
-    pub(crate) note: String,
+shard_call! {
+    /// Registers a version, and makes it the current one.
+    pub(crate) struct Deploy {
+        /// The definition as JSON.
+        pub(crate) definition: String,
+        pub(crate) bundle: Option<String>,
+        /// The owner of runs, if the definition has none.
+        pub(crate) owner: Option<Owner>,
+        pub(crate) author: String,
+        pub(crate) note: String,
+    } -> DeployedVersion as Deployed;
 }
 
 impl ShardCall for Deploy {
-    type Reply = DeployedVersion;
     const ACTION: &'static str = "deploy the workflow";
-    const NAMES: (&'static str, &'static str) = ("Deploy", "Deployed");
     const BULK: bool = true;
 
     async fn serve(self, leader: Leader) -> Result<DeployedVersion, EngineError> {
@@ -61,18 +59,17 @@ impl ShardCall for Deploy {
     }
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct ChangeWorkflow {
-    pub(crate) workflow: String,
-    /// The token of the caller.
-    pub(crate) by: String,
-    pub(crate) change: WorkflowChange,
+shard_call! {
+    pub(crate) struct ChangeWorkflow {
+        pub(crate) workflow: String,
+        /// The token of the caller.
+        pub(crate) by: String,
+        pub(crate) change: WorkflowChange,
+    };
 }
 
 impl ShardCall for ChangeWorkflow {
-    type Reply = ();
     const ACTION: &'static str = "change the workflow";
-    const NAMES: (&'static str, &'static str) = ("ChangeWorkflow", DONE);
 
     async fn serve(self, leader: Leader) -> Result<(), EngineError> {
         let positions = match self.change {
@@ -87,15 +84,14 @@ impl ShardCall for ChangeWorkflow {
     }
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct RemoveWorkflow {
-    pub(crate) workflow: String,
+shard_call! {
+    pub(crate) struct RemoveWorkflow {
+        pub(crate) workflow: String,
+    };
 }
 
 impl ShardCall for RemoveWorkflow {
-    type Reply = ();
     const ACTION: &'static str = "delete the workflow";
-    const NAMES: (&'static str, &'static str) = ("RemoveWorkflow", DONE);
 
     async fn serve(self, leader: Leader) -> Result<(), EngineError> {
         let input = Input::Workflow(self.workflow, Request::Remove);

@@ -35,7 +35,7 @@ pub(crate) enum PeerCall<C> {
 }
 
 /// A [`PeerCall::Shard`]. With this type, the other variants are not compiled again for each call.
-#[derive(Serialize)]
+#[derive(Serialize, Deserialize)]
 pub(crate) enum LeaderCall<C> {
     Shard { shard: u16, call: C },
 }

@@ -35,9 +35,10 @@ use meson_core::version::ClusterVersion;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
+use self::runs::Delete;
 use self::runs::LastSweep;
-pub(crate) use self::runs::{Delete, DeleteRun, ReadParent, active_parent};
-pub(crate) use self::search::{IsIdle, MarkIdle, ReadDigests};
+pub(crate) use self::runs::{DeleteRun, active_parent};
+pub(crate) use self::search::IsIdle;
 use crate::cluster::Cluster;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;

@@ -9,7 +9,6 @@ use meson_consensus::{Shard, Term};
 use meson_core::ids::{RunId, TaskId};
 use meson_core::run::RunState;
 use meson_core::units::Timestamp;
-use serde::{Deserialize, Serialize};
 
 use super::earliest_now;
 use super::sweep::Sweep;
@@ -17,7 +16,7 @@ use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::{Command, Deleted, Deletion, Reader, Response};
 use crate::runs::control::ReadSummary;
-use crate::runs::{DONE, Leader, Node, ShardCall};
+use crate::runs::{Leader, Node, ShardCall, shard_call};
 
 /// Entries of an index read at a time.
 const PAGE: usize = 1_024;
@@ -29,17 +28,16 @@ const KEYS_PER_COMMAND: u32 = 1_000;
 /// group at a time would fall behind many short runs.
 const GROUPS: usize = 4;
 
-/// Deletes a run that has ended. It disappears at once; its remaining records and logs are deleted
-/// in the background.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct DeleteRun {
-    pub(crate) run: RunId,
+shard_call! {
+    /// Deletes a run that has ended. It disappears at once; its remaining records and logs are deleted
+    /// in the background.
+    pub(crate) struct DeleteRun {
+        pub(crate) run: RunId,
+    };
 }
 
 impl ShardCall for DeleteRun {
-    type Reply = ();
     const ACTION: &'static str = "delete the run";
-    const NAMES: (&'static str, &'static str) = ("DeleteRun", DONE);
 
     async fn serve(self, leader: Leader) -> Result<(), EngineError> {
         let run = self.run;
@@ -71,14 +69,13 @@ impl ShardCall for DeleteRun {
     }
 }
 
-/// Deletes objects that are still in the given state.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct Delete(pub(super) Vec<Deletion>);
+shard_call! {
+    /// Deletes objects that are still in the given state.
+    pub(crate) struct Delete(pub(super) Vec<Deletion>) -> Vec<Deleted> as Deleted;
+}
 
 impl ShardCall for Delete {
-    type Reply = Vec<Deleted>;
     const ACTION: &'static str = "delete expired and unused data";
-    const NAMES: (&'static str, &'static str) = ("Delete", "Deleted");
 
     async fn serve(self, leader: Leader) -> Result<Vec<Deleted>, EngineError> {
         let command = Command::Delete {
@@ -92,16 +89,15 @@ impl ShardCall for Delete {
     }
 }
 
-/// Reads the attempt that runs this workflow as its step. `None`: a user submitted the run.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct ReadParent {
-    run: RunId,
+shard_call! {
+    /// Reads the attempt that runs this workflow as its step. `None`: a user submitted the run.
+    pub(crate) struct ReadParent as Parent {
+        run: RunId,
+    } -> Option<String>;
 }
 
 impl ShardCall for ReadParent {
-    type Reply = Option<String>;
     const ACTION: &'static str = "delete the run";
-    const NAMES: (&'static str, &'static str) = ("Parent", "Parent");
 
     async fn serve(self, leader: Leader) -> Result<Option<String>, EngineError> {
         let header = leader.read().await?.existing_header(&self.run)?;

@@ -21,7 +21,6 @@ use futures::TryStreamExt;
 use meson_artifacts::{BlobStore, Digest};
 use meson_consensus::{Shard, ShardId};
 use meson_core::units::{self, Timestamp};
-use serde::{Deserialize, Serialize};
 
 use super::earliest_now;
 use super::runs::Delete;
@@ -29,7 +28,7 @@ use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::{ArtifactEntry, Command, Deletion, DigestPage};
 use crate::runs::artifacts::ListArtifacts;
-use crate::runs::{DONE, Leader, Node, ShardCall};
+use crate::runs::{Leader, Node, ShardCall, shard_call};
 
 const SEARCH: &str = "search for unused data";
 
@@ -43,19 +42,18 @@ const CLOCKS_APART: Duration = Duration::from_secs(3_600);
 /// Bytes of state that one call searches for digests.
 const PAGE_BYTES: usize = 4 << 20;
 
-/// Stores since when definitions, bundles and blobs have no reference.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct MarkIdle {
-    /// Digests without a reference.
-    idle: Vec<String>,
-    /// Digests that are in use again. Their marks are removed.
-    used: Vec<String>,
+shard_call! {
+    /// Stores since when definitions, bundles and blobs have no reference.
+    pub(crate) struct MarkIdle {
+        /// Digests without a reference.
+        idle: Vec<String>,
+        /// Digests that are in use again. Their marks are removed.
+        used: Vec<String>,
+    };
 }
 
 impl ShardCall for MarkIdle {
-    type Reply = ();
     const ACTION: &'static str = "mark unused data";
-    const NAMES: (&'static str, &'static str) = ("MarkIdle", DONE);
 
     async fn serve(self, leader: Leader) -> Result<(), EngineError> {
         let Self { idle, used } = self;
@@ -66,33 +64,31 @@ impl ShardCall for MarkIdle {
     }
 }
 
-/// Asks whether a blob is marked as idle. Needs cluster version 3.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct IsIdle {
-    pub(crate) digest: String,
+shard_call! {
+    /// Asks whether a blob is marked as idle. Needs cluster version 3.
+    pub(crate) struct IsIdle {
+        pub(crate) digest: String,
+    } -> bool;
 }
 
 impl ShardCall for IsIdle {
-    type Reply = bool;
     const ACTION: &'static str = "look up a piece";
-    const NAMES: (&'static str, &'static str) = ("IsIdle", "IsIdle");
 
     async fn serve(self, leader: Leader) -> Result<bool, EngineError> {
         leader.read().await?.is_idle(&self.digest)
     }
 }
 
-/// Reads the digests in a part of a shard's state.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct ReadDigests {
-    /// The first key to read. `None`: from the beginning.
-    from: Option<Bytes>,
+shard_call! {
+    /// Reads the digests in a part of a shard's state.
+    pub(crate) struct ReadDigests as Digests {
+        /// The first key to read. `None`: from the beginning.
+        from: Option<Bytes>,
+    } -> DigestPage;
 }
 
 impl ShardCall for ReadDigests {
-    type Reply = DigestPage;
     const ACTION: &'static str = SEARCH;
-    const NAMES: (&'static str, &'static str) = ("Digests", "Digests");
     const BULK: bool = true;
 
     async fn serve(self, leader: Leader) -> Result<DigestPage, EngineError> {

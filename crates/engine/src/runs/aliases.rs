@@ -10,7 +10,7 @@ use meson_core::units::Timestamp;
 use meson_core::version::ClusterVersion;
 use serde::{Deserialize, Serialize};
 
-use super::call::{DONE, Leader, ShardCall};
+use super::call::{Leader, ShardCall, shard_call};
 use crate::foundation::error::EngineError;
 use crate::machine::{Change, Entry, require};
 
@@ -47,16 +47,15 @@ pub(crate) fn entry_name(owner: &Owner, alias: &str) -> String {
     format!("{}/{alias}/", owner.key())
 }
 
-/// Reads the aliases whose entries have this beginning.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct ReadAliases {
-    pub(crate) prefix: String,
+shard_call! {
+    /// Reads the aliases whose entries have this beginning.
+    pub(crate) struct ReadAliases as Aliases {
+        pub(crate) prefix: String,
+    } -> Vec<AliasEntry>;
 }
 
 impl ShardCall for ReadAliases {
-    type Reply = Vec<AliasEntry>;
     const ACTION: &'static str = "read aliases";
-    const NAMES: (&'static str, &'static str) = ("Aliases", "Aliases");
     const BULK: bool = true;
 
     async fn serve(self, leader: Leader) -> Result<Vec<AliasEntry>, EngineError> {
@@ -68,22 +67,21 @@ impl ShardCall for ReadAliases {
     }
 }
 
-/// Moves an alias, unless it names this version already.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct MoveAlias {
-    pub(crate) alias: String,
-    /// The owner, and the depth for triggers.
-    pub(crate) source: Source,
-    /// `None`: the alias is deleted.
-    pub(crate) to: Option<Version>,
-    /// Whether a step moves it. The step may repeat the call after a later move, which then stays.
-    pub(crate) is_step: bool,
+shard_call! {
+    /// Moves an alias, unless it names this version already.
+    pub(crate) struct MoveAlias {
+        pub(crate) alias: String,
+        /// The owner, and the depth for triggers.
+        pub(crate) source: Source,
+        /// `None`: the alias is deleted.
+        pub(crate) to: Option<Version>,
+        /// Whether a step moves it. The step may repeat the call after a later move, which then stays.
+        pub(crate) is_step: bool,
+    };
 }
 
 impl ShardCall for MoveAlias {
-    type Reply = ();
     const ACTION: &'static str = "set the alias";
-    const NAMES: (&'static str, &'static str) = ("MoveAlias", DONE);
 
     async fn serve(self, leader: Leader) -> Result<(), EngineError> {
         require(&leader.shard, ClusterVersion::V3).await?;

@@ -18,7 +18,7 @@ use meson_core::version::ClusterVersion;
 use serde::{Deserialize, Serialize};
 use tracing::debug;
 
-use super::call::{DONE, Leader, ShardCall};
+use super::call::{Leader, ShardCall, shard_call};
 use super::control::ChangeRun;
 use super::run::{GetSteps, StopAttempt};
 use super::step::{Join, StepActor};
@@ -32,17 +32,16 @@ const LATE_LOGS: Duration = Duration::from_secs(2 * 3600);
 /// Events read at a time.
 const EVENTS: usize = 1_000;
 
-/// Asks whether a run still needs a task: it belongs to the newest attempt of its step, and that
-/// attempt has not ended.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct IsWanted {
-    pub(crate) task: TaskId,
+shard_call! {
+    /// Asks whether a run still needs a task: it belongs to the newest attempt of its step, and that
+    /// attempt has not ended.
+    pub(crate) struct IsWanted {
+        pub(crate) task: TaskId,
+    } -> bool;
 }
 
 impl ShardCall for IsWanted {
-    type Reply = bool;
     const ACTION: &'static str = "check whether a run needs a task";
-    const NAMES: (&'static str, &'static str) = ("IsWanted", "IsWanted");
 
     async fn serve(self, leader: Leader) -> Result<bool, EngineError> {
         let reader = leader.read().await?;
@@ -60,19 +59,18 @@ pub struct AttemptAccess {
     pub owner: Owner,
 }
 
-/// Reads the access rights of an attempt. The reply is `None` if the attempt ended too long ago.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct ReadAccess {
-    pub(crate) task: TaskId,
-    /// The request only appends to the log.
-    #[serde(default)]
-    pub(crate) for_log: bool,
+shard_call! {
+    /// Reads the access rights of an attempt. The reply is `None` if the attempt ended too long ago.
+    pub(crate) struct ReadAccess as Attempt {
+        pub(crate) task: TaskId,
+        /// The request only appends to the log.
+        #[serde(default)]
+        pub(crate) for_log: bool,
+    } -> Option<AttemptAccess>;
 }
 
 impl ShardCall for ReadAccess {
-    type Reply = Option<AttemptAccess>;
     const ACTION: &'static str = "check the token";
-    const NAMES: (&'static str, &'static str) = ("Attempt", "Attempt");
 
     async fn serve(self, leader: Leader) -> Result<Option<AttemptAccess>, EngineError> {
         let (reader, task) = (leader.read().await?, &self.task);
@@ -111,16 +109,15 @@ pub(crate) struct UsedSecrets {
     pub(crate) variables: BTreeMap<String, String>,
 }
 
-/// Reads which secrets an attempt uses. The reply is `None` if the run does not need the attempt.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct ReadUsedSecrets {
-    pub(crate) task: TaskId,
+shard_call! {
+    /// Reads which secrets an attempt uses. The reply is `None` if the run does not need the attempt.
+    pub(crate) struct ReadUsedSecrets as UsedSecrets {
+        pub(crate) task: TaskId,
+    } -> Option<UsedSecrets>;
 }
 
 impl ShardCall for ReadUsedSecrets {
-    type Reply = Option<UsedSecrets>;
     const ACTION: &'static str = "read the secrets of the step";
-    const NAMES: (&'static str, &'static str) = ("UsedSecrets", "UsedSecrets");
 
     async fn serve(self, leader: Leader) -> Result<Option<UsedSecrets>, EngineError> {
         let reader = leader.read().await?;
@@ -138,17 +135,16 @@ impl ShardCall for ReadUsedSecrets {
     }
 }
 
-/// Records that a task has stored the text of its report. Does nothing if the run does not need the
-/// task.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct MarkReport {
-    pub(crate) task: TaskId,
+shard_call! {
+    /// Records that a task has stored the text of its report. Does nothing if the run does not need the
+    /// task.
+    pub(crate) struct MarkReport {
+        pub(crate) task: TaskId,
+    };
 }
 
 impl ShardCall for MarkReport {
-    type Reply = ();
     const ACTION: &'static str = "record the report of a step";
-    const NAMES: (&'static str, &'static str) = ("MarkReport", DONE);
 
     async fn serve(self, leader: Leader) -> Result<(), EngineError> {
         let task = self.task;
@@ -176,16 +172,15 @@ impl ShardCall for MarkReport {
     }
 }
 
-/// Passes a message of an executor to the actor of its attempt. It may get lost.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct TellStep {
-    pub(crate) signal: Signal,
+shard_call! {
+    /// Passes a message of an executor to the actor of its attempt. It may get lost.
+    pub(crate) struct TellStep {
+        pub(crate) signal: Signal,
+    };
 }
 
 impl ShardCall for TellStep {
-    type Reply = ();
     const ACTION: &'static str = "report the progress of a step";
-    const NAMES: (&'static str, &'static str) = ("TellStep", DONE);
 
     async fn serve(self, leader: Leader) -> Result<(), EngineError> {
         if let Some(step) = leader.step(self.signal.task()).await {
@@ -195,18 +190,17 @@ impl ShardCall for TellStep {
     }
 }
 
-/// Notes the address of a task of a gang. The reply is the addresses of all its tasks by rank, or nothing if some are
-/// unknown.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct JoinGang {
-    pub(crate) task: TaskId,
-    pub(crate) host: String,
+shard_call! {
+    /// Notes the address of a task of a gang. The reply is the addresses of all its tasks by rank, or nothing if some
+    /// are unknown.
+    pub(crate) struct JoinGang {
+        pub(crate) task: TaskId,
+        pub(crate) host: String,
+    } -> Vec<String> as GangHosts;
 }
 
 impl ShardCall for JoinGang {
-    type Reply = Vec<String>;
     const ACTION: &'static str = "find the tasks of a gang";
-    const NAMES: (&'static str, &'static str) = ("JoinGang", "GangHosts");
 
     async fn serve(self, leader: Leader) -> Result<Vec<String>, EngineError> {
         let Some(step) = leader.step(&self.task).await else {
@@ -229,19 +223,18 @@ impl Leader {
     }
 }
 
-/// Asks whether the process of an attempt has ended.
-///
-/// The run may have stopped waiting for it, for example because its agent was unreachable. Then the
-/// run's actor looks for the process and stops it, and the reply is false.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct HasEnded {
-    pub(crate) task: TaskId,
+shard_call! {
+    /// Asks whether the process of an attempt has ended.
+    ///
+    /// The run may have stopped waiting for it, for example because its agent was unreachable. Then the
+    /// run's actor looks for the process and stops it, and the reply is false.
+    pub(crate) struct HasEnded {
+        pub(crate) task: TaskId,
+    } -> bool;
 }
 
 impl ShardCall for HasEnded {
-    type Reply = bool;
     const ACTION: &'static str = "check whether an attempt has ended";
-    const NAMES: (&'static str, &'static str) = ("HasEnded", "HasEnded");
 
     async fn serve(self, leader: Leader) -> Result<bool, EngineError> {
         let task = self.task;

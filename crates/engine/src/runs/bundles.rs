@@ -4,9 +4,8 @@
 //! large data belongs in artifacts.
 
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
 
-use super::call::{DONE, Leader, ShardCall};
+use super::call::{Leader, ShardCall, shard_call};
 use super::node::Node;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
@@ -62,22 +61,21 @@ pub(crate) async fn exists(node: &Node, digest: &str) -> Result<bool, EngineErro
     node.call(&ShardKey::bundle(digest), call).await
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct PutBundlePiece {
-    digest: String,
-    /// Length of the whole bundle.
-    bytes: u64,
-    /// Number of pieces.
-    pieces: u32,
-    /// Number of this piece, from 0.
-    index: u32,
-    piece: Bytes,
+shard_call! {
+    pub(crate) struct PutBundlePiece {
+        digest: String,
+        /// Length of the whole bundle.
+        bytes: u64,
+        /// Number of pieces.
+        pieces: u32,
+        /// Number of this piece, from 0.
+        index: u32,
+        piece: Bytes,
+    };
 }
 
 impl ShardCall for PutBundlePiece {
-    type Reply = ();
     const ACTION: &'static str = "store a bundle";
-    const NAMES: (&'static str, &'static str) = ("PutBundlePiece", DONE);
     const BULK: bool = true;
 
     async fn serve(self, leader: Leader) -> Result<(), EngineError> {
@@ -99,15 +97,14 @@ impl ShardCall for PutBundlePiece {
     }
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct ReadBundle {
-    pub(crate) digest: String,
+shard_call! {
+    pub(crate) struct ReadBundle as Bundle {
+        pub(crate) digest: String,
+    } -> Option<Bytes>;
 }
 
 impl ShardCall for ReadBundle {
-    type Reply = Option<Bytes>;
     const ACTION: &'static str = "read a bundle";
-    const NAMES: (&'static str, &'static str) = ("Bundle", "Bundle");
     const BULK: bool = true;
 
     async fn serve(self, leader: Leader) -> Result<Option<Bytes>, EngineError> {
@@ -115,17 +112,16 @@ impl ShardCall for ReadBundle {
     }
 }
 
-/// Asks whether a bundle is stored. If it was about to be deleted, it is kept, because a run will
-/// use it.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct HasBundle {
-    digest: String,
+shard_call! {
+    /// Asks whether a bundle is stored. If it was about to be deleted, it is kept, because a run will
+    /// use it.
+    pub(crate) struct HasBundle {
+        digest: String,
+    } -> bool;
 }
 
 impl ShardCall for HasBundle {
-    type Reply = bool;
     const ACTION: &'static str = "read a bundle";
-    const NAMES: (&'static str, &'static str) = ("HasBundle", "HasBundle");
 
     async fn serve(self, leader: Leader) -> Result<bool, EngineError> {
         {

@@ -12,7 +12,7 @@ use meson_protocol::api::RunSummary;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::call::{DONE, Leader, ShardCall};
+use super::call::{Leader, ShardCall, shard_call};
 use super::guardian::EnsureActor;
 use super::node::Node;
 use super::run::{Report, ReportError, RunActor};
@@ -47,17 +47,16 @@ pub(crate) async fn cancel(node: &Node, run: &RunId, reason: &str) -> Result<(),
     node.call(&key, ChangeRun { run, input }).await
 }
 
-/// Passes an input to the actor of a run. Returns when the resulting events are committed.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct ChangeRun {
-    pub(crate) run: RunId,
-    pub(crate) input: Input,
+shard_call! {
+    /// Passes an input to the actor of a run. Returns when the resulting events are committed.
+    pub(crate) struct ChangeRun as Tell {
+        pub(crate) run: RunId,
+        pub(crate) input: Input,
+    };
 }
 
 impl ShardCall for ChangeRun {
-    type Reply = ();
     const ACTION: &'static str = "change the run";
-    const NAMES: (&'static str, &'static str) = ("Tell", DONE);
 
     async fn serve(self, leader: Leader) -> Result<(), EngineError> {
         let Self { run, input } = self;
@@ -125,32 +124,30 @@ where
     Ok(None)
 }
 
-/// Resumes a stuck run. Does nothing if the run is not stuck.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct ResumeRun {
-    pub(crate) run: RunId,
+shard_call! {
+    /// Resumes a stuck run. Does nothing if the run is not stuck.
+    pub(crate) struct ResumeRun as Resume {
+        pub(crate) run: RunId,
+    };
 }
 
 impl ShardCall for ResumeRun {
-    type Reply = ();
     const ACTION: &'static str = "resume the run";
-    const NAMES: (&'static str, &'static str) = ("Resume", DONE);
 
     async fn serve(self, leader: Leader) -> Result<(), EngineError> {
         stuck::resume(&leader.node, &leader.shard, leader.term, &self.run).await
     }
 }
 
-/// Reads the entry of a run in the list of runs.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct ReadSummary {
-    pub(crate) run: RunId,
+shard_call! {
+    /// Reads the entry of a run in the list of runs.
+    pub(crate) struct ReadSummary as Summary {
+        pub(crate) run: RunId,
+    } -> RunSummary;
 }
 
 impl ShardCall for ReadSummary {
-    type Reply = RunSummary;
     const ACTION: &'static str = "show the run";
-    const NAMES: (&'static str, &'static str) = ("Summary", "Summary");
 
     async fn serve(self, leader: Leader) -> Result<RunSummary, EngineError> {
         summary(&leader.read().await?, &self.run)
@@ -225,14 +222,15 @@ impl RunInfo {
     }
 }
 
-/// Waits until a run has ended or is stuck, but at most for `wait`.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct AwaitEnd {
-    pub(crate) run: RunId,
-    pub(crate) wait: Duration,
-    /// The step whose outputs the reply contains.
-    #[serde(default)]
-    pub(crate) outputs_of: Option<meson_core::ids::NodeId>,
+shard_call! {
+    /// Waits until a run has ended or is stuck, but at most for `wait`.
+    pub(crate) struct AwaitEnd {
+        pub(crate) run: RunId,
+        pub(crate) wait: Duration,
+        /// The step whose outputs the reply contains.
+        #[serde(default)]
+        pub(crate) outputs_of: Option<meson_core::ids::NodeId>,
+    } -> RunEnd as Ended;
 }
 
 /// The state of a run after [`AwaitEnd`]. The run may still be running.
@@ -248,9 +246,7 @@ pub(crate) struct RunEnd {
 }
 
 impl ShardCall for AwaitEnd {
-    type Reply = RunEnd;
     const ACTION: &'static str = "wait for the run";
-    const NAMES: (&'static str, &'static str) = ("AwaitEnd", "Ended");
 
     fn wait(&self) -> Duration {
         self.wait

@@ -57,5 +57,5 @@ pub(crate) mod traces;
 pub(crate) mod training;
 pub(crate) mod updates;
 
-pub(crate) use self::call::{DONE, Json, Leader, ShardCall};
+pub(crate) use self::call::{Json, Leader, ShardCall, shard_call};
 pub(crate) use self::node::Node;

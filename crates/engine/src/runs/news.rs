@@ -10,11 +10,10 @@ use std::time::Duration;
 
 use meson_consensus::Shard;
 use meson_core::automation::news::{NewsEvent, NewsPage};
-use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use tracing::warn;
 
-use super::call::{Leader, ShardCall};
+use super::call::{Leader, ShardCall, shard_call};
 use super::node::Node;
 use crate::foundation::error::EngineError;
 use crate::machine::Reader;
@@ -26,18 +25,17 @@ const PAGE: usize = 1_000;
 /// Pause after an error, and before the next check whether an attempt waits for a signal.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Reads news after a position. If there are none, waits for new ones, but at most for `wait`.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct ReadNews {
-    /// `None`: returns the newest position at once.
-    pub(crate) after: Option<u64>,
-    pub(crate) wait: Duration,
+shard_call! {
+    /// Reads news after a position. If there are none, waits for new ones, but at most for `wait`.
+    pub(crate) struct ReadNews as News {
+        /// `None`: returns the newest position at once.
+        pub(crate) after: Option<u64>,
+        pub(crate) wait: Duration,
+    } -> NewsPage;
 }
 
 impl ShardCall for ReadNews {
-    type Reply = NewsPage;
     const ACTION: &'static str = "read the news of a shard";
-    const NAMES: (&'static str, &'static str) = ("News", "News");
 
     fn wait(&self) -> Duration {
         self.wait

@@ -4,7 +4,7 @@ use meson_core::owner::{Owner, OwnerSettings, Owners};
 use meson_core::version::ClusterVersion;
 use serde::{Deserialize, Serialize};
 
-use super::call::{DONE, Leader, ShardCall};
+use super::call::{Leader, ShardCall, shard_call};
 use super::node::Node;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
@@ -40,13 +40,12 @@ pub(crate) async fn read(node: &Node) -> Result<Owners, EngineError> {
     Ok(Owners::default())
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct ReadOwners {}
+shard_call! {
+    pub(crate) struct ReadOwners as Owners {} -> Owners;
+}
 
 impl ShardCall for ReadOwners {
-    type Reply = Owners;
     const ACTION: &'static str = "read the settings of owners";
-    const NAMES: (&'static str, &'static str) = ("Owners", "Owners");
 
     async fn serve(self, leader: Leader) -> Result<Owners, EngineError> {
         stored(&leader.read().await?)
@@ -61,16 +60,15 @@ pub struct OwnerChange {
     pub shares_with: Option<std::collections::BTreeSet<Owner>>,
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct ChangeOwner {
-    pub(crate) owner: Owner,
-    pub(crate) change: OwnerChange,
+shard_call! {
+    pub(crate) struct ChangeOwner {
+        pub(crate) owner: Owner,
+        pub(crate) change: OwnerChange,
+    };
 }
 
 impl ShardCall for ChangeOwner {
-    type Reply = ();
     const ACTION: &'static str = "change the settings of the owner";
-    const NAMES: (&'static str, &'static str) = ("ChangeOwner", DONE);
 
     async fn serve(self, leader: Leader) -> Result<(), EngineError> {
         require(&leader.shard, ClusterVersion::V3).await?;

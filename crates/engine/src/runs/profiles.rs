@@ -7,11 +7,10 @@ use futures::future::{join_all, try_join_all};
 use meson_core::definition::Definition;
 use meson_core::owner::Owner;
 use meson_core::sizing::{Profile, UsageSummary};
-use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 use tracing::warn;
 
-use super::call::{Leader, ShardCall};
+use super::call::{Leader, ShardCall, shard_call};
 use super::node::Node;
 use crate::foundation::error::EngineError;
 
@@ -19,19 +18,18 @@ use crate::foundation::error::EngineError;
 /// steps.
 const WAIT: Duration = Duration::from_secs(2);
 
-/// Reads the profiles of a workflow's steps from one shard.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct ReadProfiles {
-    workflow: String,
-    /// `None`: all owners.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    owner: Option<Owner>,
+shard_call! {
+    /// Reads the profiles of a workflow's steps from one shard.
+    pub(crate) struct ReadProfiles as Profiles {
+        workflow: String,
+        /// `None`: all owners.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        owner: Option<Owner>,
+    } -> Vec<(String, Profile)>;
 }
 
 impl ShardCall for ReadProfiles {
-    type Reply = Vec<(String, Profile)>;
     const ACTION: &'static str = "read the resource usage of steps";
-    const NAMES: (&'static str, &'static str) = ("Profiles", "Profiles");
 
     async fn serve(self, leader: Leader) -> Result<Vec<(String, Profile)>, EngineError> {
         leader

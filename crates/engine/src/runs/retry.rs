@@ -2,29 +2,26 @@
 
 use meson_core::ids::RunId;
 use meson_core::run::{Record, RecordKey, Records, SelectError};
-use serde::{Deserialize, Serialize};
 
-use super::call::{Leader, ShardCall};
+use super::call::{Leader, ShardCall, shard_call};
 use super::control::send_to_actor;
 use super::run::RetrySelected;
 use crate::foundation::error::EngineError;
 use crate::machine::Reader;
 
-/// Selects iterations of a run that has ended, and repeats them.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct RetryIterations {
-    pub(crate) run: RunId,
-    pub(crate) from: Option<String>,
-    pub(crate) condition: String,
-    /// The number of retries of the run before this one.
-    pub(crate) after: u32,
+shard_call! {
+    /// Selects iterations of a run that has ended, and repeats them. The reply is their number.
+    pub(crate) struct RetryIterations {
+        pub(crate) run: RunId,
+        pub(crate) from: Option<String>,
+        pub(crate) condition: String,
+        /// The number of retries of the run before this one.
+        pub(crate) after: u32,
+    } -> u32;
 }
 
 impl ShardCall for RetryIterations {
-    /// The number of iterations.
-    type Reply = u32;
     const ACTION: &'static str = "retry the iterations";
-    const NAMES: (&'static str, &'static str) = ("RetryIterations", "RetryIterations");
 
     async fn serve(self, leader: Leader) -> Result<u32, EngineError> {
         let Self {

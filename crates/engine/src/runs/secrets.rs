@@ -14,7 +14,7 @@ use meson_core::owner::Owner;
 use meson_core::units::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::call::{DONE, Leader, ShardCall};
+use super::call::{Leader, ShardCall, shard_call};
 use super::node::Node;
 use crate::foundation::error::{EngineError, similar};
 use crate::foundation::layout::ShardKey;
@@ -97,33 +97,31 @@ fn check_use(known: &[Stored<SecretEntry>], name: &str, owner: &Owner) -> Result
     })
 }
 
-/// Returns all secrets, without their values.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct ListSecrets {}
+shard_call! {
+    /// Returns all secrets, without their values.
+    pub(crate) struct ListSecrets as Secrets {} -> Vec<Stored<SecretEntry>>;
+}
 
 impl ShardCall for ListSecrets {
-    type Reply = Vec<Stored<SecretEntry>>;
     const ACTION: &'static str = "list the secrets";
-    const NAMES: (&'static str, &'static str) = ("Secrets", "Secrets");
 
     async fn serve(self, leader: Leader) -> Result<Self::Reply, EngineError> {
         leader.read().await?.entries("", None, usize::MAX)
     }
 }
 
-/// Stores a secret, or replaces it.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct PutSecret {
-    pub(crate) name: String,
-    pub(crate) entry: SecretEntry,
-    /// The encrypted value.
-    pub(crate) sealed: Bytes,
+shard_call! {
+    /// Stores a secret, or replaces it.
+    pub(crate) struct PutSecret {
+        pub(crate) name: String,
+        pub(crate) entry: SecretEntry,
+        /// The encrypted value.
+        pub(crate) sealed: Bytes,
+    };
 }
 
 impl ShardCall for PutSecret {
-    type Reply = ();
     const ACTION: &'static str = "set the secret";
-    const NAMES: (&'static str, &'static str) = ("PutSecret", DONE);
 
     async fn serve(self, leader: Leader) -> Result<(), EngineError> {
         // The time limit of the call ends this loop.
@@ -152,16 +150,15 @@ impl ShardCall for PutSecret {
     }
 }
 
-/// Deletes a secret, if it exists.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct RemoveSecret {
-    pub(crate) name: String,
+shard_call! {
+    /// Deletes a secret, if it exists.
+    pub(crate) struct RemoveSecret {
+        pub(crate) name: String,
+    };
 }
 
 impl ShardCall for RemoveSecret {
-    type Reply = ();
     const ACTION: &'static str = "remove the secret";
-    const NAMES: (&'static str, &'static str) = ("RemoveSecret", DONE);
 
     async fn serve(self, leader: Leader) -> Result<(), EngineError> {
         loop {
@@ -180,17 +177,16 @@ impl ShardCall for RemoveSecret {
     }
 }
 
-/// Returns the encrypted values of secrets for a step of `owner`, by name.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct ReadSealed {
-    pub(crate) owner: Owner,
-    pub(crate) names: BTreeSet<String>,
+shard_call! {
+    /// Returns the encrypted values of secrets for a step of `owner`, by name.
+    pub(crate) struct ReadSealed {
+        pub(crate) owner: Owner,
+        pub(crate) names: BTreeSet<String>,
+    } -> BTreeMap<String, Bytes> as Sealed;
 }
 
 impl ShardCall for ReadSealed {
-    type Reply = BTreeMap<String, Bytes>;
     const ACTION: &'static str = "read the secrets of the step";
-    const NAMES: (&'static str, &'static str) = ("ReadSealed", "Sealed");
     const BULK: bool = true;
 
     async fn serve(self, leader: Leader) -> Result<Self::Reply, EngineError> {

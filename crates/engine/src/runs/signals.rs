@@ -11,7 +11,7 @@ use meson_core::version::ClusterVersion;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::call::{Leader, ShardCall};
+use super::call::{Leader, ShardCall, shard_call};
 use super::inbox::unexpected;
 use super::node::Node;
 use super::owners;
@@ -34,13 +34,12 @@ pub(super) async fn newest(node: &Node) -> BTreeMap<u16, u64> {
     join_all(read).await.into_iter().flatten().collect()
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct ReadNewestSignal {}
+shard_call! {
+    pub(crate) struct ReadNewestSignal as NewestSignal {} -> u64;
+}
 
 impl ShardCall for ReadNewestSignal {
-    type Reply = u64;
     const ACTION: &'static str = "read the number of the newest signal";
-    const NAMES: (&'static str, &'static str) = ("NewestSignal", "NewestSignal");
 
     async fn serve(self, leader: Leader) -> Result<u64, EngineError> {
         match leader.decide(Input::NewestSignal).await? {
@@ -50,23 +49,22 @@ impl ShardCall for ReadNewestSignal {
     }
 }
 
-/// Sends a signal, and returns its number. A repeated call with the same id adds no second signal.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct SendSignal {
-    pub(crate) name: String,
-    pub(crate) id: String,
-    /// The token of the sender.
-    pub(crate) by: String,
-    #[serde(with = "meson_core::json")]
-    pub(crate) values: BTreeMap<String, Value>,
-    #[serde(default)]
-    pub(crate) owner: Owner,
+shard_call! {
+    /// Sends a signal, and returns its number. A repeated call with the same id adds no second signal.
+    pub(crate) struct SendSignal {
+        pub(crate) name: String,
+        pub(crate) id: String,
+        /// The token of the sender.
+        pub(crate) by: String,
+        #[serde(with = "meson_core::json")]
+        pub(crate) values: BTreeMap<String, Value>,
+        #[serde(default)]
+        pub(crate) owner: Owner,
+    } -> u64 as SignalSent;
 }
 
 impl ShardCall for SendSignal {
-    type Reply = u64;
     const ACTION: &'static str = "send the signal";
-    const NAMES: (&'static str, &'static str) = ("SendSignal", "SignalSent");
 
     async fn serve(self, leader: Leader) -> Result<u64, EngineError> {
         let signal = Signal {
@@ -93,17 +91,16 @@ pub(crate) struct SentSignal {
     pub(crate) audience: Audience,
 }
 
-/// Reads signals after a number, the oldest first.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct ReadSignals {
-    pub(crate) name: String,
-    pub(crate) after: u64,
+shard_call! {
+    /// Reads signals after a number, the oldest first.
+    pub(crate) struct ReadSignals as Signals {
+        pub(crate) name: String,
+        pub(crate) after: u64,
+    } -> Vec<SentSignal>;
 }
 
 impl ShardCall for ReadSignals {
-    type Reply = Vec<SentSignal>;
     const ACTION: &'static str = "read signals";
-    const NAMES: (&'static str, &'static str) = ("Signals", "Signals");
 
     async fn serve(self, leader: Leader) -> Result<Vec<SentSignal>, EngineError> {
         let reader = leader.read().await?;

@@ -12,11 +12,10 @@ use meson_core::params::{ParamError, bind};
 use meson_core::run::{Plan, RunHeader};
 use meson_core::units::Timestamp;
 use meson_core::version::ClusterVersion;
-use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-use super::call::{DONE, Leader, ShardCall};
+use super::call::{Leader, ShardCall, shard_call};
 use super::guardian::ActorMissing;
 use super::node::Node;
 use super::{bundles, control, profiles, secrets, signals};
@@ -391,18 +390,17 @@ fn invalid_id(workflow: &str, error: &IdError) -> EngineError {
     }
 }
 
-/// Stores a new run and starts its actor.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct CreateRun {
-    pub(crate) header: Box<RunHeader>,
-    /// The definition as JSON.
-    pub(crate) definition: Bytes,
+shard_call! {
+    /// Stores a new run and starts its actor.
+    pub(crate) struct CreateRun {
+        pub(crate) header: Box<RunHeader>,
+        /// The definition as JSON.
+        pub(crate) definition: Bytes,
+    };
 }
 
 impl ShardCall for CreateRun {
-    type Reply = ();
     const ACTION: &'static str = "create the run";
-    const NAMES: (&'static str, &'static str) = ("CreateRun", DONE);
 
     async fn serve(mut self, leader: Leader) -> Result<(), EngineError> {
         let run = self.header.id.clone();

@@ -5,26 +5,24 @@ use meson_core::run::record::StepPhase;
 use meson_core::run::{Input, SavedFolder};
 use meson_core::search::Score;
 use meson_protocol::task::TrainingState;
-use serde::{Deserialize, Serialize};
 
 use super::attempts::StepOf;
-use super::call::{Leader, ShardCall};
+use super::call::{Leader, ShardCall, shard_call};
 use super::control::ChangeRun;
 use super::step::IsUnwanted;
 use crate::foundation::error::EngineError;
 
-/// See [`Input::Saved`]. Needs cluster version 3.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct Save {
-    pub(crate) task: TaskId,
-    pub(crate) folder: Option<(u32, SavedFolder)>,
-    pub(crate) score: Option<Score>,
+shard_call! {
+    /// See [`Input::Saved`]. Needs cluster version 3.
+    pub(crate) struct Save {
+        pub(crate) task: TaskId,
+        pub(crate) folder: Option<(u32, SavedFolder)>,
+        pub(crate) score: Option<Score>,
+    } -> TrainingState as Training;
 }
 
 impl ShardCall for Save {
-    type Reply = TrainingState;
     const ACTION: &'static str = "commit a checkpoint";
-    const NAMES: (&'static str, &'static str) = ("Save", "Training");
 
     async fn serve(self, leader: Leader) -> Result<TrainingState, EngineError> {
         let Self {

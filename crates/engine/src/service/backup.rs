@@ -12,14 +12,13 @@ use bytes::{Bytes, BytesMut};
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use meson_consensus::{Consistency, View};
-use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::Engine;
 use crate::foundation::error::EngineError;
 use crate::machine::keys;
-use crate::runs::{Leader, ShardCall};
+use crate::runs::{Leader, ShardCall, shard_call};
 
 const BACK_UP: &str = "back up a shard";
 /// Bytes sent at a time.
@@ -29,14 +28,13 @@ const MAX_CHUNKS: usize = 4;
 /// Interval between checks whether this replica has caught up with the leader.
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Reads the index of the newest log entry in the leader's state.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct ReadApplied {}
+shard_call! {
+    /// Reads the index of the newest log entry in the leader's state.
+    pub(super) struct ReadApplied as Applied {} -> u64;
+}
 
 impl ShardCall for ReadApplied {
-    type Reply = u64;
     const ACTION: &'static str = "read the shard's state";
-    const NAMES: (&'static str, &'static str) = ("Applied", "Applied");
 
     async fn serve(self, leader: Leader) -> Result<u64, EngineError> {
         Ok(leader.read().await?.applied())

@@ -20,7 +20,7 @@ use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::Reader;
 use crate::runs::bundles::ReadBundle;
-use crate::runs::{Leader, ShardCall};
+use crate::runs::{Leader, ShardCall, shard_call};
 
 /// Maximum number of failed steps that are compared. Each can have 4 MiB of inputs, and a message
 /// between coordinators can have 20 MiB.
@@ -136,12 +136,13 @@ impl Engine {
     }
 }
 
-/// Reads the data of a run for a comparison.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct ReadFacts {
-    run: RunId,
-    /// `None`: the steps that failed.
-    steps: Option<Vec<StepAt>>,
+shard_call! {
+    /// Reads the data of a run for a comparison.
+    pub(super) struct ReadFacts as Facts {
+        run: RunId,
+        /// `None`: the steps that failed.
+        steps: Option<Vec<StepAt>>,
+    } -> RunFacts;
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -154,9 +155,7 @@ pub(super) struct RunFacts {
 }
 
 impl ShardCall for ReadFacts {
-    type Reply = RunFacts;
     const ACTION: &'static str = "compare the run";
-    const NAMES: (&'static str, &'static str) = ("Facts", "Facts");
     const BULK: bool = true;
 
     async fn serve(self, leader: Leader) -> Result<RunFacts, EngineError> {
@@ -177,16 +176,17 @@ impl ShardCall for ReadFacts {
     }
 }
 
-/// Finds the newest run of a workflow in a shard that succeeded before another run.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct FindEarlier {
-    workflow: String,
-    before: (Timestamp, RunId),
-    /// The results of these steps are returned too.
-    steps: Vec<String>,
-    /// The runs of these owners are ignored.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    hidden: BTreeSet<Owner>,
+shard_call! {
+    /// Finds the newest run of a workflow in a shard that succeeded before another run.
+    pub(super) struct FindEarlier as EarlierRuns {
+        workflow: String,
+        before: (Timestamp, RunId),
+        /// The results of these steps are returned too.
+        steps: Vec<String>,
+        /// The runs of these owners are ignored.
+        #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+        hidden: BTreeSet<Owner>,
+    } -> EarlierRuns;
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -197,9 +197,7 @@ pub(super) struct EarlierRuns {
 }
 
 impl ShardCall for FindEarlier {
-    type Reply = EarlierRuns;
     const ACTION: &'static str = "find earlier runs";
-    const NAMES: (&'static str, &'static str) = ("EarlierRuns", "EarlierRuns");
 
     async fn serve(self, leader: Leader) -> Result<EarlierRuns, EngineError> {
         let reader = leader.read().await?;

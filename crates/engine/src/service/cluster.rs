@@ -5,13 +5,12 @@ use std::time::Duration;
 use meson_consensus::{MembershipError, NodeId, Shard, ShardId};
 use meson_core::version::ClusterVersion;
 use meson_protocol::api::{ClusterView, NodeView, ShardView};
-use serde::{Deserialize, Serialize};
 
 use super::Engine;
 use crate::cluster::{NodeState, upgrade, wire};
 use crate::foundation::error::EngineError;
 use crate::machine::Command;
-use crate::runs::{DONE, Leader, ShardCall};
+use crate::runs::{Leader, ShardCall, shard_call};
 
 /// Time limit for a transfer of leadership.
 pub(super) const TRANSFER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -215,30 +214,28 @@ impl Engine {
     }
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct TransferLeadership {
-    to: NodeId,
+shard_call! {
+    pub(super) struct TransferLeadership as Transfer {
+        to: NodeId,
+    };
 }
 
 impl ShardCall for TransferLeadership {
-    type Reply = ();
     const ACTION: &'static str = "transfer leadership";
-    const NAMES: (&'static str, &'static str) = ("Transfer", DONE);
 
     async fn serve(self, leader: Leader) -> Result<(), EngineError> {
         membership_result(leader.shard.transfer(self.to).await, Self::ACTION)
     }
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct RaiseVersion {
-    to: ClusterVersion,
+shard_call! {
+    pub(super) struct RaiseVersion {
+        to: ClusterVersion,
+    };
 }
 
 impl ShardCall for RaiseVersion {
-    type Reply = ();
     const ACTION: &'static str = "raise the cluster version";
-    const NAMES: (&'static str, &'static str) = ("RaiseVersion", DONE);
 
     async fn serve(self, leader: Leader) -> Result<(), EngineError> {
         upgrade::check(&leader.node, self.to).await?;

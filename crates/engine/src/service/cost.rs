@@ -2,12 +2,11 @@
 
 use meson_core::ids::RunId;
 use meson_core::run::view::{Ledger, RunCost};
-use serde::{Deserialize, Serialize};
 
 use super::Engine;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
-use crate::runs::{Leader, ShardCall};
+use crate::runs::{Leader, ShardCall, shard_call};
 
 /// Events read at a time.
 const EVENTS: usize = 1_000;
@@ -23,15 +22,14 @@ impl Engine {
     }
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct ReadCost {
-    run: RunId,
+shard_call! {
+    pub(super) struct ReadCost as Cost {
+        run: RunId,
+    } -> RunCost;
 }
 
 impl ShardCall for ReadCost {
-    type Reply = RunCost;
     const ACTION: &'static str = "add up the cost of the run";
-    const NAMES: (&'static str, &'static str) = ("Cost", "Cost");
 
     async fn serve(self, leader: Leader) -> Result<RunCost, EngineError> {
         let (node, reader) = (&leader.node, leader.read().await?);

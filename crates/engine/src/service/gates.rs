@@ -16,7 +16,6 @@ use meson_core::units::Timestamp;
 use meson_protocol::api::{
     ApprovalView, DecideApproval, Page, SendSignal as SignalRequest, SignalSent, Verdict,
 };
-use serde::{Deserialize, Serialize};
 
 use super::Engine;
 use super::lists::Coverage;
@@ -26,7 +25,7 @@ use crate::foundation::layout::ShardKey;
 use crate::machine::Reader;
 use crate::runs::control::ChangeRun;
 use crate::runs::signals::SendSignal;
-use crate::runs::{DONE, Leader, ShardCall};
+use crate::runs::{Leader, ShardCall, shard_call};
 
 /// Maximum size of the values of a signal as JSON, in bytes.
 const MAX_SIGNAL_BYTES: usize = 64 << 10;
@@ -137,14 +136,13 @@ impl Engine {
     }
 }
 
-/// Lists the steps of a shard that wait for a decision.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct ListApprovals {}
+shard_call! {
+    /// Lists the steps of a shard that wait for a decision.
+    pub(super) struct ListApprovals as Approvals {} -> Vec<ApprovalView>;
+}
 
 impl ShardCall for ListApprovals {
-    type Reply = Vec<ApprovalView>;
     const ACTION: &'static str = "list approvals";
-    const NAMES: (&'static str, &'static str) = ("Approvals", "Approvals");
 
     async fn serve(self, leader: Leader) -> Result<Vec<ApprovalView>, EngineError> {
         let (node, shard) = (&leader.node, leader.shard.id());
@@ -204,24 +202,23 @@ fn add_approvals(reader: &Reader, header: &RunHeader, plan: &Plan, found: &mut V
     }
 }
 
-/// Decides about an approval.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct Decide {
-    run: RunId,
-    step: String,
-    iteration: IterPath,
-    /// Whether the step succeeds.
-    approve: bool,
-    /// `None`: the only choice.
-    choice: Option<String>,
-    by: String,
-    note: String,
+shard_call! {
+    /// Decides about an approval.
+    pub(super) struct Decide {
+        run: RunId,
+        step: String,
+        iteration: IterPath,
+        /// Whether the step succeeds.
+        approve: bool,
+        /// `None`: the only choice.
+        choice: Option<String>,
+        by: String,
+        note: String,
+    };
 }
 
 impl ShardCall for Decide {
-    type Reply = ();
     const ACTION: &'static str = "decide about the step";
-    const NAMES: (&'static str, &'static str) = ("Decide", DONE);
 
     async fn serve(self, leader: Leader) -> Result<(), EngineError> {
         let (instance, decision) = self.check(&leader).await?;

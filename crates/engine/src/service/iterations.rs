@@ -7,7 +7,6 @@ use meson_core::run::view::{self, FailureGroups};
 use meson_core::run::{Plan, Records, RunState};
 use meson_core::version::ClusterVersion;
 use meson_protocol::api::RunSummary;
-use serde::{Deserialize, Serialize};
 
 use super::Engine;
 use super::runs::parse_iteration;
@@ -15,7 +14,7 @@ use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::{self, codec};
 use crate::runs::retry::RetryIterations;
-use crate::runs::{Json, Leader, ShardCall};
+use crate::runs::{Json, Leader, ShardCall, shard_call};
 
 impl Engine {
     /// Returns the states of a step's iterations, with one byte for each. See [`view::states`].
@@ -122,18 +121,17 @@ pub(super) async fn read_step<T: Send + 'static>(
     result.await.map_err(codec)
 }
 
-/// Reads the states of a step's iterations.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct ReadStates {
-    run: RunId,
-    step: String,
-    within: Option<IterPath>,
+shard_call! {
+    /// Reads the states of a step's iterations.
+    pub(super) struct ReadStates as States {
+        run: RunId,
+        step: String,
+        within: Option<IterPath>,
+    } -> Bytes;
 }
 
 impl ShardCall for ReadStates {
-    type Reply = Bytes;
     const ACTION: &'static str = "read the states of the iterations";
-    const NAMES: (&'static str, &'static str) = ("States", "States");
     const BULK: bool = true;
 
     async fn serve(self, leader: Leader) -> Result<Bytes, EngineError> {
@@ -148,19 +146,18 @@ impl ShardCall for ReadStates {
     }
 }
 
-/// Reads the failures of a step.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct ListFailures {
-    run: RunId,
-    step: String,
-    #[serde(default)]
-    within: Option<IterPath>,
+shard_call! {
+    /// Reads the failures of a step.
+    pub(super) struct ListFailures as Failures {
+        run: RunId,
+        step: String,
+        #[serde(default)]
+        within: Option<IterPath>,
+    } -> Json<FailureGroups>;
 }
 
 impl ShardCall for ListFailures {
-    type Reply = Json<FailureGroups>;
     const ACTION: &'static str = "list the failures";
-    const NAMES: (&'static str, &'static str) = ("Failures", "Failures");
 
     async fn serve(self, leader: Leader) -> Result<Json<FailureGroups>, EngineError> {
         let within = self.within;

@@ -20,7 +20,7 @@ use crate::foundation::error::{EngineError, ErrorKind};
 use crate::machine::{self, Reader};
 use crate::runs::artifacts::ListArtifacts;
 use crate::runs::control::RunInfo;
-use crate::runs::{Leader, ShardCall, stuck};
+use crate::runs::{Leader, ShardCall, shard_call, stuck};
 
 /// Time limit for each shard with [`Coverage::Reachable`]. An election within a region is shorter.
 const REACHABLE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -228,15 +228,16 @@ fn newest_first_is_less(a: &Position, b: &Position) -> std::cmp::Ordering {
     order(b, a)
 }
 
-/// Lists runs of one shard, the newest first.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct ListRuns {
-    after: Option<Position>,
-    limit: usize,
-    filter: RunFilter,
-    /// The condition is not evaluated for the runs of these owners, because its errors could show their values.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    hidden: BTreeSet<Owner>,
+shard_call! {
+    /// Lists runs of one shard, the newest first.
+    pub(super) struct ListRuns as Runs {
+        after: Option<Position>,
+        limit: usize,
+        filter: RunFilter,
+        /// The condition is not evaluated for the runs of these owners, because its errors could show their values.
+        #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+        hidden: BTreeSet<Owner>,
+    } -> RunPage;
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -247,9 +248,7 @@ pub(super) struct RunPage {
 }
 
 impl ShardCall for ListRuns {
-    type Reply = RunPage;
     const ACTION: &'static str = "list runs";
-    const NAMES: (&'static str, &'static str) = ("Runs", "Runs");
 
     async fn serve(self, leader: Leader) -> Result<RunPage, EngineError> {
         let reader = leader.read().await?;

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use meson_consensus::{Member, NodeId};
 use meson_core::definition::Replication;
-use serde::{Deserialize, Serialize};
 
 use super::Engine;
 use super::cluster::{TRANSFER_TIMEOUT, membership_result};
@@ -13,7 +12,7 @@ use crate::cluster::monitor;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::{Command, Response};
-use crate::runs::{DONE, Leader, ShardCall};
+use crate::runs::{Leader, ShardCall, shard_call};
 
 /// Time limit for copying the state of one shard to a new replica. The shard's leader fails earlier
 /// if there is no progress.
@@ -176,17 +175,16 @@ impl Engine {
     }
 }
 
-/// Registers a node number for the data directory with this id.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct RegisterNode {
-    node: NodeId,
-    incarnation: String,
+shard_call! {
+    /// Registers a node number for the data directory with this id.
+    pub(super) struct RegisterNode {
+        node: NodeId,
+        incarnation: String,
+    };
 }
 
 impl ShardCall for RegisterNode {
-    type Reply = ();
     const ACTION: &'static str = "register the node";
-    const NAMES: (&'static str, &'static str) = ("RegisterNode", DONE);
 
     async fn serve(self, leader: Leader) -> Result<(), EngineError> {
         let Self { node, incarnation } = self;
@@ -199,32 +197,30 @@ impl ShardCall for RegisterNode {
     }
 }
 
-/// Asks whether a node number was ever registered.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct KnowsNode {
-    node: NodeId,
+shard_call! {
+    /// Asks whether a node number was ever registered.
+    pub(super) struct KnowsNode {
+        node: NodeId,
+    } -> bool;
 }
 
 impl ShardCall for KnowsNode {
-    type Reply = bool;
     const ACTION: &'static str = AddVoter::ACTION;
-    const NAMES: (&'static str, &'static str) = ("KnowsNode", "KnowsNode");
 
     async fn serve(self, leader: Leader) -> Result<bool, EngineError> {
         leader.read().await?.knows_node(self.node)
     }
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct AddVoter {
-    node: NodeId,
-    member: Member,
+shard_call! {
+    pub(super) struct AddVoter {
+        node: NodeId,
+        member: Member,
+    };
 }
 
 impl ShardCall for AddVoter {
-    type Reply = ();
     const ACTION: &'static str = "add the node";
-    const NAMES: (&'static str, &'static str) = ("AddVoter", DONE);
 
     async fn serve(self, leader: Leader) -> Result<(), EngineError> {
         let added = leader.shard.add_voter(self.node, self.member).await;
@@ -232,15 +228,14 @@ impl ShardCall for AddVoter {
     }
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct RemoveMember {
-    node: NodeId,
+shard_call! {
+    pub(super) struct RemoveMember {
+        node: NodeId,
+    };
 }
 
 impl ShardCall for RemoveMember {
-    type Reply = ();
     const ACTION: &'static str = "remove the node";
-    const NAMES: (&'static str, &'static str) = ("RemoveMember", DONE);
 
     async fn serve(self, leader: Leader) -> Result<(), EngineError> {
         membership_result(leader.shard.remove(self.node).await, Self::ACTION)

@@ -23,7 +23,7 @@
 //! * [`cluster`]: nodes, shards and leaders; [`membership`]: adds and removes nodes; [`replicas`]:
 //!   the replicas of this node; [`backup`]: copies of shards; [`health`]: whether this node is
 //!   ready.
-//! * [`answer`]: serves requests of other coordinators, with a list of all calls to shard leaders.
+//! * [`answer`]: serves requests of other coordinators.
 //!
 //! A read needs two places: a method of [`Engine`], and the implementation of its
 //! [`ShardCall`](crate::runs::ShardCall), which is usually in the same file.

@@ -7,11 +7,10 @@ use meson_broker::messages::{Look, Reset, WORKER_WAITS, Work};
 use meson_core::ids::TaskId;
 use meson_protocol::api::PoolView;
 use meson_protocol::worker::{WorkerAnswer, WorkerRequest};
-use serde::{Deserialize, Serialize};
 
 use super::Engine;
 use crate::foundation::error::{EngineError, similar};
-use crate::runs::{DONE, Leader, ShardCall};
+use crate::runs::{Leader, ShardCall, shard_call};
 
 /// Time limit for each pool when all pools are shown.
 const SHOW_TIMEOUT: Duration = Duration::from_secs(2);
@@ -103,19 +102,18 @@ impl Engine {
     }
 }
 
-/// Asks the broker of a pool for the state of the pool. The reply is `None` while the broker is
-/// starting.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct ShowPool {
-    pool: String,
-    /// Whether to resume paused launches.
-    release_brake: bool,
+shard_call! {
+    /// Asks the broker of a pool for the state of the pool. The reply is `None` while the broker is
+    /// starting.
+    pub(super) struct ShowPool as Pool {
+        pool: String,
+        /// Whether to resume paused launches.
+        release_brake: bool,
+    } -> Option<PoolView>;
 }
 
 impl ShardCall for ShowPool {
-    type Reply = Option<PoolView>;
     const ACTION: &'static str = "show the pool";
-    const NAMES: (&'static str, &'static str) = ("Pool", "Pool");
 
     async fn serve(self, leader: Leader) -> Result<Option<PoolView>, EngineError> {
         let Some(broker) = leader.node.brokers().current(&self.pool) else {
@@ -127,15 +125,14 @@ impl ShardCall for ShowPool {
     }
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct ResetPool {
-    pool: String,
+shard_call! {
+    pub(super) struct ResetPool {
+        pool: String,
+    };
 }
 
 impl ShardCall for ResetPool {
-    type Reply = ();
     const ACTION: &'static str = "reset the pool";
-    const NAMES: (&'static str, &'static str) = ("ResetPool", DONE);
 
     async fn serve(self, leader: Leader) -> Result<(), EngineError> {
         let unavailable = |reason: String| EngineError::Unavailable {
@@ -158,16 +155,15 @@ impl ShardCall for ResetPool {
     }
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct AskForWork {
-    worker: TaskId,
-    request: WorkerRequest,
+shard_call! {
+    pub(super) struct AskForWork {
+        worker: TaskId,
+        request: WorkerRequest,
+    } -> WorkerAnswer as Work;
 }
 
 impl ShardCall for AskForWork {
-    type Reply = WorkerAnswer;
     const ACTION: &'static str = "find work for the worker";
-    const NAMES: (&'static str, &'static str) = ("AskForWork", "Work");
 
     fn wait(&self) -> Duration {
         WORKER_WAITS

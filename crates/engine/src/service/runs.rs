@@ -11,7 +11,6 @@ use meson_core::run::MAX_TAG_BYTES;
 use meson_core::run::view::{self, IterationPage};
 use meson_core::run::{Input, RunState, RunStatus};
 use meson_protocol::api::{EventView, RunAccepted, RunDetail, RunSummary, SubmitRun};
-use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::Engine;
@@ -23,7 +22,7 @@ use crate::foundation::layout::ShardKey;
 use crate::retention::{self, DeleteRun};
 use crate::runs::control::{self, ChangeRun, ReadSummary, ResumeRun};
 use crate::runs::submit::{self, CreateRun, Submission};
-use crate::runs::{Json, Leader, ShardCall, stuck};
+use crate::runs::{Json, Leader, ShardCall, shard_call, stuck};
 
 /// The caller of a request that starts runs.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -321,15 +320,14 @@ pub(super) fn parse_iteration(
     text.map(parse).transpose()
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct ShowRun {
-    run: RunId,
+shard_call! {
+    pub(super) struct ShowRun as Run {
+        run: RunId,
+    } -> Json<RunDetail>;
 }
 
 impl ShardCall for ShowRun {
-    type Reply = Json<RunDetail>;
     const ACTION: &'static str = "show the run";
-    const NAMES: (&'static str, &'static str) = ("Run", "Run");
 
     async fn serve(self, leader: Leader) -> Result<Json<RunDetail>, EngineError> {
         let reader = leader.read().await?;
@@ -337,18 +335,17 @@ impl ShardCall for ShowRun {
     }
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct ListIterations {
-    run: RunId,
-    step: String,
-    after: Option<IterPath>,
-    limit: usize,
+shard_call! {
+    pub(super) struct ListIterations as Iterations {
+        run: RunId,
+        step: String,
+        after: Option<IterPath>,
+        limit: usize,
+    } -> Json<IterationPage>;
 }
 
 impl ShardCall for ListIterations {
-    type Reply = Json<IterationPage>;
     const ACTION: &'static str = "list iterations";
-    const NAMES: (&'static str, &'static str) = ("Iterations", "Iterations");
 
     async fn serve(self, leader: Leader) -> Result<Json<IterationPage>, EngineError> {
         let Self { after, limit, .. } = self;
@@ -359,19 +356,18 @@ impl ShardCall for ListIterations {
     }
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct ReadEvents {
-    run: RunId,
-    /// Number of the last event that the caller has.
-    after: u64,
-    limit: usize,
-    wait: Duration,
+shard_call! {
+    pub(super) struct ReadEvents as Events {
+        run: RunId,
+        /// Number of the last event that the caller has.
+        after: u64,
+        limit: usize,
+        wait: Duration,
+    } -> Json<Vec<EventView>>;
 }
 
 impl ShardCall for ReadEvents {
-    type Reply = Json<Vec<EventView>>;
     const ACTION: &'static str = "show the run's history";
-    const NAMES: (&'static str, &'static str) = ("Events", "Events");
 
     fn wait(&self) -> Duration {
         self.wait
@@ -402,15 +398,14 @@ impl ShardCall for ReadEvents {
     }
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct ReadDefinition {
-    run: RunId,
+shard_call! {
+    pub(super) struct ReadDefinition as Definition {
+        run: RunId,
+    } -> Json<Arc<Definition>>;
 }
 
 impl ShardCall for ReadDefinition {
-    type Reply = Json<Arc<Definition>>;
     const ACTION: &'static str = "show the run's definition";
-    const NAMES: (&'static str, &'static str) = ("Definition", "Definition");
 
     async fn serve(self, leader: Leader) -> Result<Json<Arc<Definition>>, EngineError> {
         let reader = leader.read().await?;

@@ -13,7 +13,7 @@ use super::Engine;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::{Change, Entry, Reader, Stored, TokenRecord, require};
-use crate::runs::{DONE, Leader, ShardCall};
+use crate::runs::{Leader, ShardCall, shard_call};
 
 /// An expired token is kept for this time, so that its user gets an error with the cause.
 const KEEP_EXPIRED: Duration = Duration::from_secs(24 * 3_600);
@@ -139,13 +139,12 @@ async fn delete_expired(leader: &Leader, now: Timestamp) -> Result<(), EngineErr
     Ok(())
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct PutSignOn(Box<TokenRecord>);
+shard_call! {
+    pub(super) struct PutSignOn(Box<TokenRecord>);
+}
 
 impl ShardCall for PutSignOn {
-    type Reply = ();
     const ACTION: &'static str = "sign on";
-    const NAMES: (&'static str, &'static str) = ("PutSignOn", DONE);
 
     async fn serve(self, leader: Leader) -> Result<(), EngineError> {
         let token = &*self.0;
@@ -178,16 +177,15 @@ impl ShardCall for PutSignOn {
     }
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct ListSignOns {
-    after: Option<String>,
-    limit: usize,
+shard_call! {
+    pub(super) struct ListSignOns as SignOns {
+        after: Option<String>,
+        limit: usize,
+    } -> Vec<TokenRecord>;
 }
 
 impl ShardCall for ListSignOns {
-    type Reply = Vec<TokenRecord>;
     const ACTION: &'static str = "list the tokens of sign-ons";
-    const NAMES: (&'static str, &'static str) = ("SignOns", "SignOns");
 
     async fn serve(self, leader: Leader) -> Result<Vec<TokenRecord>, EngineError> {
         let reader = leader.read().await?;

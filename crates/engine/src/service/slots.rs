@@ -3,14 +3,13 @@
 use meson_core::automation::limits::{Limit, LimitChange, Request};
 use meson_core::definition::MAX_SLOTS;
 use meson_protocol::api::{LimitView, Page, SlotHolder};
-use serde::{Deserialize, Serialize};
 
 use super::Engine;
 use super::lists::Coverage;
 use crate::foundation::error::{EngineError, check_name};
 use crate::foundation::layout::ShardKey;
 use crate::runs::limits::{ChangeLimit, Holder, ReadLimit};
-use crate::runs::{Leader, ShardCall};
+use crate::runs::{Leader, ShardCall, shard_call};
 
 impl Engine {
     /// Lists limits by name.
@@ -141,17 +140,16 @@ fn holder_view(request: &Request) -> SlotHolder {
     }
 }
 
-/// Lists the limits of one shard by name.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct ListLimits {
-    after: Option<String>,
-    limit: usize,
+shard_call! {
+    /// Lists the limits of one shard by name.
+    pub(super) struct ListLimits as Limits {
+        after: Option<String>,
+        limit: usize,
+    } -> Vec<(String, Limit)>;
 }
 
 impl ShardCall for ListLimits {
-    type Reply = Vec<(String, Limit)>;
     const ACTION: &'static str = "list limits";
-    const NAMES: (&'static str, &'static str) = ("Limits", "Limits");
 
     async fn serve(self, leader: Leader) -> Result<Self::Reply, EngineError> {
         let reader = leader.read().await?;

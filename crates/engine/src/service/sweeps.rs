@@ -16,7 +16,7 @@ use super::iterations::{outside, read_step};
 use super::runs::parse_iteration;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
-use crate::runs::{Json, Leader, ShardCall};
+use crate::runs::{Json, Leader, ShardCall, shard_call};
 
 /// A request for the progress waits at most this long for the reason why iterations wait.
 const WAIT: Duration = Duration::from_millis(500);
@@ -129,22 +129,21 @@ fn why_waiting(explanation: Explanation) -> String {
     text.map(str::to_owned).unwrap_or(summary)
 }
 
-/// Finds iterations of a step.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct FindIterations {
-    run: RunId,
-    step: String,
-    condition: Option<String>,
-    within: Option<IterPath>,
-    after: Option<IterPath>,
-    limit: usize,
-    count: bool,
+shard_call! {
+    /// Finds iterations of a step.
+    pub(super) struct FindIterations {
+        run: RunId,
+        step: String,
+        condition: Option<String>,
+        within: Option<IterPath>,
+        after: Option<IterPath>,
+        limit: usize,
+        count: bool,
+    } -> Json<IterationPage>;
 }
 
 impl ShardCall for FindIterations {
-    type Reply = Json<IterationPage>;
     const ACTION: &'static str = "find iterations";
-    const NAMES: (&'static str, &'static str) = ("FindIterations", "FindIterations");
 
     async fn serve(self, leader: Leader) -> Result<Json<IterationPage>, EngineError> {
         let search = Search {
@@ -167,18 +166,17 @@ impl ShardCall for FindIterations {
     }
 }
 
-/// Summarizes the iterations of a step.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct ReadProgress {
-    run: RunId,
-    step: String,
-    within: Option<IterPath>,
+shard_call! {
+    /// Summarizes the iterations of a step.
+    pub(super) struct ReadProgress as Progress {
+        run: RunId,
+        step: String,
+        within: Option<IterPath>,
+    } -> Json<StepProgress>;
 }
 
 impl ShardCall for ReadProgress {
-    type Reply = Json<StepProgress>;
     const ACTION: &'static str = "read the progress of the step";
-    const NAMES: (&'static str, &'static str) = ("Progress", "Progress");
 
     async fn serve(self, leader: Leader) -> Result<Json<StepProgress>, EngineError> {
         let (within, now) = (self.within, leader.node.now());
@@ -192,18 +190,17 @@ impl ShardCall for ReadProgress {
     }
 }
 
-/// Arranges the iterations of a step by loop variables.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct ReadMatrix {
-    run: RunId,
-    step: String,
-    request: MatrixRequest,
+shard_call! {
+    /// Arranges the iterations of a step by loop variables.
+    pub(super) struct ReadMatrix as Matrix {
+        run: RunId,
+        step: String,
+        request: MatrixRequest,
+    } -> Json<Matrix>;
 }
 
 impl ShardCall for ReadMatrix {
-    type Reply = Json<Matrix>;
     const ACTION: &'static str = "compare the iterations";
-    const NAMES: (&'static str, &'static str) = ("Matrix", "Matrix");
     const BULK: bool = true;
 
     async fn serve(self, leader: Leader) -> Result<Json<Matrix>, EngineError> {

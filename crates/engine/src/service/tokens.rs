@@ -6,13 +6,12 @@ use meson_core::ids::TaskId;
 use meson_core::units::Timestamp;
 use meson_protocol::api::{CreateToken, Role, TokenView};
 use meson_protocol::token::{NamedToken, check_name, is_sign_on, offline_expiry};
-use serde::{Deserialize, Serialize};
 
 use super::{Engine, sign_on};
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::{Command, Reader, Response, TokenRecord};
-use crate::runs::{DONE, Leader, ShardCall};
+use crate::runs::{Leader, ShardCall, shard_call};
 
 /// Time limit for the check of a token on the shard's leader.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
@@ -226,14 +225,13 @@ fn find(reader: &Reader, name: &str) -> Result<Option<TokenRecord>, EngineError>
     }
 }
 
-/// Stores a token. Without a digest, revokes a token that was created offline.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct PutToken(Box<TokenRecord>);
+shard_call! {
+    /// Stores a token. Without a digest, revokes a token that was created offline.
+    pub(super) struct PutToken(Box<TokenRecord>);
+}
 
 impl ShardCall for PutToken {
-    type Reply = ();
     const ACTION: &'static str = "create the token";
-    const NAMES: (&'static str, &'static str) = ("PutToken", DONE);
 
     async fn serve(self, leader: Leader) -> Result<(), EngineError> {
         let name = self.0.name.clone();
@@ -245,15 +243,14 @@ impl ShardCall for PutToken {
     }
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct RemoveToken {
-    name: String,
+shard_call! {
+    pub(super) struct RemoveToken {
+        name: String,
+    };
 }
 
 impl ShardCall for RemoveToken {
-    type Reply = ();
     const ACTION: &'static str = "revoke the token";
-    const NAMES: (&'static str, &'static str) = ("RemoveToken", DONE);
 
     async fn serve(self, leader: Leader) -> Result<(), EngineError> {
         if is_sign_on(&self.name) {
@@ -264,28 +261,26 @@ impl ShardCall for RemoveToken {
     }
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct FindToken {
-    name: String,
+shard_call! {
+    pub(super) struct FindToken as Token {
+        name: String,
+    } -> Option<TokenRecord>;
 }
 
 impl ShardCall for FindToken {
-    type Reply = Option<TokenRecord>;
     const ACTION: &'static str = "check the token";
-    const NAMES: (&'static str, &'static str) = ("Token", "Token");
 
     async fn serve(self, leader: Leader) -> Result<Option<TokenRecord>, EngineError> {
         find(&leader.read().await?, &self.name)
     }
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct ListTokens {}
+shard_call! {
+    pub(super) struct ListTokens as Tokens {} -> Vec<TokenRecord>;
+}
 
 impl ShardCall for ListTokens {
-    type Reply = Vec<TokenRecord>;
     const ACTION: &'static str = "list tokens";
-    const NAMES: (&'static str, &'static str) = ("Tokens", "Tokens");
 
     async fn serve(self, leader: Leader) -> Result<Vec<TokenRecord>, EngineError> {
         leader.read().await?.tokens()

@@ -15,7 +15,6 @@ use meson_protocol::api::{
     RunAccepted, ScheduleTimes, ScheduleView, StartBackfill, StartRun, VersionDetail, VersionView,
     WorkflowDeployed, WorkflowView,
 };
-use serde::{Deserialize, Serialize};
 
 use super::Engine;
 use super::lists::Coverage;
@@ -26,7 +25,7 @@ use crate::foundation::layout::ShardKey;
 use crate::machine::{Reader, Stored, require};
 use crate::runs::control::summary;
 use crate::runs::submit::{self, Submission};
-use crate::runs::{Json, Leader, ShardCall, secrets};
+use crate::runs::{Json, Leader, ShardCall, secrets, shard_call};
 
 /// Number of runs that a list of workflows shows for each.
 const RECENT: usize = 10;
@@ -575,17 +574,16 @@ fn version_view(version: VersionEntry) -> VersionView {
     }
 }
 
-/// Lists the workflows of one shard by name.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct ListWorkflows {
-    after: Option<String>,
-    limit: usize,
+shard_call! {
+    /// Lists the workflows of one shard by name.
+    pub(super) struct ListWorkflows as Workflows {
+        after: Option<String>,
+        limit: usize,
+    } -> Vec<WorkflowView>;
 }
 
 impl ShardCall for ListWorkflows {
-    type Reply = Vec<WorkflowView>;
     const ACTION: &'static str = "list workflows";
-    const NAMES: (&'static str, &'static str) = ("Workflows", "Workflows");
 
     async fn serve(self, leader: Leader) -> Result<Vec<WorkflowView>, EngineError> {
         let reader = leader.read().await?;
@@ -594,15 +592,14 @@ impl ShardCall for ListWorkflows {
     }
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct ShowWorkflow {
-    workflow: String,
+shard_call! {
+    pub(super) struct ShowWorkflow as Workflow {
+        workflow: String,
+    } -> WorkflowView;
 }
 
 impl ShardCall for ShowWorkflow {
-    type Reply = WorkflowView;
     const ACTION: &'static str = "show the workflow";
-    const NAMES: (&'static str, &'static str) = ("Workflow", "Workflow");
 
     async fn serve(self, leader: Leader) -> Result<WorkflowView, EngineError> {
         let found = leader.read().await?.entry(&self.workflow)?;
@@ -614,17 +611,16 @@ impl ShardCall for ShowWorkflow {
     }
 }
 
-/// Returns the newest runs of workflows in one shard.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct ListRecentRuns {
-    workflows: Vec<String>,
-    limit: usize,
+shard_call! {
+    /// Returns the newest runs of workflows in one shard.
+    pub(super) struct ListRecentRuns as RecentRuns {
+        workflows: Vec<String>,
+        limit: usize,
+    } -> BTreeMap<String, Vec<RecentRun>>;
 }
 
 impl ShardCall for ListRecentRuns {
-    type Reply = BTreeMap<String, Vec<RecentRun>>;
     const ACTION: &'static str = "list recent runs";
-    const NAMES: (&'static str, &'static str) = ("RecentRuns", "RecentRuns");
 
     async fn serve(self, leader: Leader) -> Result<Self::Reply, EngineError> {
         let reader = leader.read().await?;
@@ -649,15 +645,14 @@ pub(super) fn recent_run(reader: &Reader, run: &RunId) -> Result<RecentRun, Engi
     })
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct ListVersions {
-    workflow: String,
+shard_call! {
+    pub(super) struct ListVersions as Versions {
+        workflow: String,
+    } -> Vec<VersionView>;
 }
 
 impl ShardCall for ListVersions {
-    type Reply = Vec<VersionView>;
     const ACTION: &'static str = "list the versions";
-    const NAMES: (&'static str, &'static str) = ("Versions", "Versions");
 
     async fn serve(self, leader: Leader) -> Result<Vec<VersionView>, EngineError> {
         let reader = leader.read().await?;
@@ -673,17 +668,16 @@ impl ShardCall for ListVersions {
     }
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct ShowVersion {
-    workflow: String,
-    /// `None`: the current version.
-    version: Option<u32>,
+shard_call! {
+    pub(super) struct ShowVersion as Version {
+        workflow: String,
+        /// `None`: the current version.
+        version: Option<u32>,
+    } -> Json<VersionDetail>;
 }
 
 impl ShardCall for ShowVersion {
-    type Reply = Json<VersionDetail>;
     const ACTION: &'static str = "show the version";
-    const NAMES: (&'static str, &'static str) = ("Version", "Version");
     const BULK: bool = true;
 
     async fn serve(self, leader: Leader) -> Result<Json<VersionDetail>, EngineError> {

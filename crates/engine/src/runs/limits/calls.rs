@@ -5,26 +5,24 @@ use std::time::Duration;
 use meson_consensus::ShardId;
 use meson_core::automation::limits::{Limit, LimitChange};
 use meson_core::automation::{Input, Reply};
-use serde::{Deserialize, Serialize};
 use tokio::sync::broadcast::{Receiver, error::RecvError};
 use tokio::time::Instant;
 
 use crate::foundation::error::EngineError;
 use crate::machine::{Entry, Reader};
 use crate::runs::node::EntryChanges;
-use crate::runs::{Leader, ShardCall};
+use crate::runs::{Leader, ShardCall, shard_call};
 
-/// Changes a limit. The reply is whether the request of [`LimitChange::Join`] has its slots now.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct ChangeLimit {
-    pub(crate) limit: String,
-    pub(crate) change: LimitChange,
+shard_call! {
+    /// Changes a limit. The reply is whether the request of [`LimitChange::Join`] has its slots now.
+    pub(crate) struct ChangeLimit {
+        pub(crate) limit: String,
+        pub(crate) change: LimitChange,
+    } -> bool as LimitChanged;
 }
 
 impl ShardCall for ChangeLimit {
-    type Reply = bool;
     const ACTION: &'static str = "change the limit";
-    const NAMES: (&'static str, &'static str) = ("ChangeLimit", "LimitChanged");
 
     async fn serve(self, leader: Leader) -> Result<bool, EngineError> {
         let reply = leader.decide(Input::Limit(self.limit, self.change)).await?;
@@ -32,13 +30,14 @@ impl ShardCall for ChangeLimit {
     }
 }
 
-/// Reads a limit. The reply is empty if the limit does not exist.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct ReadLimit {
-    pub(crate) limit: String,
-    /// Waits while this holder is in the queue.
-    pub(crate) holder: String,
-    pub(crate) wait: Duration,
+shard_call! {
+    /// Reads a limit. The reply is empty if the limit does not exist.
+    pub(crate) struct ReadLimit as Limit {
+        pub(crate) limit: String,
+        /// Waits while this holder is in the queue.
+        pub(crate) holder: String,
+        pub(crate) wait: Duration,
+    } -> Limit;
 }
 
 impl ReadLimit {
@@ -53,9 +52,7 @@ impl ReadLimit {
 }
 
 impl ShardCall for ReadLimit {
-    type Reply = Limit;
     const ACTION: &'static str = "read the limit";
-    const NAMES: (&'static str, &'static str) = ("Limit", "Limit");
 
     fn wait(&self) -> Duration {
         self.wait

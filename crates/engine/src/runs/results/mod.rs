@@ -18,7 +18,7 @@ use serde_json::Value;
 
 use self::expiry::Edit;
 pub(crate) use self::expiry::delete_unused;
-use super::call::{DONE, Leader, ShardCall};
+use super::call::{Leader, ShardCall, shard_call};
 use crate::foundation::error::EngineError;
 use crate::machine::{Entry, RESULTS, Stored, require};
 
@@ -47,18 +47,17 @@ fn entry_name(key: &ResultKey) -> String {
     format!("{}/{}", key.series, key.digest())
 }
 
-/// Stores a result, and replaces an earlier one with the same key.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct PutResult {
-    /// The series of the key. The parts are in the result.
-    pub(crate) series: String,
-    pub(crate) result: StepResult,
+shard_call! {
+    /// Stores a result, and replaces an earlier one with the same key.
+    pub(crate) struct PutResult {
+        /// The series of the key. The parts are in the result.
+        pub(crate) series: String,
+        pub(crate) result: StepResult,
+    };
 }
 
 impl ShardCall for PutResult {
-    type Reply = ();
     const ACTION: &'static str = "store the result of a step";
-    const NAMES: (&'static str, &'static str) = ("PutResult", DONE);
 
     async fn serve(self, leader: Leader) -> Result<(), EngineError> {
         let Self { series, result } = self;
@@ -86,9 +85,10 @@ impl ShardCall for PutResult {
     }
 }
 
-/// Searches for the result with this key.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct FindResult(pub(crate) ResultKey);
+shard_call! {
+    /// Searches for the result with this key.
+    pub(crate) struct FindResult(pub(crate) ResultKey) -> FoundResult as FoundResult;
+}
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct FoundResult {
@@ -99,9 +99,7 @@ pub(crate) struct FoundResult {
 }
 
 impl ShardCall for FindResult {
-    type Reply = FoundResult;
     const ACTION: &'static str = "search for the result of a step";
-    const NAMES: (&'static str, &'static str) = ("FindResult", "FoundResult");
 
     async fn serve(self, leader: Leader) -> Result<FoundResult, EngineError> {
         let Self(key) = self;

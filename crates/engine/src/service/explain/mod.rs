@@ -12,7 +12,6 @@ use meson_core::run::record::StepRecord;
 use meson_core::run::view::PauseView;
 use meson_core::run::{Plan, RunState, RunStatus, StepState};
 use meson_protocol::api::{Explanation, Reason, RunExplanation, WaitingView};
-use serde::{Deserialize, Serialize};
 
 use self::step::{
     PoolStatus, QueuedAttempt, StepStatus, UnfinishedSteps, pause_of, step_status, unfinished_steps,
@@ -21,7 +20,7 @@ use super::Engine;
 use super::runs::parse_iteration;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
-use crate::runs::{Leader, Node, ShardCall, stuck};
+use crate::runs::{Leader, Node, ShardCall, shard_call, stuck};
 
 /// Steps of a run that are explained together.
 const MAX_STEPS: usize = 50;
@@ -265,18 +264,17 @@ fn unsuitable_agents(waiting: &Waiting) -> Option<String> {
     Some(format!("{problem}: {}", first.text))
 }
 
-/// Reads the state of a step, with an explanation.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct ShowStep {
-    run: RunId,
-    step: String,
-    iteration: Option<IterPath>,
+shard_call! {
+    /// Reads the state of a step, with an explanation.
+    pub(super) struct ShowStep as Step {
+        run: RunId,
+        step: String,
+        iteration: Option<IterPath>,
+    } -> StepStatus;
 }
 
 impl ShardCall for ShowStep {
-    type Reply = StepStatus;
     const ACTION: &'static str = "explain the step";
-    const NAMES: (&'static str, &'static str) = ("Step", "Step");
 
     async fn serve(self, leader: Leader) -> Result<StepStatus, EngineError> {
         let (node, run) = (&leader.node, &self.run);
@@ -295,17 +293,16 @@ impl ShardCall for ShowStep {
     }
 }
 
-/// Reads the steps of a run that have not ended, with explanations.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct ShowUnfinished {
-    run: RunId,
-    limit: usize,
+shard_call! {
+    /// Reads the steps of a run that have not ended, with explanations.
+    pub(super) struct ShowUnfinished as Unfinished {
+        run: RunId,
+        limit: usize,
+    } -> UnfinishedSteps;
 }
 
 impl ShardCall for ShowUnfinished {
-    type Reply = UnfinishedSteps;
     const ACTION: &'static str = "explain the run";
-    const NAMES: (&'static str, &'static str) = ("Unfinished", "Unfinished");
 
     async fn serve(self, leader: Leader) -> Result<UnfinishedSteps, EngineError> {
         let (node, run) = (&leader.node, &self.run);
@@ -354,18 +351,17 @@ fn pool_of(
     }
 }
 
-/// Asks the broker of a pool why an attempt waits. The reply is `None` if the attempt is not in its
-/// queue.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct ExplainWaiting {
-    pool: String,
-    task: TaskId,
+shard_call! {
+    /// Asks the broker of a pool why an attempt waits. The reply is `None` if the attempt is not in its
+    /// queue.
+    pub(super) struct ExplainWaiting as Waiting {
+        pool: String,
+        task: TaskId,
+    } -> Option<Box<Waiting>>;
 }
 
 impl ShardCall for ExplainWaiting {
-    type Reply = Option<Box<Waiting>>;
     const ACTION: &'static str = "ask the broker why an attempt waits";
-    const NAMES: (&'static str, &'static str) = ("Waiting", "Waiting");
 
     async fn serve(self, leader: Leader) -> Result<Option<Box<Waiting>>, EngineError> {
         let Some(broker) = leader.node.brokers().current(&self.pool) else {

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use crate::foundation::error::{EngineError, ErrorKind};
 use crate::machine::{Announced, Entry, Reader};
 use crate::runs::control::summary;
-use crate::runs::{Leader, Node, ShardCall};
+use crate::runs::{Leader, Node, ShardCall, shard_call};
 use crate::service::workflows::workflow_view;
 
 /// Maximum number of changes that are read at a time.
@@ -37,12 +37,13 @@ pub(crate) enum Changed {
     NoWorkflow(String),
 }
 
-/// Reads what has changed in a shard.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct ReadChanges {
-    /// `None`: the caller only asks for the current position.
-    pub(super) after: Option<u64>,
-    pub(super) wait: Duration,
+shard_call! {
+    /// Reads what has changed in a shard.
+    pub(crate) struct ReadChanges as Changes {
+        /// `None`: the caller only asks for the current position.
+        pub(super) after: Option<u64>,
+        pub(super) wait: Duration,
+    } -> Changes;
 }
 
 /// The newest state of the objects that have changed.
@@ -59,9 +60,7 @@ pub(crate) struct Changes {
 }
 
 impl ShardCall for ReadChanges {
-    type Reply = Changes;
     const ACTION: &'static str = "read the changes of a shard";
-    const NAMES: (&'static str, &'static str) = ("Changes", "Changes");
 
     fn wait(&self) -> Duration {
         self.wait

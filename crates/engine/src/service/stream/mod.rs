@@ -24,18 +24,18 @@ use futures::stream::{self, BoxStream};
 use meson_consensus::Shard;
 use meson_core::ids::RunId;
 use meson_protocol::api::{RunSummary, StepEvent, WorkflowView};
-use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+pub(crate) use self::feed::Feed;
+use self::feed::ReadChanges;
 use self::feed::{Changed, Changes, Following, PAUSE, Page, RETRY};
-pub(crate) use self::feed::{Feed, ReadChanges};
 use self::position::Position;
 use super::Engine;
 use super::lists::Coverage;
 use crate::foundation::error::{EngineError, ErrorKind};
 use crate::foundation::layout::ShardKey;
-use crate::runs::{Leader, ShardCall};
+use crate::runs::{Leader, ShardCall, shard_call};
 
 /// Maximum number of workflows that a client can name.
 const MAX_WORKFLOWS: usize = 1_000;
@@ -374,16 +374,15 @@ impl StepSource {
     }
 }
 
-/// Reads the number of the newest event of a run.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct ReadLastEvent {
-    run: RunId,
+shard_call! {
+    /// Reads the number of the newest event of a run.
+    pub(crate) struct ReadLastEvent as LastEvent {
+        run: RunId,
+    } -> u64;
 }
 
 impl ShardCall for ReadLastEvent {
-    type Reply = u64;
     const ACTION: &'static str = "watch the run";
-    const NAMES: (&'static str, &'static str) = ("LastEvent", "LastEvent");
 
     async fn serve(self, leader: Leader) -> Result<u64, EngineError> {
         let reader = leader.read().await?;

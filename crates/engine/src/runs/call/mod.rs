@@ -6,25 +6,27 @@
 //!        └───────► leader is elsewhere ── PeerCall ──► Engine::answer ─┘
 //! ```
 //!
-//! To add a call, write a struct with its arguments next to the code that uses it, implement
-//! [`ShardCall`], and add a line to the list in `service/answer.rs`.
+//! To add a call, declare it with [`shard_call!`] next to the code that uses it, and implement [`ShardCall`].
 //!
 //! A call is repeated until a leader has answered or its time limit is over. So all calls must be
 //! idempotent: runs have ids, and bundles and artifacts have names.
 
-use std::fmt;
-use std::marker::PhantomData;
+mod declare;
+mod message;
+mod receive;
+
 use std::time::Duration;
 
 use bytes::Bytes;
 use meson_consensus::{Shard, Term};
-use serde::de::value::UnitDeserializer;
-use serde::de::{
-    DeserializeOwned, EnumAccess, Error as _, IntoDeserializer, VariantAccess, Visitor,
-};
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
+pub(crate) use self::declare::{DONE, Declared, shard_call};
+pub(crate) use self::message::ReceivedCall;
+use self::message::{NamedCall, NamedReply};
+pub(crate) use self::receive::{Handler, Serve, receive};
 use super::node::Node;
 use crate::cluster::wire::{self, LeaderAnswer, LeaderCall, PeerAnswer};
 use crate::foundation::error::{EngineError, ErrorKind};
@@ -35,17 +37,11 @@ use crate::machine::{self, Change, Command, Reader, Response};
 const RETRY_HERE: Duration = Duration::from_millis(5);
 /// Pause before a call is sent to another coordinator again.
 const RETRY_THERE: Duration = Duration::from_millis(20);
-/// Name of the reply of calls that return nothing.
-pub(crate) const DONE: &str = "Done";
 
-/// A request that only the leader of a shard can serve: its arguments, its reply and its
-/// implementation.
-pub(crate) trait ShardCall: Clone + Serialize + Send + Sync + 'static {
-    type Reply: Serialize + DeserializeOwned + Send;
+/// The implementation of a request that only the leader of a shard can serve.
+pub(crate) trait ShardCall: Declared {
     /// Completes "cannot …" in error messages.
     const ACTION: &'static str;
-    /// Names of the call and of its reply in messages. Those that release 0.1 knows must stay.
-    const NAMES: (&'static str, &'static str);
     /// Whether the call or its reply is large.
     const BULK: bool = false;
 
@@ -290,56 +286,6 @@ enum Reached {
     There(Bytes),
 }
 
-/// A call in a message: a map from its name to its arguments, as serde encodes an enum.
-struct NamedCall<'c, C>(&'c C);
-
-impl<C: ShardCall> Serialize for NamedCall<'_, C> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_newtype_variant("ShardCall", 0, C::NAMES.0, self.0)
-    }
-}
-
-/// A reply in a message: a map from its name to its value, or only the name [`DONE`].
-pub(crate) struct NamedReply<C: ShardCall>(pub(crate) C::Reply);
-
-impl<C: ShardCall> Serialize for NamedReply<C> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        match C::NAMES.1 {
-            DONE => serializer.serialize_unit_variant("ShardReply", 0, DONE),
-            name => serializer.serialize_newtype_variant("ShardReply", 0, name, &self.0),
-        }
-    }
-}
-
-impl<'de, C: ShardCall> Deserialize<'de> for NamedReply<C> {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_enum("ShardReply", &[], ReplyVisitor(PhantomData))
-    }
-}
-
-struct ReplyVisitor<C>(PhantomData<C>);
-
-impl<'de, C: ShardCall> Visitor<'de> for ReplyVisitor<C> {
-    type Value = NamedReply<C>;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the reply {}", C::NAMES.1)
-    }
-
-    fn visit_enum<A: EnumAccess<'de>>(self, reply: A) -> Result<Self::Value, A::Error> {
-        let (name, value) = reply.variant::<String>()?;
-        if name != C::NAMES.1 {
-            return Err(A::Error::custom(format!("unexpected reply {name}")));
-        }
-        if name == DONE {
-            value.unit_variant()?;
-            let unit: UnitDeserializer<A::Error> = ().into_deserializer();
-            return C::Reply::deserialize(unit).map(NamedReply);
-        }
-        value.newtype_variant().map(NamedReply)
-    }
-}
-
 /// A reply with JSON values. It travels as JSON text (see [`meson_core::json`]).
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(transparent, bound = "T: Serialize + DeserializeOwned")]
@@ -385,79 +331,5 @@ mod tests {
             assert!(call.now_or_never().is_none());
             assert_eq!(requests.load(SeqCst), 1);
         }
-    }
-
-    /// How release 0.1 defines some calls and replies.
-    #[derive(Debug, PartialEq, Serialize, Deserialize)]
-    enum OldCall {
-        HasBundle { digest: String },
-        Unit(Vec<u32>),
-    }
-
-    #[derive(Debug, PartialEq, Serialize, Deserialize)]
-    enum OldReply {
-        Done,
-        HasBundle(bool),
-    }
-
-    #[derive(Clone, Serialize)]
-    struct HasBundle {
-        digest: String,
-    }
-
-    impl ShardCall for HasBundle {
-        type Reply = bool;
-        const ACTION: &'static str = "read a bundle";
-        const NAMES: (&'static str, &'static str) = ("HasBundle", "HasBundle");
-
-        async fn serve(self, _: Leader) -> Result<bool, EngineError> {
-            Ok(true)
-        }
-    }
-
-    /// A call with a list as its only argument, and without a result.
-    #[derive(Clone, Serialize)]
-    struct Numbers(Vec<u32>);
-
-    impl ShardCall for Numbers {
-        type Reply = ();
-        const ACTION: &'static str = "store numbers";
-        const NAMES: (&'static str, &'static str) = ("Unit", DONE);
-
-        async fn serve(self, _: Leader) -> Result<(), EngineError> {
-            Ok(())
-        }
-    }
-
-    fn bytes(message: &impl Serialize) -> Vec<u8> {
-        wire::encode("a test", message).unwrap().to_vec()
-    }
-
-    #[test]
-    fn calls_have_the_encoding_of_release_0_1() {
-        let digest = "sha256:00".to_owned();
-        let old = OldCall::HasBundle {
-            digest: digest.clone(),
-        };
-        assert_eq!(bytes(&NamedCall(&HasBundle { digest })), bytes(&old));
-        let numbers = vec![1, 2];
-        let old = OldCall::Unit(numbers.clone());
-        assert_eq!(bytes(&NamedCall(&Numbers(numbers))), bytes(&old));
-    }
-
-    #[test]
-    fn replies_have_the_encoding_of_release_0_1() {
-        let old = LeaderAnswer::Shard(OldReply::HasBundle(true));
-        let new = LeaderAnswer::Shard(NamedReply::<HasBundle>(true));
-        assert_eq!(bytes(&new), bytes(&old));
-        let read: LeaderAnswer<NamedReply<HasBundle>> = wire::decode("", &bytes(&old)).unwrap();
-        assert!(matches!(read, LeaderAnswer::Shard(NamedReply(true))));
-
-        let old = LeaderAnswer::Shard(OldReply::Done);
-        let new = LeaderAnswer::Shard(NamedReply::<Numbers>(()));
-        assert_eq!(bytes(&new), bytes(&old));
-        let read: LeaderAnswer<NamedReply<Numbers>> = wire::decode("", &bytes(&old)).unwrap();
-        assert!(matches!(read, LeaderAnswer::Shard(NamedReply(()))));
-        assert!(wire::decode::<LeaderAnswer<NamedReply<HasBundle>>>("", &bytes(&old)).is_err());
     }
 }
