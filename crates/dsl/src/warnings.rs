@@ -16,7 +16,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use meson_core::definition::{Batching, Command, Definition, Graph, NodeKind, Step, StepKind};
+use meson_core::definition::{
+    Batching, Command, Definition, Graph, NodeKind, PYTHON_ENVIRONMENT, Step, StepKind,
+};
 use meson_core::expression::Template;
 use meson_core::ids::NodeId;
 use meson_core::resources::Resources;
@@ -168,7 +170,10 @@ fn unstated_resources(session: &Session<'_>, lowered: &Lowered, found: &mut Vec<
     // For each kind, the step with the largest request.
     let mut largest: BTreeMap<&str, &Step> = BTreeMap::new();
     let size = |step: &Step| (step.resources.mem, step.resources.cpus);
-    for step in steps.iter().copied().filter(|step| step.resources.stated) {
+    // The step that installs packages says nothing about the others.
+    let is_example =
+        |step: &&Step| step.resources.stated && !step.name.starts_with(PYTHON_ENVIRONMENT);
+    for step in steps.iter().copied().filter(is_example) {
         let entry = largest.entry(step.function_name()).or_insert(step);
         if size(step) > size(entry) {
             *entry = step;
