@@ -2,8 +2,9 @@
 
 `cargo xtask bench --only python` prepares everything and calls it. Arguments select work or engines by their names.
 
-Each engine runs when the time starts, but has not imported the libraries. The time ends when the caller has all results,
-which must be equal on all engines. Plain processes are started within the time. All engines use one process for each core.
+Each engine runs when the time starts, but has not imported the libraries. The time ends when the caller has all
+results, which must be equal on all engines. Plain processes are started within the time. All engines use one process
+for each core.
 """
 
 import functools
@@ -14,7 +15,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 from typing import Any
 from unittest import mock
@@ -49,7 +50,7 @@ def on_ray() -> Iterator[Run]:
         return list(ray.get([remote.remote(number, **fixed) for number in range(count)]))
 
     with tempfile.TemporaryDirectory() as home:
-        # Without this file, Ray asks the metadata servers of several clouds where it runs, even without usage statistics.
+        # Without this file, Ray asks the metadata servers of clouds where it runs, even without usage statistics.
         Path(home, "ray_bootstrap_config.yaml").write_text("provider: {type: local}")
         with mock.patch.dict(os.environ, HOME=home):
             ray.init(num_cpus=CORES, include_dashboard=False, logging_level=logging.ERROR, _temp_dir=home)
@@ -92,7 +93,7 @@ def main() -> None:
     from huggingface_hub import snapshot_download
 
     folder = snapshot_download("Xenova/all-MiniLM-L6-v2", allow_patterns=["tokenizer.json", "onnx/model.onnx"])
-    engines = {
+    engines: dict[str, Callable[[], AbstractContextManager[Run]]] = {
         "plain processes": plain,
         "Ray": on_ray,
         "Dask": on_dask,

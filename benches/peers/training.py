@@ -47,7 +47,7 @@ def logs() -> Any:
 @meson.workflow
 def curves(points: int) -> None:
     write = """awk 'BEGIN { for (i = 0; i < ENVIRON["MESON_PARAM_POINTS"]; i++) print i, "loss", rand() }'"""
-    with meson.for_each({"curve": range(100)}):
+    with meson.for_each(curve=range(100)):
         meson.command(f"{write} >> $MESON_METRICS", name="write")
 
 
@@ -58,7 +58,7 @@ def log() -> None:
 
 def page() -> None:
     def size(points: int) -> int:
-        run = curves.submit(points).wait(show=False)
+        run = curves.submit(points=points).wait(show=False)
         with Client().open("GET", f"/v1/runs/{run.id}/curves", {"step": "write", "name": "loss"}) as response:
             return len(response.read())
 
@@ -140,7 +140,7 @@ def with_optuna(task: Task) -> None:
 
 
 def search() -> None:
-    """All methods get the same points. The goal is the best final loss of a random search that trains each to its end."""
+    """All methods get the same points. The goal is the best final loss of a random search without early stops."""
     for name in ("digits", "breast_cancer"):
         needed: dict[str, list[float]] = {"Meson": [], "Optuna": []}
         for seed in range(SEEDS):

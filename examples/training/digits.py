@@ -58,8 +58,8 @@ def digits() -> None:
     }
     best = train.search(space, minimize="loss", trials=27, max_parallel=2)
     result = evaluate(best.result, meson.alias("digits@champion"))
-    with when(result.is_better):
-        meson.approval(meson.text("Promote the network with the accuracy ", result.accuracy, "?"), name="review")
+    with when(result["is_better"]):
+        meson.approval(meson.text("Promote the network with the accuracy ", result["accuracy"], "?"), name="review")
         meson.promote(best.result, "digits@champion")
 
 

@@ -191,7 +191,7 @@ def flow(gate: str):
     return train(gate)
 
 if __name__ == "__main__":
-    print(flow.submit(os.path.abspath("gate")).id)
+    print(flow.submit(gate=os.path.abspath("gate")).id)
 """
     id = run(project, code)
     until(lambda: ctl(project, "metrics", id)["curves"])
@@ -288,9 +288,9 @@ def flow(size: int):
 
 if __name__ == "__main__":
     for start in (flow.local, flow.submit):
-        assert all(start(size).result for size in (1, 2, 3))
+        assert all(start(size=size).result for size in (1, 2, 3))
         try:
-            start(0).result
+            start(size=0).result
         except MesonError as error:
             print("the value is None" in str(error) or error)
 """
