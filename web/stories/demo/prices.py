@@ -3,8 +3,8 @@
 import sys
 from pathlib import Path
 
-import numpy as np  # type: ignore[import-not-found]
-import pandas as pd  # type: ignore[import-untyped]
+import numpy as np
+import pandas as pd
 
 from meson import step, workflow
 
