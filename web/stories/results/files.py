@@ -3,9 +3,9 @@
 import io
 from pathlib import Path
 
-import numpy as np  # type: ignore[import-not-found]
-import pyarrow as pa  # type: ignore[import-not-found]
-import pyarrow.parquet as pq  # type: ignore[import-not-found]
+import numpy as np
+import pyarrow as pa
+import pyarrow.parquet as pq
 
 from meson import repeat, step, workflow
 
