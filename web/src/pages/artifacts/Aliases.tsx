@@ -1,5 +1,5 @@
 import { useQueryClient } from "@tanstack/react-query";
-import { useId, useState } from "react";
+import { type ReactNode, useId, useState } from "react";
 import { Link } from "wouter";
 import { api } from "../../api/client";
 import type { AliasVersion, AliasView, ArtifactView } from "../../api/schema";
@@ -29,7 +29,7 @@ interface Props {
 }
 
 /** The aliases of an artifact with their histories. Authors can set, move back and delete them. */
-export function Aliases({ artifact, onSelect }: Props) {
+export function Aliases({ artifact, onSelect }: Props): ReactNode {
   const [question, setQuestion] = useState<Question>();
   const mayChange = useCan("author");
   const { data, error } = api.useQuery("get", "/v1/aliases", {}, { refetchInterval: REFRESH_MS });

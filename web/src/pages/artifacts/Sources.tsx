@@ -1,3 +1,4 @@
+import type { ReactNode } from "react";
 import { useQuery } from "@tanstack/react-query";
 import { Link } from "wouter";
 import { api } from "../../api/client";
@@ -9,7 +10,7 @@ import { type Producer, producerOf } from "./producer";
 import "./aliases.css";
 
 /** Links from a version to the run, the code, the data and the curves that it comes from. */
-export function Sources({ artifact }: { artifact: ArtifactView }) {
+export function Sources({ artifact }: { artifact: ArtifactView }): ReactNode {
   const id = artifact.run;
   const { data: run } = api.useQuery("get", "/v1/runs/{run}", { params: { path: { run: id } } });
   const { definition } = useDefinition(id);

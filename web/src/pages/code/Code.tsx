@@ -1,6 +1,7 @@
+import type { ReactNode } from "react";
 import { useQuery } from "@tanstack/react-query";
 import { Link, useParams } from "wouter";
-import { client } from "../../api/client";
+import { errorOf, client } from "../../api/client";
 import { useRun } from "../../api/run";
 import type { RunDetail } from "../../api/schema";
 import { Card } from "../../parts/Card";
@@ -24,12 +25,12 @@ async function readFiles({ workflow, bundle: digest }: RunDetail) {
     params: { path: { digest }, query: { workflow } },
     parseAs: "blob",
   });
-  if (!data) throw error;
-  return unpack(data as Blob);
+  if (!data) throw errorOf(error);
+  return unpack(data);
 }
 
 /** The files and the definition that a run was started with. */
-export default function Code() {
+export default function Code(): ReactNode {
   const { run: id = "" } = useParams();
   const [step] = useUrlValue("step");
   const [chosen, setChosen] = useUrlValue("file");

@@ -1,5 +1,5 @@
 import { type UseQueryResult, useQueries } from "@tanstack/react-query";
-import { useMemo, useState } from "react";
+import { type ReactNode, useMemo, useState } from "react";
 import { api } from "../../api/client";
 import type { Definition, RunCurves as Found, RunDetail } from "../../api/schema";
 import { Card } from "../../parts/Card";
@@ -20,7 +20,7 @@ const combine = (results: UseQueryResult<Found, unknown>[]) => ({
 });
 
 /** The metrics of the compared runs, with a card for each step and a color for each run. */
-export function RunCurves({ runs }: { runs: RunDetail[] }) {
+export function RunCurves({ runs }: { runs: RunDetail[] }): ReactNode {
   const { found, error } = useQueries({
     queries: runs.map((run) => curvesOf(run.id, FIRST_OF_EACH_STEP, !run.finished_at)),
     combine,

@@ -1,4 +1,4 @@
-import { useMemo } from "react";
+import { type ReactNode, useMemo } from "react";
 import type { Search } from "../../api/schema";
 import { Drawing, type Linked } from "../../parts/plot/Drawing";
 import type { Look, Spot } from "../../parts/plot/lines";
@@ -23,7 +23,14 @@ interface Props extends Linked {
 }
 
 /** Parallel coordinates: each trial is a line through its values to its score. */
-export function Coordinates({ trials, looks, variables, search: { metric, maximize }, height, ...linked }: Props) {
+export function Coordinates({
+  trials,
+  looks,
+  variables,
+  search: { metric, maximize },
+  height,
+  ...linked
+}: Props): ReactNode {
   const [frame, room] = useWidth<HTMLDivElement>();
   const width = Math.max(room, 2 * SIDE + MIN_GAP_PX * variables.length);
   const drawing = useMemo(() => {

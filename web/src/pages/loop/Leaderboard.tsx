@@ -1,4 +1,4 @@
-import { type CSSProperties, useState } from "react";
+import { type ReactNode, type CSSProperties, useState } from "react";
 import type { Search } from "../../api/schema";
 import { Button } from "../../parts/Button";
 import { Card } from "../../parts/Card";
@@ -21,7 +21,14 @@ interface Props extends Linked {
   search: Search;
 }
 
-export function Leaderboard({ trials, variables, search: { metric, maximize }, active, onActive, onOpen }: Props) {
+export function Leaderboard({
+  trials,
+  variables,
+  search: { metric, maximize },
+  active,
+  onActive,
+  onOpen,
+}: Props): ReactNode {
   const [showsAll, setShowsAll] = useState(false);
   const checkpoints = ({ training }: Trial) => training?.checkpoints ?? 0;
   const most = Math.max(...trials.map(checkpoints));

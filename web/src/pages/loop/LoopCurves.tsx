@@ -27,7 +27,7 @@ interface CardProps extends Linked {
 }
 
 /** One metric of many iterations, with a menu for the other metrics. */
-export function CurvesCard({ run, step, looks, metric, children, ...linked }: CardProps) {
+export function CurvesCard({ run, step, looks, metric, children, ...linked }: CardProps): ReactNode {
   const [chosen, setChosen] = useUrlValue("metric");
   const { isLog, logSwitch } = useLogScale();
   const name = chosen || metric;
@@ -84,7 +84,7 @@ interface Props {
 }
 
 /** The curves of the iterations that match the filter of the page. A loop without metrics has none. */
-export default function LoopCurves({ run, step, within, where, onOpen }: Props) {
+export default function LoopCurves({ run, step, within, where, onOpen }: Props): ReactNode {
   const { data: first } = useQuery(curvesOf(run.id, { step, limit: 1 }, !run.finished_at));
   const [metric] = sortMetrics(first?.names ?? []);
   const { data } = api.useQuery(

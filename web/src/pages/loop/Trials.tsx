@@ -1,5 +1,5 @@
 import { useQuery } from "@tanstack/react-query";
-import { useMemo, useState } from "react";
+import { type ReactNode, useMemo, useState } from "react";
 import { client, readPages } from "../../api/client";
 import type { NodeKindForEach, RunDetail, Search, StepView } from "../../api/schema";
 import { Card } from "../../parts/Card";
@@ -30,7 +30,7 @@ interface Props {
 }
 
 /** The trials of a search: their curves, their values and their order. All three highlight the same trial. */
-export default function Trials({ run, step, loop, search, within, onOpen }: Props) {
+export default function Trials({ run, step, loop, search, within, onOpen }: Props): ReactNode {
   const [active, onActive] = useState<string>();
   const path = { run: run.id, step: step.name };
   const { data, error } = useQuery({

@@ -1,6 +1,7 @@
+import type { ReactNode } from "react";
 import { keepPreviousData, useQuery } from "@tanstack/react-query";
 import { Link } from "wouter";
-import { client } from "../../api/client";
+import { errorOf, client } from "../../api/client";
 import type { RunDetail, StepCost } from "../../api/schema";
 import { Card } from "../../parts/Card";
 import { Problem } from "../../parts/Problem";
@@ -16,12 +17,12 @@ const NAMES: Record<Resource, string> = { cpu: "Processor", mem_gib: "Memory", g
 async function readCost(run: string) {
   const start = performance.now();
   const { data, error } = await client.GET("/v1/runs/{run}/cost", { params: { path: { run } } });
-  if (!data) throw error;
+  if (!data) throw errorOf(error);
   return { ...data, tookMs: performance.now() - start };
 }
 
 /** What a run has reserved, how much of that it has used, and the price. */
-export function Cost({ run }: { run: RunDetail }) {
+export function Cost({ run }: { run: RunDetail }): ReactNode {
   const { data, error } = useQuery({
     queryKey: ["cost", run.id, run.finished_at],
     queryFn: () => readCost(run.id),

@@ -26,4 +26,4 @@ export function formatPrice(price: number): string {
   );
 }
 
-export const formatShare = (share: number) => `${Math.round(100 * share)}\u00a0%`;
+export const formatShare = (share: number): string => `${Math.round(100 * share)}\u00a0%`;

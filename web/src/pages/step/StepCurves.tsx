@@ -1,4 +1,4 @@
-import { useMemo } from "react";
+import { type ReactNode, useMemo } from "react";
 import type { CurveView } from "../../api/schema";
 import { Curves, useLogScale } from "../../parts/plot/Curves";
 import type { Line } from "../../parts/plot/lines";
@@ -11,7 +11,7 @@ export default function StepCurves({
 }: {
   curves: CurveView[];
   execution: Execution;
-}) {
+}): ReactNode {
   const { isLog, logSwitch } = useLogScale();
   const hasRounds = curves.some((curve) => curve.iteration !== iteration);
   const lines = useMemo(

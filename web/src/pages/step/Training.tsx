@@ -1,6 +1,7 @@
+import type { ReactNode } from "react";
 import { useQuery } from "@tanstack/react-query";
 import { Link } from "wouter";
-import { client } from "../../api/client";
+import { errorOf, client } from "../../api/client";
 import type { Step, TrainingView } from "../../api/schema";
 import { Fact } from "../../parts/Fact";
 import { Time } from "../../parts/Time";
@@ -22,7 +23,7 @@ interface Props {
 }
 
 /** The score, the last checkpoint and the priority of a step, and the steps that have displaced it. */
-export function Training({ run, settings: { name, priority = 0, preemptible, search }, execution }: Props) {
+export function Training({ run, settings: { name, priority = 0, preemptible, search }, execution }: Props): ReactNode {
   const { training, attempts, iteration, error } = execution;
   // A step forgets the cause of its failures when it succeeds, so they come from the history.
   const { data: history } = useQuery({
@@ -103,7 +104,7 @@ async function readDisplacements(run: string, step: string, iteration: string | 
     const { data, error } = await client.GET("/v1/runs/{run}/events", {
       params: { path: { run }, query: { after, limit: EVENTS } },
     });
-    if (!data) throw error;
+    if (!data) throw errorOf(error);
     if (data.length === 0) return { found, isCut: false };
     found.push(...displacementsIn(data.filter((it) => it.step === step && (it.iteration ?? undefined) === iteration)));
     after = data.at(-1)!.seq;

@@ -1,12 +1,16 @@
-import { useQuery } from "@tanstack/react-query";
-import type { RunDetail, StepView } from "../../api/schema";
+import { type UseQueryResult, useQuery } from "@tanstack/react-query";
+import type { ErrorBody, RunCurves, RunDetail, StepView } from "../../api/schema";
 import { MAX_CURVES, curvesOf } from "../../parts/plot/useCurves";
 import type { Execution } from "./place";
 
 const LIVE = ["launching", "running", "unreachable"];
 
 /** Reads the curves of one execution of a step. In a `repeat`, it also reads those of the rounds before. */
-export function useStepCurves(run: RunDetail, step: StepView, execution: Execution | undefined) {
+export function useStepCurves(
+  run: RunDetail,
+  step: StepView,
+  execution: Execution | undefined,
+): UseQueryResult<RunCurves, ErrorBody> {
   const { iteration = "", state = "", attempts = 0 } = execution ?? {};
   const round = !step.iterations && /^\d+$/.test(iteration) ? Number(iteration) : undefined;
   const iterations =

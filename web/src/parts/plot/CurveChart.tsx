@@ -1,4 +1,4 @@
-import { useMemo } from "react";
+import { type ReactNode, useMemo } from "react";
 import { formatCount, formatDigits, formatPlural } from "../amounts";
 import { useWidth } from "../useWidth";
 import { Drawing, type Linked } from "./Drawing";
@@ -20,7 +20,7 @@ interface Props extends Linked {
 }
 
 /** One metric over the steps of one or many trainings. It says which values it cannot draw. */
-export function CurveChart({ name, lines, isLog, height, ...linked }: Props) {
+export function CurveChart({ name, lines, isLog, height, ...linked }: Props): ReactNode {
   const [frame, width] = useWidth<HTMLDivElement>();
   const { strokes, below, notes } = useMemo(() => layOut(lines, isLog, width, height), [lines, isLog, width, height]);
   const describe = (line: number, point: number) => {

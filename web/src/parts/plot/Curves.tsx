@@ -10,7 +10,7 @@ import { type Line, type Look, byMetric } from "./lines";
 const FIRST_CHARTS = 12;
 
 /** Returns whether the charts of the page have a logarithmic scale, and the switch for it. */
-export function useLogScale() {
+export function useLogScale(): { isLog: boolean; logSwitch: ReactNode } {
   const [scale, setScale] = useUrlValue("scale");
   const isLog = scale === "log";
   const logSwitch = (
@@ -31,7 +31,7 @@ interface Props extends Linked {
 }
 
 /** A chart for each metric. */
-export function Curves({ lines, isLog, children, ...linked }: Props) {
+export function Curves({ lines, isLog, children, ...linked }: Props): ReactNode {
   const [filter, setFilter] = useState("");
   const [showsAll, setShowsAll] = useState(false);
   const all = useMemo(() => byMetric(lines), [lines]);
@@ -88,7 +88,7 @@ function Newest({ line: { curve } }: { line: Line }) {
 }
 
 /** Names the colors of lines. */
-export function LineLegend({ looks }: { looks: Pick<Look, "label" | "color">[] }) {
+export function LineLegend({ looks }: { looks: Pick<Look, "label" | "color">[] }): ReactNode {
   return (
     <ul className="line-legend">
       {looks.map(({ label, color }) => (

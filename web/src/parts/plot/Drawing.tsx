@@ -30,7 +30,18 @@ const clamp = (index: number, count: number) => Math.min(Math.max(index, 0), cou
  * Lines that the pointer and the arrow keys can follow. The highlighted line has a layer of its own, so the browser does not
  * paint the other lines again.
  */
-export function Drawing({ label, width, height, strokes, below, above, describe, active, onActive, onOpen }: Props) {
+export function Drawing({
+  label,
+  width,
+  height,
+  strokes,
+  below,
+  above,
+  describe,
+  active,
+  onActive,
+  onOpen,
+}: Props): ReactNode {
   const [cursor, setCursor] = useState<{ key: string; point: number }>();
   const index = strokes.findIndex(({ look }) => look.key === (cursor?.key ?? active));
   const stroke = strokes[index];
