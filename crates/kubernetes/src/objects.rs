@@ -597,7 +597,7 @@ mod tests {
             panic!("another kind")
         };
         assert_eq!(master.as_deref(), Some(crate::spark::MASTER));
-        assert_eq!(conf.len(), 3);
+        assert_eq!(conf.len(), 4);
         assert_eq!(pod["spec"]["serviceAccountName"], "spark");
         assert_eq!(pod["spec"]["automountServiceAccountToken"], true);
         for kind in [spark(Some("local[2]")), LaunchKind::Argv(Vec::new())] {

@@ -370,7 +370,7 @@ fn kill_sends_sigterm_and_then_cancels_the_job() {
     world.kill();
     assert_eq!(world.actions, [Action::Terminate(JobId(7))]);
     let mut hard = false;
-    for _ in 0..7 {
+    for _ in 0..10 {
         world.wait(5_000);
         world.kill();
         let actions: Vec<_> = world

@@ -81,11 +81,15 @@ mod tests {
     #[test]
     fn unknown_calls_and_wrong_arguments_are_refused() {
         let error = |name: &str, arguments| {
-            let request = json!({"Shard": {"shard": 0, "call": {name: arguments}}});
+            let call = json!({name: arguments});
+            let request = LeaderCall::Shard { shard: 0, call };
             let request = wire::encode("a test", &request).unwrap();
             receive(name, &request).err().map(|error| error.to_string())
         };
-        assert_eq!(error("HasBundle", json!({"digest": "d", "new": 1})), None);
+        assert_eq!(
+            error("HasBundle", json!({"digest": "d", "new": true})),
+            None
+        );
         let wrong = error("HasBundle", json!({})).unwrap();
         assert!(wrong.contains("missing field `digest`"), "{wrong}");
         let unknown = error("Future", json!({})).unwrap();
