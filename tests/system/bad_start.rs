@@ -348,3 +348,29 @@ fn slurm_pool_without_slurm_commands_is_refused() {
     });
     node.is_refused(2, &["pool \"hpc\"", "nowhere/sbatch", "slurm-client"]);
 }
+
+#[test]
+fn check_refuses_a_missing_store_and_a_server_that_is_no_master() {
+    let (dev, folder) = (meson_tests::Dev::start(&[]), tempfile::tempdir().unwrap());
+    let (data, store) = (folder.path().join("data"), folder.path().join("share"));
+    let (config, master) = (folder.path().join("node.toml"), dev.url());
+    let content = format!(
+        "[node]\nid = 1\ndata = {data:?}\n[store]\nurl = 'file://{}'\n\
+         [[pool]]\nname = 'default'\nmasters = [{master:?}]\nexecutor = {{ path = '/bin/true' }}\n",
+        store.display()
+    );
+    std::fs::write(&config, content).unwrap();
+    let check = || {
+        let mut mesond = std::process::Command::new(meson_tests::binaries().join("mesond"));
+        let output = mesond
+            .args(["check", "--config"])
+            .arg(&config)
+            .output()
+            .unwrap();
+        assert_eq!(output.status.code(), Some(2));
+        meson_tests::text(&output)
+    };
+    assert!(check().contains("there is no folder"), "{}", check());
+    std::fs::create_dir(&store).unwrap();
+    assert!(check().contains("another kind of server"), "{}", check());
+}

@@ -41,8 +41,13 @@ pub(crate) async fn run(path: &Path, node: Option<u64>) -> anyhow::Result<()> {
     if config.notify.is_some() {
         report("notifications", one(Targets::new(&config).map(drop)));
     }
-    match BlobStore::open(&config.store) {
-        Err(error) => report("store", vec![error.to_string()]),
+    match open_store(&config) {
+        Err(error) => report(
+            "store",
+            vec![format!(
+                "{error}; check [store], and then the pools can be tried"
+            )],
+        ),
         Ok(blobs) => {
             let problem = store::problem(&blobs).await;
             report(
@@ -64,6 +69,18 @@ pub(crate) async fn run(path: &Path, node: Option<u64>) -> anyhow::Result<()> {
         1 => Err(ConfigError::Argument("the check found a problem".to_owned()).into()),
         _ => Err(ConfigError::Argument(format!("the check found {problems} problems")).into()),
     }
+}
+
+/// A start creates a missing folder. Here it counts as a problem, because it may be a share that is not mounted.
+fn open_store(config: &Config) -> anyhow::Result<BlobStore> {
+    if let Some(folder) = config.store.url.strip_prefix("file://").map(Path::new) {
+        anyhow::ensure!(
+            folder.is_relative() || folder.starts_with(&config.node.data) || folder.exists(),
+            "there is no folder {}; create or mount it",
+            folder.display()
+        );
+    }
+    Ok(BlobStore::open(&config.store)?)
 }
 
 fn data_folder(data: &Path) -> anyhow::Result<()> {

@@ -37,9 +37,12 @@ impl SchedulerClient {
     pub async fn reach(&self) -> Result<(), String> {
         let mut reasons = Vec::new();
         for master in self.0.finder.candidates().await? {
-            // Every response will do: the scheduler API takes only POST.
+            // The scheduler API takes only POST, so a master refuses or redirects this.
             let request = self.0.http.get(master.clone());
             match request.timeout(self.0.options.call_timeout).send().await {
+                Ok(response) if matches!(response.status().as_u16(), 200 | 404) => {
+                    reasons.push(format!("{master}: another kind of server answers"));
+                }
                 Ok(_) => return Ok(()),
                 Err(error) => reasons.push(format!("{master}: {}", chain(&error))),
             }
