@@ -175,7 +175,7 @@ def _batching(function, job, inputs, outputs, format, common):
         inputs = {name: _typed(value) for name, value in inputs.items()} | ({"format": format} if format else {}),
         outputs = outputs,
         read_only_inputs = True,
-        **({"kind": function, "resources": auto(cpus = 1, mem = "1g", max_mem = "16g")} | common)
+        **({"kind": function, "resources": auto(cpus = 0.5, mem = "1g", max_mem = "16g")} | common)
     )
 
 def _with(kind, common):

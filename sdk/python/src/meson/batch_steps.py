@@ -144,7 +144,7 @@ def _add(
     function: str, job: str, inputs: dict[str, object], outputs: list[str], format: str | None, options: dict[str, Any]
 ) -> flow.Call:
     own = {"inputs": {**inputs, **({"format": format} if format else {})}, "outputs": outputs, "read_only_inputs": True}
-    resources = auto(cpus=1, mem="1g", max_mem="16g")
+    resources = auto(cpus=0.5, mem="1g", max_mem="16g")
     return add_step(function, {"command": {"argv": [*_PROGRAM, job]}}, {"resources": resources, **options, **own})
 
 
