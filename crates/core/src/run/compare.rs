@@ -301,7 +301,20 @@ fn value_text(value: &Value) -> String {
                 artifact.name, artifact.bytes.0
             )
         }
-        None => value.to_string(),
+        None => with_file_names(value).to_string(),
+    }
+}
+
+/// Replaces the artifacts within a value by their texts.
+fn with_file_names(value: &Value) -> Value {
+    match value {
+        _ if ArtifactRef::from_value(value).is_some() => value_text(value).into(),
+        Value::Array(items) => items.iter().map(with_file_names).collect(),
+        Value::Object(fields) => {
+            let shown = |(key, it): (&String, _)| (key.clone(), with_file_names(it));
+            Value::Object(fields.iter().map(shown).collect())
+        }
+        _ => value.clone(),
     }
 }
 
@@ -453,6 +466,20 @@ mod tests {
             fact(FactKind::Place, "train", "host", "agent-3"),
         ];
         assert_eq!(texts(&before, &after), ["step train: retries: 2 → 0"]);
+    }
+
+    #[test]
+    fn files_within_a_value_have_their_names() {
+        let file = ArtifactRef {
+            name: "x.parquet".to_owned(),
+            digest: format!("sha256:{}", "a".repeat(64)),
+            bytes: crate::units::Bytes(7),
+            directory: false,
+        };
+        assert_eq!(
+            value_text(&serde_json::json!([{"x": file.to_value()}, true])),
+            r#"[{"x":"x.parquet (sha256 aaaaaaaaaaaa, 7 bytes)"},true]"#
+        );
     }
 
     #[test]
