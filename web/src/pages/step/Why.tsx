@@ -38,6 +38,9 @@ export function Why(props: Props) {
   return attempt ? <Progress attempt={attempt} /> : null;
 }
 
+/** The error of a Python function begins with its line and its cause. */
+const PLACE_OF_ERROR = /^\S+:\d+: /;
+
 function Failure({ run, step, execution: { error, attempts, iteration } }: Props) {
   const [cause, ...details] = (error ?? "").split("\n");
   const { data: changes } = api.useQuery(
@@ -53,7 +56,11 @@ function Failure({ run, step, execution: { error, attempts, iteration } }: Props
       <b>
         {attempts > 1 && `Attempt ${attempts} `}failed: <Prose text={cause ?? ""} />
       </b>
-      {details.length > 0 && <pre tabIndex={0}>{details.join("\n")}</pre>}
+      {details.length > 0 && (
+        <pre tabIndex={0} className={PLACE_OF_ERROR.test(details[0]!) ? "from-start" : undefined}>
+          {details.join("\n")}
+        </pre>
+      )}
       {iteration !== undefined && others > 0 && <p>{formatPlural(others, "other iteration")} failed too.</p>}
       {history && history.runs > 0 && (
         <p>

@@ -15,10 +15,24 @@ const MAX_GROUPS = 10;
 export async function readParquet(read: Read, bytes: number, wanted: Wanted): Promise<Sheet> {
   const metadata = await readFooter(read, bytes);
   const root = parquetSchema(metadata);
-  const { indexes, ...counts } = select(root.children.length, (index) => root.children[index]!.element.name, wanted);
-  const columns = await Promise.all(indexes.map((index) => columnOf(read, metadata, root, root.children[index]!)));
+  const labels = indexOfPandas(metadata);
+  const isLabel = (column: SchemaTree) => Number(labels.includes(column.element.name));
+  const all = root.children.toSorted((a, b) => isLabel(b) - isLabel(a));
+  const { indexes, ...counts } = select(all.length, (index) => all[index]!.element.name, wanted);
+  const columns = await Promise.all(indexes.map((index) => columnOf(read, metadata, root, all[index]!)));
   const rowCount = Number(metadata.num_rows);
   return { ...counts, rowCount, summarized: rowCount, columns };
+}
+
+/** Returns the columns with the labels of the rows. pandas writes them last, and shows them first. */
+function indexOfPandas(file: FileMetaData): unknown[] {
+  const note = file.key_value_metadata?.find(({ key }) => key === "pandas")?.value;
+  try {
+    const { index_columns: names } = JSON.parse(note ?? "{}") as { index_columns?: unknown };
+    return Array.isArray(names) ? names : [];
+  } catch {
+    return [];
+  }
 }
 
 async function readFooter(read: Read, bytes: number): Promise<FileMetaData> {
