@@ -46,7 +46,7 @@ fn first_run_starts_a_coordinator_which_stop_ends() {
         ("start one on this machine with `mesonctl local start`", 1),
         ("exit code 3", 1),
         ("started http://127.0.0.1:7070 on this machine", 1),
-        (" succeeded (", 1),
+        (" succeeded after ", 1),
         ("hello\n", 1),
         ("http://127.0.0.1:7070 is already running", 1),
         ("stopped; your runs are still in ", 1),
