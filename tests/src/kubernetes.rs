@@ -1,5 +1,7 @@
 //! A real Kubernetes cluster on this machine, with one node.
 
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixListener};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 
@@ -68,6 +70,7 @@ pub struct Kubernetes {
     script: Child,
     /// Distinguishes the networks of tests that run at the same time.
     network: u32,
+    _claim: UnixListener,
 }
 
 impl Kubernetes {
@@ -96,7 +99,7 @@ impl Kubernetes {
             .expect("a folder");
         create_image(folder.path());
         let ports = ports(3).into_iter().map(|port| port.to_string());
-        let network = std::process::id() % 250;
+        let (network, claim) = free_network();
         let log = std::fs::File::create(folder.path().join("script.log")).expect("our own folder");
         let script = Command::new("unshare")
             .args(["--mount", "--pid", "--fork", "--kill-child", "--mount-proc"])
@@ -121,6 +124,7 @@ impl Kubernetes {
             programs,
             script,
             network,
+            _claim: claim,
         };
         wait_for("the node is ready", DEADLINE, || {
             let ended = cluster.script.try_wait().expect("it is our own process");
@@ -219,6 +223,17 @@ impl Drop for Kubernetes {
             .args(["link", "delete", &bridge])
             .status();
     }
+}
+
+/// Returns the number of a network that no other test uses while the socket is open.
+fn free_network() -> (u32, UnixListener) {
+    let claim = |network: u32| {
+        let name = SocketAddr::from_abstract_name(bridge(network)).ok()?;
+        Some((network, UnixListener::bind_addr(&name).ok()?))
+    };
+    let first = std::process::id();
+    let found = (0..250).find_map(|step| claim((first + step) % 250));
+    found.expect("fewer than 250 clusters run")
 }
 
 /// What the image does without a command. Spark starts its executors in the same way as in its own image.
