@@ -138,11 +138,15 @@ class Template:
         if hidden := self._watcher.searched.intersection(request["modules"]):
             self._channel.send({"cold": f"the module {min(hidden)} of the step replaces another one"})
             return False
+        handler = _signal.getsignal(_signal.SIGTERM)
         pid = os.fork()
         if pid != 0:
             self._running[pid] = descriptors[0]
             self._channel.send({"forked": pid})
             return False
+        if callable(handler):
+            # `call` removes its handler after each fork, for the sake of process pools.
+            _signal.signal(_signal.SIGTERM, handler)
         self._enter(request, *descriptors)
         return True
 
