@@ -172,10 +172,12 @@ checks   = search({"models": log_uniform(0.001, 10)}, check, maximize = "ok", sa
                   reduction = 4, max_parallel = 2)
 splits   = search({"month": uniform(-1, 1)}, split, minimize = "loss")
 best     = best_trial(fits, name = "best_trial")
-publish  = promote(best.result, "model@champion")
+stored   = command(argv = ["python3", "-m", "meson.returned"], kind = "store", name = "store_version", outputs = ["result"],
+                   inputs = {"result": best.result, "as_file": "${{ true }}"})
+publish  = promote(stored.result, "model@champion")
 
 workflow(name = "with_a_search", flow = champion >> fits >> best >> checks >> best_trial(checks, name = "best_trial_2")
-    >> splits >> best_trial(splits, name = "best_trial_3") >> report >> publish)
+    >> splits >> best_trial(splits, name = "best_trial_3") >> report >> stored >> publish)
 """,
     "packages": """
 common = {"requirements": "requirements.txt", "cache": True, "where": "zone == 'c'", "region": "eu", "files": ["flows.py"]}

@@ -287,14 +287,16 @@ def flow(size: int):
     return is_kept(size, meson.alias("any@champion"))
 
 if __name__ == "__main__":
+    refused = []
     for start in (flow.local, flow.submit):
         assert all(start(size=size).result for size in (1, 2, 3))
         try:
             start(size=0).result
         except MesonError as error:
-            print("the value is None" in str(error) or error)
+            refused.append("the value is None" in str(error))
+    print(refused)
 """
-    assert run(project, code) == "True\nTrue"
+    assert run(project, code) == "[True, True]"
 
 
 @step
