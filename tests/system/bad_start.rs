@@ -355,7 +355,8 @@ fn check_refuses_a_missing_store_and_a_server_that_is_no_master() {
     let (data, store) = (folder.path().join("data"), folder.path().join("share"));
     let (config, master) = (folder.path().join("node.toml"), dev.url());
     let content = format!(
-        "[node]\nid = 1\ncluster = 'example'\ndata = {data:?}\n[store]\nurl = 'file://{}'\n\
+        "[node]\nid = 1\ncluster = 'example'\ndata = {data:?}\n[http]\nlisten = '127.0.0.1:0'\n\
+         [store]\nurl = 'file://{}'\n\
          [[pool]]\nname = 'default'\nmasters = [{master:?}]\nuser = 'nobody'\nexecutor = {{ command = '/bin/true' }}\n",
         store.display()
     );
