@@ -1,13 +1,12 @@
 //! A table in batches beside a plain loop over the same batches, and the memory for two sizes of the table.
 
-use std::process::Command;
-
 use anyhow::{Context, ensure};
-use meson_tests::{Dev, find_step, root, text};
+use meson_tests::{Dev, find_step, text};
 
 use crate::cluster::Plan;
 use crate::figures::Table;
 use crate::functions::duration;
+use crate::python::script;
 
 const PROGRAM: &str = include_str!("batches.py");
 const BATCH_ROWS: f64 = 500_000.0;
@@ -17,14 +16,11 @@ pub(crate) fn measure(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
     let program = dev.workflow("batches", &[("rows.py", PROGRAM)]);
     let scaled = |rows: f64| (rows * plan.work).ceil() as u64;
     for (rows, goal) in [(scaled(1e6), ""), (scaled(1e7), "1.05")] {
-        let output = Command::new("python3")
-            .arg(&program)
+        let output = script(&program, &dev)?
             .arg(dev.data().with_file_name(format!("{rows}.parquet")))
             .args([rows, scaled(BATCH_ROWS)].map(|it| it.to_string()))
-            .env("MESON_URL", dev.url())
-            .env("PYTHONPATH", root().join("sdk/python/src"))
             .output()
-            .context("cannot start python3")?;
+            .context("cannot start Python")?;
         ensure!(output.status.success(), "{}", text(&output));
         let printed = String::from_utf8_lossy(&output.stdout);
         let last = printed.lines().last().and_then(|it| it.split_once(' '));

@@ -1,6 +1,7 @@
 //! Python functions on Meson, in plain processes, on Ray and on Dask. `benches/peers/python_engines.py` runs them.
 
 use std::collections::BTreeMap;
+use std::ffi::OsStr;
 use std::io::{BufRead, BufReader};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
@@ -45,8 +46,8 @@ pub(crate) fn measure(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Returns the command for a script in `benches/peers`, with the Python that has the peers.
-pub(crate) fn script(name: &str, dev: &Dev) -> anyhow::Result<Command> {
+/// Returns the command for a script, with the Python that has the peers. A relative path starts in `benches/peers`.
+pub(crate) fn script(name: impl AsRef<OsStr>, dev: &Dev) -> anyhow::Result<Command> {
     let programs = std::env::var_os("MESON_PYTHON_PEERS")
         .map(PathBuf::from)
         .context("cannot find the peers: `cargo xtask bench` installs them")?;

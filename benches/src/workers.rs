@@ -30,7 +30,7 @@ pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
 /// The second run follows at once, so it finds the workers of the first one.
 fn sweep(table: &mut Table, pool: &str, dev: &Dev) -> anyhow::Result<()> {
     let flow = format!(
-        r#"each = command(run = "sleep 1", resources = resources(cpus = 0.1, mem = "64m"))
+        r#"each = command(run = "sleep 1", resources = {{"cpus": 0.1, "mem": "64m"}})
 workflow(name = "sweep", flow = for_each({{"n": range({STEPS})}}, each, max_parallel = {AT_ONCE}))"#
     );
     let flow = dev.workflow("sweep", &[("sweep.star", &flow)]);

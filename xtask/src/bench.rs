@@ -15,14 +15,15 @@ const POSTGRESQL: Need = Need {
     packages: &["postgresql"],
 };
 
-/// The other engines and the libraries of the part `python`.
-const PYTHON_PEERS: [&str; 11] = [
+/// The other engines and the libraries of the parts in Python.
+const PYTHON_PEERS: [&str; 12] = [
     "ray==2.61.0",
     "dask[distributed]==2026.11.0",
     "scikit-learn==1.9.1",
     "onnxruntime==1.32.0",
     "tokenizers==1.0.1",
     "huggingface_hub==2.8.0",
+    "pyarrow==26.0.1",
     "optuna==5.1.0",
     "mlflow-skinny==3.19.0",
     // MLflow needs these for SQLite.
@@ -54,7 +55,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     {
         bench.env("MESON_KUBERNETES", programs);
     }
-    if !selects || names("python") || names("training") {
+    if !selects || ["python", "training", "batches"].into_iter().any(names) {
         let python = cache()?.join("python-peers");
         setup::venv(&python, &PYTHON_PEERS)?;
         bench.env("MESON_PYTHON_PEERS", python.join("bin"));
