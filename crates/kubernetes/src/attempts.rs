@@ -386,9 +386,10 @@ fn report(task: &TaskId, attempt: Option<&Attempt>, report: TaskReport) -> Actio
 #[cfg(test)]
 mod tests {
     use meson_protocol::pod::{EndState, PodEnd};
-    use serde_json::{Value, json};
+    use serde_json::json;
 
     use super::*;
+    use crate::recorded::{recorded, with_message};
 
     const NOW: Timestamp = Timestamp(1_000_000);
 
@@ -407,23 +408,17 @@ mod tests {
         }
     }
 
-    fn pod(status: Value) -> Pod {
+    /// Returns a recorded Pod as that of the attempt.
+    fn pod(name: &str) -> Pod {
         let resources = serde_json::to_string(&Resources::DEFAULT).unwrap();
-        serde_json::from_value(json!({
-            "metadata": {"name": "r-1.a.1", "uid": "u-1", "annotations": {
-                "meson-workflows/task": id(), "meson-workflows/slot": "cpu-1",
-                "meson-workflows/resources": resources,
-            }},
-            "spec": {"containers": [], "nodeName": "n1"},
-            "status": status,
-        }))
-        .unwrap()
-    }
-
-    fn container(state: Value) -> Value {
-        json!({"containerStatuses": [{
-            "name": "step", "image": "i", "imageID": "", "ready": true, "restartCount": 0, "state": state,
-        }]})
+        let metadata = json!({"name": "r-1.a.1", "uid": "u-1", "annotations": {
+            "meson-workflows/task": id(), "meson-workflows/slot": "cpu-1",
+            "meson-workflows/resources": resources,
+        }});
+        Pod {
+            metadata: serde_json::from_value(metadata).unwrap(),
+            ..recorded(name)
+        }
     }
 
     fn finished() -> Pod {
@@ -431,10 +426,7 @@ mod tests {
             state: EndState::Finished,
             result: PodResult::Here(vec![1]),
         };
-        let message = end.to_message().unwrap();
-        pod(container(
-            json!({"terminated": {"exitCode": 0, "message": message}}),
-        ))
+        with_message(pod("succeeded"), end.to_message().unwrap())
     }
 
     fn reports(actions: &[Action]) -> Vec<&TaskReport> {
@@ -450,7 +442,7 @@ mod tests {
         let (mut attempts, mut actions) = (Attempts::default(), Vec::new());
         attempts.launch(launch(), "cpu-1", NOW, &mut actions);
         assert!(matches!(&actions[..], [Action::Create { .. }]));
-        attempts.seen(&pod(container(json!({"running": {}}))), NOW, &mut actions);
+        attempts.seen(&pod("running"), NOW, &mut actions);
         assert!(matches!(
             reports(&actions)[..],
             [TaskReport::Running { .. }]
@@ -474,7 +466,7 @@ mod tests {
     #[test]
     fn attempts_of_an_earlier_session_continue() {
         let (mut attempts, mut actions) = (Attempts::default(), Vec::new());
-        attempts.seen(&pod(container(json!({"running": {}}))), NOW, &mut actions);
+        attempts.seen(&pod("running"), NOW, &mut actions);
         assert_eq!(
             attempts.used(NOW).places["cpu-1"].cpus,
             Resources::DEFAULT.cpus
@@ -501,7 +493,7 @@ mod tests {
         actions.clear();
         attempts.listed(&BTreeSet::new(), &mut actions);
         assert_eq!(actions, [], "it is being created");
-        attempts.seen(&pod(container(json!({"running": {}}))), NOW, &mut actions);
+        attempts.seen(&pod("running"), NOW, &mut actions);
         actions.clear();
         attempts.listed(&BTreeSet::new(), &mut actions);
         assert_eq!(actions, [Action::Read(id())]);
@@ -525,8 +517,7 @@ mod tests {
     #[test]
     fn image_that_cannot_be_pulled_fails_the_step_after_minutes() {
         let (mut attempts, mut actions) = (Attempts::default(), Vec::new());
-        let waiting = json!({"waiting": {"reason": "ImagePullBackOff"}});
-        attempts.seen(&pod(container(waiting)), NOW, &mut actions);
+        attempts.seen(&pod("missing-image"), NOW, &mut actions);
         actions.clear();
         for (after, count) in [(299, 0), (300, 1), (301, 1)] {
             attempts.decide(NOW.after(Duration::from_secs(after)), &mut actions);
@@ -541,17 +532,10 @@ mod tests {
     #[test]
     fn class_with_a_pod_that_finds_no_node_is_full() {
         let (mut attempts, mut actions) = (Attempts::default(), Vec::new());
-        let mut waiting = pod(json!({"conditions": [{
-            "type": "PodScheduled", "status": "False", "message": "0/3 nodes are available",
-        }]}));
-        waiting.spec.as_mut().unwrap().node_name = None;
-        attempts.seen(&waiting, NOW, &mut actions);
+        attempts.seen(&pod("unschedulable"), NOW, &mut actions);
         assert_eq!(attempts.used(NOW).waiting.len(), 0);
         let later = NOW.after(NODE_WITHIN);
-        let reason = "0/3 nodes are available".to_owned();
-        assert_eq!(
-            attempts.used(later).waiting,
-            [("cpu".to_owned(), reason)].into()
-        );
+        let reason = &attempts.used(later).waiting["cpu"];
+        assert!(reason.starts_with("0/1 nodes are available"), "{reason}");
     }
 }

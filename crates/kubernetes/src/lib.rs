@@ -29,6 +29,8 @@ mod cluster;
 pub mod nodes;
 mod objects;
 mod quota;
+#[cfg(test)]
+mod recorded;
 mod session;
 mod spark;
 mod template;

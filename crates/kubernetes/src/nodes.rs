@@ -302,6 +302,7 @@ fn thousandths(quantity: &Quantity) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::recorded::recorded;
 
     fn class(name: &str, cpus: u64, count: u32) -> NodeClass {
         NodeClass {
@@ -393,17 +394,15 @@ mod tests {
 
     #[test]
     fn nodes_of_one_type_are_a_class() {
-        let node = |cpu: &str, closed: bool| -> Node {
-            serde_json::from_value(serde_json::json!({
-                "metadata": {"labels": {INSTANCE_TYPE: "m5.large", "other": "x"}},
-                "spec": {"unschedulable": closed},
-                "status": {"allocatable": {"cpu": cpu, "memory": "7936Mi", "nvidia.com/gpu": "2"}},
-            }))
-            .unwrap()
+        let node = |cpu: &str| {
+            let mut node: Node = recorded("gpu-node");
+            let allocatable = node.status.as_mut().unwrap().allocatable.as_mut().unwrap();
+            allocatable.insert("cpu".to_owned(), Quantity(cpu.to_owned()));
+            node
         };
-        let nodes = [node("1930m", false), node("2", false), node("2", true)];
+        let nodes = [node("1930m"), node("2"), recorded("frozen-node")];
         // Its driver is not installed yet.
-        let mut new = node("2", false);
+        let mut new = node("2");
         new.status
             .as_mut()
             .unwrap()
@@ -420,9 +419,10 @@ mod tests {
         assert_eq!(class.size.cpus, MilliCpus(1930));
         assert_eq!(
             (class.size.mem, class.size.gpus),
-            (Bytes::from_mib(7936), 2)
+            (Bytes(24_680_164 << 10), 2)
         );
-        assert_eq!(class.labels.len(), 1);
+        assert_eq!(class.labels.len(), 2);
+        assert_eq!(class.tolerations[0].key.as_deref(), Some("nvidia.com/gpu"));
     }
 
     #[test]

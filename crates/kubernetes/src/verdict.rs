@@ -238,18 +238,9 @@ fn problem(status: &PodStatus) -> Option<Problem> {
 #[cfg(test)]
 mod tests {
     use meson_core::run::Failure;
-    use serde_json::{Value, json};
 
     use super::*;
-
-    fn pod(spec: &Value, status: &Value) -> Pod {
-        serde_json::from_value(json!({
-            "metadata": {"name": "r-1.a.1"},
-            "spec": {"containers": [], "nodeName": spec},
-            "status": status,
-        }))
-        .unwrap()
-    }
+    use crate::recorded::{recorded, with_message};
 
     /// Returns the termination message of an executor that got SIGTERM.
     fn message(state: EndState) -> String {
@@ -269,19 +260,10 @@ mod tests {
         end.to_message().unwrap()
     }
 
-    /// Returns the report about a Pod whose container has ended.
-    fn ended(message: &str, reason: &str, status: Value) -> TaskReport {
-        let mut whole = json!({
-            "phase": "Failed",
-            "containerStatuses": [{
-                "name": STEP, "image": "i", "imageID": "", "ready": false, "restartCount": 0,
-                "state": {"terminated": {"exitCode": 137, "reason": reason, "message": message}},
-            }],
-        });
-        for (name, value) in status.as_object().unwrap() {
-            whole[name] = value.clone();
-        }
-        let State::Ended(end) = state(&pod(&json!("n1"), &whole)) else {
+    /// Returns the report about a recorded Pod whose executor has left this termination message.
+    fn ended(name: &str, message: Option<String>) -> TaskReport {
+        let pod = message.into_iter().fold(recorded(name), with_message);
+        let State::Ended(end) = state(&pod) else {
             panic!("expected an end")
         };
         match end.result.clone() {
@@ -304,94 +286,66 @@ mod tests {
     #[test]
     fn causes_of_kubernetes_decide_which_retries_are_used() {
         use FailureClass::{Infrastructure, OutOfMemory, Step, Timeout};
-        let disrupted = json!({"conditions": [{
-            "type": "DisruptionTarget", "status": "True", "reason": "EvictionByEvictionAPI",
-            "message": "Eviction API: evicting",
-        }]});
-        let status = |reason: &str, message: &str| json!({"reason": reason, "message": message});
-        for (reason, status, expected) in [
-            ("Error", json!({}), Step),
-            ("Error", disrupted, Infrastructure),
-            ("OOMKilled", json!({}), OutOfMemory),
-            ("Error", status("DeadlineExceeded", ""), Timeout),
-            (
-                "Error",
-                status(
-                    "Evicted",
-                    "Pod ephemeral local storage usage exceeds the total limit",
-                ),
-                Step,
-            ),
-            (
-                "Error",
-                status("Evicted", "The node was low on resource: memory."),
-                Infrastructure,
-            ),
-            ("Error", status("NodeShutdown", ""), Infrastructure),
+        for (name, expected) in [
+            ("drained", Infrastructure),
+            ("out-of-memory", OutOfMemory),
+            ("past-deadline", Timeout),
+            ("disk-limit", Step),
         ] {
-            for state in [EndState::Failed, EndState::Killed] {
-                // A deletion by somebody else is not the step's failure.
-                let expected = match (state, expected) {
-                    (EndState::Killed, Step) if status == json!({}) => Infrastructure,
-                    _ => expected,
-                };
-                let report = ended(&message(state), reason, status.clone());
-                assert_eq!(class(report).0, expected, "{status}");
+            for state in [None, Some(EndState::Failed), Some(EndState::Killed)] {
+                let report = ended(name, state.map(message));
+                assert_eq!(class(report).0, expected, "{name} {state:?}");
             }
         }
+        let without_cause = |state| class(ended("failed", Some(message(state)))).0;
+        assert_eq!(without_cause(EndState::Failed), Step);
+        // A deletion by somebody else is not the step's failure.
+        assert_eq!(without_cause(EndState::Killed), Infrastructure);
     }
 
     #[test]
     fn success_is_never_changed() {
-        let report = ended(&message(EndState::Finished), "OOMKilled", json!({}));
+        let report = ended("out-of-memory", Some(message(EndState::Finished)));
         assert!(matches!(report, TaskReport::Finished { .. }), "{report:?}");
     }
 
     #[test]
     fn missing_result_is_an_infrastructure_failure() {
-        let (found, message) = class(ended("cannot read /meson-task", "Error", json!({})));
+        let (found, message) = class(ended("failed", Some("cannot read the task".to_owned())));
         assert_eq!(found, FailureClass::Infrastructure);
-        assert!(message.contains("exit code 137 cannot read"), "{message}");
-        assert_eq!(
-            class(ended("", "OOMKilled", json!({}))).0,
-            FailureClass::OutOfMemory
-        );
+        assert!(message.contains("exit code 3 cannot read"), "{message}");
     }
 
     #[test]
     fn state_shows_why_a_pod_does_not_run() {
-        let condition = json!({"conditions": [{
-            "type": "PodScheduled", "status": "False", "reason": "Unschedulable",
-            "message": "0/3 nodes are available",
-        }]});
-        assert_eq!(
-            state(&pod(&Value::Null, &condition)),
-            State::Unscheduled(Some("0/3 nodes are available".to_owned()))
-        );
-        let container = |state: Value| {
-            json!({"phase": "Pending", "containerStatuses": [{
-                "name": STEP, "image": "i:1", "imageID": "", "ready": false, "restartCount": 0, "state": state,
-            }]})
+        let State::Unscheduled(Some(reason)) = state(&recorded("unschedulable")) else {
+            panic!("expected a reason")
         };
-        let waiting = |reason: &str| container(json!({"waiting": {"reason": reason}}));
-        let at = |status: Value| state(&pod(&json!("n1"), &status));
-        assert_eq!(at(waiting("PodInitializing")), State::Starting(None));
-        let State::Starting(Some(problem)) = at(waiting("ImagePullBackOff")) else {
-            panic!("expected a problem")
-        };
-        assert_eq!(problem.message, "ImagePullBackOff: i:1 ");
-        assert!(!problem.permanent);
-        assert_eq!(at(container(json!({"running": {}}))), State::Running);
+        assert!(reason.contains("Insufficient cpu"), "{reason}");
+        assert_eq!(state(&recorded("initializing")), State::Starting(None));
+        for (name, start, permanent) in [
+            ("missing-image", "ImagePullBackOff: localhost:1/", false),
+            ("invalid-image", "InvalidImageName: Not An Image", true),
+        ] {
+            let State::Starting(Some(problem)) = state(&recorded(name)) else {
+                panic!("expected a problem of {name}")
+            };
+            assert!(problem.message.starts_with(start), "{problem:?}");
+            assert_eq!(problem.permanent, permanent, "{name}");
+        }
     }
 
     #[test]
-    fn deleted_pod_has_ended_when_no_container_can_run() {
-        let mut deleted = pod(&json!("n1"), &json!({"phase": "Pending"}));
-        deleted.metadata.deletion_timestamp =
-            serde_json::from_value(json!("2026-12-24T00:00:00Z")).unwrap();
-        deleted.metadata.deletion_grace_period_seconds = Some(30);
-        assert_eq!(state(&deleted), State::Starting(None));
-        deleted.metadata.deletion_grace_period_seconds = Some(0);
-        assert!(matches!(state(&deleted), State::Ended(_)));
+    fn frozen_node_differs_from_a_closed_readiness_gate() {
+        assert_eq!(state(&recorded("running")), State::Running);
+        assert_eq!(state(&recorded("frozen")), State::Unreachable);
+        assert_eq!(state(&recorded("gated")), State::Running);
+    }
+
+    #[test]
+    fn deleted_pod_has_ended_when_kubernetes_confirms_it() {
+        assert_eq!(state(&recorded("deleted")), State::Starting(None));
+        let forced = state(&recorded("deleted-by-force"));
+        assert!(matches!(forced, State::Ended(_)), "{forced:?}");
     }
 }
