@@ -142,3 +142,16 @@ def test_too_many_steps_are_refused_with_the_limit() -> None:
 
     with pytest.raises(MesonError, match="at most 10,000 steps and blocks; use map"):
         large.submit()
+
+
+def test_block_cannot_be_entered_twice() -> None:
+    @workflow
+    def lanes() -> None:
+        lane = sequence()
+        with parallel():
+            for number in range(2):
+                with lane:
+                    echo(number)
+
+    with pytest.raises(MesonError, match="already in the flow"):
+        lanes.definition()

@@ -59,7 +59,7 @@ def test_forks_share_the_import_and_nothing_else(project: Project) -> None:
     assert list(seen) == [[[n], [n], None, False, True] for n in range(3)]
     assert all(len(set(column)) == 3 for column in zip(*numbers))
     assert len(set(fixed)) == 1 and set(sums) == {300}
-    log = project.start("mesonctl", "logs", project.run_id, "fit", "--iteration", "2")
+    log = project.start("mesonctl", "logs", project.run_id, "fit", "--iteration", "2", "--stream", "stderr")
     assert "the library is loaded" in log.stdout
 
 

@@ -126,9 +126,13 @@ class Block:
 
     def __init__(self) -> None:
         self.parts: list[Part] = []
+        self._is_used = False
 
     def __enter__(self) -> Any:
         flow = _flow()
+        if self._is_used:
+            raise MesonError("this block is already in the flow; write a new one each time: `with sequence():`")
+        self._is_used = True
         _check_known(self.uses(), flow)
         flow[-1].parts.append(self)
         flow.append(self)
