@@ -64,7 +64,7 @@ function Failure({ run, step, execution: { error, attempts, iteration } }: Props
       {iteration !== undefined && others > 0 && <p>{formatPlural(others, "other iteration")} failed too.</p>}
       {history && history.runs > 0 && (
         <p>
-          It succeeded in {history.succeeded} of the last {formatPlural(history.runs, "run")}
+          It succeeded in {history.succeeded} of {formatPlural(history.runs, "recent run")}
           {history.last_success && (
             <>
               , last <Time at={history.last_success} />
