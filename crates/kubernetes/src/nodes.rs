@@ -398,6 +398,7 @@ mod tests {
             let mut node: Node = recorded("gpu-node");
             let allocatable = node.status.as_mut().unwrap().allocatable.as_mut().unwrap();
             allocatable.insert("cpu".to_owned(), Quantity(cpu.to_owned()));
+            allocatable.insert("memory".to_owned(), Quantity("7936Mi".to_owned()));
             node
         };
         let nodes = [node("1930m"), node("2"), recorded("frozen-node")];
@@ -419,7 +420,7 @@ mod tests {
         assert_eq!(class.size.cpus, MilliCpus(1930));
         assert_eq!(
             (class.size.mem, class.size.gpus),
-            (Bytes(24_680_164 << 10), 2)
+            (Bytes::from_mib(7936), 2)
         );
         assert_eq!(class.labels.len(), 2);
         assert_eq!(class.tolerations[0].key.as_deref(), Some("nvidia.com/gpu"));

@@ -59,7 +59,7 @@ save "$node" gpu-node '.status.allocatable["nvidia.com/gpu"]'
 kill -STOP "$kubelet"
 trap 'kill -CONT "$kubelet"' EXIT
 save pod/running frozen "$(is Ready False)"
-save "$node" frozen-node '.spec.taints[] | select(.key == "node.kubernetes.io/unreachable")'
+save "$node" frozen-node '.spec.taints | any(.key == "node.kubernetes.io/unreachable")'
 kubectl delete pod initializing --wait=false
 save pod/initializing deleted .metadata.deletionTimestamp
 kubectl delete pod initializing --wait=false --force
