@@ -1,4 +1,4 @@
-import { type Cell, type Sheet, type SheetColumn, type Wanted, EXACT_CHARS, cellOf, rangeOf, select } from "./sheet";
+import { type Cell, type Sheet, type SheetColumn, type Wanted, cellOf, keepsDigits, rangeOf, select } from "./sheet";
 
 const MAX_ROWS = 1000;
 /** Longer integers, and those with a leading zero, are ids. */
@@ -25,7 +25,7 @@ function columnOf(name: string, texts: string[]): SheetColumn {
   const cell = (text: string): Cell => {
     if (isMissing(text)) return null;
     // A short number stays as it is written, with its zeros.
-    return cellOf(isNumeric && text.length > EXACT_CHARS ? Number(text) : text);
+    return cellOf(isNumeric && !keepsDigits(text) ? Number(text) : text);
   };
   return {
     name,

@@ -1,6 +1,6 @@
 // hyparquet reads whole chunks of columns, which can have gigabytes. This file gives it only their first pages.
 import { decompress } from "fzstd";
-import type { ColumnMetaData, Compressors, RowGroup, SchemaTree } from "hyparquet";
+import type { ColumnMetaData, Compressors, RowGroup, SchemaElement, SchemaTree } from "hyparquet";
 import { decompressBrotli } from "hyparquet-compressors/src/brotli.js";
 import { gunzip } from "hyparquet-compressors/src/gzip.js";
 import { decompressLz4, decompressLz4Raw } from "hyparquet-compressors/src/lz4.js";
@@ -9,6 +9,7 @@ import { parquetHeader, readColumn } from "hyparquet/src/column.js";
 import { DEFAULT_PARSERS as parsers } from "hyparquet/src/convert.js";
 import { getTreePath, isFlatColumn } from "hyparquet/src/schema.js";
 import type { Bytes, Read } from "../source";
+import { type Meaning, type Meanings, exactOf } from "./meanings";
 
 /** Enough for the header of a page, and for a small page after it. */
 const AHEAD_BYTES = 64 * 1024;
@@ -36,11 +37,12 @@ export async function readValues(
   column: SchemaTree,
   group: RowGroup,
   rows: number,
+  meanings: Meanings,
 ): Promise<unknown[]> {
   const fields = new Map<string, Pages>();
   for (const chunk of chunksOf(group, column)) {
     const schemaPath = getTreePath(root, chunk.path_in_schema);
-    const pages = await readPages(read, chunk, schemaPath, rows);
+    const pages = await readPages(read, chunk, schemaPath, rows, meanings);
     if (isFlatColumn(schemaPath))
       return pages.data.flatMap((page) => Array.from<unknown>(page.slice(0, rows))).slice(0, rows);
     fields.set(chunk.path_in_schema.join("."), pages);
@@ -48,11 +50,32 @@ export async function readValues(
   return assembleColumn(column, fields, parsers, 0, rows) as unknown[];
 }
 
-async function readPages(read: Read, chunk: ColumnMetaData, schemaPath: SchemaTree[], rows: number): Promise<Pages> {
+/** hyparquet has no hook for decimals or integers. Its hook for dates gets each stored value unchanged. */
+function conversionOf(element: SchemaElement, meaning: Meaning | undefined) {
+  if (!meaning) return { element, parsers };
+  return {
+    element: { ...element, converted_type: "DATE" as const },
+    parsers: { ...parsers, dateFromDays: (stored: number | bigint | Uint8Array) => exactOf(stored, meaning) },
+  };
+}
+
+async function readPages(
+  read: Read,
+  chunk: ColumnMetaData,
+  schemaPath: SchemaTree[],
+  rows: number,
+  meanings: Meanings,
+): Promise<Pages> {
   const start = Number(chunk.dictionary_page_offset || chunk.data_page_offset);
   const size = Number(chunk.total_compressed_size);
   const { element } = schemaPath.at(-1)!;
-  const decoder = { ...chunk, pathInSchema: chunk.path_in_schema, element, schemaPath, parsers, compressors };
+  const decoder = {
+    ...chunk,
+    pathInSchema: chunk.path_in_schema,
+    schemaPath,
+    compressors,
+    ...conversionOf(element, meanings.get(element)),
+  };
   const selection = { groupStart: 0, groupRows: rows, selectStart: 0, selectEnd: rows };
   let bytes: Bytes = new Uint8Array();
   const extend = async (end: number) => {

@@ -2,7 +2,9 @@
 import { type FileMetaData, type SchemaTree, parquetMetadata, parquetSchema } from "hyparquet";
 import { formatBytes } from "../../../parts/amounts";
 import { type Read, hasMark } from "../source";
+import { type Meaning, type Meanings, arrowFieldsOf, exactEndOf, meaningsOf } from "./meanings";
 import { chunksOf, readValues } from "./pages";
+import { arrangeColumns } from "./pandas";
 import { ROWS, type Sheet, type SheetColumn, type Summary, type Wanted, cellOf, rangeOf, select } from "./sheet";
 
 /** The length of the footer, and the mark. */
@@ -15,24 +17,20 @@ const MAX_GROUPS = 10;
 export async function readParquet(read: Read, bytes: number, wanted: Wanted): Promise<Sheet> {
   const metadata = await readFooter(read, bytes);
   const root = parquetSchema(metadata);
-  const labels = indexOfPandas(metadata);
-  const isLabel = (column: SchemaTree) => Number(labels.includes(column.element.name));
-  const all = root.children.toSorted((a, b) => isLabel(b) - isLabel(a));
-  const { indexes, ...counts } = select(all.length, (index) => all[index]!.element.name, wanted);
-  const columns = await Promise.all(indexes.map((index) => columnOf(read, metadata, root, all[index]!)));
+  const fields = arrowFieldsOf(metadata);
+  const all = arrangeColumns(metadata, root.children);
+  const { indexes, ...counts } = select(all.length, (index) => all[index]!.name, wanted);
+  const shown = metadata.row_groups.slice(0, MAX_GROUPS).reduce((sum, group) => sum + Number(group.num_rows), 0);
+  const columns = await Promise.all(
+    indexes.map(async (index) => {
+      const column = all[index]!;
+      if ("cells" in column) return { ...column, cells: column.cells.slice(0, shown) };
+      const { name, stored } = column;
+      return { name, ...(await columnOf(read, metadata, root, stored, meaningsOf(stored, fields))) };
+    }),
+  );
   const rowCount = Number(metadata.num_rows);
   return { ...counts, rowCount, summarized: rowCount, columns };
-}
-
-/** Returns the columns with the labels of the rows. pandas writes them last, and shows them first. */
-function indexOfPandas(file: FileMetaData): unknown[] {
-  const note = file.key_value_metadata?.find(({ key }) => key === "pandas")?.value;
-  try {
-    const { index_columns: names } = JSON.parse(note ?? "{}") as { index_columns?: unknown };
-    return Array.isArray(names) ? names : [];
-  } catch {
-    return [];
-  }
 }
 
 async function readFooter(read: Read, bytes: number): Promise<FileMetaData> {
@@ -49,29 +47,38 @@ async function readFooter(read: Read, bytes: number): Promise<FileMetaData> {
   }
 }
 
-async function columnOf(read: Read, file: FileMetaData, root: SchemaTree, column: SchemaTree): Promise<SheetColumn> {
-  const type = typeOf(column);
-  const known = { name: column.element.name, type, isNumeric: /^(u?int|float|decimal)/.test(type) };
+async function columnOf(
+  read: Read,
+  file: FileMetaData,
+  root: SchemaTree,
+  column: SchemaTree,
+  meanings: Meanings,
+): Promise<Omit<SheetColumn, "name">> {
+  const meaning = meanings.get(column.element);
+  const type = meaning?.type ?? typeOf(column);
+  const known = { type, isNumeric: /^(u?int|float|decimal|duration)/.test(type) };
   const values: unknown[] = [];
   try {
     for (const group of file.row_groups.slice(0, MAX_GROUPS)) {
       const rows = Math.min(Number(group.num_rows), ROWS - values.length);
-      if (rows > 0) values.push(...(await readValues(read, root, column, group, rows)));
+      if (rows > 0) values.push(...(await readValues(read, root, column, group, rows, meanings)));
     }
   } catch (error) {
     // An error of the server concerns all columns.
     if (!(error instanceof Error)) throw error;
     return { ...known, cells: [], problem: error.message };
   }
-  return { ...known, ...summaryOf(file, column), cells: values.map(cellOf) };
+  return { ...known, ...summaryOf(file, column, meaning), cells: values.map(cellOf) };
 }
 
 /** Leaves out each figure that one of the groups does not state. */
-function summaryOf(file: FileMetaData, column: SchemaTree): Summary {
+function summaryOf(file: FileMetaData, column: SchemaTree, meaning: Meaning | undefined): Summary {
   if (column.children.length > 0 || column.element.repetition_type === "REPEATED") return {};
   const groups = file.row_groups.map((group) => ({ rows: group.num_rows, ...chunksOf(group, column)[0]?.statistics }));
   const filled = groups.filter(({ rows, null_count }) => rows > (null_count ?? 0n));
-  const ends = filled.flatMap((group) => [group.min_value ?? group.min, group.max_value ?? group.max]);
+  const ends = filled
+    .flatMap((group) => [group.min_value ?? group.min, group.max_value ?? group.max])
+    .map((end) => (meaning ? exactEndOf(end, column.element, meaning) : end));
   const hasCounts = groups.every(({ null_count }) => null_count !== undefined);
   return {
     range: ends.some((end) => end === undefined || Number.isNaN(end)) ? undefined : rangeOf(ends),
@@ -94,7 +101,6 @@ const PHYSICAL: Record<string, string> = {
 function typeOf({ element: { type, logical_type: logical, converted_type: converted } }: SchemaTree): string {
   if (logical?.type === "INTEGER") return `${logical.isSigned ? "" : "u"}int${logical.bitWidth}`;
   if (logical?.type === "TIMESTAMP") return logical.isAdjustedToUTC ? "timestamp, UTC" : "timestamp";
-  if (logical?.type === "TIME") return `time in ${logical.unit.toLowerCase()}`;
   const name = logical?.type ?? converted;
   if (name === "STRING" || name === "UTF8") return "text";
   return name?.toLowerCase().replace("_", "") ?? PHYSICAL[type ?? ""] ?? "struct";

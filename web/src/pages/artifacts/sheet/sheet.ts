@@ -6,8 +6,7 @@ export const COLUMNS = 20;
 export const ROWS = 100;
 /** Longer cells are cut. */
 const MAX_CHARS = 1000;
-/** A number of up to this length, such as a price, is not rounded. */
-export const EXACT_CHARS = 8;
+const EXACT_CHARS = 8;
 const MAX_ITEMS = 20;
 
 /** Selects the columns of a sheet: those with `search` in their name, from the match number `first` on. */
@@ -48,6 +47,25 @@ export interface Sheet {
   columns: SheetColumn[];
 }
 
+/** A value that a float or a `Date` cannot hold, such as a decimal or a duration. */
+export class Exact {
+  constructor(
+    private readonly order: bigint,
+    private readonly text: string,
+  ) {}
+
+  valueOf(): bigint {
+    return this.order;
+  }
+
+  toString(): string {
+    return this.text;
+  }
+}
+
+/** Returns whether a number is shown without rounding: it is short, or it looks like a price. */
+export const keepsDigits = (text: string): boolean => text.length <= EXACT_CHARS || /^-?\d{1,12}\.\d\d?$/.test(text);
+
 type Selection = Pick<Sheet, "columnCount" | "matchCount"> & { indexes: number[] };
 
 /** Returns the positions of the wanted columns. */
@@ -70,9 +88,10 @@ export function cellOf(value: unknown): Cell {
 }
 
 export function textOf(value: unknown): string {
-  if (typeof value === "number") return String(value).length <= EXACT_CHARS ? String(value) : formatDigits(value);
+  if (typeof value === "number") return keepsDigits(String(value)) ? String(value) : formatDigits(value);
   if (typeof value === "string" || typeof value === "bigint" || typeof value === "boolean") return String(value);
   if (typeof value !== "object" || value === null) return "null";
+  if (value instanceof Exact) return value.toString();
   if (value instanceof Uint8Array) return formatPlural(value.length, "byte");
   if (value instanceof Date) {
     const text = Number.isNaN(value.getTime()) ? "out of range" : value.toISOString();
@@ -90,8 +109,11 @@ export function textOf(value: unknown): string {
 /** Returns the least and the greatest of the numbers and times among some values. */
 export function rangeOf(values: unknown[]): Summary["range"] {
   const ordered = values.filter(
-    (value): value is number | bigint | Date =>
-      typeof value === "bigint" || value instanceof Date || (typeof value === "number" && !Number.isNaN(value)),
+    (value): value is number | bigint | Date | Exact =>
+      typeof value === "bigint" ||
+      value instanceof Date ||
+      value instanceof Exact ||
+      (typeof value === "number" && !Number.isNaN(value)),
   );
   if (ordered.length === 0) return undefined;
   return [textOf(ordered.reduce((a, b) => (b < a ? b : a))), textOf(ordered.reduce((a, b) => (b > a ? b : a)))];
