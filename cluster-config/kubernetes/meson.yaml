@@ -102,6 +102,8 @@ spec:
   ordinals: { start: 1 }
   # A new cluster starts when all coordinators are there.
   podManagementPolicy: Parallel
+  # A replaced Pod has a new address, and DNS caches keep the old one for 30 seconds. The next Pod must wait for that.
+  minReadySeconds: 45
   selector: { matchLabels: { app: meson } }
   template:
     metadata: { labels: { app: meson } }
