@@ -287,6 +287,14 @@ workflow(name = "load", flow = fill)"#
         assert_eq!(ended["state"], "succeeded", "{ended:#}\n{}", dev.log());
     };
     succeeds(submit(1));
+    let refused = dev.ended(&submit(2), DEADLINE).to_string();
+    assert!(refused.contains("more than the whole quota"), "{refused}");
+    let none = r#"{"spec":{"hard":{"requests.nvidia.com/gpu":"0"}}}"#;
+    cluster.kubectl(&["patch", "quota", "q", "--patch", none]);
+    wait_for("the new quota", DEADLINE, || {
+        let hard = cluster.kubectl(&["get", "quota", "q", "-o", "jsonpath={.status.hard}"]);
+        hard.contains(r#"gpu":"0""#).then_some(())
+    });
     let above = submit(2);
     wait_for("a remark about the quota", DEADLINE, || {
         text(&dev.mesonctl(&["pool"]))

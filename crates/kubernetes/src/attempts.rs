@@ -206,7 +206,9 @@ impl Attempts {
     /// Handles the success of [`Action::Forbid`]: the attempt was never started, and never will be.
     pub(crate) fn forbidden(&self, task: &TaskId, actions: &mut Vec<Action>) {
         if !self.all.contains_key(task) {
-            let failure = TaskFailure::infrastructure("the Kubernetes pool has no such attempt");
+            let failure = TaskFailure::infrastructure(
+                "its Pod was never created, for example because it waited for a quota when the broker moved",
+            );
             actions.push(report(task, None, TaskReport::Failed(failure)));
         }
     }

@@ -210,7 +210,7 @@ pub(crate) fn classes(nodes: &[Node], gpu_resource: &str) -> Vec<NodeClass> {
             continue;
         }
         let status = node.status.clone().unwrap_or_default();
-        let size = size(&status.allocatable.unwrap_or_default());
+        let size = size(&status.allocatable.unwrap_or_default(), gpu_resource);
         let own = node.metadata.labels.as_ref();
         let labels: BTreeMap<String, String> =
             [INSTANCE_TYPE, ZONE, REGION, GPU_MODEL, "kubernetes.io/arch"]
@@ -260,23 +260,20 @@ pub(crate) fn classes(nodes: &[Node], gpu_resource: &str) -> Vec<NodeClass> {
     classes.into_values().map(with_own_name).collect()
 }
 
-fn size(allocatable: &BTreeMap<String, Quantity>) -> Resources {
+fn size(allocatable: &BTreeMap<String, Quantity>, gpu_resource: &str) -> Resources {
     let amount = |name: &str| allocatable.get(name).and_then(thousandths);
-    let gpus = allocatable.iter();
-    let gpus = gpus.filter(|(name, _)| name.ends_with("/gpu"));
-    let gpus = gpus.filter_map(|(_, count)| thousandths(count));
     Resources {
         cpus: MilliCpus(amount("cpu").unwrap_or(0)),
         mem: Bytes(amount("memory").unwrap_or(0) / 1000),
         disk: amount("ephemeral-storage").map_or(UNLIMITED, |disk| Bytes(disk / 1000)),
-        gpus: u32::try_from(gpus.sum::<u64>() / 1000).unwrap_or(u32::MAX),
+        gpus: u32::try_from(amount(gpu_resource).unwrap_or(0) / 1000).unwrap_or(u32::MAX),
         // The number is ignored.
         ..Resources::ZERO
     }
 }
 
 /// Reads a quantity like `1500m`, `4`, `16Gi` or `1e3`, in thousandths.
-fn thousandths(quantity: &Quantity) -> Option<u64> {
+pub(crate) fn thousandths(quantity: &Quantity) -> Option<u64> {
     let text = quantity.0.trim();
     let end = text
         .find(|letter: char| !letter.is_ascii_digit() && letter != '.')
@@ -424,6 +421,8 @@ mod tests {
         );
         assert_eq!(class.labels.len(), 2);
         assert_eq!(class.tolerations[0].key.as_deref(), Some("nvidia.com/gpu"));
+        let allocatable = nodes[0].status.clone().unwrap().allocatable.unwrap();
+        assert_eq!(size(&allocatable, "amd.com/gpu").gpus, 0);
     }
 
     #[test]

@@ -189,7 +189,7 @@ impl Objects {
         };
         let mut files = BTreeMap::from([(DESCRIPTION.to_owned(), json(&info)?)]);
         if account.is_some() {
-            let template = spark::executor_template(pod.clone());
+            let template = spark::executor_template(pod.clone(), &self.pool.gpu_resource);
             files.insert(spark::TEMPLATE.to_owned(), json(&template)?);
         }
         let spec = pod.spec.get_or_insert_default();
@@ -605,6 +605,20 @@ mod tests {
             assert_eq!(pod["spec"]["serviceAccountName"], Value::Null);
             assert_eq!(pod["spec"]["automountServiceAccountToken"], false);
         }
+    }
+
+    #[test]
+    fn executors_of_spark_keep_further_resources_but_no_gpus() {
+        let (_, mut pod) = attempt(spark(None), |_| {});
+        let limits = "/spec/containers/0/resources/limits";
+        *pod.pointer_mut(limits).unwrap() =
+            serde_json::json!({"rdma/hca": "1", "nvidia.com/gpu": "2"});
+        let pod = spark::executor_template(serde_json::from_value(pod).unwrap(), "nvidia.com/gpu");
+        let pod = serde_json::to_value(pod).unwrap();
+        assert_eq!(
+            pod.pointer(limits),
+            Some(&serde_json::json!({"rdma/hca": "1"}))
+        );
     }
 
     #[test]

@@ -28,7 +28,7 @@ use crate::attempts::{Action, Attempts};
 use crate::cluster::{self, Cluster, NotCreated, SESSION};
 use crate::nodes::{Nodes, classes};
 use crate::objects::{Objects, POOL};
-use crate::quota::lacks_only_gpus;
+use crate::quota::{lacks_only_gpus, never_fits};
 use crate::{KubernetesPool, PodTemplate, check};
 
 /// Most commands that wait. If there are more, the broker gives the session up.
@@ -431,6 +431,14 @@ impl Driver {
                 self.creating -= 1;
                 match created {
                     Ok(pod) => drop(self.attempts.seen(&pod, now, actions)),
+                    // If it waited, it would keep all smaller steps waiting too.
+                    Err(NotCreated::Quota(message)) if never_fits(&message) => {
+                        let problem = format!(
+                            "the step needs more than the whole quota of the namespace: {message}; request less, or \
+                             raise the quota and retry the run"
+                        );
+                        self.refuse(&task.task, problem);
+                    }
                     Err(NotCreated::Quota(message)) => {
                         tracing::warn!(task = %task.task, message, "the quota is exhausted");
                         let is_about_gpus =

@@ -32,7 +32,7 @@ pub(crate) fn use_pods(
 }
 
 /// Returns the template of the executors: the step's Pod without Meson's executor. Spark uses its first container.
-pub(crate) fn executor_template(mut pod: Pod) -> Pod {
+pub(crate) fn executor_template(mut pod: Pod, gpu_resource: &str) -> Pod {
     let is_own = |volume: &str| matches!(volume, "task" | "cache");
     let Some(spec) = &mut pod.spec else {
         return pod;
@@ -42,11 +42,17 @@ pub(crate) fn executor_template(mut pod: Pod) -> Pod {
     }
     if let Some(volumes) = &mut spec.volumes {
         volumes.retain(|it| !is_own(&it.name));
+        // The size is that of the driver. The memory limit of an executor also limits this volume.
+        let shared = volumes.iter_mut().find(|it| it.name == "shared-memory");
+        if let Some(folder) = shared.and_then(|it| it.empty_dir.as_mut()) {
+            folder.size_limit = None;
+        }
     }
     if let Some(step) = spec.containers.iter_mut().find(|it| it.name == STEP) {
         let Container {
             mut env,
             env_from,
+            mut resources,
             mut volume_mounts,
             security_context,
             working_dir,
@@ -58,10 +64,18 @@ pub(crate) fn executor_template(mut pod: Pod) -> Pod {
         volume_mounts
             .iter_mut()
             .for_each(|all| all.retain(|it| !is_own(&it.name)));
+        // Spark replaces the processors and the memory. The GPUs and the disk of the step belong to the driver.
+        if let Some(limits) = resources.as_mut().and_then(|it| it.limits.as_mut()) {
+            limits.remove(gpu_resource);
+        }
+        if let Some(requests) = resources.as_mut().and_then(|it| it.requests.as_mut()) {
+            requests.remove("ephemeral-storage");
+        }
         *step = Container {
             name: "spark-kubernetes-executor".to_owned(),
             env,
             env_from,
+            resources,
             volume_mounts,
             security_context,
             working_dir,

@@ -110,14 +110,13 @@ pub(crate) fn state(pod: &Pod) -> State {
     }
     let current = container.and_then(|container| container.state.as_ref());
     if current.is_some_and(|state| state.running.is_some()) {
-        // For a silent node, Kubernetes changes only `Ready`, and gives no reason. A readiness gate does the same.
-        let is = |name| condition(status, name).map(|(is_true, ..)| is_true);
-        let has_gates = pod
-            .spec
-            .iter()
-            .flat_map(|it| &it.readiness_gates)
-            .any(|it| !it.is_empty());
-        return match (is("ContainersReady"), is("Ready"), has_gates) {
+        // For a silent node, Kubernetes changes only `Ready`, and gives no reason. A closed readiness gate does the same.
+        let is = |name: &str| condition(status, name).map(|(is_true, ..)| is_true);
+        let gates = pod.spec.iter().flat_map(|it| &it.readiness_gates);
+        let is_gated = gates
+            .flatten()
+            .any(|it| is(&it.condition_type) != Some(true));
+        return match (is("ContainersReady"), is("Ready"), is_gated) {
             (Some(true), Some(false), false) => State::Unreachable,
             _ => State::Running,
         };
