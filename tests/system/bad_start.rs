@@ -349,29 +349,54 @@ fn slurm_pool_without_slurm_commands_is_refused() {
     node.is_refused(2, &["pool \"hpc\"", "nowhere/sbatch", "slurm-client"]);
 }
 
+/// Returns the exit code and the output of `mesond check`. The store is `share` in `folder`.
+fn check(folder: &std::path::Path, pool: &str) -> (Option<i32>, String) {
+    let (data, config) = (folder.join("data"), folder.join("node.toml"));
+    let content = format!(
+        "[node]\nid = 1\ncluster = 'example'\ndata = {data:?}\n[http]\nlisten = '127.0.0.1:0'\n\
+         [store]\nurl = 'file://{}/share'\n{pool}",
+        folder.display()
+    );
+    std::fs::write(&config, content).unwrap();
+    let mut mesond = std::process::Command::new(meson_tests::binaries().join("mesond"));
+    let output = mesond
+        .args(["check", "--config"])
+        .arg(&config)
+        .output()
+        .unwrap();
+    (output.status.code(), meson_tests::text(&output))
+}
+
+fn check_refuses(folder: &std::path::Path, pool: &str, words: &str) {
+    let (code, text) = check(folder, pool);
+    assert!(code == Some(2) && text.contains(words), "{code:?}: {text}");
+}
+
 #[test]
 fn check_refuses_a_missing_store_and_a_server_that_is_no_master() {
     let (dev, folder) = (meson_tests::Dev::start(&[]), tempfile::tempdir().unwrap());
-    let (data, store) = (folder.path().join("data"), folder.path().join("share"));
-    let (config, master) = (folder.path().join("node.toml"), dev.url());
-    let content = format!(
-        "[node]\nid = 1\ncluster = 'example'\ndata = {data:?}\n[http]\nlisten = '127.0.0.1:0'\n\
-         [store]\nurl = 'file://{}'\n\
-         [[pool]]\nname = 'default'\nmasters = [{master:?}]\nuser = 'nobody'\nexecutor = {{ command = '/bin/true' }}\n",
-        store.display()
+    let pool = format!(
+        "[[pool]]\nname = 'default'\nmasters = [{:?}]\nuser = 'nobody'\nexecutor = {{ command = '/bin/true' }}\n",
+        dev.url()
     );
-    std::fs::write(&config, content).unwrap();
-    let check = || {
-        let mut mesond = std::process::Command::new(meson_tests::binaries().join("mesond"));
-        let output = mesond
-            .args(["check", "--config"])
-            .arg(&config)
-            .output()
-            .unwrap();
-        assert_eq!(output.status.code(), Some(2));
-        meson_tests::text(&output)
+    check_refuses(folder.path(), &pool, "there is no folder");
+    std::fs::create_dir(folder.path().join("share")).unwrap();
+    check_refuses(folder.path(), &pool, "another kind of server");
+}
+
+#[test]
+fn check_tries_a_job_on_slurm_and_starts_none() {
+    let Some(slurm) = meson_tests::slurm::Slurm::start(&[("n1", 1, 1000)]) else {
+        return;
     };
-    assert!(check().contains("there is no folder"), "{}", check());
-    std::fs::create_dir(&store).unwrap();
-    assert!(check().contains("another kind of server"), "{}", check());
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::create_dir(folder.path().join("share")).unwrap();
+    let pool = slurm.pool("user = 'nobody'");
+    let (code, text) = check(folder.path(), &pool);
+    assert_eq!((code, slurm.live_jobs()), (Some(0), Vec::new()), "{text}");
+    slurm.run(
+        "scontrol",
+        &["update", "PartitionName=main", "AllowGroups=root"],
+    );
+    check_refuses(folder.path(), &pool, "Slurm refuses a job of nobody");
 }

@@ -130,7 +130,7 @@ pub enum SessionError {
     #[error("the framework was removed: {0}")]
     Removed(String),
     /// The request is wrong. Another try with the same configuration cannot succeed.
-    #[error("the resource manager refuses the framework: {0}; check the pool's configuration")]
+    #[error("the resource manager refuses Meson: {0}; check the pool's configuration")]
     Refused(String),
     /// The resource manager does not answer now.
     #[error("the resource manager does not answer: {0}")]

@@ -74,6 +74,15 @@ impl Slurm {
         )
     }
 
+    /// Checks that Slurm would accept a job, and submits nothing.
+    ///
+    /// # Errors
+    /// Slurm refuses the job, or does not answer.
+    pub async fn test(&self, job: &Submission) -> Result<(), SlurmError> {
+        let arguments = [vec!["--test-only".to_owned()], job.arguments()].concat();
+        self.run("sbatch", &arguments).await.map(drop)
+    }
+
     /// Returns all jobs of a user, including those that have ended within the last `MinJobAge` (five minutes by default).
     ///
     /// # Errors

@@ -88,8 +88,9 @@ impl Pool for MesosPool {
             Ok(client) => client.reach().await,
             Err(error) => Err(error.to_string()),
         };
-        let problem =
-            |error| format!("no Mesos master answers: {error}; check `masters` and `tls`");
+        let problem = |error| {
+            format!("cannot use a Mesos master: {error}; check `masters`, `tls` and `credential`")
+        };
         reached.err().map(problem).into_iter().collect()
     }
 

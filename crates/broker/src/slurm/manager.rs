@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use async_trait::async_trait;
 use meson_core::clock::SharedClock;
-use meson_slurm::{Slurm, SlurmError};
+use meson_slurm::{Slurm, SlurmError, Submission};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tokio::sync::mpsc;
@@ -116,13 +116,46 @@ pub(super) async fn problems(pool: &SlurmPool) -> Vec<String> {
         Ok(all) => {
             let mut nodes = Nodes::new("", &pool.partition, "", pool.executor_mib);
             nodes.update(all);
-            if !nodes.take_jobs() {
+            if nodes.take_jobs() {
+                problems.extend(refused_jobs(pool, &slurm).await);
+            } else {
                 problems.extend(nodes.remarks());
             }
         }
         Err(error) => problems.push(format!(
             "{error}; check `partition`, `reservation` and `scontrol ping`"
         )),
+    }
+    problems
+}
+
+/// Tries the smallest job as each user of the pool.
+async fn refused_jobs(pool: &SlurmPool, slurm: &Slurm) -> Vec<String> {
+    let mut problems = Vec::new();
+    for owner in pool.users.by_owner.values().chain([&pool.users.usual]) {
+        let job = Submission {
+            name: "meson-check".to_owned(),
+            command: vec!["true".to_owned()],
+            folder: "/".into(),
+            output: "/dev/null".into(),
+            partition: pool.partition.clone(),
+            account: pool.account.clone(),
+            qos: pool.qos.clone(),
+            reservation: pool.reservation.clone(),
+            time_limit_minutes: pool.time_limit_minutes,
+            user: owner.as_ref().map(|it| it.user.clone()),
+            ..Submission::default()
+        };
+        if let Err(error) = slurm.test(&job).await {
+            let user = job
+                .user
+                .as_ref()
+                .map_or("the coordinator's user", |it| &it.name);
+            problems.push(format!(
+                "Slurm refuses a job of {user}: {error}; check `account`, `qos`, `time_limit_minutes` and the rights in \
+                 the partition"
+            ));
+        }
     }
     problems
 }

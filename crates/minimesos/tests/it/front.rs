@@ -142,7 +142,9 @@ async fn frameworks_must_authenticate_if_required() {
             ..options()
         };
         let client = SchedulerClient::new([master.url()], options).unwrap();
-        client.subscribe(info(), None).await
+        let subscribed = client.subscribe(info(), None).await;
+        assert_eq!(client.reach().await.is_ok(), subscribed.is_ok());
+        subscribed
     };
     for (credential, expected) in [(None, false), (Some(("fw", "wrong")), true)] {
         match subscribe(credential).await.unwrap_err() {

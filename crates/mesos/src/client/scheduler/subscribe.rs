@@ -233,7 +233,7 @@ async fn elected(detection: Option<&mut watch::Receiver<Detection>>) {
 }
 
 /// Adds the path of the scheduler API, unless the address has a path.
-fn with_path(mut url: Url) -> Url {
+pub(super) fn with_path(mut url: Url) -> Url {
     if matches!(url.path(), "" | "/") {
         url.set_path(PATH);
     }

@@ -3,7 +3,7 @@
 use reqwest::{StatusCode, Url, header};
 
 use super::error::TeardownError;
-use super::subscribe::{MAX_REDIRECTS, redirect_target};
+use super::subscribe::{MAX_REDIRECTS, redirect_target, with_path};
 use super::{PATH, SchedulerClient};
 use crate::client::connection::{chain, text_of};
 use crate::types::FrameworkId;
@@ -30,22 +30,27 @@ impl SchedulerClient {
         Err(failed(reasons.join("; ")))
     }
 
-    /// Checks that a master answers. This does not check the credential.
+    /// Checks that a master answers, and accepts the credential.
     ///
     /// # Errors
     /// The reason for each master.
     pub async fn reach(&self) -> Result<(), String> {
         let mut reasons = Vec::new();
         for master in self.0.finder.candidates().await? {
-            // The scheduler API takes only POST, so a master refuses or redirects this.
-            let request = self.0.http.get(master.clone());
-            match request.timeout(self.0.options.call_timeout).send().await {
-                Ok(response) if matches!(response.status().as_u16(), 200 | 404) => {
-                    reasons.push(format!("{master}: another kind of server answers"));
-                }
-                Ok(_) => return Ok(()),
-                Err(error) => reasons.push(format!("{master}: {}", chain(&error))),
-            }
+            // A master authenticates an empty call, and then refuses or redirects it.
+            let request = self
+                .0
+                .authenticated(self.0.http.post(with_path(master.clone())).body(""));
+            let reason = match request.timeout(self.0.options.call_timeout).send().await {
+                Ok(response) => match response.status().as_u16() {
+                    307 | 400 => return Ok(()),
+                    401 | 403 => "the credential is missing or wrong".to_owned(),
+                    500.. => response.status().to_string(),
+                    _ => "another kind of server answers".to_owned(),
+                },
+                Err(error) => chain(&error),
+            };
+            reasons.push(format!("{master}: {reason}"));
         }
         Err(reasons.join("; "))
     }
