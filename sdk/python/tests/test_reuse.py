@@ -210,3 +210,26 @@ def test_warm_is_refused_where_it_cannot_work() -> None:
         step(warm=True, gang=gang(2))(print)
     with pytest.raises(MesonError, match="only a function with @step"):
         workflow(name="shell")(lambda: command("true", warm=True)).definition()
+
+
+def test_warm_step_sees_a_change_of_external_data(project: Project) -> None:
+    code = """
+        import functools
+        from pathlib import Path
+        from meson import external, step, workflow
+        @functools.cache
+        def load(path):
+            return path.read_text()
+        @step(warm=True)
+        def score(model):
+            return load(model)
+        @workflow
+        def flow(url: str):
+            return score(external(url))
+        if __name__ == "__main__":
+            for text in ("1", "22", "333"):
+                Path("model").write_text(text)
+                print(flow.submit(url=str(Path("model").resolve())).result, end=" ")
+    """
+    project.write({"flow.py": code})
+    assert project.run("python", "flow.py").split() == ["1", "22", "333"]

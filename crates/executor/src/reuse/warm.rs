@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use meson_artifacts::External;
 use meson_core::definition::{COLD, PYTHON_ENVIRONMENT, WARM};
 use meson_core::resources::Resources;
 use meson_protocol::task::TaskPayload;
@@ -60,7 +61,11 @@ impl Reuse {
         let code = (&payload.bundle, &spec.files, &spec.kind);
         let packages = spec.inputs.get(PYTHON_ENVIRONMENT);
         let settings = (&spec.env, &spec.params, &spec.resources, packages);
-        let key = Key::of(&(WARM, &spec.owner, code, settings));
+        // A path on shared storage stays the same when its content changes.
+        let mut external = spec.artifacts();
+        external.retain(|it| it.name.ends_with(External::ENDING));
+        let versions: BTreeSet<_> = external.iter().map(|it| &it.digest).collect();
+        let key = Key::of(&(WARM, &spec.owner, code, settings, versions));
         Some(self.idle.take(key).unwrap_or_else(|| {
             let id = uuid::Uuid::new_v4().simple().to_string();
             let files = Files {
