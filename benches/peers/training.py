@@ -71,7 +71,7 @@ class Task:
 
     def __init__(self, name: str, seed: int) -> None:
         self.name, self.seed = name, seed
-        values = [sample(it, "random", seed, position, MOST_TRIALS) for position, it in enumerate(SPACE.values())]
+        values = sample(list(SPACE.values()), "random", seed, MOST_TRIALS)
         self.points = list(zip(*values))
         self._curves: dict[tuple[Any, ...], tuple[list[float], Iterator[float]]] = {}
         # The losses that the present method has paid for.

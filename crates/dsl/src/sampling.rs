@@ -1,5 +1,7 @@
 //! Chooses the values of the trials of a search. `meson.sampling` in the Python package returns the same ones.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
 
 /// The values that a variable of a search can have.
@@ -61,17 +63,52 @@ fn positions(sampler: Sampler, seed: u64, variable: u64, trials: u64) -> Vec<f64
     (0..).zip(noise).map(position).collect()
 }
 
+/// Returns the values of each variable, one for each trial.
+pub(crate) fn sample(space: &[Range], sampler: Sampler, seed: u64, trials: u64) -> Vec<Vec<Value>> {
+    let of_variable = |variable| positions(sampler, seed, variable, trials);
+    let mut all: Vec<_> = (0..space.len() as u64).map(of_variable).collect();
+    let counts: Option<Vec<u64>> = space.iter().map(Range::count).collect();
+    if let Some(counts) = counts.filter(|_| sampler == Sampler::QuasiRandom) {
+        avoid_repeats(&mut all, &counts);
+    }
+    let values = |(range, own): (&Range, Vec<f64>)| own.iter().map(|it| range.at(*it)).collect();
+    space.iter().zip(all).map(values).collect()
+}
+
+/// Moves a trial that repeats a combination to the next unused one, until all are used.
+fn avoid_repeats(positions: &mut [Vec<f64>], counts: &[u64]) {
+    let combinations = counts.iter().copied().fold(1, u64::saturating_mul);
+    let mut used = BTreeSet::new();
+    for trial in 0..positions.first().map_or(0, Vec::len) {
+        if used.len() as u64 == combinations {
+            used.clear();
+        }
+        let all = positions.iter().zip(counts);
+        let mut point: Vec<u64> = all.map(|(it, count)| index(it[trial], *count)).collect();
+        while !used.insert(point.clone()) {
+            for (variable, count) in counts.iter().enumerate() {
+                point[variable] = (point[variable] + 1) % count;
+                positions[variable][trial] = (point[variable] as f64 + 0.5) / *count as f64;
+                if point[variable] > 0 {
+                    break;
+                }
+            }
+        }
+    }
+}
+
+fn index(position: f64, count: u64) -> u64 {
+    ((position * count as f64) as u64).min(count.saturating_sub(1))
+}
+
 impl Range {
-    /// Returns the value of each trial. `variable` is the position in the space.
-    pub(crate) fn sample(
-        &self,
-        sampler: Sampler,
-        seed: u64,
-        variable: u64,
-        trials: u64,
-    ) -> Vec<Value> {
-        let positions = positions(sampler, seed, variable, trials).into_iter();
-        positions.map(|it| self.at(it)).collect()
+    /// Returns the number of values. `None`: the range is continuous.
+    fn count(&self) -> Option<u64> {
+        match self {
+            Self::Uniform(..) | Self::LogUniform(..) => None,
+            Self::Integers(low, high) => Some(high.abs_diff(*low) + 1),
+            Self::Choice(values) => Some(values.len() as u64),
+        }
     }
 
     fn at(&self, position: f64) -> Value {
@@ -84,7 +121,7 @@ impl Range {
                     .clamp(low, high)
             )
         };
-        let index = |count: f64| (position * count).floor().min(count - 1.0);
+        let index = index(position, self.count().unwrap_or(0));
         match self {
             Self::Uniform(low, high) => short(low + position * (high - low), *low, *high),
             Self::LogUniform(low, high) => short(
@@ -92,11 +129,8 @@ impl Range {
                 *low,
                 *high,
             ),
-            Self::Integers(low, high) => json!(low + index((high - low + 1) as f64) as i64),
-            Self::Choice(values) => values
-                .get(index(values.len() as f64) as usize)
-                .cloned()
-                .unwrap_or_default(),
+            Self::Integers(low, _) => json!(low.saturating_add_unsigned(index)),
+            Self::Choice(values) => values.get(index as usize).cloned().unwrap_or_default(),
         }
     }
 }
@@ -107,7 +141,7 @@ mod tests {
 
     #[test]
     fn quasi_random_trials_cover_each_value_equally() {
-        let mut values = Range::Integers(1, 9).sample(Sampler::QuasiRandom, 7, 1, 9);
+        let mut values = sample(&[Range::Integers(1, 9)], Sampler::QuasiRandom, 7, 9).remove(0);
         values.sort_by_key(Value::as_i64);
         assert_eq!(values, Vec::from_iter((1..=9).map(Value::from)));
     }
@@ -115,7 +149,8 @@ mod tests {
     #[test]
     fn seed_repeats_the_values() {
         for sampler in [Sampler::Random, Sampler::QuasiRandom] {
-            let sample = |seed| Range::LogUniform(1e-4, 1.0).sample(sampler, seed, 0, 200);
+            let sample =
+                |seed| sample(&[Range::LogUniform(1e-4, 1.0)], sampler, seed, 200).remove(0);
             assert_eq!(sample(1), sample(1));
             assert_ne!(sample(1), sample(2));
             let small = sample(1)

@@ -19,7 +19,7 @@ use crate::fault::Fault;
 use crate::flow::FlowKind;
 use crate::model::placeholder;
 use crate::names::check_name;
-use crate::sampling::{Range, Sampler};
+use crate::sampling::{Range, Sampler, sample};
 use crate::signatures::{BEST_TRIAL, RANGE, SEARCH};
 use crate::values::{FlowValue, RangeValue, StepValue};
 
@@ -76,18 +76,15 @@ fn space<'v>(args: &Arguments<'v>, heap: Heap<'v>) -> Result<Vec<(String, Items)
         ));
     }
     let seed = args.integer("seed", 0)?.unwrap_or(0);
-    let mut variables = Vec::new();
-    for ((name, value), position) in args
-        .dict("space", args.required("space")?)?
-        .into_iter()
-        .zip(0..)
-    {
+    let (mut variables, mut ranges) = (Vec::new(), Vec::new());
+    for (name, value) in args.dict("space", args.required("space")?)? {
         check_name("loop variable", &name).map_err(|fault| fault.arg("space"))?;
-        let sample = |range: &Range| {
-            Items::Literal(range.sample(sampler, seed.into(), position, trials.into()))
+        let mut sample_later = |range| {
+            ranges.push(range);
+            Items::Literal(Vec::new())
         };
         let items = match value.downcast_ref::<RangeValue>() {
-            Some(RangeValue(range)) => sample(range),
+            Some(RangeValue(range)) => sample_later(range.clone()),
             None => match items(&name, value, heap).map_err(|fault| fault.arg("space"))? {
                 Items::Literal(values) if values.is_empty() => {
                     return Err(wrong(
@@ -96,11 +93,17 @@ fn space<'v>(args: &Arguments<'v>, heap: Heap<'v>) -> Result<Vec<(String, Items)
                         "add one, or remove it",
                     ));
                 }
-                Items::Literal(values) => sample(&Range::Choice(values)),
+                Items::Literal(values) => sample_later(Range::Choice(values)),
                 proposed @ Items::Computed(_) => proposed,
             },
         };
         variables.push((name, items));
+    }
+    let mut sampled = sample(&ranges, sampler, seed.into(), trials.into()).into_iter();
+    for (_, items) in &mut variables {
+        if let Items::Literal(values) = items {
+            *values = sampled.next().unwrap_or_default();
+        }
     }
     match variables.is_empty() {
         true => Err(wrong(

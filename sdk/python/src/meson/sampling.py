@@ -20,6 +20,8 @@ class Range(NamedTuple):
 
     # Returns the value at a position from 0 up to 1.
     at: Callable[[float], Any]
+    # The number of values. 0: the range is continuous.
+    size: int = 0
 
 
 def uniform(low: float, high: float) -> Range:
@@ -43,7 +45,11 @@ def integers(low: int, high: int) -> Range:
 
 
 def choice(values: Sequence[Any]) -> Range:
-    return Range(lambda position: values[min(int(position * len(values)), len(values) - 1)])
+    return Range(lambda position: values[_index(position, len(values))], len(values))
+
+
+def _index(position: float, size: int) -> int:
+    return min(int(position * size), size - 1)
 
 
 def _check(function: str, low: object, high: object, rule: str, fits: Callable[[float], bool]) -> None:
@@ -66,15 +72,40 @@ def _random(*parts: int) -> float:
     return (state >> 11) / (1 << 53)
 
 
-def sample(values: Range, sampler: str, seed: int, variable: int, trials: int) -> list[Any]:
-    """Returns the value of each trial. `variable` is the position in the space."""
+def sample(space: list[Range], sampler: str, seed: int, trials: int) -> list[list[Any]]:
+    """Returns the values of each variable, one for each trial."""
+    positions = [_positions(sampler, seed, variable, trials) for variable in range(len(space))]
+    sizes = [it.size for it in space]
+    if sampler != "random" and all(sizes):
+        _avoid_repeats(positions, sizes)
+    return [list(map(it.at, own)) for it, own in zip(space, positions)]
+
+
+def _avoid_repeats(positions: list[list[float]], sizes: list[int]) -> None:
+    """Moves a trial that repeats a combination to the next unused one, until all are used."""
+    used: set[tuple[int, ...]] = set()
+    for trial, own in enumerate(zip(*positions)):
+        if len(used) == math.prod(sizes):
+            used.clear()
+        point = list(map(_index, own, sizes))
+        while tuple(point) in used:
+            for variable, size in enumerate(sizes):
+                point[variable] = (point[variable] + 1) % size
+                positions[variable][trial] = (point[variable] + 0.5) / size
+                if point[variable]:
+                    break
+        used.add(tuple(point))
+
+
+def _positions(sampler: str, seed: int, variable: int, trials: int) -> list[float]:
+    """Returns a position from 0 up to 1 for each trial."""
     noise = [_random(seed, variable, trial) for trial in range(trials)]
     if sampler == "random":
-        return [values.at(it) for it in noise]
+        return noise
     base = next(islice((n for n in count(2) if all(n % divisor for divisor in range(2, n))), variable, None))
     keys = [[_random(seed, variable, place, digit) for digit in range(base)] for place in range(_DIGITS)]
     permutations = [sorted(range(base), key=it.__getitem__) for it in keys]
-    return [values.at(_halton(trial, permutations, noise[trial])) for trial in range(trials)]
+    return [_halton(trial, permutations, noise[trial]) for trial in range(trials)]
 
 
 def _halton(trial: int, permutations: list[list[int]], noise: float) -> float:

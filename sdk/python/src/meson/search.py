@@ -63,12 +63,8 @@ def _values(space: Mapping[str, Any], options: dict[str, Any]) -> dict[str, obje
     if options["sampler"] not in SAMPLERS:
         raise MesonError(f'unknown sampler {options["sampler"]!r}; write "quasi-random" or "random"')
     trials, seed = _integer(options, "trials", 1, _MAX_TRIALS), _integer(options, "seed", 0)
-    return {
-        name: it
-        if isinstance(it, Placeholder)
-        else sample(_range(name, it), options["sampler"], seed, position, trials)
-        for position, (name, it) in enumerate(space.items())
-    }
+    ranges = {name: _range(name, it) for name, it in space.items() if not isinstance(it, Placeholder)}
+    return {**space, **dict(zip(ranges, sample(list(ranges.values()), options["sampler"], seed, trials)))}
 
 
 def _range(name: str, values: Any) -> Range:
