@@ -68,7 +68,7 @@ pub(crate) struct QueuedAttempt {
     pub(crate) task: TaskId,
     /// Whether the pool is unreachable.
     pub(crate) lost: bool,
-    /// The requested resources, if they differ from the step's definition.
+    /// Follows the broker's reason: a displacement, and resources that differ from the step's definition.
     pub(crate) asked: Option<String>,
 }
 
@@ -139,10 +139,6 @@ pub(crate) fn step_status(
         Some(Ok(gate)) => gates::describe(&gate, &header.id, &step.name, &instance.path),
         _ => describe(&record, &step.kind),
     };
-    let displaced = record.failure.as_deref().filter(|it| it.is_displacement());
-    if let Some(failure) = displaced.filter(|_| record.phase != StepPhase::BackOff) {
-        text = format!("{text}; an earlier attempt has ended: {}", failure.message);
-    }
     if let Some(reuse) = record.reuse.as_deref() {
         text = match record.state {
             StepState::Memoized => format!("not run, {reuse}"),
@@ -180,7 +176,12 @@ pub(crate) fn step_status(
     if record.phase == StepPhase::Attempt && record.state == StepState::Ready {
         status.claims = claims_of(records, header, step, &task);
     }
-    let asked = requested_resources(&record);
+    let displaced = record.failure.as_deref().filter(|it| it.is_displacement());
+    let displaced = displaced
+        .filter(|_| record.phase != StepPhase::BackOff)
+        .map(|it| format!("an earlier attempt has ended: {}", it.message));
+    let remarks = displaced.into_iter().chain(requested_resources(&record));
+    let asked = remarks.reduce(|all, next| format!("{all}; {next}"));
     if let Some(asked) = asked.as_ref().filter(|_| !waits) {
         text.push_str(&format!("; {asked}"));
     }
