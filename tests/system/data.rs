@@ -218,25 +218,56 @@ fn put_and_fetch_continue_and_select_a_file() {
     assert!(is_executable("fetched") && !is_executable("whole"));
 }
 
+struct SmallDisk(PathBuf);
+
+impl SmallDisk {
+    fn at(folder: PathBuf, size: &str) -> Self {
+        fs::create_dir_all(&folder).expect("a folder");
+        let mount = Command::new("mount")
+            .args(["-t", "tmpfs", "-o", &format!("size={size}"), "none"])
+            .arg(&folder)
+            .status();
+        assert!(mount.expect("mount is installed").success());
+        Self(folder)
+    }
+}
+
+impl Drop for SmallDisk {
+    fn drop(&mut self) {
+        let _ = Command::new("umount").arg("--lazy").arg(&self.0).status();
+    }
+}
+
+#[test]
+fn checkpoint_above_the_disk_leaves_the_previous_one() {
+    if !as_root() {
+        return;
+    }
+    let mut dev = Dev::start(&["--agents", "1"]);
+    dev.stop();
+    let _disk = SmallDisk::at(dev.data().join("mesos/agents"), "50m");
+    dev.restart();
+    let flow = r#"
+train = command(retries = 1, outputs = ["kept"], run = """
+cd $MESON_CHECKPOINT
+save() { touch $MESON_SAVE; while [ -e $MESON_SAVE ]; do sleep 0.02; done; }
+if [ $MESON_ATTEMPT = 1 ]; then
+  echo 7 > weights; save
+  head -c 30000000 /dev/zero > weights; save
+  grep 'no room for a copy' $MESON_SAVE.error && exit 1
+fi
+echo kept=$(wc -c < weights) >> $MESON_OUTPUT""")
+workflow(name = "full", flow = train)"#;
+    assert_eq!(succeeds(&dev, flow)["steps"][0]["outputs"]["kept"], 2);
+}
+
 #[test]
 fn full_disk_of_the_cache_fails_no_step() {
     if !as_root() {
         return;
     }
-    struct Mounted(PathBuf);
-    impl Drop for Mounted {
-        fn drop(&mut self) {
-            let _ = Command::new("umount").arg("--lazy").arg(&self.0).status();
-        }
-    }
     let mut pool = Pool::start(1, "");
-    let cache = Mounted(pool.path().join("cache"));
-    fs::create_dir(&cache.0).expect("a folder");
-    let mount = Command::new("mount")
-        .args(["-t", "tmpfs", "-o", "size=5m", "none"])
-        .arg(&cache.0)
-        .status();
-    assert!(mount.expect("mount is installed").success());
+    let cache = SmallDisk::at(pool.path().join("cache"), "5m");
     pool.restart_coordinator_with_cache(&cache.0, "1g");
     let flow = r#"
 make = command(run = "head -c 9000000 /dev/urandom > $MESON_ARTIFACT_BIG", produces = artifact("big", id = "1"))

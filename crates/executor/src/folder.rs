@@ -38,7 +38,7 @@ impl Folder {
         fs::read_dir(self.entry(""))
     }
 
-    /// Copies files, folders and links to the new folder `target`. Blocks the thread.
+    /// Copies files, folders and links to the new folder `target`, with their times. Blocks the thread.
     pub(crate) fn copy_to(&self, target: &Path) -> io::Result<()> {
         self.copy_within(target, MAX_DEPTH)
     }
@@ -62,11 +62,13 @@ impl Folder {
             } else if kind.is_file() {
                 let (mut from, mut to) = (open_file(&from)?, File::create_new(&to)?);
                 io::copy(&mut from, &mut to)?;
-                let mode = from.metadata()?.permissions().mode();
+                let metadata = from.metadata()?;
+                to.set_modified(metadata.modified()?)?;
+                let mode = metadata.permissions().mode();
                 to.set_permissions(PermissionsExt::from_mode(mode & 0o777 | 0o400))?;
             }
         }
-        Ok(())
+        File::open(target)?.set_modified(self.0.metadata()?.modified()?)
     }
 }
 

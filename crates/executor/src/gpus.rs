@@ -21,14 +21,18 @@ use crate::settings::Settings;
 const ANSWER_WITHIN: Duration = Duration::from_secs(20);
 const FIRST_SAMPLE: Duration = Duration::from_millis(500);
 const SAMPLE_EVERY: Duration = Duration::from_secs(5);
+const SHARED: &str =
+    "another step uses the same GPU, because the agent offers more GPUs than it has";
+const NOT_FOUND: &str = "cannot choose the GPUs of this step, so another step may use the same ones: nvidia-smi lists too \
+                         few; check it on the agent";
 
 /// The GPUs of an attempt. Others can have them after it is dropped.
 #[derive(Debug, Default)]
 pub(crate) struct Claim {
     /// Empty if the step has chosen its GPUs, or if the machine has no `nvidia-smi`.
     pub(crate) uuids: Vec<String>,
-    /// Whether the agent offers more GPUs than it has, so that another attempt uses some of these.
-    pub(crate) is_shared: bool,
+    /// Why another attempt may use the same GPUs, for the log of the step.
+    pub(crate) warning: Option<&'static str>,
     _locks: Vec<File>,
 }
 
@@ -41,13 +45,19 @@ impl Claim {
     ) -> Self {
         static ALL: OnceCell<Vec<Gpu>> = OnceCell::const_new();
         let count = spec.resources.gpus as usize;
-        if count == 0 || spec.env.contains_key(VISIBLE) {
+        // A container has no other GPUs, and its variable chooses only among its own.
+        let is_container = matches!(spec.kind, LaunchKind::Docker { .. });
+        if count == 0 || spec.env.contains_key(VISIBLE) && !is_container {
             return Self::default();
         }
         let all = ALL.get_or_try_init(|| async { visible(children).await.ok_or(()) });
         let all = all.await.map_or(&[][..], Vec::as_slice);
         if all.len() < count {
-            return Self::default();
+            let is_chosen = settings.is_job && !is_container;
+            return Self {
+                warning: (!is_chosen).then_some(NOT_FOUND),
+                ..Self::default()
+            };
         }
         let all = all.iter().map(|it| it.uuid.clone());
         if settings.is_job {
@@ -61,16 +71,15 @@ impl Claim {
         let (locks, mut uuids): (Vec<File>, Vec<String>) = free.take(count).unzip();
         let busy = all.filter(|uuid| !uuids.contains(uuid));
         let busy: Vec<String> = busy.take(count - uuids.len()).collect();
-        let is_shared = !busy.is_empty();
+        let warning = (!busy.is_empty()).then_some(SHARED);
         uuids.extend(busy);
-        // A container has no other GPUs.
-        if !matches!(spec.kind, LaunchKind::Docker { .. }) {
+        if !is_container {
             let names = ResolvedText(vec![Piece::Text(uuids.join(","))]);
             spec.env.insert(VISIBLE.to_owned(), names);
         }
         Self {
             uuids,
-            is_shared,
+            warning,
             _locks: locks,
         }
     }

@@ -35,6 +35,7 @@
 
 pub mod agent;
 pub mod coordinators;
+mod curve_names;
 pub mod docker;
 pub mod downloads;
 pub mod environment;

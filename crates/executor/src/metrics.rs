@@ -14,6 +14,7 @@ use meson_protocol::curves::{MAX_METRICS, MAX_NAME_BYTES, Point, Summary, parse_
 use meson_protocol::files::open_file;
 
 use crate::coordinators::Coordinators;
+use crate::curve_names::CurveNames;
 use crate::folder::Folder;
 use crate::layout::{Layout, METRICS};
 use crate::logs::Logs;
@@ -92,6 +93,7 @@ impl Metrics {
         logs: &Logs,
         masker: Masker,
         now: SystemTime,
+        names: CurveNames,
     ) -> Self {
         let since = now
             .duration_since(SystemTime::UNIX_EPOCH)
@@ -101,7 +103,7 @@ impl Metrics {
             offset: 0,
             roots: [layout.work(), layout.checkpoint()],
             // Some writers round the time down.
-            events: EventFiles::new(since.as_secs() as f64),
+            events: EventFiles::new(since.as_secs() as f64, names),
             values: Values {
                 summary: Summary::default(),
                 has_changed: false,
@@ -112,6 +114,10 @@ impl Metrics {
                 noted: BTreeSet::new(),
             },
         }
+    }
+
+    pub(crate) fn names(&self) -> CurveNames {
+        self.events.names.clone()
     }
 
     /// Reads everything that the step has written since the last call. Blocks the thread.

@@ -9,10 +9,11 @@ use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 
-use meson_protocol::curves::{MAX_METRICS, Point};
+use meson_protocol::curves::Point;
 use meson_protocol::files::open_file;
 use prost::Message;
 
+use crate::curve_names::CurveNames;
 use crate::folder::Folder;
 
 /// A search looks at this many entries, down to this depth.
@@ -129,18 +130,17 @@ impl Place {
 pub(crate) struct EventFiles {
     /// By inode.
     files: BTreeMap<u64, EventFile>,
-    /// The first folder with each name of a metric. In other folders, the name begins with their path.
-    folders: BTreeMap<String, String>,
+    /// In other folders than these, the name of a metric begins with their path.
+    pub(crate) names: CurveNames,
     /// Seconds since 1970. Earlier events have come with the workflow or a checkpoint.
     since: f64,
 }
 
 impl EventFiles {
-    pub(crate) fn new(since: f64) -> Self {
-        let (files, folders) = Default::default();
+    pub(crate) fn new(since: f64, names: CurveNames) -> Self {
         Self {
-            files,
-            folders,
+            files: BTreeMap::new(),
+            names,
             since,
         }
     }
@@ -199,13 +199,8 @@ impl EventFiles {
                         continue;
                     };
                     let mut name = format!("{}{}", file.prefix, value.tag);
-                    match self.folders.get(&name) {
-                        Some(first) if *first == file.folder => {}
-                        Some(_) => name = format!("./{}{}", file.folder, value.tag),
-                        None if self.folders.len() < MAX_METRICS => {
-                            self.folders.insert(name.clone(), file.folder.clone());
-                        }
-                        None => {}
+                    if !self.names.claim(&name, &file.folder, event.step) {
+                        name = format!("./{}{}", file.folder, value.tag);
                     }
                     found(&name, (event.step, scalar));
                 }

@@ -7,6 +7,8 @@ import pytest
 
 import meson
 from meson import MesonError, step, workflow
+from meson.curves import rows
+from meson.sampling import choice, sample
 
 TRAIN = """
 import os, signal, meson
@@ -73,6 +75,39 @@ if __name__ == "__main__":
     assert (other["name"], other["not_finite"]) == ("val/loss", 1)
     cost = ctl(project, "cost", id)
     assert (cost["cost"], cost["steps"][0]["attempts"]) == (None, 2)
+
+
+def test_checkpoint_keeps_times_relative_paths_and_folds(project):
+    code = """
+@step
+def train():
+    from tensorboardX import SummaryWriter
+    def log(fold, epoch):
+        with SummaryWriter(f"logs/{fold}") as writer:
+            writer.add_scalar("loss", 100 * fold + epoch, epoch)
+        meson.checkpoint()
+    best = meson.checkpoint_dir() / "best"
+    if not best.exists():
+        best.mkdir()
+        (best / "path").write_text(os.path.relpath(best))
+        os.utime(best / "path", (0, 1.5))
+        os.utime(best, (0, 2.5))
+        log(0, 1)
+        log(1, 1)
+        die_once()
+    log(1, 2)
+    assert best.samefile((best / "path").read_text()) and os.listdir(best.parent) == ["best"]
+    assert [os.path.getmtime(it) for it in (best / "path", best)] == [1.5, 2.5]
+
+@workflow
+def flow():
+    train()
+
+if __name__ == "__main__":
+    print(flow.submit().wait(show=False).id)
+"""
+    curves = {it["name"]: it["values"] for it in ctl(project, "metrics", run(project, code))["curves"]}
+    assert curves == {"loss": [1], "./logs/1/loss": [101, 102]}
 
 
 def test_gang_continues_from_the_checkpoint_of_all_tasks(project):
@@ -195,11 +230,15 @@ if __name__ == "__main__":
 """
     id = run(project, code)
     until(lambda: ctl(project, "metrics", id)["curves"])
-    urgent = 'command("true", name = "now", priority = 1, resources = {"cpus": 1})'
+    wait = f"until [ -e {project.folder}/end ]; do sleep 0.05; done"
+    urgent = f'command("{wait}", name = "now", priority = 1, resources = {{"cpus": 1}})'
     project.write({"urgent.star": f'workflow(name = "urgent", flow = {urgent})'})
     other = project.run("mesonctl", "run", "urgent.star").split()[0]
     until(lambda: f"it displaces {id}" in json.dumps(ctl(project, "explain", other)))
     project.write({"gate": ""})
+    waiting = until(lambda: "in the queue" in (text := json.dumps(ctl(project, "explain", id))) and text)
+    project.write({"end": ""})
+    assert "displaced by urgent-" in waiting
     ended = until(lambda: (view := ctl(project, "status", id))["finished_at"] and view)
     assert ended["steps"][0]["outputs"] == {"result": "saved at the notice"}
     assert "displaced by urgent-" in json.dumps(ctl(project, "history", id))
@@ -229,6 +268,25 @@ if __name__ == "__main__":
     print(there.result[2], there.result[5].count(None), len(b) < 30)
 """
     assert run(project, code) == "1 4 True"
+
+
+def test_both_front_ends_try_each_combination_once(project):
+    flow = """
+fit = command("echo loss=$((${{ a }} * 10 + ${{ b }})) >> $MESON_OUTPUT", outputs = ["loss"])
+trials = search({"a": [1, 2, 3], "b": integers(1, 4)}, fit, minimize = "loss", trials = 12)
+best = best_trial(trials)
+workflow(name = "grid", flow = trials >> best)
+"""
+    project.write({"grid.star": flow})
+    id = project.start("mesonctl", "run", "grid.star", "--wait").stdout.split()[0]
+    scores = ctl(project, "status", id)["steps"][-1]["outputs"]["scores"]
+    assert len(set(scores)) == 12
+    space = [choice([1, 2, 3]), meson.integers(1, 4)]
+    assert [a * 10 + b for a, b in zip(*sample(space, "quasi-random", 0, 12))] == scores
+
+
+def test_metric_named_step_has_its_own_column():
+    assert list(rows([(1, "step", 0.5)], {})) == [{"step": 1, "step (metric)": 0.5}]
 
 
 def test_alias_is_an_input_a_trigger_and_has_a_way_back(project):

@@ -11,9 +11,10 @@ use std::time::Duration;
 use meson_artifacts::{BlobRef, Error, Links, fetch, send};
 use meson_protocol::task::{SaveTraining, StoredCheckpoint, TrainingState};
 
-use super::Attempt;
 use super::prepare::remove_old;
+use super::{Attempt, checkpoint_note};
 use crate::coordinators::{Coordinators, REQUEST_TIMEOUT, short_body};
+use crate::curve_names::CurveNames;
 use crate::downloads::Inputs;
 use crate::failure::TaskFailure;
 use crate::folder::Folder;
@@ -27,13 +28,13 @@ const RETRY_FOR: Duration = Duration::from_secs(90 * 60);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
 /// Downloads the checkpoint at which an attempt starts.
-pub(super) async fn restore(attempt: &Attempt<'_>) -> Result<(), TaskFailure> {
+pub(super) async fn restore(attempt: &Attempt<'_>) -> Result<CurveNames, TaskFailure> {
     let spec = &attempt.payload.spec;
     let saved = spec.checkpoint.as_ref();
     let Some((number, folder)) =
         saved.and_then(|it| Some((it.number, it.folders.get(spec.task.rank as usize)?)))
     else {
-        return Ok(());
+        return Ok(CurveNames::default());
     };
     let failed = |cause: String| {
         TaskFailure::infrastructure(format!(
@@ -55,7 +56,8 @@ pub(super) async fn restore(attempt: &Attempt<'_>) -> Result<(), TaskFailure> {
         .logs
         .stderr
         .note(&format!("continuing from checkpoint {number}"));
-    Ok(())
+    let curves = blocking(move || checkpoint_note::apply(&path)).await?;
+    curves.map_err(|error| failed(error.to_string()))
 }
 
 /// A copy of the checkpoint's folder, where the step cannot change it. Dropping it deletes the copy.
@@ -85,7 +87,13 @@ impl Snapshot {
         coordinators: &Coordinators,
         number: u32,
         score: Option<f64>,
+        curves: CurveNames,
     ) -> Result<TrainingState, String> {
+        let folder = self.0.clone();
+        blocking(move || checkpoint_note::write(&folder, curves))
+            .await
+            .map_err(|failure| failure.0.message)?
+            .map_err(|error| format!("cannot record the times of its files: {error}"))?;
         let sent = send(&Outputs(coordinators), &self.0, Links::Keep).await;
         coordinators.meter().finish();
         drop(self);

@@ -11,6 +11,7 @@ use meson_core::expression::ArtifactRef;
 use meson_core::run::{LaunchKind, LaunchSpec};
 
 use super::{Attempt, external, parts};
+use crate::curve_names::CurveNames;
 use crate::downloads::Inputs;
 use crate::failure::TaskFailure;
 use crate::meter::Direction;
@@ -30,6 +31,8 @@ const READ_BY_LIBRARY: [&str; 2] = [".array.npy", ".table.parquet"];
 #[derive(Default)]
 pub(super) struct Provided {
     pub(super) local: LocalArtifacts,
+    /// From the restored checkpoint.
+    pub(super) curves: CurveNames,
     /// The entries of the cache that the step reads. They must be kept until the end of its process.
     shared: Vec<Cached>,
 }

@@ -8,6 +8,7 @@
 //! The worker sends [`TaskEvent`](crate::runner::TaskEvent)s. After the last one, `Ended`, none of its processes is
 //! left.
 
+mod checkpoint_note;
 mod checkpoints;
 mod collect;
 mod external;
@@ -33,6 +34,7 @@ use meson_protocol::task::{TaskPayload, TaskResult, Usage};
 use tokio::time::{sleep, timeout};
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
+use self::inputs::Provided;
 use self::training::{Interruption, Training};
 use crate::coordinators::{Clients, Coordinators};
 use crate::docker;
@@ -253,7 +255,7 @@ impl Attempt<'_> {
         for log in [&self.logs.stdout, &self.logs.stderr] {
             log.hide(secrets.masker());
         }
-        let mut outcome = self.run_prepared(&provided.local, &secrets, stop).await;
+        let mut outcome = self.run_prepared(&provided, &secrets, stop).await;
         if let Outcome::Completed(result) = &mut outcome
             && let Some(failure) = &mut result.failure
         {
@@ -264,7 +266,7 @@ impl Attempt<'_> {
 
     async fn run_prepared(
         &self,
-        artifacts: &LocalArtifacts,
+        provided: &Provided,
         secrets: &Secrets,
         stop: &mut StopSignal,
     ) -> Outcome {
@@ -272,16 +274,15 @@ impl Attempt<'_> {
         let progress = self.report_progress(secrets);
         let (folder, masker) = (self.layout.report(), secrets.masker());
         let mut report = Report::new(folder, masker, self.coordinators.clone());
-        if self.gpus.is_shared {
-            let note =
-                "another step uses the same GPU, because the agent offers more GPUs than it has";
-            self.logs.stderr.note(note);
+        if let Some(warning) = self.gpus.warning {
+            self.logs.stderr.note(warning);
         }
-        let (training, mut stop_process) = match Training::new(self, secrets.masker()) {
+        let training = Training::new(self, secrets.masker(), provided.curves.clone());
+        let (training, mut stop_process) = match training {
             Ok(training) => training,
             Err(failure) => return Outcome::failed(failure),
         };
-        let step = Box::pin(self.run_step(artifacts, secrets, &mut stop_process));
+        let step = Box::pin(self.run_step(&provided.local, secrets, &mut stop_process));
         let step = self.gpus.measure(&self.context.children, step);
         let ((result, gpu), interruption) = tokio::select! {
             served = Box::pin(training.serve(step, stop)) => served,

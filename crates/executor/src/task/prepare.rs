@@ -132,8 +132,8 @@ pub(super) async fn download(
             keep_only(&layout.work(), Path::new(""), files).map_err(failed)?;
         }
     }
-    let provided = provide(attempt, secrets).await?;
-    checkpoints::restore(attempt).await?;
+    let mut provided = provide(attempt, secrets).await?;
+    provided.curves = checkpoints::restore(attempt).await?;
     if let Some(kept) = kept.filter(|it| !it.knows(&inputs)) {
         blocking(move || kept.remember(&inputs)).await?;
     }

@@ -21,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::Attempt;
 use super::checkpoints::{Snapshot, tell};
+use crate::curve_names::CurveNames;
 use crate::failure::TaskFailure;
 use crate::folder::Folder;
 use crate::layout::{NOTICE, SAVE};
@@ -74,6 +75,7 @@ impl<'a> Training<'a> {
     pub(super) fn new(
         attempt: &'a Attempt<'a>,
         masker: Masker,
+        curves: CurveNames,
     ) -> Result<(Self, StopSignal), TaskFailure> {
         let folder = Folder::open(&attempt.layout.training()).map(Arc::new);
         let folder = folder.map_err(|error| {
@@ -85,6 +87,7 @@ impl<'a> Training<'a> {
             attempt.logs,
             masker,
             now(),
+            curves,
         );
         let (stop, signal) = StopSignal::new();
         let training = Self {
@@ -246,8 +249,9 @@ impl<'a> Training<'a> {
             // The curves reach the checkpoint, even if the agent is lost right after it.
             self.update_metrics().await;
             let commit = async {
+                let curves = self.metrics.lock().await.names();
                 snapshot?
-                    .commit(coordinators, committed + 1, self.score().await)
+                    .commit(coordinators, committed + 1, self.score().await, curves)
                     .await
             };
             let saved = tokio::select! {

@@ -87,3 +87,12 @@ async fn only_the_gpus_of_the_step_are_measured() {
         None
     );
 }
+
+#[tokio::test]
+async fn log_warns_if_the_gpus_cannot_be_chosen() {
+    let machine = tempfile::tempdir().unwrap();
+    let agent = agent(machine.path(), "1").await;
+    agent.succeed(&with_gpus("r-1.a.1", "true", 2)).await;
+    let log = fs::read_to_string(agent.sandbox.join("logs/r-1.a.1/stderr")).unwrap();
+    assert!(log.contains("cannot choose the GPUs"), "{log}");
+}

@@ -19,7 +19,8 @@ def rows(values: list[Value], fixed: dict[str, Any]) -> Iterator[dict[str, Any]]
     """Returns a row for each step, with a column for each metric. A step that is logged again gets another row."""
     found: list[dict[str, float]] = []
     newest: dict[int, dict[str, float]] = {}
-    for step, name, value in values:
+    for step, metric, value in values:
+        name = "step (metric)" if metric == "step" else metric
         if step not in newest or name in newest[step]:
             newest[step] = {"step": step}
             found.append(newest[step])
