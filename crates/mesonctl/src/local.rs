@@ -20,6 +20,8 @@ use crate::paths::user_folder;
 
 /// Address of the coordinator on this machine.
 const ADDRESS: &str = "127.0.0.1:7070";
+/// Trainings get this time for their last checkpoint, before the coordinator stops.
+const NOTICE: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(50);
 /// Number of log lines in the error if the coordinator does not start.
 const LINES: usize = 5;
@@ -34,7 +36,7 @@ pub(crate) async fn run(command: LocalCommand, timeout: Duration) -> Result<(), 
             Ok(())
         }
         LocalCommand::Stop => {
-            match local.stop(timeout).await? {
+            match local.stop(timeout + NOTICE).await? {
                 true => println!("stopped; your runs are still in {}", local.folder.display()),
                 false => println!("`mesonctl` has not started a coordinator on this machine"),
             }
