@@ -24,6 +24,8 @@ MORE_TABLES = [
     pd.DataFrame({"a": range(7)}, index=pd.RangeIndex(20, 6, -2, name="n")),
     pd.DataFrame({"a": range(3)}, index=pd.Index([9, 4, 4], name="id")),
     pd.DataFrame(index=range(5)),
+    pd.DataFrame({"a": range(5), "k": list("xxyyz")}).set_index("k", append=True),
+    pd.DataFrame({"a": range(5)}, index=pd.MultiIndex.from_arrays([range(5), range(10, 0, -2)])),
 ]
 
 
@@ -316,3 +318,8 @@ def test_shell_and_r_get_batches_as_files_and_variables(project):
         }
     )
     project.run("mesonctl", "run", "flow.star", "--param", "rows=@rows.csv", "--wait")
+
+
+def test_text_column_may_be_empty_in_a_batch():
+    joined = concat([pd.read_csv(io.StringIO(f"a,b\n1,{text}\n")) for text in ("", "x", "")])
+    assert joined["b"].fillna("none").tolist() == ["none", "x", "none"]

@@ -116,19 +116,19 @@ def _options(path: str) -> dict[str, bool]:
         return {"use_deprecated_int96_timestamps": any(it.physical_type == "INT96" for it in file.schema)}
 
 
-def _with_index(schema: Any, labels: range) -> Any:
-    """Returns a schema with another range as the index of pandas."""
+def _with_index(schema: Any, levels: list[range]) -> Any:
+    """Returns a schema with other ranges in the index of pandas."""
     pandas = schema.pandas_metadata
-    pandas["index_columns"][0].update(start=labels.start, stop=labels.stop, step=labels.step)
+    for described, labels in zip([it for it in pandas["index_columns"] if isinstance(it, dict)], levels):
+        described.update(start=labels.start, stop=labels.stop, step=labels.step)
     return schema.with_metadata({**schema.metadata, b"pandas": json.dumps(pandas)})
 
 
-def _range(file: _File) -> range | None:
-    if len(file.index_columns) != 1 or not isinstance(described := file.index_columns[0], dict):
-        return None
-    labels = range(described["start"], described["stop"], described["step"])
+def _ranges(file: _File) -> list[range]:
+    """Returns the levels of the index that have no column."""
+    levels = [range(it["start"], it["stop"], it["step"]) for it in file.index_columns if isinstance(it, dict)]
     # Other programs keep the metadata when they change the rows.
-    return labels if len(labels) == file.rows else range(file.rows)
+    return [it if len(it) == file.rows else range(file.rows) for it in levels]
 
 
 def divide(source: Content, size: int, new_file: Callable[[], str], expect: Callable[[int], None]) -> Iterator[str]:
@@ -158,10 +158,10 @@ def _with_polars(file: _File, size: int, new_file: Callable[[], str]) -> Iterato
 
 
 def _with_pyarrow(file: _File, size: int, new_file: Callable[[], str]) -> Iterator[tuple[str, int]]:
-    labels, options = _range(file), _options(file.path)
+    levels, options = _ranges(file), _options(file.path)
     for number, batch in enumerate(_tables(file, size)):
-        if labels is not None:
-            schema = _with_index(file.schema, labels[number * size : (number + 1) * size])
+        if levels:
+            schema = _with_index(file.schema, [it[number * size : (number + 1) * size] for it in levels])
             batch = batch.replace_schema_metadata(schema.metadata)
         path = new_file()
         # Equal rows must give equal bytes, wherever the blocks of the source end.
@@ -257,6 +257,10 @@ def _common_schema(files: list[_File]) -> Any:
     pyarrow = import_module("pyarrow")
     schemas = [pyarrow.schema([field for field in it.schema if field.name not in it.index_columns]) for it in files]
     check_columns([(file.label, schema.names) for file, schema in zip(files, schemas)])
+    if files[0].pandas:
+        kinds = (pyarrow.string(), pyarrow.large_string())
+        texts = {it.name: it for schema in schemas for it in schema if it.type in kinds}
+        schemas = [_with_empty_texts(file, schema, texts) for file, schema in zip(files, schemas)]
     common = schemas[0]
     for file, schema in zip(files, schemas):
         try:
@@ -272,6 +276,16 @@ def _common_schema(files: list[_File]) -> Any:
     return common.with_metadata(files[0].schema.metadata or {})
 
 
+def _with_empty_texts(file: _File, schema: Any, texts: dict[str, Any]) -> Any:
+    """Corrects the type of columns without values, which pandas reads as numbers. Other batches have `texts` there."""
+    pyarrow = import_module("pyarrow")
+    for position, field in enumerate(schema):
+        is_suspect = field.name in texts and pyarrow.types.is_floating(field.type)
+        if is_suspect and _read(file, pyarrow.schema([field]))[0].null_count == file.rows:
+            schema = schema.set(position, texts[field.name])
+    return schema
+
+
 def _schema_for_pandas(files: list[_File]) -> Any:
     """Returns the schema of the joined file. `None`: the files differ in more than their rows."""
 
@@ -284,14 +298,16 @@ def _schema_for_pandas(files: list[_File]) -> Any:
         return None
     if tables.read_differences("pandas", first.pickled).keys() & _OF_ROWS:
         return None
-    ranges = [labels for labels in map(_range, files) if labels is not None]
+    ranges = [labels for it in files for labels in _ranges(it)]
     if not ranges:
         return first.schema
+    if len(first.index_columns) > 1:
+        return None
     start, step, rows = ranges[0].start, ranges[0].step, sum(map(len, ranges))
     if all(it == range(len(it)) for it in ranges):
-        return _with_index(first.schema, range(rows))
+        return _with_index(first.schema, [range(rows)])
     if all(it.step == step for it in ranges) and all(a[-1] + step == b.start for a, b in zip(ranges, ranges[1:])):
-        return _with_index(first.schema, range(start, start + rows * step, step))
+        return _with_index(first.schema, [range(start, start + rows * step, step)])
     return None
 
 
