@@ -52,6 +52,8 @@ def work(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         ("def a():\n    b()\nALL = [a]\ndef b():\n    os.putenv('A', '1')", "", ""),
         ("class A:\n    def prepare(self):\n        os.chdir('/')", "n.prepare()", ""),
         ("env = os.environ", "", ""),
+        ("from os import environ\nenviron |= {'A': '1'}", "", ""),
+        ("from sys import path\npath += ['lib']", "", ""),
         ("from os import environ", "if n: environ['A'] = n", ""),
         ("import numpy", "numpy.random.seed(0)", "numpy"),
         ("import yaml", "yaml.SETTING = 1", "yaml"),

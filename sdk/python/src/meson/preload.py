@@ -163,6 +163,9 @@ class _Search:
         elif isinstance(node, ast.With):
             self._expressions(node.items, scope, is_certain)
             self._block(node.body, scope, is_certain)
+        elif isinstance(node, ast.AugAssign) and isinstance(self._resolve(node.target, scope), str):
+            # `environ |= …` changes the object of another module.
+            raise _End
         elif isinstance(node, ast.AnnAssign):
             self._expressions([node.value, node.target], scope, is_certain)
         else:
