@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 
 from . import MesonError
-from .client import Client, path
+from .client import ApiError, Client, path
 from .results import StepResult
 
 TYPE_CHECKING = False
@@ -16,6 +16,8 @@ if TYPE_CHECKING:
 
 # Seconds until the display is updated, also without a new event.
 _UPDATE = 2
+# Seconds for which `wait` tolerates that no coordinator answers.
+_OUTAGE = 300
 
 
 class RunFailed(MesonError):
@@ -67,9 +69,8 @@ class Run:
 
         shown = display(self.url) if show else None
         end = None if timeout is None else time.monotonic() + timeout
-        seen = 0
+        seen, view, answered = 0, self._view(), time.monotonic()
         while True:
-            view = self._view()
             if shown:
                 shown.update(view)
             if view["finished_at"] or view["state"] == "stuck":
@@ -79,10 +80,18 @@ class Run:
                 raise TimeoutError(
                     f"run {self.id} has not ended after {timeout} seconds; it continues, so you can wait again"
                 )
-            events = self._client.get(path("runs", self.id, "events"), {"after": seen, "limit": 1000, "wait": _UPDATE})
-            seen = events[-1]["seq"] if events else seen
-            # Many events can follow each other.
-            time.sleep(min(0.2, left))
+            try:
+                query = {"after": seen, "limit": 1000, "wait": _UPDATE}
+                events = self._client.get(path("runs", self.id, "events"), query)
+                seen = events[-1]["seq"] if events else seen
+                # Many events can follow each other.
+                time.sleep(min(0.2, left))
+                view, answered = self._view(), time.monotonic()
+            except MesonError as error:
+                if isinstance(error, ApiError) and error.status < 502:
+                    raise
+                if time.monotonic() - answered > _OUTAGE:
+                    raise MesonError(f"{error}; the run is kept, and meson.Run({self.id!r}) finds it") from None
         if view["state"] != "succeeded":
             raise RunFailed(f"run {self.id} {view['state']}: {view['error'] or 'see its page'}\n{self.url}")
         return self
