@@ -19,7 +19,7 @@ mod replicas;
 #[cfg(test)]
 mod samples;
 mod schedule;
-mod search;
+pub(crate) mod search;
 mod training;
 
 use std::fmt;

@@ -15,12 +15,12 @@ use crate::{
 
 /// The epochs after which trials are compared.
 const RUNGS: [u32; 2] = [1, 3];
-const EPOCHS: u32 = 4;
+pub(crate) const EPOCHS: u32 = 4;
 /// One of this many trials continues at a rung.
 const REDUCTION: usize = 3;
 
 /// Returns the score of a trial after an epoch.
-fn loss(trial: u32, epoch: u32) -> u32 {
+pub(crate) fn loss(trial: u32, epoch: u32) -> u32 {
     (trial * 7_919 + 500) % 1_009 + (trial + 1) * epoch * 104_729 % 211
 }
 
@@ -57,13 +57,8 @@ pub(super) fn check(history: &History) -> Findings {
         return findings;
     };
     let mut replay = Replay::default();
-    for (index, event) in run.events.iter().enumerate() {
-        if let Some(problem) = replay.apply(event, &run.events[index + 1..]) {
-            findings.add(
-                SEARCH,
-                format!("event {} ({}): {problem}", event.seq, event.text),
-            );
-        }
+    for problem in replay.events(&run.events) {
+        findings.add(SEARCH, problem);
     }
     for report in training
         .reports
@@ -95,7 +90,22 @@ pub(super) fn evidence(history: &History) -> usize {
     seen.filter(|it| kinds.contains(&it.kind.as_str())).count()
 }
 
+/// Returns the problems of a search that has succeeded with these outputs of `best_trial`.
+pub(crate) fn problems(events: &[EventView], outputs: &Value) -> Vec<String> {
+    let mut replay = Replay::default();
+    [replay.events(events), replay.result(outputs)].concat()
+}
+
 impl Replay {
+    /// Applies the history of a run, and returns its problems.
+    fn events(&mut self, events: &[EventView]) -> Vec<String> {
+        let problems = events.iter().enumerate().filter_map(|(index, event)| {
+            let problem = self.apply(event, &events[index + 1..])?;
+            Some(format!("event {} ({}): {problem}", event.seq, event.text))
+        });
+        problems.collect()
+    }
+
     /// Returns whether a trial is in the best third of its rung, or among the best `at_least`.
     fn leads(&self, trial: u32, epoch: u32, at_least: usize) -> bool {
         let reached = self.trials.iter().filter(|(_, it)| it.checkpoints >= epoch);

@@ -63,14 +63,17 @@ pub enum Subject {
     Cluster,
     /// Three coordinators with the limits, triggers, schedules and cached steps of several owners.
     Automation,
+    /// Three coordinators with checkpoints and a search.
+    Training,
 }
 
 impl Subject {
-    pub const ALL: [Self; 4] = [
+    pub const ALL: [Self; 5] = [
         Self::Tasks,
         Self::Consensus,
         Self::Cluster,
         Self::Automation,
+        Self::Training,
     ];
 
     /// Returns the name on the command line.
@@ -81,6 +84,7 @@ impl Subject {
             Self::Consensus => "consensus",
             Self::Cluster => "cluster",
             Self::Automation => "automation",
+            Self::Training => "training",
         }
     }
 }
@@ -174,6 +178,7 @@ pub fn simulate(subject: Subject, seed: u64) -> Report {
         Subject::Consensus => ledger::run(seed),
         Subject::Cluster => runs::run(seed),
         Subject::Automation => automation::run(seed),
+        Subject::Training => automation::run_trainings(seed),
     }
 }
 

@@ -311,7 +311,10 @@ async fn read(engine: Engine) -> Option<End> {
 }
 
 /// Reads the history of a run.
-async fn read_run(engine: &Engine, run: RunSummary) -> Result<(String, RunAtEnd), EngineError> {
+pub(super) async fn read_run(
+    engine: &Engine,
+    run: RunSummary,
+) -> Result<(String, RunAtEnd), EngineError> {
     let mut events = Vec::new();
     loop {
         let last = events.last().map_or(0, |event: &EventView| event.seq);

@@ -104,6 +104,7 @@ fn output(name: &str, task: &TaskId) -> Value {
     match name {
         "heads" => json!(false),
         "parts" => json!(["a", "b", "c", "d"]),
+        "own" => json!(task.path.0.last()),
         "size" => json!(7),
         "enough" => json!(task.path.0.last().is_some_and(|round| *round >= 2)),
         _ => json!(task.to_string()),

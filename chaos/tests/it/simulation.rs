@@ -68,3 +68,8 @@ fn clusters_keep_their_promises_with_fresh_seeds() {
 fn automation_keeps_its_promises() {
     simulate(&["--subject", "automation", "--first", "1", "--seeds", "8"]);
 }
+
+#[test]
+fn trainings_keep_their_checkpoints_and_scores() {
+    simulate(&["--subject", "training", "--first", "1", "--seeds", "3"]);
+}

@@ -14,6 +14,7 @@ mod profiles;
 mod retention;
 mod schedules;
 mod signals;
+mod training;
 mod triggers;
 mod users;
 
@@ -40,8 +41,17 @@ use crate::{
 /// Returns a description of the work.
 type Story = fn(Users) -> LocalBoxFuture<'static, Result<String>>;
 
-/// The stories, each with the percentage of the seeds that have it.
-const STORIES: [(&str, u32, Story); 13] = [
+/// Stories, each with the percentage of the seeds that have it.
+type Stories = &'static [(&'static str, u32, Story)];
+
+const TRAININGS: Stories = &[
+    ("checkpoints", 100, |it| {
+        training::checkpoints(it).boxed_local()
+    }),
+    ("search", 100, |it| training::search(it).boxed_local()),
+];
+
+const STORIES: Stories = &[
     ("queue", 40, |it| limits::queue(it).boxed_local()),
     ("limit", 30, |it| limits::shared(it).boxed_local()),
     ("triggers", 45, |it| triggers::story(it).boxed_local()),
@@ -61,17 +71,26 @@ const STORIES: [(&str, u32, Story); 13] = [
 
 /// Runs a simulation.
 pub(super) fn run(seed: u64) -> Report {
+    simulate(seed, STORIES)
+}
+
+/// Runs a simulation with the stories of trainings.
+pub(super) fn run_trainings(seed: u64) -> Report {
+    simulate(seed, TRAININGS)
+}
+
+fn simulate(seed: u64, all: Stories) -> Report {
     simulate_coordinators(seed, |world, installed| {
         // Half of the upgrades, and some of the other seeds.
         world.clocks_jump = seed % 8 > 1;
-        let done = tell_stories(world, installed)?;
+        let done = tell_stories(world, installed, all)?;
         check_cluster(world)?;
         Ok(done)
     })
 }
 
 /// Runs the stories of a seed, and the work of the operator.
-async fn work(shared: Rc<Shared>, installed: Release, seed: u64) -> Result<String> {
+async fn work(shared: Rc<Shared>, installed: Release, seed: u64, all: Stories) -> Result<String> {
     let mut random = StdRng::seed_from_u64(seed);
     wait_for_versions(&shared.client, installed).await;
     let operator = Operator {
@@ -79,7 +98,7 @@ async fn work(shared: Rc<Shared>, installed: Release, seed: u64) -> Result<Strin
         random: StdRng::seed_from_u64(random.random()),
     };
     let mut stories = Vec::new();
-    for (name, percentage, story) in STORIES {
+    for &(name, percentage, story) in all {
         let users = Users::new(name, &shared, random.random());
         if random.random_ratio(percentage, 100) {
             stories.push(story(users).map(move |done| done.context(name)));
@@ -92,7 +111,7 @@ async fn work(shared: Rc<Shared>, installed: Release, seed: u64) -> Result<Strin
 }
 
 /// Injects the faults, and waits for the end of all stories.
-fn tell_stories(world: &mut World, installed: Release) -> Result<String> {
+fn tell_stories(world: &mut World, installed: Release, all: Stories) -> Result<String> {
     let cluster = world.mesos.clone().context("Mesos is missing")?;
     let (clocks_jump, result) = (world.clocks_jump, Rc::new(RefCell::new(None)));
     let mut shared = None;
@@ -103,7 +122,10 @@ fn tell_stories(world: &mut World, installed: Release) -> Result<String> {
             directory,
         };
         let shared = shared.insert(Rc::new(Shared::new(client, cluster, clocks_jump)));
-        let (work, result) = (work(Rc::clone(shared), installed, seed), Rc::clone(&result));
+        let (work, result) = (
+            work(Rc::clone(shared), installed, seed, all),
+            Rc::clone(&result),
+        );
         async move {
             result.replace(Some(Box::pin(work).await));
             std::future::pending().await

@@ -11,7 +11,12 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, ensure};
-use meson_core::{definition::Definition, ids::RunId, run::view::RunView, version::ClusterVersion};
+use meson_core::{
+    definition::Definition,
+    ids::{RunId, TaskId},
+    run::view::RunView,
+    version::ClusterVersion,
+};
 use meson_dsl::{Memory, Options};
 use meson_engine::{Coverage, Engine, EngineError, Submitter};
 use meson_protocol::api::{DeployWorkflow, RunSummary, SendSignal, StartRun, SubmitRun};
@@ -152,6 +157,11 @@ impl Users {
         all.filter(|it| it.spec.task.step == step)
             .cloned()
             .collect()
+    }
+
+    /// Lets the process of a task succeed now, if it still runs.
+    pub(super) fn finish(&self, task: &TaskId) {
+        self.shared.cluster.lock().mesos.finish(task);
     }
 
     /// Repeats a request with a copy of `data` until it succeeds. Also returns whether the first request did. If it did

@@ -756,6 +756,24 @@ impl Mesos {
         }
     }
 
+    /// Ends the process of a task before its time, with its planned result.
+    pub(super) fn finish(&mut self, attempt: &TaskId) {
+        let found = self.agents.iter().enumerate().find_map(|(number, agent)| {
+            agent.containers.iter().find_map(|(id, container)| {
+                let mut processes = container.processes.iter();
+                let (task, (process, _)) = processes.find(|(_, it)| it.0.task == *attempt)?;
+                let ended = machine::Input::Ended {
+                    task: task.clone(),
+                    outcome: Outcome::Completed(Box::new(process.result.clone())),
+                };
+                Some(Event::Task(number, id.clone(), Box::new(ended)))
+            })
+        });
+        if let Some(event) = found {
+            self.later(DELAY, event);
+        }
+    }
+
     fn record(&mut self, payload: &TaskPayload) {
         let spec = payload.spec.clone();
         let containers = self.agents.iter().flat_map(|it| it.containers.values());
