@@ -5,6 +5,7 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use futures::StreamExt;
+use futures::future::{Either, select};
 use futures::stream::FuturesUnordered;
 use meson_certs::{PeerId, dns_name};
 use quinn::ConnectionError;
@@ -20,6 +21,8 @@ use crate::wire::{self, ConnectionKind, close};
 
 /// How many attempts may run at the same time; see [`connect_once`].
 const MAX_ATTEMPTS: usize = 2;
+/// The time in which only the name of a peer is tried; see [`attempt`].
+const HEAD_START: Duration = Duration::from_millis(500);
 
 /// Starts to connect to a node, or changes its address.
 pub(crate) fn add_peer(shared: &Arc<Shared>, state: &mut State, id: PeerId, address: String) {
@@ -137,14 +140,41 @@ async fn connect_once(
     }
 }
 
+/// Dials a peer. If its name gets no answer, also dials the address from which the peer has connected.
+///
+/// A replaced Pod has a new address, but DNS returns the old one until its cache expires.
 async fn attempt(
     shared: &Shared,
     peer: &Peer,
     kind: ConnectionKind,
 ) -> Result<OpenConnection, String> {
     let host = shared.address_of(peer);
+    let configured = dial(shared, peer, kind, &host);
+    let has_name = host.parse::<SocketAddr>().is_err() && !shared.routes.contains_key(&peer.id);
+    let inbound = shared.state().incoming(peer.id).pop();
+    let Some(source) = inbound.filter(|_| has_name).map(|it| it.remote_address()) else {
+        return configured.await;
+    };
+    let source = SocketAddr::new(source.ip().to_canonical(), source.port()).to_string();
+    let observed = async {
+        sleep(HEAD_START).await;
+        dial(shared, peer, kind, &source).await
+    };
+    match select(Box::pin(configured), Box::pin(observed)).await {
+        Either::Left((Ok(open), _)) | Either::Right((Ok(open), _)) => Ok(open),
+        Either::Left((Err(reason), observed)) => observed.await.or(Err(reason)),
+        Either::Right((Err(_), configured)) => configured.await,
+    }
+}
+
+async fn dial(
+    shared: &Shared,
+    peer: &Peer,
+    kind: ConnectionKind,
+    host: &str,
+) -> Result<OpenConnection, String> {
     let connecting = async {
-        let address = resolve(&host, shared.listen_address).await?;
+        let address = resolve(host, shared.listen_address).await?;
         let mut config = shared
             .client
             .read()

@@ -62,6 +62,22 @@ async fn a_member_with_a_new_address_is_reached_there() {
 }
 
 #[tokio::test]
+async fn a_member_with_a_stale_name_is_reached_at_its_source() {
+    let ca = TestCa::new("test");
+    let (one, two) = (node(ca.identity(1)), node(ca.identity(2)));
+    let silent = std::net::UdpSocket::bind(any_port()).unwrap();
+    let stale = format!("localhost:{}", silent.local_addr().unwrap().port());
+    one.mesh
+        .set_members(Members::from([(PeerId::new(2), stale)]));
+    two.mesh.set_members(member(1, one.address()));
+    until("node 1 has connected", || {
+        one.mesh.peers()[0].version.is_some()
+    })
+    .await;
+    assert_eq!(ask(&one, 2, WHO).await.unwrap(), "1");
+}
+
+#[tokio::test]
 async fn a_route_replaces_the_address_in_the_members_list() {
     let ca = TestCa::new("test");
     let two = node(ca.identity(2));
