@@ -34,7 +34,12 @@ use crate::storage::{blocking, now};
 const NOTICE_TIME: Duration = Duration::from_secs(30);
 /// A step gets no notice unless a coordinator says within this time that the run wants it.
 const ASK_WITHIN: Duration = Duration::from_secs(2);
-/// The pause between two looks for a request.
+/// The pause between two looks for a request is this part of the time since the last request. So a save delays an epoch
+/// little, and hundreds of long steps do not keep their executor busy.
+const LOOK_SHARE: f64 = 0.05;
+/// The same before the first checkpoint, and for reads before the first metric. Most steps have neither.
+const UNUSED_SHARE: f64 = 0.5;
+/// The shortest of these pauses. The longest is `READ_EVERY`.
 const LOOK_EVERY: Duration = Duration::from_millis(25);
 /// The pause between two reads of the metrics. It is longer by a second for each `SUMMARY_BYTES_PER_SECOND`.
 const READ_EVERY: Duration = Duration::from_secs(1);
@@ -287,9 +292,15 @@ impl<'a> Training<'a> {
 
     /// Returns the name of the next request. `None`: the step has ended.
     async fn next_request(&self) -> Option<&'static str> {
+        let since = Instant::now();
+        let share = match self.has_checkpoint.load(Ordering::Relaxed) {
+            true => LOOK_SHARE,
+            false => UNUSED_SHARE,
+        };
         loop {
+            let pause = since.elapsed().mul_f64(share);
             self.has_ended
-                .run_until_cancelled(sleep(LOOK_EVERY))
+                .run_until_cancelled(sleep(pause.clamp(LOOK_EVERY, READ_EVERY)))
                 .await?;
             let exists = |name: &&str| self.folder.entry(name).symlink_metadata().is_ok();
             if let Some(request) = [SAVE, BACKGROUND].into_iter().find(exists) {
@@ -325,11 +336,17 @@ impl<'a> Training<'a> {
     }
 
     async fn follow_metrics(&self) -> Infallible {
-        let mut sent = 0;
+        let (since, mut pause, mut is_used) = (Instant::now(), READ_EVERY, false);
         loop {
-            sleep(READ_EVERY + Duration::from_secs_f64(sent as f64 / SUMMARY_BYTES_PER_SECOND))
-                .await;
-            sent = self.update_metrics().await;
+            sleep(pause).await;
+            let sent = self.update_metrics().await;
+            is_used |= sent > 0;
+            pause = match is_used {
+                true => {
+                    READ_EVERY + Duration::from_secs_f64(sent as f64 / SUMMARY_BYTES_PER_SECOND)
+                }
+                false => (since.elapsed().mul_f64(UNUSED_SHARE)).clamp(READ_EVERY, 5 * READ_EVERY),
+            };
         }
     }
 
