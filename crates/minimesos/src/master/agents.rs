@@ -233,7 +233,8 @@ impl Master {
 
     pub(super) fn pong(&mut self, agent_id: &AgentId, sequence: u64) {
         if let Some(agent) = self.agents.get_mut(agent_id)
-            && agent.ping.sequence == sequence
+            // The response of a busy agent waits behind its status updates, so it can arrive after the next ping.
+            && sequence <= agent.ping.sequence
         {
             agent.ping.answered = true;
             agent.ping.missed = 0;

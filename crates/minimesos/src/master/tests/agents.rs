@@ -71,6 +71,18 @@ fn responding_agents_stay_registered() {
 }
 
 #[test]
+fn agents_with_late_pongs_stay_reachable() {
+    let mut harness = Harness::with(quick(), Registry::default());
+    let (scheduler, agent, _) = harness.running(aware(), |agent| task("t", agent, 1.0));
+    harness.seconds(1.0);
+    for sequence in 1..10 {
+        let outputs = harness.seconds(1.0);
+        assert!(!kinds(&outputs, &scheduler).contains(&"FAILURE".to_owned()));
+        harness.agent_call(&agent, FromAgent::Pong { sequence });
+    }
+}
+
+#[test]
 fn agents_without_pongs_become_unreachable() {
     let mut harness = Harness::with(quick(), Registry::default());
     let (scheduler, agent, id) = harness.running(aware(), |agent| task("t", agent, 1.0));
