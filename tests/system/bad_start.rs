@@ -357,13 +357,13 @@ fn check(folder: &std::path::Path, pool: &str) -> (Option<i32>, String) {
          [store]\nurl = 'file://{}/share'\n{pool}",
         folder.display()
     );
-    std::fs::write(&config, content).unwrap();
+    std::fs::write(&config, content).expect("our own folder");
     let mut mesond = std::process::Command::new(meson_tests::binaries().join("mesond"));
     let output = mesond
         .args(["check", "--config"])
         .arg(&config)
         .output()
-        .unwrap();
+        .expect("mesond is built");
     (output.status.code(), meson_tests::text(&output))
 }
 
