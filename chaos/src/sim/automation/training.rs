@@ -27,9 +27,13 @@ const POLL: Duration = Duration::from_millis(100);
 
 pub(super) async fn checkpoints(users: Users) -> Result<String> {
     let definition = compile(&format!(
-        "fit = work('sleep 9999', unreachable = '1s', gang = gang(tasks = {}))
+        "fit = work('sleep 9999', unreachable = '1s', {})
          workflow(name = 'training', flow = fit)",
-        users.draw(1..3)
+        if users.one_in(2) {
+            "gang = gang(tasks = 2)"
+        } else {
+            ""
+        }
     ))?;
     users.until_upgraded().await;
     let (tasks, mut runs) = (Tasks::new(&users, "fit", 12), 0);
