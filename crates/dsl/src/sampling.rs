@@ -141,7 +141,9 @@ mod tests {
 
     #[test]
     fn quasi_random_trials_cover_each_value_equally() {
-        let mut values = sample(&[Range::Integers(1, 9)], Sampler::QuasiRandom, 7, 9).remove(0);
+        // With a continuous variable, no repeat is moved.
+        let space = [Range::Uniform(0.0, 1.0), Range::Integers(1, 9)];
+        let mut values = sample(&space, Sampler::QuasiRandom, 7, 9).remove(1);
         values.sort_by_key(Value::as_i64);
         assert_eq!(values, Vec::from_iter((1..=9).map(Value::from)));
     }
