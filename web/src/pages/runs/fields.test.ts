@@ -18,6 +18,17 @@ test("parameters that differ are shown first", () => {
   expect(usualFields(fieldsOf(runs), runs).map(({ title }) => title)).toEqual(["State", "a", "b", "c", "z"]);
 });
 
+test("a result that the workflow returns is shown once", () => {
+  const fit = { name: "fit", outputs: { result: { mse: 2, mae: 2 } } };
+  const returned = { name: "result", outputs: { result: { mse: 2, folds: 5 } } };
+  const runs = [[fit, returned], [fit]].map(
+    (steps) => ({ figures: figuresOf({ params: {}, steps: steps as unknown as StepView[] }) }) as Experiment,
+  );
+  const fields = fieldsOf(runs);
+  expect(usualFields(fields, runs).map(({ id }) => id)).toEqual(["fit.mse", "fit.mae", "result.folds"]);
+  expect(fields.map(({ id }) => id)).toContain("result.mse");
+});
+
 test("NaN and missing results are last in both directions", () => {
   const results = { none: null, nan: { $float: "nan" }, ten: 10, low: { $float: "-inf" }, nine: 9 };
   const runs = Object.entries(results).map(([id, result]) => runWith(id, {}, result));

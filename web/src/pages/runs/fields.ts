@@ -76,9 +76,22 @@ export function usualFields(fields: Field[], runs: Experiment[]): Field[] {
     return { field, score: values.length + (differs ? runs.length : 0) };
   });
   scored.sort((a, b) => b.score - a.score);
-  const best = (group: Field["group"]) => scored.filter(({ field }) => field.group === group).slice(0, FIRST_COLUMNS);
-  const chosen = new Set([...best("Parameters"), ...best("Results")].map(({ field }) => field));
-  return fields.filter((field) => field.group === "Run" || chosen.has(field));
+  const chosen: Field[] = [];
+  for (const { field } of scored) {
+    const others = chosen.filter(({ group }) => group === field.group);
+    if (others.length < FIRST_COLUMNS && !repeats(field, others, runs)) chosen.push(field);
+  }
+  return fields.filter((field) => field.group === "Run" || chosen.includes(field));
+}
+
+/** Returns whether other columns show each value of a column, because the workflow returns the result of a step. */
+function repeats(field: Field, others: Field[], runs: Experiment[]): boolean {
+  const isReturned = ({ id }: Field) => /^result(\.|$)/.test(id);
+  const candidates = others.filter((other) => isReturned(other) !== isReturned(field));
+  return runs.every((run) => {
+    const value = field.valueOf(run);
+    return value === undefined || candidates.some((other) => Object.is(other.valueOf(run), value));
+  });
 }
 
 /** Sorts numbers before texts. Runs without a value, or with NaN, are last in both directions. */
