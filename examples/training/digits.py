@@ -46,7 +46,7 @@ def evaluate(network: Any, champion: Optional[Any]) -> dict[str, Any]:
     test = data()[2]
     accuracy, before = network.score(*test), champion.score(*test) if champion else 0.0
     meson.report(f"The network reads {accuracy:.1%} of the test digits, and the champion {before:.1%}.")
-    return {"accuracy": accuracy, "is_better": bool(accuracy > before)}
+    return {"accuracy": round(accuracy, 3), "is_better": bool(accuracy > before)}
 
 
 @workflow
