@@ -40,7 +40,7 @@ export function prepare(runs = 2, seeds = 2): Place[] {
     { name: "report", path: `/runs/${good}/steps/train?tab=report`, shows: "Churn in the next month" },
     { name: "loop", path: `/runs/${forecast}/loops/fit`, shows: /All done/ },
     { name: "search", path: `/runs/${digits}/loops/train`, shows: /\d+ stopped early/ },
-    { name: "curves", path: `/runs/${digits}?step=train&tab=curves`, shows: /last of \d+ values/ },
+    { name: "curves", path: `/runs/${digits}?step=train&tab=curves`, shows: /at step \d+/ },
     { name: "alias", path: "/artifacts/digits", shows: "digits@champion" },
     { name: "code", path: `/runs/${digits}/code?step=train`, shows: /Imitates a training/ },
     { name: "compare", path: `/compare?runs=${good},${bad}`, shows: "weeks" },

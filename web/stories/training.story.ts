@@ -24,7 +24,7 @@ workflow(name = "spiky", flow = train)
   await page.goto(`/runs/${run}`);
   await page.getByRole("tab", { name: "Curves" }).click();
   const figure = page.getByRole("figure");
-  await expect(figure).toContainText("last of 5,000 values");
+  await expect(figure).toContainText("at step 5,000");
   await expect(page.locator(".training")).toContainText("Last checkpointnumber 1");
 
   const chart = page.getByRole("application", { name: /^loss/ });

@@ -4,7 +4,7 @@ import { formatCount, formatDigits } from "../amounts";
 import { useUrlValue } from "../url";
 import { CurveChart } from "./CurveChart";
 import type { Linked } from "./Drawing";
-import { type Line, type Look, byMetric } from "./lines";
+import { type Line, type Look, byMetric, newestStep } from "./lines";
 
 /** More charts than this need a filter or a click. */
 const FIRST_CHARTS = 12;
@@ -74,7 +74,8 @@ export function Curves({ lines, isLog, children, ...linked }: Props): ReactNode 
 }
 
 function Newest({ line: { curve } }: { line: Line }) {
-  const { last, logged } = curve;
+  const { last } = curve;
+  const step = newestStep(curve);
   return (
     <>
       {typeof last === "number" ? (
@@ -82,7 +83,7 @@ function Newest({ line: { curve } }: { line: Line }) {
       ) : (
         <span className="error">NaN</span>
       )}
-      <span className="muted num">{logged > 1 && `last of ${formatCount(logged)} values`}</span>
+      <span className="muted num">{step !== undefined && `at step ${formatCount(step)}`}</span>
     </>
   );
 }

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { type Spot, nearest, pathOf, sortMetrics } from "./lines";
+import { type Spot, nearest, newestStep, pathOf, sortMetrics } from "./lines";
 
 const line = (...ys: number[]) => ys.map((y, i): Spot => [100 * i, y]);
 
@@ -15,4 +15,11 @@ test("the nearest line is found between its points too", () => {
 
 test("the loss is the first metric", () => {
   expect(sortMetrics(["top10", "val/loss", "top5"])).toEqual(["val/loss", "top5", "top10"]);
+});
+
+test("the newest step does not count repeated steps", () => {
+  const resumed = { steps: [1, 2, 3], values: [9, 7, 7], logged: 5 };
+  expect(newestStep({ ...resumed, last: 7 })).toBe(3);
+  expect(newestStep({ ...resumed, last: 9 })).toBe(1);
+  expect(newestStep({ ...resumed, last: null })).toBeUndefined();
 });

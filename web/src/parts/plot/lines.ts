@@ -55,6 +55,11 @@ export function nearest(lines: Spot[][], [x, y]: Spot): { line: number; point: n
   return found;
 }
 
+/** Returns the step of the newest value. `undefined`: the value is NaN or infinite, so the curve has no point for it. */
+export function newestStep({ steps, values, last }: Pick<CurveView, "steps" | "values" | "last">): number | undefined {
+  return steps.findLast((_, i) => values[i] === last);
+}
+
 /** Groups lines by their metric. The loss comes first, because people look for it first. */
 export function byMetric(lines: Line[]): [string, Line[]][] {
   const groups = new Map<string, Line[]>();
