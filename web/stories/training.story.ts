@@ -1,4 +1,5 @@
 import AxeBuilder from "@axe-core/playwright";
+import type { Route } from "@playwright/test";
 import { Gate, type Page, expect, start, test } from "./story";
 
 /** Commits the checkpoint of a shell step. */
@@ -69,7 +70,11 @@ trials = search({"loss": '\${{ [3, "nan", 2] }}'}, do = train, minimize = "loss"
 best = best_trial(trials)
 workflow(name = "searched", flow = trials >> best >> promote(best.net, "net@champion", name = "promote"))
 `);
+  const trials = new Promise<Route>((hold) => void page.route("**/iterations?*limit=1000*", hold, { times: 1 }));
   await page.goto(`/runs/${run}/loops/train`);
+  const held = await trials;
+  await expect(page.getByText("Loading…")).toBeVisible();
+  await held.continue();
   const rows = page.getByRole("table", { name: "Leaderboard" }).locator("tbody tr");
   await expect(rows).toHaveText([/^0.*paused/, /^2.*running/, /^1.*diverged/]);
   gate.open();

@@ -5,6 +5,7 @@ import { useRun } from "../../api/run";
 import type { Definition, StepProgress } from "../../api/schema";
 import { Button } from "../../parts/Button";
 import { Empty } from "../../parts/Empty";
+import { Loading } from "../../parts/Loading";
 import { Page } from "../../parts/Page";
 import { Problem } from "../../parts/Problem";
 import { formatShort } from "../../parts/Time";
@@ -65,7 +66,7 @@ export default function Loop() {
   };
 
   const problem = error ?? progress.error;
-  if (!run || !definition || !progress.data) return <Page title={name}>{problem && <Problem error={problem} />}</Page>;
+  if (!run || !definition || !progress.data) return <Page title={name}>{problem ? <Problem error={problem} /> : <Loading />}</Page>;
   const loops = loopsAround(definition, name);
   const forEach = forEachAround(definition, name);
   const loop = forEach.at(-1);
@@ -118,7 +119,7 @@ export default function Loop() {
       {outer.length > 0 && !within ? (
         <p className="soft">Choose a {outer.join(" and a ")} above to see every iteration.</p>
       ) : search ? (
-        <Suspense>
+        <Suspense fallback={<Loading />}>
           <Trials run={run} step={step} loop={loop} search={search} within={place} onOpen={openCurves} />
         </Suspense>
       ) : (

@@ -3,6 +3,7 @@ import { type ReactNode, useMemo } from "react";
 import { api } from "../../api/client";
 import type { RunDetail } from "../../api/schema";
 import { Card } from "../../parts/Card";
+import { Loading } from "../../parts/Loading";
 import { Problem } from "../../parts/Problem";
 import { CurveChart } from "../../parts/plot/CurveChart";
 import { LineLegend, useLogScale } from "../../parts/plot/Curves";
@@ -32,7 +33,7 @@ export function CurvesCard({ run, step, looks, metric, children, ...linked }: Ca
   const { isLog, logSwitch } = useLogScale();
   const name = chosen || metric;
   const keys = looks.map(({ key }) => key);
-  const { data, error } = useLoopCurves(run.id, step, name, keys, !run.finished_at);
+  const { data, error, isLoading } = useLoopCurves(run.id, step, name, keys, !run.finished_at);
   const lines = useMemo(() => {
     const curves = new Map(data?.curves.map((curve) => [curve.iteration, curve]));
     return looks.flatMap((look) => (curves.has(look.key) ? { ...look, curve: curves.get(look.key)! } : []));
@@ -66,6 +67,7 @@ export function CurvesCard({ run, step, looks, metric, children, ...linked }: Ca
           <CurveChart name={lines[0]!.curve.name} lines={lines} isLog={isLog} height={CHART_PX} {...linked} />
         ) : (
           <p className="muted nothing" style={{ height: CHART_PX }}>
+            {isLoading && <Loading />}
             {(data || looks.length === 0) && `No iteration has logged ${name}${run.finished_at ? "" : " yet"}.`}
           </p>
         )}

@@ -4,6 +4,7 @@ import { client, readPages } from "../../api/client";
 import type { NodeKindForEach, RunDetail, Search, StepView } from "../../api/schema";
 import { Card } from "../../parts/Card";
 import { Empty } from "../../parts/Empty";
+import { Loading } from "../../parts/Loading";
 import { Problem } from "../../parts/Problem";
 import { LineLegend } from "../../parts/plot/Curves";
 import type { Look } from "../../parts/plot/lines";
@@ -44,7 +45,7 @@ export default function Trials({ run, step, loop, search, within, onOpen }: Prop
   const trials = useMemo(() => rank(data ?? [], search.maximize, isOver), [data, search, isOver]);
   const looks = useMemo(() => trials.map((trial) => lookOf(trial, variables)), [trials, variables]);
   const leaders = useMemo(() => looks.slice(0, MAX_CURVES), [looks]);
-  if (!data) return error && <Problem error={error} />;
+  if (!data) return error ? <Problem error={error} /> : <Loading />;
   if (trials.length === 0)
     return (
       <Card>
