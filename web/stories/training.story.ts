@@ -93,6 +93,7 @@ workflow(name = "searched", flow = trials >> best >> promote(best.net, "net@cham
   await expect(page.locator(".head")).toContainText("succeeded");
   await page.goto("/artifacts/net");
   await expect(page.getByRole("region", { name: "net@champion" })).toContainText("by promote of searched");
+  await expect(page.getByRole("link", { name: "train of searched" })).toHaveAttribute("href", /train&iteration=2$/);
   const sources = page.getByRole("navigation", { name: "Sources of this version" });
   await sources.getByRole("link", { name: "Code" }).click();
   await expect(page.getByText("best = best_trial(trials)")).toBeVisible();

@@ -9,11 +9,11 @@ import { Problem } from "../../parts/Problem";
 import { type Column, Table } from "../../parts/Table";
 import { Time } from "../../parts/Time";
 import { formatBytes, formatCount } from "../../parts/amounts";
-import { workflowOf } from "../../parts/ids";
 import { useUrlValue } from "../../parts/url";
 import { Aliases } from "./Aliases";
 import { ContentView } from "./ContentView";
 import { Lineage } from "./Lineage";
+import { ProducedBy } from "./ProducedBy";
 import { ReturnedFile } from "./ReturnedFile";
 import { Sources } from "./Sources";
 import { Trend } from "./Trend";
@@ -77,13 +77,11 @@ function decodeName(encoded: string): string {
 }
 
 function Origin({ artifact }: { artifact: ArtifactView }) {
-  const { run, step, owner, created_at, digest } = artifact;
+  const { owner, created_at, digest } = artifact;
   return (
     <dl className="facts content">
       <Fact name="Produced by">
-        <Link href={`/runs/${run}?step=${step}`} className="ref">
-          {step} of {workflowOf(run)}
-        </Link>
+        <ProducedBy artifact={artifact} />
       </Fact>
       {owner && <Fact name="Owner">{owner}</Fact>}
       <Fact name="Created">

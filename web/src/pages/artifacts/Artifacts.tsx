@@ -37,7 +37,7 @@ const COLUMNS: Column<Group>[] = [
     className: "hide-s",
     cell: ({ newest }) => <span className="num">{formatBytes(newest.bytes)}</span>,
   },
-  { head: "Produced by", className: "hide-m", cell: ({ newest }) => `${newest.step} of ${workflowOf(newest.run)}` },
+  { head: "Workflow", className: "hide-m", cell: ({ newest }) => workflowOf(newest.run) },
 ];
 
 /** The files that steps have stored, by name. */

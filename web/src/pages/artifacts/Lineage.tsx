@@ -3,15 +3,17 @@ import { api, problemOf } from "../../api/client";
 import { useDefinition } from "../../api/definition";
 import type { ArtifactView } from "../../api/schema";
 import { Fact } from "../../parts/Fact";
+import { producerOf } from "./producer";
 import { type Relative, childrenOf, parentsOf } from "./relatives";
 
 /** What the artifact was made from, and what was made from it in the same run. */
-export function Lineage({ artifact: { name, run: id, step } }: { artifact: ArtifactView }) {
+export function Lineage({ artifact }: { artifact: ArtifactView }) {
+  const { name, run: id, step } = artifact;
   const { data: run, error } = api.useQuery("get", "/v1/runs/{run}", { params: { path: { run: id } } });
   const { definition } = useDefinition(id);
   if (error) return <p className="content lineage muted">{problemOf(error).message}</p>;
   if (!run || !definition) return null;
-  const parents = parentsOf(definition, run, step);
+  const parents = parentsOf(definition, run, producerOf(definition, run, artifact).step);
   const children = childrenOf(definition, run, step, name);
   return (
     <dl className="facts content lineage">
