@@ -24,6 +24,8 @@ const START_WITHIN: Duration = Duration::from_secs(300);
 const END_WITHIN: Duration = Duration::from_secs(180);
 /// A class offers no capacity if one of its Pods waits longer than this for a node.
 const NODE_WITHIN: Duration = Duration::from_secs(3);
+/// After this time, other Pods may pass a waiting one. It may fit on no node, for example because of its volumes.
+const PASS_AFTER: Duration = Duration::from_secs(300);
 
 /// Something to do.
 #[derive(Debug, Clone, PartialEq)]
@@ -317,6 +319,9 @@ impl Attempts {
                     .clone()
                     .unwrap_or_else(|| "no reason given".to_owned());
                 used.waiting.insert(class.to_owned(), reason);
+                if now.since(attempt.since) < PASS_AFTER {
+                    used.closed.insert(class.to_owned());
+                }
             }
             if let Some(State::Starting(Some(problem))) = &attempt.state {
                 used.problems.insert(problem.message.clone());
@@ -539,5 +544,14 @@ mod tests {
         let later = NOW.after(NODE_WITHIN);
         let reason = &attempts.used(later).waiting["cpu"];
         assert!(reason.starts_with("0/1 nodes are available"), "{reason}");
+        assert!(attempts.used(later).closed.contains("cpu"));
+    }
+
+    #[test]
+    fn other_pods_pass_one_that_finds_no_node_for_long() {
+        let (mut attempts, mut actions) = (Attempts::default(), Vec::new());
+        attempts.seen(&pod("unschedulable"), NOW, &mut actions);
+        let used = attempts.used(NOW.after(PASS_AFTER));
+        assert!(used.closed.is_empty() && used.waiting.contains_key("cpu"));
     }
 }

@@ -402,7 +402,13 @@ fn session_error(error: Error) -> SessionError {
 /// Returns the message of Kubernetes, or the innermost cause.
 pub(crate) fn message(error: &Error) -> String {
     if let Error::Api(status) = error {
-        return status.message.clone();
+        return match status.message.trim() {
+            "" => format!(
+                "the server answers with status {} and no reason; check its address in the kubeconfig",
+                status.code
+            ),
+            message => message.to_owned(),
+        };
     }
     let mut cause: &dyn std::error::Error = error;
     while let Some(next) = cause.source() {
@@ -498,6 +504,12 @@ mod tests {
         assert_eq!(requests, "POST secrets, GET secrets, POST pods, GET pods");
         let (created, _) = create(&[exists(), secret(false)]).await;
         assert_eq!(created, Err(NotCreated::Forbidden));
+    }
+
+    #[test]
+    fn refusal_without_a_reason_has_its_status() {
+        let status = serde_json::from_value(refused(404, "", "").1).unwrap();
+        assert!(message(&Error::Api(status)).contains("status 404"));
     }
 
     #[tokio::test(start_paused = true)]

@@ -48,6 +48,8 @@ pub(crate) struct Use {
     pub(crate) places: BTreeMap<String, Resources>,
     /// Classes with Pods that wait for a node, with the reason.
     pub(crate) waiting: BTreeMap<String, String>,
+    /// Those of them that get no further Pods now.
+    pub(crate) closed: BTreeSet<String>,
     /// Why containers do not start.
     pub(crate) problems: BTreeSet<String>,
     /// Whether a quota allows no further GPU.
@@ -110,7 +112,7 @@ impl Nodes {
     pub(crate) fn report(&mut self, used: &Use) -> Vec<Event> {
         let mut free = BTreeMap::new();
         for class in &self.classes {
-            if used.waiting.contains_key(&class.name) {
+            if used.closed.contains(&class.name) {
                 continue;
             }
             for number in 1..=class.count {
@@ -380,6 +382,7 @@ mod tests {
         let reason = "0/3 nodes are available".to_owned();
         let used = Use {
             waiting: [("cpu".to_owned(), reason)].into(),
+            closed: ["cpu".to_owned()].into(),
             ..Use::default()
         };
         let gone = [place("cpu-1", None), place("cpu-2", None)];

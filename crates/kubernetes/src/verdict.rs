@@ -162,15 +162,27 @@ fn container_end(status: &PodStatus, terminated: &ContainerStateTerminated) -> E
         None => End {
             state: EndState::Failed,
             result: PodResult::Here(Vec::new()),
-            cause: cause.or_else(|| {
-                let code = terminated.exit_code;
-                let last: String = message.chars().take(500).collect();
-                Some(TaskFailure::infrastructure(format!(
-                    "the executor ended without a result: exit code {code} {last}"
-                )))
-            }),
+            cause: cause.or_else(|| Some(without_result(terminated.exit_code, message))),
         },
     }
+}
+
+fn without_result(code: i32, message: &str) -> TaskFailure {
+    if message.starts_with(r#"{"state":"#) {
+        // The step has run, and free retries would repeat it in vain.
+        return TaskFailure {
+            class: FailureClass::Step,
+            message:
+                "cannot read the result of the step: Kubernetes has cut the termination message; \
+                      add at most six containers to the Pods of steps"
+                    .to_owned(),
+            result: Bytes::new(),
+        };
+    }
+    let last: String = message.chars().take(500).collect();
+    TaskFailure::infrastructure(format!(
+        "the executor ended without a result: exit code {code} {last}"
+    ))
 }
 
 /// Returns why Kubernetes ended the Pod. `None`: it ended by itself.
@@ -280,6 +292,14 @@ mod tests {
             }
             other => panic!("expected a failure, got {other:?}"),
         }
+    }
+
+    #[test]
+    fn cut_result_names_its_cause_and_gets_no_free_retry() {
+        let cut = message(EndState::Finished)[..40].to_owned();
+        let (class, message) = class(ended("failed", Some(cut)));
+        assert_eq!(class, FailureClass::Step);
+        assert!(message.contains("at most six containers"), "{message}");
     }
 
     #[test]
