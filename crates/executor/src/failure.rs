@@ -130,13 +130,23 @@ pub fn from_exit(exit: Exit, stderr: &str) -> Option<TaskFailure> {
         Exit::Code(1) => until_exception(stderr),
         _ => stderr,
     };
-    let tail = last_lines(stderr, TAIL_BYTES);
+    let stderr = without_replaced_text(stderr);
+    let tail = last_lines(&stderr, TAIL_BYTES);
     let message = if tail.is_empty() {
         reason
     } else {
         format!("{reason}\n{tail}")
     };
     Some(TaskFailure::step(message).retryable(retryable))
+}
+
+/// Keeps only the last state of each line. A progress bar replaces its line after a carriage return.
+fn without_replaced_text(stderr: &str) -> String {
+    let last_states = stderr.lines().map(|line| {
+        let mut states = line.rsplit('\r');
+        states.find(|it| !it.is_empty()).unwrap_or_default()
+    });
+    last_states.collect::<Vec<_>>().join("\n")
 }
 
 /// Removes the lines after the exception that has ended a Python script, such as those of `atexit`. An exception that
@@ -234,6 +244,13 @@ mod tests {
         let failure = from_exit(Exit::Code(1), &stderr).unwrap().0;
         assert_eq!(failure.message, "exit status 1\nValueError: no ratings");
         assert_eq!(failure.class, FailureClass::Step);
+    }
+
+    #[test]
+    fn a_failure_has_only_the_last_state_of_a_progress_bar() {
+        let stderr = format!("loaded\r\n{}\r 60%|###  |\r", "\r 20%|#    |".repeat(500));
+        let failure = from_exit(Exit::Code(3), &stderr).unwrap().0;
+        assert_eq!(failure.message, "exit status 3\nloaded\n 60%|###  |");
     }
 
     #[test]
