@@ -317,7 +317,10 @@ pub(crate) fn describe() -> openapi::Builder {
 }
 
 pub(crate) fn configure(app: &mut ServiceConfig) {
-    let mut table = table().into_iter().peekable();
+    let mut table = table();
+    // The router tries one pattern after the other, and workers send a request for each attempt.
+    table.sort_by_key(|it| (it.path != WORKER_ROUTE, !it.path.starts_with("/v1/tasks/")));
+    let mut table = table.into_iter().peekable();
     while let Some(first) = table.next() {
         let path = first.path;
         let mut allowed = first.method.to_string();
