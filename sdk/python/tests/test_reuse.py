@@ -233,3 +233,21 @@ def test_warm_step_sees_a_change_of_external_data(project: Project) -> None:
     """
     project.write({"flow.py": code})
     assert project.run("python", "flow.py").split() == ["1", "22", "333"]
+
+
+def test_forks_compile_a_module_once_for_each_content(project):
+    project.write({"helper.py": "def where():\n    return where.__code__.co_filename\n"})
+    code = """
+        @step
+        def fit(n):
+            import sys
+            compiled = []
+            sys.addaudithook(lambda event, it: event == "compile" and compiled.append(os.path.basename(str(it[1]))))
+            with open("written.py", "w") as file:
+                file.write(f"N = {n}")
+            import helper, importlib
+            importlib.invalidate_caches()
+            written = importlib.import_module("written")
+            return "helper.py" in compiled, helper.where() == os.path.abspath("helper.py"), written.N
+    """
+    assert sweep(project, code) == [[True, True, 0], [False, True, 1], [False, True, 2]]

@@ -87,6 +87,7 @@ def module_name(file: str, exists: Any = os.path.isfile) -> str:
 def load(file: str, name: str) -> Any:
     """Imports a file as the module `name`. `file` can also be the name of an installed module."""
     from importlib import import_module
+    from importlib.machinery import SourceFileLoader
     from types import ModuleType
 
     if not file.lower().endswith(".py") and not os.path.isfile(file):
@@ -102,7 +103,7 @@ def load(file: str, name: str) -> Any:
         sys.path.append(folder)
         return import_module(name)
     with open(path, "rb") as source:
-        code = compile(source.read(), path, "exec", dont_inherit=True)
+        code = SourceFileLoader(name, path).source_to_code(source.read(), path)
     module = ModuleType(f"{name}_" if name in sys.modules else name)
     module.__file__ = path
     module.__package__ = "" if file == path else os.path.dirname(file).replace("/", ".").lstrip(".")

@@ -24,6 +24,7 @@ from types import ModuleType
 
 from . import _imported_early, call
 from .channel import Channel, Sources, flush, is_installed, libc, namespace, protect, separate_mounts
+from .compiled import Compiled
 from .fork_safety import Unsafe, Watcher
 
 TYPE_CHECKING = False
@@ -40,6 +41,7 @@ class Template:
         self._root = os.path.dirname(os.getcwd())
         self._sources = Sources(self._root)
         self._watcher = Watcher(self._root)
+        self._compiled = Compiled(self._root)
         self._pristine = dict(os.environ)
         # The packages that each import has added.
         self._added: list[set[str]] = []
@@ -118,6 +120,7 @@ class Template:
                     reason = str(error) if isinstance(error, Unsafe) else f"it raises {type(error).__name__}"
                     return {"refused": {"index": index, "reason": f"{module}: {reason}"}}
                 self._added.append(_packages() - before)
+        self._compiled.serve_imports()
         self._sources.add_imported()
         self._modules = set(sys.modules)
         self._with_root = {name: value for name, value in os.environ.items() if self._root in value}
@@ -168,6 +171,7 @@ class Template:
         _signal.pthread_sigmask(_signal.SIG_UNBLOCK, [_signal.SIGCHLD])
         root = request["root"]
         os.chdir(os.path.join(root, "work"))
+        self._compiled.enter(os.getcwd())
         os.environ.update({name: value.replace(self._root, root) for name, value in self._with_root.items()})
         os.environ.update(request["variables"])
         for entry in sys.path:
@@ -233,10 +237,11 @@ class Template:
         try:
             with open(path, "rb") as file:
                 source = file.read()
-            exec(compile(source, path, "exec", dont_inherit=True), names)
+            exec(self._compiled.code(source, path), names)
         except Exception as error:
-            # The first call is this one.
-            error.__traceback__ = error.__traceback__ and error.__traceback__.tb_next
+            # The first calls belong to this package.
+            while error.__traceback__ and error.__traceback__.tb_frame.f_globals is not names:
+                error.__traceback__ = error.__traceback__.tb_next
             sys.excepthook(type(error), error, error.__traceback__)
             raise SystemExit(1) from None
 
