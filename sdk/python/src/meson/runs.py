@@ -68,7 +68,8 @@ class Run:
         from .display import display
 
         shown = display(self.url) if show else None
-        end = None if timeout is None else time.monotonic() + timeout
+        start = time.monotonic()
+        end = None if timeout is None else start + timeout
         seen, view, answered = 0, self._view(), time.monotonic()
         while True:
             if shown:
@@ -81,11 +82,11 @@ class Run:
                     f"run {self.id} has not ended after {timeout} seconds; it continues, so you can wait again"
                 )
             try:
+                # Many events can follow each other. The pause delays the end by at most a twentieth.
+                time.sleep(min(0.2, (time.monotonic() - start) / 20, left))
                 query = {"after": seen, "limit": 1000, "wait": _UPDATE}
                 events = self._client.get(path("runs", self.id, "events"), query)
                 seen = events[-1]["seq"] if events else seen
-                # Many events can follow each other.
-                time.sleep(min(0.2, left))
                 view, answered = self._view(), time.monotonic()
             except MesonError as error:
                 if isinstance(error, ApiError) and error.status < 502:
