@@ -1,8 +1,7 @@
-import AxeBuilder from "@axe-core/playwright";
+import { findViolations } from "./axe";
 import { prepare, visit } from "./demo";
 import { expect, test } from "./story";
 
-const WCAG = ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa"];
 /** The rules that depend on the colours. */
 const COLORS = ["color-contrast", "link-in-text-block"];
 
@@ -13,15 +12,15 @@ test("no page violates WCAG 2.2 AA", async ({ page }) => {
     await visit(page, place);
     for (const colorScheme of ["light", "dark"] as const) {
       await page.emulateMedia({ colorScheme });
-      const axe = new AxeBuilder({ page });
-      const found = await (colorScheme === "light" ? axe.withTags(WCAG) : axe.withRules(COLORS)).analyze();
-      for (const { id, help, nodes } of found.violations) {
-        violations.push(
-          `${place.name}, ${colorScheme}: ${id}: ${help}`,
-          ...nodes.map(({ html, failureSummary }) => `  ${html}\n    ${failureSummary}`),
-        );
-      }
+      const found = await findViolations(page, colorScheme === "dark" ? COLORS : undefined);
+      violations.push(...found.map((text) => `${place.name}, ${colorScheme}: ${text}`));
     }
   }
   expect(violations.join("\n")).toBe("");
+
+  // Both checks can fail.
+  await page.locator("h1").evaluate((title) => (title.style.color = "var(--line)"));
+  for (const rules of [COLORS, undefined]) {
+    expect(await findViolations(page, rules)).toEqual([expect.stringContaining("color-contrast: <h1")]);
+  }
 });

@@ -1,17 +1,12 @@
 import { readFileSync } from "node:fs";
-import AxeBuilder from "@axe-core/playwright";
 import type { Locator } from "@playwright/test";
+import { expectAccessible } from "./axe";
 import { Gate, type Page, expect, python, start, test } from "./story";
 
 /** Clicks, and returns the name and the content of the file that the browser saves. */
 async function download(page: Page, button: Locator): Promise<[string, Buffer]> {
   const [saved] = await Promise.all([page.waitForEvent("download"), button.click()]);
   return [saved.suggestedFilename(), readFileSync(await saved.path())];
-}
-
-async function expectAccessible(page: Page) {
-  const { violations } = await new AxeBuilder({ page }).withTags(["wcag2a", "wcag2aa", "wcag22aa"]).analyze();
-  expect(violations).toEqual([]);
 }
 
 const cellsOf = (page: Page, row: number) => page.locator("tbody tr").nth(row).getByRole("cell");

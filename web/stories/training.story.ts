@@ -1,16 +1,9 @@
-import AxeBuilder from "@axe-core/playwright";
 import type { Route } from "@playwright/test";
-import { Gate, type Page, expect, start, test } from "./story";
+import { expectAccessible } from "./axe";
+import { Gate, expect, start, test } from "./story";
 
 /** Commits the checkpoint of a shell step. */
 const SAVE = "touch $MESON_SAVE; while test -e $MESON_SAVE; do sleep 0.02; done";
-
-/** Checks a state of a page that the story about all pages does not reach. */
-async function expectAccessible(page: Page) {
-  const axe = new AxeBuilder({ page }).withTags(["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa"]);
-  const { violations } = await axe.analyze();
-  expect(violations.flatMap(({ id, nodes }) => nodes.map(({ html }) => `${id}: ${html}`))).toEqual([]);
-}
 
 test("follow the curve of a training, with its spike, its checkpoint and its cost", async ({ page }) => {
   const gate = new Gate();
