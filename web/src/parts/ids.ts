@@ -1,6 +1,14 @@
+/** The characters of an id that are enough to tell runs apart. */
+const ID_CHARS = 6;
+
 /** Returns the workflow of a run. The id of a run is its name with a random end. */
 export function workflowOf(run: string): string {
   return run.replace(/-[^-]*$/, "");
+}
+
+/** Returns the start of the random part of a run's id. */
+export function shortId(run: string): string {
+  return run.split("-").at(-1)!.slice(0, ID_CHARS);
 }
 
 /** Returns the parts of a task id like `RUN.STEP.2-17.1`. `undefined`: the text is no task id. */

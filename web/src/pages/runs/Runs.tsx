@@ -14,6 +14,7 @@ import { type Column, Table, listOf } from "../../parts/Table";
 import { Time, formatShort } from "../../parts/Time";
 import { formatPlural } from "../../parts/amounts";
 import { quote } from "../../parts/cel";
+import { shortId } from "../../parts/ids";
 import { save } from "../../parts/save";
 import { useUrlValue } from "../../parts/url";
 import { MAX_RUNS } from "../compare/rows";
@@ -28,8 +29,6 @@ import "./runs.css";
 
 /** To sort, the page reads up to this many runs by itself. */
 const SORTED_RUNS = 1000;
-/** The characters of an id that are enough to tell runs apart. */
-const ID_CHARS = 6;
 
 const VIEWS = [
   { name: "All", where: "" },
@@ -211,7 +210,7 @@ function Name({ run, isCompared, isFull, onCompare }: NameProps) {
         {run.workflow}
       </Link>{" "}
       {run.version && <span className="muted">v{run.version} </span>}
-      <span className="muted id">{run.id.split("-").at(-1)!.slice(0, ID_CHARS)} </span>
+      <span className="muted id">{shortId(run.id)} </span>
       {run.scheduled_at && (
         <span className="soft">
           for <Time at={run.scheduled_at} />{" "}
