@@ -51,19 +51,24 @@ export function Answers({ run, progress, isSearch }: Props & { isSearch: boolean
         >
           {largest
             ? largest.common
-              ? `${failures.causes > 1 ? "most" : "all"} with ${formatItems(largest.common)}`
+              ? `${failures.causes > 1 ? "most" : "all"} with ${keepTogether(formatItems(largest.common))}`
               : largest.cause
-            : "so far"}
+            : !run.finished_at && done < iterations.total && "so far"}
         </Answer>
         <Answer question="Durations" answer={durations ? formatDuration(durations.median_ms) : "–"}>
           {durations
-            ? `95 % below ${formatDuration(durations.p95_ms)}, longest ${formatDuration(durations.max_ms)}`
+            ? keepTogether(
+                `95 % below ${formatDuration(durations.p95_ms)}, longest ${formatDuration(durations.max_ms)}`,
+              )
             : "nothing measured"}
         </Answer>
       </dl>
     </Card>
   );
 }
+
+/** Keeps a number in one line with its name and its unit. */
+const keepTogether = (text: string): string => text.replace(/ = |(?<=\d) /g, (part) => part.replaceAll(" ", "\u00a0"));
 
 const causes = (count: number) => (count === 1 ? "one cause" : formatPlural(count, "cause"));
 

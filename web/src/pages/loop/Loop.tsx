@@ -66,7 +66,8 @@ export default function Loop() {
   };
 
   const problem = error ?? progress.error;
-  if (!run || !definition || !progress.data) return <Page title={name}>{problem ? <Problem error={problem} /> : <Loading />}</Page>;
+  if (!run || !definition || !progress.data)
+    return <Page title={name}>{problem ? <Problem error={problem} /> : <Loading />}</Page>;
   const loops = loopsAround(definition, name);
   const forEach = forEachAround(definition, name);
   const loop = forEach.at(-1);
