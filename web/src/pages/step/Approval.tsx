@@ -23,10 +23,10 @@ export function Approval({ run, step, iteration }: Props) {
     <div className="note waiting why">
       <b>{approval.message}</b>
       <p>
-        Waits since <Time at={approval.since} />
+        Asked <Time at={approval.since} />
         {approval.until && (
           <>
-            , and fails without a decision <Time at={approval.until} />
+            . Without a decision, the step fails <Time at={approval.until} />
           </>
         )}
         .
