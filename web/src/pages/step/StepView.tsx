@@ -90,6 +90,7 @@ export function StepView({ run, definition, step, title, children }: Props) {
       });
     }
   }
+  const items = execution && formatItems(execution.items);
   return (
     <div className="step-view">
       <header>
@@ -102,14 +103,14 @@ export function StepView({ run, definition, step, title, children }: Props) {
             )}
           />
         )}
-        {execution && (
-          <span className="soft cut" title={formatItems(execution.items)}>
-            {formatItems(execution.items)}
-          </span>
-        )}
         <span className="grow" />
         {execution && <StepActions run={run} step={step} execution={execution} />}
       </header>
+      {items && (
+        <p className="items soft cut" title={items}>
+          {items}
+        </p>
+      )}
       {execution?.reuse && <p className="reuse soft">{execution.reuse}</p>}
       {children}
       {error !== null && <Problem error={error} />}
