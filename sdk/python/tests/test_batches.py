@@ -323,3 +323,22 @@ def test_shell_and_r_get_batches_as_files_and_variables(project):
 def test_text_column_may_be_empty_in_a_batch():
     joined = concat([pd.read_csv(io.StringIO(f"a,b\n1,{text}\n")) for text in ("", "x", "")])
     assert joined["b"].fillna("none").tolist() == ["none", "x", "none"]
+
+
+def test_large_batch_is_written_in_equal_row_groups(tmp_path):
+    table, contents = pa.table({"a": range(200_000)}), []
+    for rows in (30_001, 200_000):
+        pq.write_table(table, tmp_path / "rows", row_group_size=rows)
+        found = batches(tmp_path / "rows", 70_000)
+        second = pq.read_metadata(found[1])
+        assert [second.row_group(it).num_rows for it in range(second.num_row_groups)] == [65_536, 4_464]
+        assert pa.concat_tables(map(pq.read_table, found)) == table
+        contents.append([it.read_bytes() for it in found])
+    assert contents[0] == contents[1]
+
+
+def test_large_batch_keeps_its_categories_and_index():
+    table = pd.DataFrame({"a": pd.Categorical(["x"] * 139_000 + ["y"] * 2_000, list("zyx"), ordered=True)})
+    found = batches(table, 70_000)
+    pd.testing.assert_frame_equal(found[1], table[70_000:140_000])
+    pd.testing.assert_frame_equal(concat(found), table)

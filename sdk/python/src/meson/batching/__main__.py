@@ -18,6 +18,8 @@ _NOT_RETRIED = 78
 def _divide(inputs: dict[str, Any]) -> None:
     from .divide import divide, store
 
+    # The default allocator of Arrow keeps freed memory for some time, so a longer table would need more.
+    os.environ.setdefault("ARROW_DEFAULT_MEMORY_POOL", "system")
     batches, count = store(
         divide(inputs["items"], inputs["size"], inputs.get("format"), writer.new_path), writer.new_path
     )

@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from importlib import import_module
 from importlib.util import find_spec
+from itertools import groupby
 from typing import Any, NamedTuple
 
 from .. import MesonError, tables
@@ -159,30 +160,33 @@ def _with_polars(file: _File, size: int, new_file: Callable[[], str]) -> Iterato
 
 def _with_pyarrow(file: _File, size: int, new_file: Callable[[], str]) -> Iterator[tuple[str, int]]:
     levels, options = _ranges(file), _options(file.path)
-    for number, batch in enumerate(_tables(file, size)):
-        if levels:
-            schema = _with_index(file.schema, [it[number * size : (number + 1) * size] for it in levels])
-            batch = batch.replace_schema_metadata(schema.metadata)
-        path = new_file()
-        # Equal rows must give equal bytes, wherever the blocks of the source end.
-        import_module("pyarrow.parquet").write_table(batch.combine_chunks(), path, **options)
-        yield path, len(batch)
+    for number, groups in groupby(_row_groups(file, size), key=lambda it: it[0]):
+        own = [it[number * size : (number + 1) * size] for it in levels]
+        schema = _with_index(file.schema, own) if own else file.schema
+        path, rows = new_file(), 0
+        with import_module("pyarrow.parquet").ParquetWriter(path, schema, **options) as writer:
+            for _, group in groups:
+                # Equal rows must give equal bytes, wherever the blocks of the source end.
+                writer.write_table(group.combine_chunks())
+                rows += len(group)
+        yield path, rows
 
 
-def _tables(file: _File, size: int) -> Iterator[Any]:
-    """Returns tables with `size` rows. The last one may have fewer."""
+def _row_groups(file: _File, size: int) -> Iterator[tuple[int, Any]]:
+    """Returns tables of at most `_BLOCK_ROWS` rows, each with the number of its batch."""
     to_table = import_module("pyarrow").Table.from_batches
-    blocks, rows = [], 0
+    blocks, start, end = [], 0, 0
     with _open(file.path) as opened:
         for block in opened.iter_batches(_BLOCK_ROWS, use_threads=False):
             while len(block):
-                blocks.append(block.slice(0, min(len(block), size - rows)))
-                block, rows = block.slice(len(blocks[-1])), rows + len(blocks[-1])
-                if rows == size:
-                    yield to_table(blocks, file.schema)
-                    blocks, rows = [], 0
+                limit = start + min(_BLOCK_ROWS, size - start % size)
+                blocks.append(block.slice(0, min(len(block), limit - end)))
+                block, end = block.slice(len(blocks[-1])), end + len(blocks[-1])
+                if end == limit:
+                    yield start // size, to_table(blocks, file.schema)
+                    blocks, start = [], end
     if blocks:
-        yield to_table(blocks, file.schema)
+        yield start // size, to_table(blocks, file.schema)
 
 
 def _sliced(differences: dict[str, Any], start: int, size: int) -> bytes:
