@@ -342,3 +342,11 @@ def test_large_batch_keeps_its_categories_and_index():
     found = batches(table, 70_000)
     pd.testing.assert_frame_equal(found[1], table[70_000:140_000])
     pd.testing.assert_frame_equal(concat(found), table)
+
+
+def test_empty_text_columns_are_read_together(monkeypatch):
+    names, reads, read = [f"c.{n}" for n in range(30)], [], pq.ParquetFile.read
+    monkeypatch.setattr(pq.ParquetFile, "read", lambda *given, **named: reads.append(1) or read(*given, **named))
+    joined = concat([pd.DataFrame({"id": [1], **dict.fromkeys(names, it)}) for it in (np.nan, "x")])
+    assert joined.fillna("").to_numpy().tolist() == [[1, *[""] * 30], [1, *["x"] * 30]]
+    assert len(reads) <= 3

@@ -283,11 +283,12 @@ def _common_schema(files: list[_File]) -> Any:
 def _with_empty_texts(file: _File, schema: Any, texts: dict[str, Any]) -> Any:
     """Corrects the type of columns without values, which pandas reads as numbers. Other batches have `texts` there."""
     pyarrow = import_module("pyarrow")
-    for position, field in enumerate(schema):
-        is_suspect = field.name in texts and pyarrow.types.is_floating(field.type)
-        if is_suspect and _read(file, pyarrow.schema([field]))[0].null_count == file.rows:
-            schema = schema.set(position, texts[field.name])
-    return schema
+    suspects = [it for it in schema if it.name in texts and pyarrow.types.is_floating(it.type)]
+    if not suspects:
+        return schema
+    table = _read(file, pyarrow.schema(suspects))
+    empty = {it.name for it in suspects if table[it.name].null_count == file.rows}
+    return pyarrow.schema([texts[it.name] if it.name in empty else it for it in schema])
 
 
 def _schema_for_pandas(files: list[_File]) -> Any:
@@ -317,7 +318,7 @@ def _schema_for_pandas(files: list[_File]) -> Any:
 
 def _read(file: _File, schema: Any) -> Any:
     with _reading(file.name), _open(file.path) as opened:
-        table = opened.read(use_threads=False)
+        table = opened.read(None if file.schema.names == schema.names else schema.names, use_threads=False)
     try:
         table = table if table.schema.names == schema.names else table.select(schema.names)
         return table if table.schema.equals(schema) else table.cast(schema)
