@@ -156,6 +156,9 @@ def test_results_can_differ_where_nothing_is_lost():
         ([np.array([1]), np.array(["a"])], "only the number of rows"),
         ([[1], None, [2], None], "iteration 1, 3.*skip_missing"),
         ([{"a": [1]}], "has a dict"),
+        ([scipy.sparse.eye(2), scipy.sparse.eye(3)], "only the number of rows"),
+        ([scipy.sparse.eye(2), np.eye(2)], "has a sparse matrix, but iteration 1 has an array"),
+        ([scipy.sparse.coo_array([1, 0])], "two dimensions"),
         ("text", "pass the results"),
     ],
 )
@@ -350,3 +353,19 @@ def test_empty_text_columns_are_read_together(monkeypatch):
     joined = concat([pd.DataFrame({"id": [1], **dict.fromkeys(names, it)}) for it in (np.nan, "x")])
     assert joined.fillna("").to_numpy().tolist() == [[1, *[""] * 30], [1, *["x"] * 30]]
     assert len(reads) <= 3
+
+
+@pytest.mark.parametrize("kind", ["matrix", "array"])
+@pytest.mark.parametrize("format", ["bsr", "coo", "csc", "csr", "dia", "dok", "lil"])
+def test_sparse_batches_are_joined_by_rows(format, kind):
+    dense = np.arange(15, dtype="f4").reshape(5, 3) % 4
+    whole = getattr(scipy.sparse, f"{format}_{kind}")(dense)
+    double = step(lambda rows: rows * 2)
+    joined = workflow(lambda: concat(double.map(batches(whole, 2)))).local().result
+    assert type(joined) is type(whole) and joined.dtype == (whole * 2).dtype
+    assert joined.toarray().tolist() == (dense * 2).tolist()
+
+
+def test_large_sparse_results_are_joined():
+    whole = scipy.sparse.eye(200_000, format="csr")
+    assert (concat([whole[:0], *batches(whole, 70_000)]) != whole).nnz == 0

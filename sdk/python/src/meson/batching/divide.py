@@ -61,6 +61,11 @@ def _batches(source: Content, size: int, new_path: NewPath) -> Iterator[Any]:
         return ({FILE: path} for path in parquet.divide(source, size, new_file, lambda rows: _expect(rows, size)))
     if source.kind == kinds.ARRAY and source.path:
         return (_array(source, start, size, new_file()) for start in range(0, _length(map_array(source), size), size))
+    if source.kind == kinds.SPARSE:
+        matrix = decode(source.value)
+        # Some formats have no slices.
+        parts = _slices(matrix.tocsr() if matrix.ndim <= 2 else matrix, _length(matrix, size), size)
+        return (Encoder(_NAME, new_path).encode(it.asformat(matrix.format)) for it in parts)
     if source.kind in (kinds.ROWS, kinds.ARRAY, kinds.OTHER_OBJECT):
         whole = decode(source.value)
         if isinstance(whole, (list, tuple, range)):

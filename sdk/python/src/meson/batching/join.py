@@ -54,6 +54,8 @@ def join(results: list[tuple[str, Any]], format: str | None, new_path: NewPath) 
             )
     if first.kind == kinds.LIST:
         return _lists(found, new_path)
+    if first.kind == kinds.SPARSE:
+        return Encoder(NAME, new_path).encode(_sparse(found))
     are_files = all(result.path for result in found)
     if first.kind == kinds.ARRAY:
         return _arrays(found, new_path(first.name)) if are_files else _pickled_arrays(found, new_path)
@@ -146,6 +148,16 @@ def _pickled_arrays(results: list[Content], new_path: NewPath) -> Any:
     _common_type([(result.label, it.dtype, it.shape) for result, it in zip(results, arrays)])
     module = numpy.ma if any(map(numpy.ma.isMaskedArray, arrays)) else numpy
     return Encoder(NAME, new_path).encode(module.concatenate([it for it in arrays if len(it)] or arrays[:1]))
+
+
+def _sparse(results: list[Content]) -> Any:
+    """Returns the rows of all matrices, in the format of the first one."""
+    matrices = [decode(it.value) for it in results]
+    kind, shape = _common_type([(result.label, it.dtype, it.shape) for result, it in zip(results, matrices)])
+    if len(shape) != 2:
+        raise MesonError("cannot join the results: a sparse array must have two dimensions; use reshape()")
+    filled = [it for it in matrices if it.shape[0]] or matrices[:1]
+    return import_module("scipy.sparse").vstack(filled, format=filled[0].format, dtype=kind)
 
 
 def _in_memory(results: list[tuple[str, Any]]) -> Any:

@@ -17,6 +17,7 @@ NewPath = Callable[[str], str]
 # The kinds of values, as errors name them.
 LIST, ROWS, ARRAY, FOLDER = "a list", "a table", "an array", "a folder"
 PARQUET, CSV, LINES = "a Parquet file", "a CSV file", "a file with lines"
+SPARSE = "a sparse matrix"
 SINGLE, DICT, OTHER_OBJECT, OTHER_FILE = "a single value", "a dict", "an object", "another file"
 
 FORMATS = {"csv": CSV, "lines": LINES}
@@ -32,6 +33,8 @@ _ENDINGS = {
 }
 # Tables and arrays that their own formats cannot contain.
 _PICKLED = {"DataFrame": ROWS, "Series": ROWS, "Table": ROWS, "ndarray": ARRAY, "MaskedArray": ARRAY}
+_SPARSE_FORMATS = ("bsr", "coo", "csc", "csr", "dia", "dok", "lil")
+_PICKLED.update({f"{format}_{kind}": SPARSE for format in _SPARSE_FORMATS for kind in ("matrix", "array")})
 
 FILE_REMEDY = 'end its name with .csv, .tsv, .txt, .jsonl, .json, .parquet or .npy, or set format = "csv" or "lines"'
 
