@@ -18,15 +18,15 @@ def environment(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_client_reads_the_contexts_of_mesonctl(mesonctl: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    assert client._target() == (["http://127.0.0.1:7070"], None, None)
+    assert client._target() == (None, ["http://127.0.0.1:7070"], None, None)
     for name, token in [("prod", "a'b"), ("te-st", 'c"d\\e')]:
         subprocess.run([mesonctl, "context", "add", name, "--url", f"https://{name}:1", "--token", token], check=True)
-    assert client._target() == (["https://prod:1"], None, "a'b")
+    assert client._target() == ("prod", ["https://prod:1"], None, "a'b")
     monkeypatch.setenv("MESON_CONTEXT", "te-st")
-    assert client._target() == (["https://te-st:1"], None, 'c"d\\e')
+    assert client._target() == ("te-st", ["https://te-st:1"], None, 'c"d\\e')
     monkeypatch.setenv("MESON_URL", "http://a,http://b")
     monkeypatch.setenv("MESON_TOKEN", "t")
-    assert client._target() == (["http://a", "http://b"], None, "t")
+    assert client._target() == (None, ["http://a", "http://b"], None, "t")
     monkeypatch.delenv("MESON_URL")
     monkeypatch.setenv("MESON_CONTEXT", "other")
     with pytest.raises(MesonError, match="mesonctl context add other"):

@@ -17,6 +17,7 @@ from urllib.parse import quote, urlencode
 from urllib.request import HTTPSHandler, Request, build_opener
 
 from . import MesonError
+from .members import HEADER, Members
 from .proxy import RemoteProxyHandler
 
 TYPE_CHECKING = False
@@ -49,8 +50,12 @@ class Client:
     """Sends requests to the first coordinator that answers."""
 
     def __init__(self) -> None:
-        urls, ca, token = _target()
+        context, urls, ca, token = _target()
         self._urls = [url.strip().rstrip("/") for url in urls]
+        self._is_default = self._urls == [_LOCAL]
+        self._members = Members(_config_file(f"{context}.members"), urls) if context else None
+        if self._members:
+            self._urls = self._members.urls()
         self._headers = {"Authorization": f"Bearer {token.strip()}"} if token else {}
         self._opener = build_opener(RemoteProxyHandler(), HTTPSHandler(context=_trust(ca)))
 
@@ -59,7 +64,7 @@ class Client:
         import subprocess
 
         mesonctl = _mesonctl()
-        if mesonctl and self._urls == [_LOCAL] and not self._headers:
+        if mesonctl and self._is_default and not self._headers:
             # It prints its own errors. The next request fails then.
             subprocess.run([mesonctl, "local", "start"], stdout=subprocess.DEVNULL, check=False)
 
@@ -122,6 +127,9 @@ class Client:
                     response: HTTPResponse = self._opener.open(
                         Request(url + path, body, headers, method=method), timeout=_TIMEOUT
                     )
+                    if self._members:
+                        self._members.learn(response.headers.get(HEADER))
+                        self._urls = self._members.urls()
                     # The next request goes to the same coordinator.
                     self._urls.sort(key=lambda known: known != url)
                     return response
@@ -137,7 +145,7 @@ class Client:
         reasons = "; ".join(f"{url}: {getattr(failure, 'reason', failure)}" for url, failure in failures.items())
         if _mesonctl():
             remedy = "start one with `mesonctl local start`, or set MESON_URL to the address of your cluster"
-        elif self._urls == [_LOCAL]:
+        elif self._is_default:
             remedy = (
                 "no other cluster is configured, and this installation has no programs to start one; "
                 "set MESON_URL and MESON_TOKEN for your cluster, or run the workflow here with local()"
@@ -172,10 +180,10 @@ def path(*parts: str) -> str:
     return "/v1/" + "/".join(quote(part, safe="") for part in parts)
 
 
-def _target() -> tuple[list[str], str | None, str | None]:
-    """Returns the URLs, the CA certificate and the token of the cluster.
+def _target() -> tuple[str | None, list[str], str | None, str | None]:
+    """Returns the name of the context if one is used, the URLs, the CA certificate and the token of the cluster.
 
-    The token and the certificate of a context are only sent to the URLs of that context.
+    The token and the certificate of a context are only sent to the URLs of that context, and to their members.
     """
     urls = os.environ.get("MESON_URL")
     if not urls:
@@ -187,19 +195,22 @@ def _target() -> tuple[list[str], str | None, str | None]:
                 raise MesonError(
                     f"unknown context {name!r}; add it with `mesonctl context add {name} --url URL`, or set MESON_URL"
                 )
-            return context["urls"], context.get("ca"), context.get("token")
+            return name, context["urls"], context.get("ca"), context.get("token")
     ca = os.environ.get("MESON_CA")
     try:
         certificate = open(ca, encoding="utf-8").read() if ca else None
     except OSError as error:
         raise MesonError(f"cannot read the CA certificate {ca}: {error.strerror}; correct MESON_CA") from None
-    return (urls or _LOCAL).split(","), certificate, os.environ.get("MESON_TOKEN")
+    return None, (urls or _LOCAL).split(","), certificate, os.environ.get("MESON_TOKEN")
+
+
+def _config_file(name: str) -> str:
+    return os.path.join(os.environ.get("XDG_CONFIG_HOME") or os.path.expanduser("~/.config"), "meson", name)
 
 
 def _contexts() -> dict[str, Any]:
     """Reads the file of `mesonctl context`."""
-    folder = os.environ.get("XDG_CONFIG_HOME") or os.path.expanduser("~/.config")
-    file = os.path.join(folder, "meson", "contexts.toml")
+    file = _config_file("contexts.toml")
     try:
         with open(file, encoding="utf-8") as opened:
             text = opened.read()
