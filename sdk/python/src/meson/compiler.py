@@ -9,7 +9,7 @@ import sys
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from . import MesonError, flow, left_behind, local_packages, lowering, packages, parameters, syntax, targets
+from . import MesonError, flow, left_behind, limits, local_packages, lowering, packages, parameters, syntax, targets
 from .bundle import Bundle
 from .call import module_name
 from .cells import Cells
@@ -79,7 +79,10 @@ def compile(workflow: Workflow, given: dict[str, object]) -> Compiled:
     recorded = record(workflow, declared, uploads)
     compiler = Compiler(recorded, uploads)
     definition = compiler.definition(recorded)
+    # The search for code takes most of the time. It adds digests to cached steps, so the size is checked again.
+    limits.check_bytes(definition)
     compiler.complete(definition)
+    limits.check_bytes(definition)
     nulls = {parameter.name: None for parameter, _ in declared if parameter.is_null}
     return Compiled(definition, compiler.project.bundle, uploads, params, nulls)
 

@@ -5,7 +5,7 @@ The flow becomes a tree, stored as a flat list. A parent comes before its childr
 
 from __future__ import annotations
 
-from . import MesonError, batch_steps, edges
+from . import batch_steps, edges, limits
 from .flow import Block, Call, ForEach, Parallel, Parameter, Repeat, When, free_name, name_calls
 from .functions import Function
 from .objects import DEFAULT
@@ -19,21 +19,16 @@ if TYPE_CHECKING:
     from .compiler import Compiler
     from .flow import Part
 
-# See `MAX_NODES` in crates/core/src/validate/mod.rs.
-_MAX_NODES = 10_000
-
 
 def nodes(flow: Block, params: list[Parameter], compiler: Compiler) -> list[dict[str, Any]]:
     """Returns the nodes of a definition. The first one is the root."""
     names = {call.name for call in name_calls(flow)}
-    if len(names) >= _MAX_NODES:
-        raise MesonError(
-            f"cannot compile {len(names):,} steps: a workflow has at most {_MAX_NODES:,} steps and blocks; use map() for "
-            "steps that do the same, or move a part into a workflow of its own"
-        )
+    # The steps are in at least one block.
+    limits.check_nodes(len(names) + 1)
     lowering = _Lowering(names, params, compiler)
     lowering.visit(_normal(flow), None)
     batch_steps.complete(lowering.nodes)
+    limits.check_nodes(len(lowering.nodes))
     return lowering.nodes
 
 
@@ -69,6 +64,7 @@ class _Lowering:
     def __init__(self, steps: set[str], params: list[Parameter], compiler: Compiler) -> None:
         self.nodes: list[dict[str, Any]] = []
         self._compiler = compiler
+        self._edges = 0
         # The names of steps, and of the variables of loops around the current part.
         self._taken = steps
         # The values that a function finds without an input, by name: parameters, and the variables of loops around it.
@@ -83,6 +79,8 @@ class _Lowering:
             node["kind"] = {"step": self._step(part)}
         elif isinstance(part, Parallel) and edges.is_graph(part):
             parts, after = edges.graph(part)
+            self._edges += sum(map(len, after))
+            limits.check_edges(self._edges)
             node["kind"] = {"graph": {"children": [self.visit(inner, number) for inner in parts], "after": after}}
         elif isinstance(part, Parallel):
             node["kind"] = {

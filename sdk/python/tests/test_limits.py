@@ -1,0 +1,47 @@
+"""`compile()` refuses a workflow that is too large for a coordinator."""
+
+import pytest
+
+from meson import MesonError, parallel, sequence, step, workflow
+
+
+@step
+def echo(value=None):
+    return value
+
+
+def layers(*widths):
+    @workflow
+    def flow():
+        with parallel():
+            echo(echo())
+            with sequence():
+                for width in widths:
+                    with parallel():
+                        for _ in range(width):
+                            echo()
+
+    return flow
+
+
+def test_edges_have_a_limit():
+    graph = layers(271, 369).definition()["nodes"][0]["kind"]["graph"]
+    assert sum(map(len, graph["after"])) == 100_000
+    with pytest.raises(MesonError, match=r"100,001 edges.*at most 100,000"):
+        layers(250, 400).compile()
+
+
+def test_remedy_for_many_calls_is_map():
+    @workflow
+    def many():
+        for number in range(8_000):
+            echo(number)
+
+    with pytest.raises(MesonError, match=r"2 MiB; about \d,\d+ of its 8,000 calls fit; use map"):
+        many.compile()
+    assert len(workflow(lambda: echo.map(range(8_000))).definition()["nodes"]) == 4
+
+
+def test_remedy_for_long_values_is_a_step():
+    with pytest.raises(MesonError, match="2 MiB; return long lists and texts from a step"):
+        workflow(lambda: echo.map(["x" * 1_000] * 2_200)).compile()
