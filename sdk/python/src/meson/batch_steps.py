@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, Literal
 
-from . import MesonError, flow, long
+from . import MesonError, flow, long, tuples
 from .batching import join, kinds
 from .batching.divide import check_size, divide
 from .encoding import FILE, decode, is_file
@@ -91,6 +91,7 @@ def concat(
     """
     try:
         _check(format, options)
+        tuples.refuse(results)
     except MesonError as error:
         raise MesonError(f"cannot call concat(){user_line()}: {error}") from None
     inputs = {"results": results, **({"skip_missing": skip_missing} if skip_missing is not False else {})}

@@ -88,9 +88,12 @@ class Call(Source):
         self.outputs: tuple[str, ...] = step.outputs
         self._loops = _loops()
 
+    def ended_loops(self) -> int:
+        """Returns the number of loops around the call that have ended. Each makes its value a list of results."""
+        return sum(loop not in _loops() for loop in self._loops)
+
     def unpack(self, parts: int) -> None:
-        # After its loop, the value is a list of results.
-        if all(loop in _loops() for loop in self._loops):
+        if not self.ended_loops():
             self.options["parts"] = parts
 
 
