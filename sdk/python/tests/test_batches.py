@@ -369,3 +369,18 @@ def test_sparse_batches_are_joined_by_rows(format, kind):
 def test_large_sparse_results_are_joined():
     whole = scipy.sparse.eye(200_000, format="csr")
     assert (concat([whole[:0], *batches(whole, 70_000)]) != whole).nnz == 0
+
+
+def test_reference_to_a_missing_file_is_explained(tmp_path):
+    items, file, same = [1, {"$file": "absent"}], tmp_path / "a.json", step(lambda value: value)
+    file.write_text(json.dumps(items))
+    for action in [
+        lambda: batches(items, 1),
+        lambda: concat([items]),
+        lambda: concat([file]),
+        workflow(lambda: same.map(batches(items, 1))).definition,
+        workflow(lambda: same.map(batches(file, 1))).local,
+    ]:
+        with pytest.raises(MesonError, match=r"absent: a dict with the key .*rename the key"):
+            action()
+    assert concat([[{"$file": str(file)}]])[0].read_text() == file.read_text()

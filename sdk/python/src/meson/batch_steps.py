@@ -8,6 +8,7 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Literal
 
 from . import MesonError, flow, long, tuples
@@ -124,7 +125,11 @@ def _listed(items: Any) -> Any:
     if isinstance(items, (str, bytes, dict)) or not hasattr(items, "__iter__"):
         remedy = "for a file, use pathlib.Path" if isinstance(items, str) else "pass a list, a table or an array"
         raise MesonError(f"a value of type {type(items).__name__} cannot be divided; {remedy}")
-    return list(items)
+    listed = list(items)
+    # The encoder explains a list that contains itself.
+    with suppress(RecursionError):
+        kinds.check_files(listed)
+    return listed
 
 
 def _is_short(items: list[object]) -> bool:
@@ -150,7 +155,9 @@ def _add(
 
 
 def _divide_locally(inputs: dict[str, Any], files: Uploads) -> dict[str, Any]:
-    return {"batches": list(divide(inputs["items"], inputs["size"], inputs.get("format"), files.new_path))}
+    found = list(divide(inputs["items"], inputs["size"], inputs.get("format"), files.new_path))
+    kinds.check_files(found)
+    return {"batches": found}
 
 
 def _join_locally(inputs: dict[str, Any], files: Uploads) -> dict[str, Any]:

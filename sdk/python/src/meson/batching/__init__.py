@@ -4,5 +4,5 @@
 
 Both read one batch or one result at a time. See docs/decisions/085-batches-are-files-of-a-step.md.
 
-Imports point down this list: `__main__`; `divide`, `join`; `parquet`; `kinds`, `lists`, `texts`.
+Imports point down this list: `__main__`; `divide`, `join`; `parquet`; `lists`, `texts`; `kinds`.
 """

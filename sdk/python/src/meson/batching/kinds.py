@@ -65,6 +65,16 @@ def check_format(format: object) -> None:
         raise MesonError(f'cannot use format = {format!r}: it must be "csv" or "lines"')
 
 
+def check_files(value: object) -> None:
+    """Refuses references to files that do not exist."""
+    for file in long.files_in(value):
+        if not os.path.exists(file[FILE]):
+            raise MesonError(
+                f'cannot read {file[FILE]}: a dict with the key "{FILE}" refers to a file, and there is no such file; '
+                "correct the path, or rename the key"
+            )
+
+
 def inspect(value: Any, format: str | None, new_path: NewPath) -> Content:
     value = _without_parts(value, new_path)
     if is_file(value):
@@ -74,6 +84,7 @@ def inspect(value: Any, format: str | None, new_path: NewPath) -> Content:
             return inspect(long.load(path), format, new_path) if is_long(path) else Content(OTHER_FILE, value, path)
         return Content(kind, value, path)
     if isinstance(value, list):
+        check_files(value)
         return Content(LIST, value)
     if not isinstance(value, dict) or value.keys() == {FLOAT}:
         return Content(SINGLE, value)

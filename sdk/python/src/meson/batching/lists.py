@@ -10,6 +10,7 @@ from typing import IO, Any
 
 from .. import MesonError, long
 from ..encoding import FILE, IN_FOLDER, JSON, is_file
+from .kinds import check_files
 
 _BLOCK = 1 << 18
 _SPACE = re.compile(r"[ \t\r\n]*")
@@ -90,6 +91,7 @@ class ListWriter:
     def extend(self, items: list[Any]) -> None:
         text = long.to_text(items)
         if f'"{FILE}"' in text:
+            check_files(items)
             text = long.to_text(self._moved(items))
         self._file.write(("," if self.length and items else "") + text[1:-1])
         self.length += len(items)
