@@ -21,7 +21,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// What the view of a run does not have about its loops.
 #[derive(Default)]
 pub(crate) struct Loops {
-    /// By the name of the step. Only for steps with active iterations or with trials.
+    /// By the name of the step. Only for steps with active or failed iterations, or with trials.
     pub(crate) progress: BTreeMap<String, StepProgress>,
     /// The steps whose iterations are the trials of a search.
     pub(crate) searches: BTreeSet<String>,
@@ -55,7 +55,7 @@ async fn loops(client: &Client, run: &RunView) -> Result<Loops, Failure> {
     }
     for step in &run.steps {
         let is_search = loops.searches.contains(&step.name);
-        if (step.iterations).is_some_and(|it| it.running > 0 || is_search) {
+        if (step.iterations).is_some_and(|it| it.running + it.failed > 0 || is_search) {
             let path = format!("{path}/steps/{}/progress", valid_name(&step.name)?);
             let progress = client.try_get(&path, TIMEOUT).await;
             (loops.progress).extend(progress.map(|it| (step.name.clone(), it)));
@@ -168,8 +168,11 @@ fn details(step: &StepView, loops: &Loops, verbose: bool) -> String {
 fn iterations(counted: Iterations, progress: Option<&StepProgress>, is_search: bool) -> String {
     let all = progress.map_or(counted, |it| it.iterations);
     let queued = progress.map_or(0, |it| u64::from(it.waiting()));
-    let skipped = progress.and_then(|it| it.states.get("skipped"));
-    let stopped = skipped.filter(|_| is_search).map_or(0, |it| u64::from(*it));
+    let count = |state: &str| {
+        let count = progress.and_then(|it| it.states.get(state));
+        count.map_or(0, |it| u64::from(*it))
+    };
+    let stopped = if is_search { count("skipped") } else { 0 };
     let not_started = all
         .total
         .saturating_sub(all.succeeded + all.failed + all.running);
@@ -178,7 +181,8 @@ fn iterations(counted: Iterations, progress: Option<&StepProgress>, is_search: b
     let counts = [
         (all.succeeded.saturating_sub(stopped), "succeeded"),
         (stopped, "stopped early"),
-        (all.failed, "failed"),
+        (all.failed.saturating_sub(count("killed")), "failed"),
+        (count("killed"), "killed"),
         (all.running.saturating_sub(queued), active),
         (queued, "waiting"),
         (not_started, "not started"),
@@ -235,6 +239,22 @@ fn time_left(seconds: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn iterations_of_a_cancelled_loop_are_not_failures() {
+        let mut progress: StepProgress = crate::snapshots::answer("search progress");
+        progress.states = [("failed".to_owned(), 1), ("killed".to_owned(), 5)].into();
+        progress.iterations = Iterations {
+            total: 8,
+            succeeded: 0,
+            failed: 6,
+            running: 0,
+        };
+        assert_eq!(
+            iterations(progress.iterations, Some(&progress), false),
+            "8 iterations: 1 failed, 5 killed, 2 not started"
+        );
+    }
 
     #[test]
     fn time_left_has_one_unit() {

@@ -56,6 +56,8 @@ impl<T: fmt::Display> From<T> for Cell {
 pub(crate) struct Table {
     /// The first row has the titles.
     rows: Vec<Vec<Cell>>,
+    /// The number of columns that name a row. They never move below it.
+    names: usize,
 }
 
 impl Table {
@@ -63,7 +65,14 @@ impl Table {
         let title = |title| Cell::new(title).styled(Style::new().dim());
         Self {
             rows: vec![titles.iter().map(title).collect()],
+            // A column of marks has no title.
+            names: 1 + usize::from(titles.first() == Some(&"")),
         }
+    }
+
+    /// Lets the first `names` columns name a row.
+    pub(crate) fn named_by(self, names: usize) -> Self {
+        Self { names, ..self }
     }
 
     /// Adds a row. Missing cells at its end are empty.
@@ -120,10 +129,8 @@ impl Table {
     fn lines(&self, room: usize) -> Vec<String> {
         let mut columns = self.columns();
         let mut below = Vec::new();
-        // The first column names the row, and so does the second one after a column of marks.
-        let names = 1 + usize::from(self.rows[0][0].text.is_empty());
         while !self.fits(&columns, room) {
-            let movable = (0..columns.len()).filter(|at| columns[*at].index >= names);
+            let movable = (0..columns.len()).filter(|at| columns[*at].index >= self.names);
             let Some(widest) = movable.max_by_key(|at| columns[*at].width) else {
                 break;
             };

@@ -39,7 +39,10 @@ pub(crate) fn curves(found: &RunCurves) -> String {
         return "no metrics; a step logs them with meson.log(), or in the file $MESON_METRICS"
             .to_owned();
     }
-    let mut table = show::table(&["STEP", "METRIC", "CURVE", "LAST", "LOWEST", "HIGHEST"]);
+    let titles = [
+        "STEP", "METRIC", "CURVE", "LAST", "LOWEST", "HIGHEST", "NAN/INF",
+    ];
+    let mut table = show::table(&titles).named_by(2);
     table.add_rows(found.curves.iter().map(curve));
     match found.omitted {
         0 => table.to_string(),
@@ -47,7 +50,7 @@ pub(crate) fn curves(found: &RunCurves) -> String {
     }
 }
 
-fn curve(curve: &CurveView) -> [String; 6] {
+fn curve(curve: &CurveView) -> [String; 7] {
     let extreme = |values: &[f64], of: fn(f64, f64) -> f64| values.iter().copied().reduce(of);
     let (low, high) = (
         extreme(&curve.values, f64::min),
@@ -73,6 +76,10 @@ fn curve(curve: &CurveView) -> [String; 6] {
         number(curve.last),
         number(low),
         number(high),
+        match curve.not_finite {
+            0 => String::new(),
+            count => count.to_string(),
+        },
     ]
 }
 
@@ -80,29 +87,71 @@ pub(crate) fn costs(found: &RunCost) -> String {
     if found.steps.is_empty() {
         return "the run has launched nothing".to_owned();
     }
-    let share = |unused: f64, all: f64| {
-        (all > 0.0).then(|| format!("{} ({:.0}%)", digits(all), unused / all * 100.0))
-    };
-    let row = |it: &StepCost| {
-        let amounts = [
-            share(it.unused.cpu, it.reserved.cpu),
-            share(it.unused.mem_gib, it.reserved.mem_gib),
-            share(it.unused.gpu, it.reserved.gpu),
-            it.unused_cost
-                .zip(it.cost)
-                .and_then(|(unused, all)| share(unused, all)),
-        ];
-        std::iter::once(it.step.clone()).chain(amounts.map(Option::unwrap_or_default))
-    };
     let mut table = show::table(&["STEP", "CPU HOURS", "GIB HOURS", "GPU HOURS", "COST"]);
-    table.add_rows(found.steps.iter().map(row));
+    let each = found.steps.iter();
+    table.add_rows(each.map(|it| cost_row(&it.step, std::slice::from_ref(it))));
+    if found.steps.len() > 1 {
+        table.add_row(cost_row("all steps", &found.steps));
+    }
     let total = match found.cost.zip(found.unused_cost) {
         Some((all, unused)) => format!(
             "the run costs {}, and {} of that was unused",
-            digits(all),
-            digits(unused)
+            amount(all),
+            amount(unused)
         ),
         None => "its pools have no prices; an operator sets them in [pool.prices]".to_owned(),
     };
     format!("{table}\nin parentheses: the share that was reserved and not used\n{total}")
+}
+
+/// Returns the sums of these steps.
+fn cost_row(name: &str, steps: &[StepCost]) -> [String; 5] {
+    let cell = |of: fn(&StepCost) -> (f64, f64)| {
+        let all: f64 = steps.iter().map(|it| of(it).0).sum();
+        let unused: f64 = steps.iter().map(|it| of(it).1).sum();
+        match all > 0.0 {
+            true => format!("{} ({:.0}%)", amount(all), unused / all * 100.0),
+            false => String::new(),
+        }
+    };
+    [
+        name.to_owned(),
+        cell(|it| (it.reserved.cpu, it.unused.cpu)),
+        cell(|it| (it.reserved.mem_gib, it.unused.mem_gib)),
+        cell(|it| (it.reserved.gpu, it.unused.gpu)),
+        cell(|it| it.cost.zip(it.unused_cost).unwrap_or_default()),
+    ]
+}
+
+/// Returns hours or money without an exponent.
+fn amount(value: f64) -> String {
+    match value {
+        0.0 => "0".to_owned(),
+        ..0.0001 => "<0.0001".to_owned(),
+        ..1.0 => format!("{value:.4}"),
+        _ => format!("{value:.2}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_name_and_count_of_nan_stay_in_their_row() {
+        let mut found: RunCurves = crate::snapshots::answer("curves");
+        found.curves[0].name = "validation/mean_average_precision".to_owned();
+        found.curves[0].values = (0..16).map(f64::from).collect();
+        found.curves[0].not_finite = 3;
+        crate::terminal::WIDTH.set(Some(80));
+        let text = curves(&found);
+        let row = text.lines().nth(1).unwrap();
+        assert!(row.contains("precision") && row.ends_with(" 3"), "{text}");
+    }
+
+    #[test]
+    fn amounts_keep_their_cents_and_have_no_exponent() {
+        let shown = [0.0, 7.472e-5, 0.012_34, 12_345.678].map(amount);
+        assert_eq!(shown, ["0", "<0.0001", "0.0123", "12345.68"]);
+    }
 }

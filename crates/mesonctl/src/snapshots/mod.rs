@@ -10,7 +10,7 @@ use meson_protocol::api::RunDetail;
 use crate::status::{self, Loops};
 use crate::{aliases, explain, pool, profile, show, terminal, training};
 
-fn answer<T: DeserializeOwned>(name: &str) -> T {
+pub(crate) fn answer<T: DeserializeOwned>(name: &str) -> T {
     let all: Value = serde_json::from_str(include_str!("answers.json")).expect("it is JSON");
     serde_json::from_str(&all[name].to_string()).expect("the answer has this type")
 }
