@@ -47,7 +47,8 @@ keep etcd "$programs/etcd" --data-dir etcd --unsafe-no-fsync \
     --listen-peer-urls "http://127.0.0.1:$peer"
 keep apiserver "$programs/kube-apiserver" --etcd-servers="http://127.0.0.1:$etcd" --bind-address="$api" \
     --advertise-address="$api" --secure-port=443 --cert-dir=certs --endpoint-reconciler-type=none \
-    --kubelet-preferred-address-types=InternalIP --feature-gates=WatchList=false \
+    --kubelet-preferred-address-types=InternalIP --feature-gates=WatchList=false,MutatingAdmissionPolicy=true \
+    --runtime-config=admissionregistration.k8s.io/v1beta1=true \
     --token-auth-file=tokens.csv --authorization-mode=RBAC --service-cluster-ip-range="$services.0/24" \
     --service-account-issuer=https://kubernetes.default.svc \
     --service-account-signing-key-file=accounts.key --service-account-key-file=accounts.pub

@@ -340,11 +340,24 @@ fn step_on_a_frozen_node_is_replaced_or_continues_later() {
     dev.step_is(&patient, "train", "running", DEADLINE);
 }
 
+/// Returns when Kubernetes adds a container to each new Pod.
+fn inject_sidecars(cluster: &Kubernetes) {
+    let policy = concat!(env!("CARGO_MANIFEST_DIR"), "/system/sidecar.yaml");
+    cluster.kubectl(&["create", "--filename", policy]);
+    let trial =
+        "run trial --image=none --dry-run=server --output=jsonpath={.spec.containers[*].name}";
+    wait_for("an injected container", DEADLINE, || {
+        let names = cluster.try_kubectl(&trial.split(' ').collect::<Vec<_>>());
+        (names.stdout == b"mesh trial").then_some(())
+    });
+}
+
 #[test]
-fn pod_template_gives_volumes_and_sidecars() {
+fn steps_run_with_a_pod_template_and_an_injected_sidecar() {
     let Some(cluster) = Kubernetes::start() else {
         return;
     };
+    inject_sidecars(&cluster);
     for arguments in [
         "label namespace default pod-security.kubernetes.io/enforce=restricted",
         "create configmap datasets --from-literal=rows=42",
