@@ -4,6 +4,7 @@ import type { RunDetail, RunSummary } from "../../api/schema";
 import { Card } from "../../parts/Card";
 import { durationMs } from "../../parts/durations";
 import { Plot } from "../../parts/plot/Plot";
+import { figuresOf } from "../runs/fields";
 
 const MAX_RUNS = 20;
 const MAX_PLOTS = 12;
@@ -29,11 +30,12 @@ export function Numbers({ runs, marked = [], onToggle }: Props) {
   });
   const details = results.flatMap(({ data }) => data ?? []);
   if (details.length < 2 || details.length < succeeded.length) return null;
-  const names = new Set(details.flatMap((run) => Object.keys(numbersOf(run))));
+  const numbers = details.map(numbersOf);
+  const names = new Set(numbers.flatMap((each) => Object.keys(each)));
   const plots = [...names].map((name) => ({
     name,
-    points: details.flatMap((run) => {
-      const value = numbersOf(run)[name];
+    points: details.flatMap((run, index) => {
+      const value = numbers[index]?.[name];
       if (value === undefined) return [];
       return [{ at: run.created_at, value, isMarked: marked.includes(run.id), onOpen: () => onToggle(run.id) }];
     }),
@@ -51,10 +53,8 @@ export function Numbers({ runs, marked = [], onToggle }: Props) {
 }
 
 function numbersOf(run: RunDetail): Record<string, number> {
-  const outputs = run.steps.flatMap((step) =>
-    Object.entries(step.outputs).flatMap(([name, value]) =>
-      typeof value === "number" ? [[`${step.name}.${name}`, value] as const] : [],
-    ),
+  const outputs = [...figuresOf({ params: {}, steps: run.steps })].flatMap(([name, value]) =>
+    typeof value === "number" ? [[name, value] as const] : [],
   );
   return { "duration in seconds": durationMs(run) / 1000, ...Object.fromEntries(outputs) };
 }
