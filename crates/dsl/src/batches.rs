@@ -3,8 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use meson_core::definition::{Batching, Items, Node, NodeKind, PYTHON_ENVIRONMENT, Step};
-use meson_core::expression::Expression;
+use meson_core::definition::{
+    Batching, Command, Items, Node, NodeKind, PYTHON_ENVIRONMENT, Step, StepKind,
+};
+use meson_core::expression::{Expression, Template};
 use meson_core::ids::NodeId;
 use meson_core::run::limits::PAGES;
 
@@ -47,6 +49,9 @@ pub(crate) fn complete(nodes: &mut Vec<Node>) {
             nodes[index].kind = step;
             continue;
         }
+        for source in references.iter().filter_map(step_name) {
+            refuse_tuples(nodes, source, index);
+        }
         nodes[index].kind = NodeKind::Repeat {
             body: NodeId(u32::try_from(nodes.len()).unwrap_or(u32::MAX)),
             until,
@@ -57,6 +62,27 @@ pub(crate) fn complete(nodes: &mut Vec<Node>) {
             parent: Some(id),
             kind: step,
         });
+    }
+}
+
+/// Tells the Python function in a loop that `concat` joins its results. A stored tuple is a list, whose parts it would mix.
+fn refuse_tuples(nodes: &mut [Node], name: &str, concat: usize) {
+    let loops_around = |index: usize| {
+        let parent = |node: &Node| nodes.get(node.parent?.0 as usize);
+        let around = std::iter::successors(parent(&nodes[index]), |it| parent(it));
+        around
+            .filter(|it| matches!(it.kind, NodeKind::ForEach { .. }))
+            .count()
+    };
+    let is_source = |node: &Node| step_of(node).is_some_and(|it| it.name == name);
+    if let Some(source) = nodes.iter().position(is_source)
+        && loops_around(source) == loops_around(concat) + 1
+        && let NodeKind::Step(step) = &mut nodes[source].kind
+        && step.outputs.len() + step.produces.len() == 1
+        && let StepKind::Command(Command::Argv(words)) = &mut step.kind
+        && matches!(&words[..], [_, _, module, _] if module.0 == "meson.call")
+    {
+        words.push(Template(r#"{"joined": true}"#.to_owned()));
     }
 }
 

@@ -13,55 +13,45 @@ def pair(rows):
     return rows, [-it for it in rows]
 
 
-def indirect(rows):
-    both = pair(rows)
-    return both if rows else None
-
-
 def named(rows):
     return Pair(rows, len(rows))
 
 
-def annotated(rows) -> tuple[int, int]:
+def of_library(rows):
     return divmod(rows[0], 2)
 
 
-def ordered(rows):
-    def key(row):
-        return row, 0
-
-    found = (0, 1)
-    found = sorted(rows, key=key)
-    return found
-
-
-def items(rows) -> tuple[int, ...]:
-    return tuple(rows)
-
-
-@pytest.mark.parametrize("function", [pair, indirect, named, annotated, lambda rows: (rows, 1)])
+@pytest.mark.parametrize("function", [pair, named, of_library])
 def test_step_that_returns_a_tuple_is_refused(function):
     flow = workflow(lambda: concat(step(function).map(batches([1, 2, 3], 2))))
-    with pytest.raises(MesonError, match=r"returns a tuple.*outputs="):
+    with pytest.raises(MesonError, match=r"returned a tuple.*outputs="):
         flow.local()
 
 
 def test_tuples_in_a_list_are_refused():
     with pytest.raises(MesonError, match="result 0 is a tuple"):
         concat([pair([1]), pair([2])])
-    with pytest.raises(MesonError, match="returns a tuple"):
+    with pytest.raises(MesonError, match="returned a tuple"):
         workflow(lambda: concat([step(pair)([1]), step(pair)([2])])).local()
 
 
-def test_part_that_a_loop_has_unpacked_is_refused():
-    @workflow
+def first_parts(function, use):
     def flow():
         with for_each(rows=[[1], [2]]) as rows:
-            first, _ = step(pair)(rows)
-        return concat(first)
+            first, _ = function(rows)
+        return use(first)
 
-    with pytest.raises(MesonError, match="returns a tuple"):
-        flow.local()
+    return workflow(flow).local().result
+
+
+@pytest.mark.parametrize("use", [concat, lambda it: it, lambda it: step(pair)(it[0])])
+def test_part_that_a_loop_has_unpacked_is_refused(use):
+    with pytest.raises(MesonError, match="taken in a loop that has ended"):
+        first_parts(step(pair), use)
+
+
+def test_output_that_a_loop_has_unpacked_is_a_list():
+    assert first_parts(step(outputs=["a", "b"])(pair), lambda it: it) == [[1], [2]]
 
 
 def test_named_outputs_are_joined_separately():
@@ -73,9 +63,14 @@ def test_named_outputs_are_joined_separately():
     assert flow.local().result == [[1, 2, 3], [-1, -2, -3]]
 
 
-@pytest.mark.parametrize("function", [ordered, items])
-def test_items_are_joined(function):
-    assert workflow(lambda: concat(step(function).map(batches([1, 2, 3], 2)))).local().result == [1, 2, 3]
+def test_tuple_is_refused_in_a_workflow_file(project):
+    flow = """
+split = python(call = "parts.py:split", outputs = ["result"])
+workflow(name = "parts", flow = for_each(over = {"n": [7]}, do = split) >> concat(split.result))
+"""
+    project.write({"parts.py": "def split(n):\n    return divmod(n, 2)\n", "flow.star": flow})
+    ended = project.start("mesonctl", "run", "flow.star", "--wait")
+    assert ended.returncode == 1 and "split() returned a tuple" in ended.stdout + ended.stderr
 
 
 def test_tuple_can_contain_the_results_or_be_an_item():

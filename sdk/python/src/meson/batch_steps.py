@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Literal
 
-from . import MesonError, flow, long, tuples
+from . import MesonError, flow, long
 from .batching import join, kinds
 from .batching.divide import check_size, divide
 from .encoding import FILE, decode, is_file
@@ -92,7 +92,7 @@ def concat(
     """
     try:
         _check(format, options)
-        tuples.refuse(results)
+        _refuse_tuples(results)
     except MesonError as error:
         raise MesonError(f"cannot call concat(){user_line()}: {error}") from None
     inputs = {"results": results, **({"skip_missing": skip_missing} if skip_missing is not False else {})}
@@ -113,6 +113,27 @@ def _check(format: object, options: dict[str, Any]) -> None:
     for name in options:
         if name not in _OPTIONS:
             raise MesonError(f"it has no argument `{name}`; its step can have {', '.join(_OPTIONS)}")
+
+
+def _refuse_tuples(results: object) -> None:
+    """A stored tuple is a list, whose parts `concat` would mix. So the step that returns one must refuse it."""
+    _mark_joined(results, 1)
+    for number, result in enumerate(results if isinstance(results, (list, tuple)) else ()):
+        if isinstance(result, tuple):
+            raise MesonError(
+                f"result {number} is a tuple, whose parts would be mixed; join each part, like "
+                "concat([it[0] for it in results])"
+            )
+        _mark_joined(result, 0)
+
+
+def _mark_joined(value: object, levels: int) -> None:
+    """Marks the step of a placeholder that has its whole results, within `levels` lists."""
+    if isinstance(value, Placeholder) and isinstance(call := source_of(value), flow.Call):
+        # Each position, like `results[0]`, selects an iteration of one loop.
+        positions = keys_of(value)[1:]
+        if len(call.outputs) == 1 and call.ended_loops() - len(positions) == levels:
+            call.options["joined"] = True
 
 
 def _listed(items: Any) -> Any:

@@ -15,7 +15,7 @@ from contextvars import ContextVar
 from typing import NamedTuple
 
 from . import MesonError, frames
-from .placeholders import KEYWORDS, Placeholder, Source, Text, keys_of, placeholders_in, source_of, user_line
+from .placeholders import KEYWORDS, Placeholder, Source, Text, clock, keys_of, placeholders_in, source_of, user_line
 from .uploads import Uploads
 
 TYPE_CHECKING = False
@@ -170,6 +170,8 @@ class ForEach(Block):
         self.max_failures = _share(max_failures)
         # Whether iteration `n` gets the value `n` of each list.
         self.zip = zip
+        # The `clock` at the end of the block.
+        self.ended = -1
 
     def uses(self) -> object:
         return [values for _, values in self.over]
@@ -186,6 +188,7 @@ class ForEach(Block):
         if error[:1] == (None,):
             self._variables.warn_about_sums()
         super().__exit__()
+        self.ended = next(clock)
 
 
 class When(Block):
@@ -347,7 +350,7 @@ def _flow() -> list[Block]:
     return recording().blocks
 
 
-def _loops() -> list[Block]:
+def _loops() -> list[ForEach]:
     return [block for block in _flow() if isinstance(block, ForEach)]
 
 
@@ -368,6 +371,19 @@ def _check_known(value: object, flow: list[Block]) -> None:
         # This refuses a step without a result.
         keys_of(placeholder)
         _check_source(source_of(placeholder), flow)
+        _check_part(placeholder)
+
+
+def _check_part(part: Placeholder) -> None:
+    """Refuses a part that was taken in a loop that has ended. Its position would now select an iteration."""
+    call = source_of(part)
+    while isinstance(call, Call) and part._whole is not None and len(keys_of(part)) > 1:
+        if any(part._created < loop.ended for loop in call._loops):
+            raise MesonError(
+                f"cannot use a part of {call.description}{user_line()}: it was taken in a loop that has ended; "
+                'name the parts with @step(outputs=["a", "b"]), or pass the whole results'
+            )
+        part = part._whole
 
 
 def _check_source(source: Source, flow: list[Block]) -> None:

@@ -39,6 +39,7 @@ class Function:
     outer:      the arguments are those of the decorator, not of the function in it
     positional: the number of arguments that a decorator gets by position
     parts:      the number of variables to which the workflow assigns the result
+    joined:     `concat` joins the result with others. Workflow files pass this too
     """
 
     def __init__(self, name: str, found: Any, options: dict[str, Any]) -> None:
@@ -135,6 +136,11 @@ class Function:
         parts = self._options.get("parts")
         if parts and hasattr(result, "__len__") and len(result) != parts:
             raise MesonError(f"returned {len(result)} values, but the workflow unpacks {parts}")
+        if self._options.get("joined") and isinstance(result, tuple):
+            raise MesonError(
+                'returned a tuple, whose parts concat would mix; name them with outputs=["a", "b"] and join each one, '
+                "or return a list of items"
+            )
         if self._returns_value:
             return dict.fromkeys(declared, result)
         if len(declared) == 1 and not (isinstance(result, dict) and declared[0] in result):
