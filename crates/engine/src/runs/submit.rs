@@ -246,7 +246,7 @@ fn validate(
             what: "a definition",
             bytes: bytes.len(),
             limit,
-            remedy: "move long texts into files of the bundle, and long lists into the output of a step",
+            remedy: "use a loop instead of many steps, and move long texts and lists into files",
         });
     }
     let digest = digest_of(&bytes);
