@@ -33,7 +33,11 @@ impl Members {
         };
         let urls = urls.into_iter().flat_map(|(_, urls)| urls.split(','));
         // Behind a tunnel, the loopback address of a coordinator belongs to another machine.
-        let is_local = |url: &str| url.contains("//127.") || url.contains("//localhost");
+        let is_local = |url: &str| {
+            ["//127.", "//localhost", "//[::1]"]
+                .iter()
+                .any(|it| url.contains(it))
+        };
         let urls = urls.filter(|url| !is_local(url) || is_local(&self.configured));
         urls.filter(is_safe).map(str::to_owned).collect()
     }
