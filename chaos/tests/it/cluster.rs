@@ -157,8 +157,8 @@ async fn artifacts_and_logs_survive_a_killed_store() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn workers_survive_a_killed_leader_and_executors() {
-    let outcome = rounds(Scenario::Workers, 2, 35, Settings::default()).await;
+async fn workers_survive_a_killed_leader_executor_and_agent() {
+    let outcome = rounds(Scenario::Workers, 3, 35, Settings::default()).await;
     assert!(
         seen(&outcome, Promise::OneCompletion) > 10,
         "hardly any load"

@@ -24,6 +24,7 @@ use tokio::sync::watch;
 use crate::config::{
     AnyPool, CircuitBreaker, Config, ConfigError, Executor, Failover, Http, MasterNames,
     MemoryMode, Node, Pacing, Packing, Pool, PoolEncoding, Retention, Runs, Snapshots, Tls, Traces,
+    worker_life_s,
 };
 use crate::coordinator::Coordinator;
 use crate::system;
@@ -341,7 +342,7 @@ fn config(options: &Options, data: &Path, master: &MasterHandle) -> anyhow::Resu
             circuit_breaker: CircuitBreaker::default(),
             packing: Packing::Spread,
             environment: [].into(),
-            worker_life_s: 0,
+            worker_life_s: worker_life_s(),
             owners: [].into(),
         })],
         // One machine runs few steps at a time. A large run must not delay the others.

@@ -48,7 +48,7 @@ pub(crate) use self::masters::{CredentialFile, MasterNames, MasterTls, PoolEncod
 pub(crate) use self::mesos::{CircuitBreaker, Executor, MemoryMode, Pacing, Packing, Pool};
 pub(crate) use self::notify::{Address, NotifyTarget};
 pub(crate) use self::owners::{OwnerEntry, terms};
-pub(crate) use self::pools::AnyPool;
+pub(crate) use self::pools::{AnyPool, worker_life_s};
 use self::renamed::OldKey;
 pub(crate) use self::retention::Retention;
 pub(crate) use self::runs::Runs;

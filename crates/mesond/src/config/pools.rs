@@ -93,7 +93,7 @@ pub(super) fn check_environment(
     }
 }
 
-pub(super) fn worker_life_s() -> u32 {
+pub(crate) fn worker_life_s() -> u32 {
     900
 }
 
