@@ -319,7 +319,7 @@ pub(crate) fn describe() -> openapi::Builder {
 pub(crate) fn configure(app: &mut ServiceConfig) {
     let mut table = table();
     // The router tries one pattern after the other, and workers send a request for each attempt.
-    table.sort_by_key(|it| (it.path != WORKER_ROUTE, !it.path.starts_with("/v1/tasks/")));
+    table.sort_by_key(|it| it.path != WORKER_ROUTE);
     let mut table = table.into_iter().peekable();
     while let Some(first) = table.next() {
         let path = first.path;
