@@ -3,7 +3,8 @@
 //! ```text
 //! web interface ─ build ────────┬─ tests of Rust ─ of Python ─ of TypeScript ─────────┬─ times
 //!               └ quick checks ─┤                                                     │
-//! installation ─────────────────┴─ at low priority: clippy, documentation, examples ──┘
+//! installation ─────────────────┼─ at low priority: clippy, documentation, examples ──┤
+//!                               └─ at low priority: simulations ──────────────────────┘
 //! ```
 //!
 //! A test that cannot run fails. `tests/src/needs.rs` describes the variables that make it so.
@@ -21,6 +22,9 @@ use crate::phases::Phases;
 use crate::setup::{self, Tools};
 use crate::shell::{self, cache, cargo, has, program, root, say, target};
 use crate::{releases, verify, web};
+
+/// Selects the simulations in nextest. They have their own clock, so they can wait for an idle processor.
+const SIMULATIONS: &str = "package(meson-chaos) and test(/^simulation::/)";
 
 #[derive(Args)]
 pub(crate) struct Options {
@@ -74,9 +78,11 @@ fn prepare(options: &Options, phases: &Phases) -> anyhow::Result<Tools> {
 
 /// Runs all tests, also after a failure.
 ///
-/// Tests with real processes wait most of the time, so the checks that compile use the idle processors.
+/// Tests with real processes wait most of the time, so simulations and the checks that compile use the idle processors.
 fn test(options: &Options, phases: &Phases, tools: &Tools, left_out: &Path) -> anyhow::Result<()> {
-    let mut suites = vec![("tests of Rust".to_owned(), rust(options)?)];
+    let (rust, simulations) = rust(options)?;
+    let mut suites = vec![("tests of Rust".to_owned(), rust)];
+    let simulations = Vec::from_iter(simulations.map(|it| ("simulations", it)));
     let mut checks = Vec::new();
     if !options.no_verify {
         checks.extend(verify::compiler_checks());
@@ -91,13 +97,8 @@ fn test(options: &Options, phases: &Phases, tools: &Tools, left_out: &Path) -> a
     }
     let mut errors = Vec::new();
     std::thread::scope(|scope| {
-        let checking = scope.spawn(|| {
-            let errors = checks.iter().filter_map(|(name, check)| {
-                let run = || shell::run_quietly(&mut shell::at_low_priority(check));
-                phases.run(name, run).err()
-            });
-            errors.collect::<Vec<_>>()
-        });
+        let beside =
+            [checks, simulations].map(|all| scope.spawn(move || run_when_idle(phases, &all)));
         for (name, mut suite) in suites {
             suite
                 .envs(tools.variables())
@@ -113,7 +114,9 @@ fn test(options: &Options, phases: &Phases, tools: &Tools, left_out: &Path) -> a
         if options.filter.is_none() {
             errors.extend(phases.run("tests of TypeScript", web::test).err());
         }
-        errors.extend(checking.join().unwrap_or_else(|panic| resume_unwind(panic)));
+        for thread in beside {
+            errors.extend(thread.join().unwrap_or_else(|panic| resume_unwind(panic)));
+        }
     });
     for error in &errors {
         eprintln!("{error:#}");
@@ -122,17 +125,37 @@ fn test(options: &Options, phases: &Phases, tools: &Tools, left_out: &Path) -> a
     Ok(())
 }
 
-/// Returns the command that runs the tests of Rust, which must be built.
-fn rust(options: &Options) -> anyhow::Result<Command> {
-    let mut test = cargo();
-    if has("cargo-nextest") {
-        test.args(["nextest", "run", "--binaries-metadata"]);
-        test.arg(test_programs()?);
-    } else {
-        test.args(["test", "--workspace", "--tests"]);
+/// Runs commands one after the other at low priority, and returns their errors.
+fn run_when_idle(phases: &Phases, commands: &[(&str, Command)]) -> Vec<anyhow::Error> {
+    let errors = commands.iter().filter_map(|(name, command)| {
+        let run = || shell::run_quietly(&mut shell::at_low_priority(command));
+        phases.run(name, run).err()
+    });
+    errors.collect()
+}
+
+/// Returns the command that runs the tests of Rust, which must be built. A second one has the simulations, if they can
+/// run beside the others.
+fn rust(options: &Options) -> anyhow::Result<(Command, Option<Command>)> {
+    let programs = has("cargo-nextest").then(test_programs).transpose()?;
+    let command = || {
+        let mut test = cargo();
+        match &programs {
+            Some(list) => test
+                .args(["nextest", "run", "--binaries-metadata"])
+                .arg(list),
+            None => test.args(["test", "--workspace", "--tests"]),
+        };
+        test.arg("--no-fail-fast").args(&options.filter);
+        test
+    };
+    if programs.is_none() || options.filter.is_some() {
+        return Ok((command(), None));
     }
-    test.arg("--no-fail-fast").args(&options.filter);
-    Ok(test)
+    let (mut others, mut simulations) = (command(), command());
+    others.args(["-E", &format!("not ({SIMULATIONS})")]);
+    simulations.args(["--profile", "idle", "-E", SIMULATIONS]);
+    Ok((others, Some(simulations)))
 }
 
 /// Writes the list of test programs to a file. With it, nextest does not wait for clippy's lock on the build folder.
