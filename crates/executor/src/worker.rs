@@ -59,7 +59,10 @@ pub async fn run(
             };
             if let Some(next) = next {
                 context.storage.expect_reuse();
-                let _ = context.children.kill_orphans().await;
+                // The look is faster than the change to another thread.
+                if context.children.may_have_orphans(None) {
+                    let _ = context.children.kill_orphans().await;
+                }
                 if let Some(leftovers) = &leftovers {
                     leftovers.delete(&payload.spec, &next.spec).await;
                 }
