@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use meson_tests::{available, path, text};
+use meson_tests::{DEADLINE, Dev, available, path, text};
 
 const WORKFLOW: &str =
     r#"workflow(name = "hello", flow = command(name = "greet", run = "echo hello"))"#;
@@ -54,4 +54,17 @@ fn first_run_starts_a_coordinator_which_stop_ends() {
     ] {
         assert_eq!(text.matches(part).count(), count, "{part:?} in {text}");
     }
+}
+
+#[test]
+fn step_can_request_all_processors_of_the_machine() {
+    let dev = Dev::start(&[]);
+    let cpus = std::thread::available_parallelism().unwrap();
+    let flow = format!(
+        r#"small = command(run = "true")
+large = command(run = "true", resources = {{"cpus": {cpus}}})
+workflow(name = "all", flow = for_each(over = {{"n": range(8)}}, do = small) >> large)"#
+    );
+    let run = dev.submit(&dev.workflow("all", &[("all.star", &flow)]), &[]);
+    assert_eq!(dev.ended(&run, DEADLINE)["state"], "succeeded");
 }

@@ -60,6 +60,8 @@ enum MemoryLimit {
 
 /// First and last port that Mesos agents offer by default.
 const PORTS: (usize, usize) = (31_000, 32_000);
+/// Agents offer this in addition, so that a step can request all processors.
+const EXECUTOR_CPUS: f64 = 0.1;
 /// The folder with the environment variables of clients.
 const SHELLS: &str = "shells";
 /// Time for agents to stop their executors.
@@ -226,7 +228,7 @@ fn default_resources(agents: usize, number: usize) -> String {
     };
     format!(
         "cpus:{};mem:{};disk:{}{gpus}",
-        processors(),
+        processors() as f64 + EXECUTOR_CPUS,
         (mib * 3 / 4 / agents.max(1)).max(256),
         10_240
     )
@@ -320,7 +322,7 @@ fn config(options: &Options, data: &Path, master: &MasterHandle) -> anyhow::Resu
             executor: Executor {
                 command: executor.display().to_string(),
                 uri: None,
-                cpus: 0.1,
+                cpus: EXECUTOR_CPUS,
                 mem: 64,
                 cache: data.join("cache").display().to_string(),
                 cache_size: None,
