@@ -91,7 +91,10 @@ pub(crate) fn text(detail: &RunDetail, loops: &Loops, verbose: bool) -> String {
 
     let mut table = Table::new(&["STEP", "KIND", "STATE", "ATTEMPTS", "USED", DETAILS]);
     for step in &run.steps {
-        let state = state_text(&step.state, step.retry_at.as_deref());
+        let state = match step.state.as_str() {
+            "waiting" if run.finished_at.is_some() => "not started".to_owned(),
+            state => state_text(state, step.retry_at.as_deref()),
+        };
         let attempts = (step.attempts > 0).then(|| step.attempts.to_string());
         let details = details(step, loops, verbose);
         let is_above = error == Some(format!("step {} failed: {details}", step.name));
@@ -254,6 +257,14 @@ mod tests {
             iterations(progress.iterations, Some(&progress), false),
             "8 iterations: 1 failed, 5 killed, 2 not started"
         );
+    }
+
+    #[test]
+    fn no_step_of_an_ended_run_is_shown_as_waiting() {
+        let mut ended: RunDetail = crate::snapshots::answer("failed");
+        ended.run.steps[0].state = "waiting".to_owned();
+        let text = text(&ended, &Loops::default(), false);
+        assert!(text.contains("· not started"), "{text}");
     }
 
     #[test]
