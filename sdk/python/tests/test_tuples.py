@@ -76,3 +76,14 @@ workflow(name = "parts", flow = for_each(over = {"n": [7]}, do = split) >> conca
 def test_tuple_can_contain_the_results_or_be_an_item():
     assert workflow(lambda: concat(step(pair)([1, 2]))).local().result == [1, 2, -1, -2]
     assert concat(([(1, 2)], [(3, 4)])) == [[1, 2], [3, 4]]
+
+
+def test_results_of_a_loop_are_unpacked_only_if_their_number_fits():
+    def second(rows):
+        _, last = step(pair).map(rows)
+        return last
+
+    assert workflow(lambda: second([[1], [2]])).local().result == [[2], [-2]]
+    for flow in (lambda: second([[1], [2], [3]]), lambda: second(step(pair)([1]))):
+        with pytest.raises(MesonError, match="an item for each iteration"):
+            workflow(flow).local()

@@ -10,6 +10,7 @@ Steps run in the order of their calls. Blocks say everything else. In `parallel(
 
 from __future__ import annotations
 
+import math
 import sys
 from contextvars import ContextVar
 from typing import NamedTuple
@@ -93,8 +94,14 @@ class Call(Source):
         return sum(loop not in _loops() for loop in self._loops)
 
     def unpack(self, parts: int) -> None:
-        if not self.ended_loops():
+        ended = [loop for loop in self._loops if loop not in _loops()]
+        if not ended:
             self.options["parts"] = parts
+        elif ended[0].length() != parts:
+            raise MesonError(
+                f"cannot assign {parts} variables from {self.description}{user_line()}: it is a list with an item for "
+                'each iteration; write results[0] for one of them, or name the parts with @step(outputs=["a", "b"])'
+            )
 
 
 class Recorded(NamedTuple):
@@ -172,6 +179,13 @@ class ForEach(Block):
         self.zip = zip
         # The `clock` at the end of the block.
         self.ended = -1
+
+    def length(self) -> int | None:
+        """Returns the number of iterations, if it is known before the run."""
+        lengths = [len(values) for _, values in self.over if isinstance(values, list)]
+        if len(lengths) < len(self.over):
+            return None
+        return lengths[0] if self.zip else math.prod(lengths)
 
     def uses(self) -> object:
         return [values for _, values in self.over]
