@@ -213,12 +213,13 @@ fn parts_of_a_running_log_are_merged() {
 #[test]
 fn both_streams_are_printed_in_their_order() {
     let dev = Dev::start(&["--agents", "1"]);
-    // The first step waits until the executor has each line.
+    // The first step waits until the executor has each line. The first line creates the file, and `grep` must not
+    // complain before that.
     let flow = r#"
 slow = command(run = """
     for n in 1 2 3; do
-        echo o$n; until grep -q o$n ../../../logs/$MESON_TASK/stdout; do sleep 0.01; done
-        echo e$n >&2; until grep -q e$n ../../../logs/$MESON_TASK/stderr; do sleep 0.01; done
+        echo o$n; until grep -qs o$n ../../../logs/$MESON_TASK/stdout; do sleep 0.01; done
+        echo e$n >&2; until grep -qs e$n ../../../logs/$MESON_TASK/stderr; do sleep 0.01; done
     done""")
 fast = command(run = "for n in $(seq 3000); do echo o$n; echo e$n >&2; done", one_log = True)
 workflow(name = "order", flow = slow >> fast)"#;
