@@ -13,7 +13,7 @@ pub mod zookeeper;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use nix::sys::signal::{Signal, kill};
@@ -55,15 +55,19 @@ pub fn root() -> PathBuf {
 }
 
 /// Calls `look` until it returns a value.
+#[expect(clippy::disallowed_methods, reason = "waits for other processes")]
 pub fn wait_for<T>(what: &str, limit: Duration, mut look: impl FnMut() -> Option<T>) -> T {
-    let looks = limit.as_millis() / CHECK_INTERVAL.as_millis();
-    for _ in 0..=looks {
+    let started = Instant::now();
+    loop {
         if let Some(found) = look() {
             return found;
         }
+        assert!(
+            started.elapsed() < limit,
+            "not reached within {limit:?}: {what}"
+        );
         pause();
     }
-    panic!("not reached within {limit:?}: {what}");
 }
 
 #[expect(clippy::disallowed_methods, reason = "waits for other processes")]

@@ -7,7 +7,7 @@ use meson_tests::needs::as_root;
 use meson_tests::pool::Pool;
 use meson_tests::{binaries, find_step, wait_for};
 
-const SOON: Duration = Duration::from_secs(60);
+const SOON: Duration = meson_tests::DEADLINE;
 /// Users that exist on every Debian system.
 const USERS: [&str; 2] = ["nobody", "games"];
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use meson_tests::pool::Pool;
 use meson_tests::{binaries, text, wait_for};
 
-const LONG: Duration = Duration::from_secs(120);
+const LONG: Duration = meson_tests::DEADLINE;
 
 /// Runs `mesonctl` with only these environment variables. Returns whether it succeeded, and its output.
 fn mesonctl(pool: &Pool, arguments: &[&str], variables: &[(&str, &str)]) -> (bool, String) {
