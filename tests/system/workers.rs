@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use meson_tests::kubernetes::Kubernetes;
+use meson_tests::s3::S3;
 use meson_tests::slurm::Slurm;
 use meson_tests::{DEADLINE, Dev, find_step, text, wait_for};
 use serde_json::{Value, json};
@@ -130,4 +131,34 @@ fn pod_runs_many_attempts_without_their_leftovers() {
         let left = cluster.kubectl(&["get", "pods,secrets", "-o", "name"]);
         left.trim().is_empty().then_some(())
     });
+}
+
+#[test]
+fn download_in_a_worker_does_not_count_for_the_timeout() {
+    let Some(server) = S3::start() else { return };
+    server.put("rows", "42");
+    let dev = Dev::start(&["--agents", "1"]);
+    let gate = dev.data().join("gate");
+    let file = format!(
+        r#"
+rows = external("s3://meson/rows", env = {env})
+first = command(run = "until test -e {gate}; do sleep 0.05; done")
+read = command(run = "grep 42 ${{{{ rows.data }}}}", env = {env}, timeout = "3s")
+workflow(name = "slow", flow = rows >> first >> read)
+"#,
+        env = json!(server.variables()),
+        gate = gate.display(),
+    );
+    let run = dev.submit(&dev.workflow("slow", &[("slow.star", &file)]), &[]);
+    dev.step_is(&run, "first", "running", DEADLINE);
+    server.freeze(true);
+    std::fs::write(gate, "").unwrap();
+    dev.step_is(&run, "read", "running", DEADLINE);
+
+    let file = r#"workflow(name = "late", flow = command(name = "hang", run = "sleep 999", timeout = "4s"))"#;
+    let late = dev.submit(&dev.workflow("late", &[("late.star", file)]), &[]);
+    dev.step_is(&late, "hang", "timed_out", DEADLINE);
+    server.freeze(false);
+    let ended = dev.ended(&run, DEADLINE);
+    assert_eq!(ended["state"], "succeeded", "{ended:#}");
 }

@@ -104,9 +104,7 @@ def test_timeout_runs_finally_and_keeps_prints(project):
         }
     )
     log = project.error("mesonctl", "step", "flow.py", "train")
-    # Both the executor and the coordinator watch the time, and either can be first.
-    assert "epoch 1\nreleased\n" in log
-    assert "ran longer than its timeout of 2s\n" in log
+    assert "epoch 1\nreleased\nmeson: the step ran longer than its timeout of 2s\n" in log
 
 
 def test_reason_is_the_exception_with_the_name_of_the_file(project):

@@ -150,7 +150,7 @@ pub enum RunEvent {
         /// A page with details, such as the page of the Spark driver.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         url: Option<String>,
-        /// When the timeout of the attempt ends. `None`: it has no timeout.
+        /// When the run kills the attempt. `None`: it has no timeout.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         timer: Option<Timestamp>,
         at: Timestamp,

@@ -45,3 +45,9 @@ pub const INFRASTRUCTURE_RETRIES: u16 = 10;
 pub const MEMORY_RETRIES: u16 = 10;
 /// How long the run waits for the agent of a killed attempt while that agent is unreachable.
 pub const UNWANTED_GRACE: Duration = Duration::from_secs(300);
+
+/// Returns how long an executor may prepare an attempt that has this timeout.
+#[must_use]
+pub fn preparation(timeout: Option<Duration>) -> Duration {
+    timeout.unwrap_or_default().max(Duration::from_secs(3_600))
+}

@@ -67,6 +67,17 @@ fn non_retryable_failure_is_not_retried() {
 }
 
 #[test]
+fn run_leaves_a_task_time_for_its_downloads() {
+    for (timeout, latest) in [(60, 3_660), (7_200, 14_400)] {
+        let mut world = World::begin(step("a").timeout(Duration::from_secs(timeout)).define());
+        world.run_on("a");
+        let record = world.step_record(&at(0, &[])).unwrap();
+        let time = record.timer.unwrap().since(record.started_at.unwrap());
+        assert_eq!(time, Duration::from_secs(latest));
+    }
+}
+
+#[test]
 fn timed_out_attempt_is_killed_and_not_retried() {
     let mut world = World::begin(
         step("a")

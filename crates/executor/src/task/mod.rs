@@ -28,7 +28,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use meson_core::definition::ONE_LOG;
-use meson_core::run::LaunchKind;
+use meson_core::run::{LaunchKind, limits};
 use meson_core::units::Duration as CoreDuration;
 use meson_protocol::task::{TaskPayload, TaskResult, Usage};
 use tokio::time::{sleep, timeout};
@@ -243,9 +243,9 @@ impl Attempt<'_> {
             })?;
             Ok((provided, secrets))
         };
-        let limit = self.payload.spec.timeout.unwrap_or_default();
+        let limit = limits::preparation(self.payload.spec.timeout);
         let prepared = tokio::select! {
-            prepared = prepare::within(limit.to_std().max(prepare::TIME_LIMIT), preparation) => prepared,
+            prepared = prepare::within(limit.to_std(), preparation) => prepared,
             _ = stop.requested() => return killed(Usage::default()),
         };
         let (provided, secrets) = match prepared {

@@ -21,9 +21,6 @@ use crate::render::{as_file, with_paths};
 use crate::secrets::Secrets;
 use crate::storage::blocking;
 
-/// The time limit for the preparation, unless the timeout of the step is longer.
-pub const TIME_LIMIT: Duration = Duration::from_secs(3_600);
-
 /// Deletes the folder of a task if it exists. Task ids are unique, so it belongs to an executor that has died.
 ///
 /// # Errors
@@ -198,7 +195,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_long_preparation_is_an_infrastructure_failure() {
         let preparation = std::future::pending::<Result<(), TaskFailure>>();
-        let failure = within(TIME_LIMIT, preparation).await.unwrap_err().0;
+        let limit = meson_core::run::limits::preparation(None).to_std();
+        let failure = within(limit, preparation).await.unwrap_err().0;
         assert_eq!(failure.class, meson_core::run::FailureClass::Infrastructure);
         assert!(failure.retryable && failure.message.contains("60 minutes"));
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{Rejected, Transition, back_off, outputs, truncate};
-use crate::definition::{Builtin, StepKind, UnreachablePolicy};
+use crate::definition::{Builtin, Step, StepKind, UnreachablePolicy};
 use crate::ids::{Attempt, Instance, TaskId};
 use crate::run::event::{LateReport, RunEvent};
 use crate::run::input::{Failure, FailureClass, Outcome};
@@ -155,8 +155,8 @@ impl Transition<'_> {
             return Ok(());
         }
         let since = record.started_at.unwrap_or(self.now);
-        let limit = self.plan.step(instance.node).and_then(|step| step.timeout);
-        let timer = limit.map(|limit| since.after(limit));
+        let step = self.plan.step(instance.node);
+        let timer = step.and_then(|step| latest_end(step, since));
         let (instance, url) = (instance.clone(), url.cloned());
         self.emit(RunEvent::AttemptRunning {
             instance,
@@ -442,6 +442,18 @@ impl Transition<'_> {
             self.start_attempt(instance.clone());
         }
     }
+}
+
+/// Returns when the run kills an attempt that is running `since` then. `None`: it has no timeout.
+///
+/// An executor applies the timeout itself, because only it knows when the process starts and ends. A Pod or a worker is
+/// already running while it downloads inputs. So the run only kills a task whose executor has failed to do so.
+fn latest_end(step: &Step, since: Timestamp) -> Option<Timestamp> {
+    let end = since.after(step.timeout?);
+    Some(match step.kind.has_task() {
+        true => end.after(limits::preparation(step.timeout)),
+        false => end,
+    })
 }
 
 fn unreachable_failure(grace: Duration) -> Failure {
