@@ -306,7 +306,8 @@ impl Executor {
                 if self.running.is_empty() {
                     self.idle_since = Instant::now();
                     // Not awaited: the next task may start meanwhile.
-                    drop(self.context.children.kill_orphans());
+                    let children = self.context.children.clone();
+                    tokio::spawn(async move { children.kill_orphans().await });
                 }
                 self.decide(Input::Ended { task: id, outcome });
             }
@@ -448,7 +449,7 @@ impl Executor {
         self.context.finish_logs(limit).await;
         // A worker that has not ended in time is dropped. This kills its processes.
         self.tasks.shutdown().await;
-        let _ = self.context.children.kill_orphans().await;
+        self.context.children.kill_orphans().await;
     }
 }
 

@@ -271,7 +271,7 @@ impl JobExecutor {
         if let Ok(Some(Ok(last))) = ended {
             self.last = Some(last);
         }
-        let _ = self.context.children.kill_orphans().await;
+        self.context.children.kill_orphans().await;
         // The files of the job are deleted after its end, so it waits for the end of an outage.
         if self.state != TaskState::Killed {
             tokio::select! {

@@ -59,10 +59,7 @@ pub async fn run(
             };
             if let Some(next) = next {
                 context.storage.expect_reuse();
-                // The look is faster than the change to another thread.
-                if context.children.may_have_orphans(None) {
-                    let _ = context.children.kill_orphans().await;
-                }
+                context.children.kill_orphans().await;
                 if let Some(leftovers) = &leftovers {
                     leftovers.delete(&payload.spec, &next.spec).await;
                 }

@@ -16,7 +16,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid, waitpid};
 use nix::unistd::Pid;
-use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
 use super::cgroup::Cgroup;
@@ -191,12 +191,12 @@ impl ChildProcesses {
     }
 
     /// Kills all orphans that belong to no task, unless an attempt runs.
-    pub fn kill_orphans(&self) -> JoinHandle<()> {
+    pub async fn kill_orphans(&self) {
+        if !self.may_have_orphans(None) {
+            return;
+        }
         let children = self.clone();
-        spawn_blocking(move || {
-            if !children.may_have_orphans(None) {
-                return;
-            }
+        let killing = spawn_blocking(move || {
             let all = procfs::snapshot();
             let state = children.state();
             if state.tasks.values().all(|it| it.is_idle) {
@@ -210,7 +210,8 @@ impl ChildProcesses {
                 }
             }
             state.wait_for_orphans(&all);
-        })
+        });
+        let _ = killing.await;
     }
 }
 
