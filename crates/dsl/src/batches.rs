@@ -10,7 +10,7 @@ use meson_core::expression::{Expression, Template};
 use meson_core::ids::NodeId;
 use meson_core::run::limits::PAGES;
 
-use crate::model::StepDef;
+use crate::model::{StepDef, calls_function};
 use crate::scope::step_name;
 
 /// Names these steps after their function, unless the file has named them.
@@ -79,8 +79,10 @@ fn refuse_tuples(nodes: &mut [Node], name: &str, concat: usize) {
         && loops_around(source) == loops_around(concat) + 1
         && let NodeKind::Step(step) = &mut nodes[source].kind
         && step.outputs.len() + step.produces.len() == 1
+        && calls_function(&step.kind)
         && let StepKind::Command(Command::Argv(words)) = &mut step.kind
-        && matches!(&words[..], [_, _, module, _] if module.0 == "meson.call")
+        // Another `concat` may have added the options.
+        && words.len() == 4
     {
         words.push(Template(r#"{"joined": true}"#.to_owned()));
     }

@@ -8,7 +8,7 @@ use std::fmt;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
-use meson_core::definition::{ParamType, Step};
+use meson_core::definition::{Command, ParamType, Step, StepKind};
 use serde_json::Value;
 
 use crate::source::CallSite;
@@ -130,6 +130,12 @@ pub(crate) fn fill<'a>(text: &str, name: impl Fn(&str, u32) -> Option<&'a str>) 
     }
     out.push_str(rest);
     out
+}
+
+/// Returns whether the prelude has made this step from `python(call = …)`.
+pub(crate) fn calls_function(kind: &StepKind) -> bool {
+    matches!(kind, StepKind::Command(Command::Argv(words))
+        if words.get(2).is_some_and(|it| it.0 == "meson.call"))
 }
 
 #[cfg(test)]

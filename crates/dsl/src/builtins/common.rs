@@ -3,7 +3,7 @@
 use std::sync::OnceLock;
 
 use meson_core::definition::{
-    COLD, Command, DEFAULT_RETRIES, ONE_LOG, ProducedArtifact, READ_ONLY_INPUTS, Step, StepKind,
+    COLD, DEFAULT_RETRIES, ONE_LOG, ProducedArtifact, READ_ONLY_INPUTS, Step, StepKind,
     UnreachablePolicy, WARM,
 };
 use meson_core::expression::Expression;
@@ -22,7 +22,7 @@ use super::secrets;
 use super::site;
 use crate::arguments::{Arguments, list, strip_braces};
 use crate::fault::{Fault, Focus};
-use crate::model::{Extras, StepDef};
+use crate::model::{Extras, StepDef, calls_function};
 use crate::names::check_name;
 use crate::session::context;
 use crate::suggest;
@@ -175,11 +175,9 @@ fn priority(args: &Arguments<'_>) -> Result<i32, Fault> {
 }
 
 fn refuse_warm(args: &Arguments<'_>, gang: &Gang, kind: &StepKind) -> Result<(), Fault> {
-    let calls_function = matches!(kind, StepKind::Command(Command::Argv(words))
-        if words.get(2).is_some_and(|it| it.0 == "meson.call"));
     let (reason, help) = if !args.boolean("warm")? {
         return Ok(());
-    } else if !calls_function {
+    } else if !calls_function(kind) {
         (
             "only a function of Python can run again in its process",
             "write python(call = \"steps.py:function\"), or remove `warm`",
