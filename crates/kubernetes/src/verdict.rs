@@ -168,14 +168,13 @@ fn container_end(status: &PodStatus, terminated: &ContainerStateTerminated) -> E
 }
 
 fn without_result(code: i32, message: &str) -> TaskFailure {
-    if message.starts_with(r#"{"state":"#) {
+    if PodEnd::is_cut(message) {
+        let message = "cannot read the result of the step: Kubernetes has cut the termination message; \
+                       add at most six containers to the Pods of steps";
         // The step has run, and free retries would repeat it in vain.
         return TaskFailure {
             class: FailureClass::Step,
-            message:
-                "cannot read the result of the step: Kubernetes has cut the termination message; \
-                      add at most six containers to the Pods of steps"
-                    .to_owned(),
+            message: message.to_owned(),
             result: Bytes::new(),
         };
     }

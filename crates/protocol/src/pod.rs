@@ -46,6 +46,11 @@ impl PodEnd {
     pub fn from_message(text: &str) -> Option<Self> {
         serde_json::from_str(text).ok()
     }
+
+    /// Returns whether the text is only the beginning of an executor's message.
+    pub fn is_cut(text: &str) -> bool {
+        text.starts_with(r#"{"state":"#) && Self::from_message(text).is_none()
+    }
 }
 
 mod encoding {
