@@ -132,7 +132,7 @@ def _mark_joined(value: object, levels: int) -> None:
     if isinstance(value, Placeholder) and isinstance(call := source_of(value), flow.Call):
         # Each position, like `results[0]`, selects an iteration of one loop.
         positions = keys_of(value)[1:]
-        if len(call.outputs) == 1 and call.ended_loops() - len(positions) == levels:
+        if len(call.outputs) == 1 and len(call.ended_loops()) - len(positions) == levels:
             call.options["joined"] = True
 
 

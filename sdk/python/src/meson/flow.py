@@ -89,12 +89,12 @@ class Call(Source):
         self.outputs: tuple[str, ...] = step.outputs
         self._loops = _loops()
 
-    def ended_loops(self) -> int:
-        """Returns the number of loops around the call that have ended. Each makes its value a list of results."""
-        return sum(loop not in _loops() for loop in self._loops)
+    def ended_loops(self) -> list[ForEach]:
+        """Returns the loops around the call that have ended. Each makes its value a list of results."""
+        return [loop for loop in self._loops if loop not in _loops()]
 
     def unpack(self, parts: int) -> None:
-        ended = [loop for loop in self._loops if loop not in _loops()]
+        ended = self.ended_loops()
         if not ended:
             self.options["parts"] = parts
         elif ended[0].length() != parts:
