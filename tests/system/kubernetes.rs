@@ -331,6 +331,8 @@ fn step_on_a_frozen_node_is_replaced_or_continues_later() {
         "--all",
         "--timeout=120s",
     ]);
+    let stays = r"jsonpath={.items[*].metadata.annotations.karpenter\.sh/do-not-disrupt}";
+    assert_eq!(cluster.kubectl(&["get", "pods", "-o", stays]), "true true");
     cluster.signal("kubelet", Signal::SIGSTOP);
     wait_for("a second attempt", DEADLINE, || {
         (find_step(&dev.run(&hasty), "train")?["attempts"].as_u64() > Some(1)).then_some(())

@@ -64,6 +64,10 @@ workflow(name = "trials", params = [rate, note], flow = fit)
     '\ufeff"run.id","run.workflow","run.state","params.note","fit.loss"',
     `"${runs[1]}","trials","succeeded","'=1+1",100.123456789`,
   ]);
+
+  await page.goto("/workflows/trials");
+  await expect(page.getByText("Last 3 successful runs")).toBeVisible();
+  await expect(page.getByRole("figure").filter({ hasText: "fit.loss" })).toBeVisible();
 });
 
 test("nested progress bars change in place while a step runs", async ({ page }) => {
