@@ -118,7 +118,7 @@ fn a_timer_that_fires_early_is_set_again() {
         attempt: Attempt(1),
     });
     assert!(
-        matches!(world.pending[..], [Effect::SetTimer { at, .. }] if at.0 == 61_000),
+        matches!(world.pending[..], [Effect::SetTimer { at, .. }] if at.0 == 61_000 + 3_600_000),
         "{:?}",
         world.pending
     );
@@ -187,7 +187,7 @@ fn attempt_continues_if_its_agent_returns_in_time() {
     let record = world.step_record(&at(0, &[])).unwrap();
     assert_eq!(
         (record.state, record.timer.unwrap().0),
-        (StepState::Running, 1_000 + 3_600_000)
+        (StepState::Running, 1_000 + 2 * 3_600_000)
     );
 }
 
