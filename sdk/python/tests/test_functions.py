@@ -89,7 +89,7 @@ def test_timeout_runs_finally_and_keeps_prints(project):
         import time
         from meson import step, workflow
 
-        @step(timeout="2s")
+        @step(timeout="5s")
         def train():
             try:
                 print("epoch 1")
@@ -104,7 +104,7 @@ def test_timeout_runs_finally_and_keeps_prints(project):
         }
     )
     log = project.error("mesonctl", "step", "flow.py", "train")
-    assert "epoch 1\nreleased\nmeson: the step ran longer than its timeout of 2s\n" in log
+    assert "epoch 1\nreleased\nmeson: the step ran longer than its timeout of 5s\n" in log
 
 
 def test_reason_is_the_exception_with_the_name_of_the_file(project):
