@@ -1,8 +1,8 @@
 //! `cargo xtask test`: every check and every test, with the real Spark, R, Docker, Kubernetes and S3.
 //!
 //! ```text
-//! web interface ─ build ────────┬─ tests of Rust ─ of Python ─ of TypeScript ─────────┬─ times
-//!               └ quick checks ─┤                                                     │
+//! web interface ─ build ────────┬─ tests of Rust ─┬─ of Python ─ of TypeScript ───────┬─ times
+//!               └ quick checks ─┤                 └─ of Rust with servers ────────────┤
 //! installation ─────────────────┼─ at low priority: clippy, documentation, examples ──┤
 //!                               └─ at low priority: simulations ──────────────────────┘
 //! ```
@@ -25,6 +25,16 @@ use crate::{releases, verify, web};
 
 /// Selects the simulations in nextest. They have their own clock, so they can wait for an idle processor.
 const SIMULATIONS: &str = "package(meson-chaos) and test(/^simulation::/)";
+/// Selects the tests that mostly wait for servers. They leave a processor to the tests of Python.
+const WITH_SERVERS: &str =
+    "package(meson-tests) and test(/^(kubernetes|masters|slurm|store|stored|workers)::/)";
+
+/// The commands that run the tests of Rust. Without nextest, or with a filter, `main` has all of them.
+struct RustTests {
+    main: Command,
+    simulations: Option<Command>,
+    with_servers: Option<Command>,
+}
 
 #[derive(Args)]
 pub(crate) struct Options {
@@ -80,9 +90,9 @@ fn prepare(options: &Options, phases: &Phases) -> anyhow::Result<Tools> {
 ///
 /// Tests with real processes wait most of the time, so simulations and the checks that compile use the idle processors.
 fn test(options: &Options, phases: &Phases, tools: &Tools, left_out: &Path) -> anyhow::Result<()> {
-    let (rust, simulations) = rust(options)?;
-    let mut suites = vec![("tests of Rust".to_owned(), rust)];
-    let simulations = Vec::from_iter(simulations.map(|it| ("simulations", it)));
+    let rust = rust(options)?;
+    let mut suites = Vec::new();
+    let simulations = Vec::from_iter(rust.simulations.map(|it| ("simulations", it)));
     let mut checks = Vec::new();
     if !options.no_verify {
         checks.extend(verify::compiler_checks());
@@ -95,26 +105,34 @@ fn test(options: &Options, phases: &Phases, tools: &Tools, left_out: &Path) -> a
         examples.args(["test", "--workspace", "--doc", "--quiet"]);
         checks.push(("examples in the documentation", examples));
     }
+    let run = |name: &str, mut suite: Command, how: fn(&mut Command) -> anyhow::Result<()>| {
+        suite
+            .envs(tools.variables())
+            .env("PATH", &tools.path)
+            .env("PYTHONDONTWRITEBYTECODE", "1")
+            .env("PYTEST_PLUGINS", setup::PYTEST_PLUGIN)
+            .env("MESON_TEST_NO_SKIP", "1");
+        if tools.lacks_micromamba() {
+            suite.env("MESON_TEST_LEFT_OUT", left_out);
+        }
+        phases.run(name, || how(&mut suite)).err()
+    };
     let mut errors = Vec::new();
     std::thread::scope(|scope| {
         let beside =
             [checks, simulations].map(|all| scope.spawn(move || run_when_idle(phases, &all)));
-        for (name, mut suite) in suites {
-            suite
-                .envs(tools.variables())
-                .env("PATH", &tools.path)
-                .env("PYTHONDONTWRITEBYTECODE", "1")
-                .env("PYTEST_PLUGINS", setup::PYTEST_PLUGIN)
-                .env("MESON_TEST_NO_SKIP", "1");
-            if tools.lacks_micromamba() {
-                suite.env("MESON_TEST_LEFT_OUT", left_out);
-            }
-            errors.extend(phases.run(&name, || shell::run(&mut suite)).err());
+        errors.extend(run("tests of Rust", rust.main, shell::run));
+        let with_servers = scope.spawn(|| {
+            let run = |suite| run("tests of Rust with servers", suite, shell::run_quietly);
+            Vec::from_iter(rust.with_servers.and_then(run))
+        });
+        for (name, suite) in suites {
+            errors.extend(run(&name, suite, shell::run));
         }
         if options.filter.is_none() {
             errors.extend(phases.run("tests of TypeScript", web::test).err());
         }
-        for thread in beside {
+        for thread in beside.into_iter().chain([with_servers]) {
             errors.extend(thread.join().unwrap_or_else(|panic| resume_unwind(panic)));
         }
     });
@@ -134,9 +152,8 @@ fn run_when_idle(phases: &Phases, commands: &[(&str, Command)]) -> Vec<anyhow::E
     errors.collect()
 }
 
-/// Returns the command that runs the tests of Rust, which must be built. A second one has the simulations, if they can
-/// run beside the others.
-fn rust(options: &Options) -> anyhow::Result<(Command, Option<Command>)> {
+/// Returns the commands for the tests of Rust, which must be built.
+fn rust(options: &Options) -> anyhow::Result<RustTests> {
     let programs = has("cargo-nextest").then(test_programs).transpose()?;
     let command = || {
         let mut test = cargo();
@@ -150,12 +167,21 @@ fn rust(options: &Options) -> anyhow::Result<(Command, Option<Command>)> {
         test
     };
     if programs.is_none() || options.filter.is_some() {
-        return Ok((command(), None));
+        return Ok(RustTests {
+            main: command(),
+            simulations: None,
+            with_servers: None,
+        });
     }
-    let (mut others, mut simulations) = (command(), command());
-    others.args(["-E", &format!("not ({SIMULATIONS})")]);
+    let (mut main, mut simulations, mut with_servers) = (command(), command(), command());
+    main.args(["-E", &format!("not (({SIMULATIONS}) or ({WITH_SERVERS}))")]);
+    with_servers.args(["-E", WITH_SERVERS]);
     simulations.args(["--profile", "idle", "-E", SIMULATIONS]);
-    Ok((others, Some(simulations)))
+    Ok(RustTests {
+        main,
+        simulations: Some(simulations),
+        with_servers: Some(with_servers),
+    })
 }
 
 /// Writes the list of test programs to a file. With it, nextest does not wait for clippy's lock on the build folder.
