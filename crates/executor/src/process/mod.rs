@@ -241,6 +241,8 @@ impl StepProcess {
             if stat.group != self.pid {
                 let _ = kill(Pid::from_raw(stat.pid), Signal::SIGTERM);
             }
+            // A stopped process runs its handler only when it continues.
+            let _ = kill(Pid::from_raw(stat.pid), Signal::SIGCONT);
         }
         let mut pause = Duration::from_millis(5);
         while !self.members().await.is_empty() && Instant::now() < deadline {

@@ -211,6 +211,15 @@ async fn heartbeats_contain_the_running_tasks() {
 }
 
 #[tokio::test]
+async fn a_stopped_process_cleans_up_at_its_timeout() {
+    let agent = Agent::start().await;
+    let mut payload = shell("r-1.a.1", "trap 'touch clean; exit' TERM; kill -STOP $$");
+    payload.spec.timeout = Some(CoreDuration::from_secs(3));
+    assert_eq!(agent.fail(&payload).await.class, FailureClass::Timeout);
+    assert!(agent.sandbox.join("tasks/r-1.a.1/work/clean").exists());
+}
+
+#[tokio::test]
 async fn a_step_is_killed_after_its_timeout() {
     let agent = Agent::start().await;
     let mut payload = shell("r-1.a.1", "sleep 600");
