@@ -70,7 +70,7 @@ pub(super) async fn outputs(
         let path = layout.accessible(layout.artifact(name));
         let Some(path) = path.filter(|path| can_be_stored(path)) else {
             return Err(TaskFailure::step(format!(
-                "missing artifact {name}: the step did not write it; write a file or a folder to the path in \
+                "missing artifact {name}: the step wrote neither a file nor a folder; write one to the path in \
                  $MESON_ARTIFACT_{}",
                 variable(name)
             )));
