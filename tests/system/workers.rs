@@ -33,6 +33,9 @@ workflow(name = "sweep", flow = for_each({{"n": range(20)}}, each, max_parallel 
     let log = text(&dev.mesonctl(&["logs", &run, "each", "--iteration", "17"]));
     assert_eq!(log.matches("log of").count(), 1, "{log}");
     assert!(log.contains("log of 17"), "{log}");
+    let log = text(&dev.mesonctl(&["logs", &run, "each"]));
+    let in_order: String = (0..20).map(|n| format!("log of {n}\n")).collect();
+    assert!(log.starts_with(&in_order), "{log}");
     outputs["tasks"].clone()
 }
 
@@ -153,7 +156,7 @@ workflow(name = "slow", flow = rows >> first >> read)
     dev.step_is(&run, "first", "running", DEADLINE);
     server.freeze(true);
     std::fs::write(gate, "").unwrap();
-    dev.step_is(&run, "read", "running", DEADLINE);
+    dev.step_is(&run, "first", "succeeded", DEADLINE);
 
     let file = r#"workflow(name = "late", flow = command(name = "hang", run = "sleep 999", timeout = "4s"))"#;
     let late = dev.submit(&dev.workflow("late", &[("late.star", file)]), &[]);

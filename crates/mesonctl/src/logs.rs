@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use meson_core::ids::IterPath;
 use meson_protocol::api::{LogMatch, LogMatches, LogView, RunDetail};
 use serde_json::json;
 
@@ -32,7 +33,7 @@ impl LogFilter {
             filter.as_deref().is_none_or(|filter| filter == value)
         };
         let mut last: BTreeMap<(String, String), u32> = BTreeMap::new();
-        let logs: Vec<LogView> = logs
+        let mut logs: Vec<LogView> = logs
             .into_iter()
             .filter(|log| {
                 matches(&self.step, &log.step)
@@ -41,6 +42,7 @@ impl LogFilter {
             })
             .filter(|log| self.attempt.is_none_or(|attempt| attempt == log.attempt))
             .collect();
+        logs.sort_by_cached_key(|it| (it.step.clone(), it.iteration.parse::<IterPath>().ok()));
         for log in &logs {
             let newest = last
                 .entry((log.step.clone(), log.iteration.clone()))
