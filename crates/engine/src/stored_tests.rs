@@ -11,10 +11,12 @@ use meson_consensus::{ClusterId, ConsensusNode, Consistency, Converted, NodeId, 
 use meson_core::automation::limits::Limit;
 use meson_core::automation::news::News;
 use meson_core::automation::notifications::{Delivery, WatchedRun};
+use meson_core::automation::outbox::Starts;
 use meson_core::automation::signals::{Signal, SignalId, SignalList};
-use meson_core::automation::triggers::{Position, Subscription};
+use meson_core::automation::triggers::{Cause, Position, Subscription};
 use meson_core::automation::workflows::{DefinitionEntry, VersionEntry, WorkflowEntry};
 use meson_core::definition::Definition;
+use meson_core::owner::OwnerSettings;
 use meson_core::run::{Record, RunEvent, codec};
 use meson_core::sizing::Profile;
 use serde::Serialize;
@@ -24,6 +26,7 @@ use crate::machine::recorded::{folder, releases, unpack};
 use crate::machine::{
     ArtifactEntry, BundleMeta, Entry, Positional, ShardMachine, TokenRecord, keys, to_bytes,
 };
+use crate::runs::aliases::AliasEntry;
 use crate::runs::results::StepResult;
 use crate::runs::secrets::{SealedEntry, SecretEntry};
 
@@ -47,7 +50,7 @@ fn table<E: Entry>() -> (&'static str, Rewrite) {
     (E::TABLE, after_number::<E>)
 }
 
-fn tables() -> [(&'static str, Rewrite); 14] {
+fn tables() -> [(&'static str, Rewrite); 23] {
     [
         table::<WorkflowEntry>(),
         table::<VersionEntry>(),
@@ -63,6 +66,16 @@ fn tables() -> [(&'static str, Rewrite); 14] {
         table::<SecretEntry>(),
         table::<SealedEntry>(),
         table::<StepResult>(),
+        table::<AliasEntry>(),
+        table::<Starts>(),
+        table::<Cause>(),
+        table::<TokenRecord>(),
+        // The types of these tables are private. Each wraps one value, or is empty.
+        ("owner/", after_number::<OwnerSettings>),
+        ("signal-of/", after_number::<u64>),
+        ("signal-newest/", after_number::<u64>),
+        ("artifact-owners/", <[u8]>::to_vec),
+        ("result-use/", <[u8]>::to_vec),
     ]
 }
 
@@ -80,7 +93,7 @@ fn type_of(key: &[u8]) -> (&'static str, Rewrite) {
         (b"run/", Some(b'e')) => ("event", after_number::<RunEvent>),
         (b"bun/", Some(b'm')) => ("bundle", rewrite::<BundleMeta>),
         (b"art/", _) => ("artifact", rewrite::<ArtifactEntry>),
-        (b"prof/", _) => ("profile", rewrite::<Profile>),
+        (b"prof/" | b"usage/", _) => ("profile", rewrite::<Profile>),
         (b"token/", _) => ("token", rewrite::<TokenRecord>),
         (b"news/", _) => ("news", rewrite::<News>),
         (b"def/", _) => ("definition", |bytes| {
@@ -94,7 +107,21 @@ fn type_of(key: &[u8]) -> (&'static str, Rewrite) {
 async fn read_state(unpacked: &Path) -> State {
     let dir = unpacked.join("coordinator/shards");
     let options = Options::single(ClusterId::new("pool"), NodeId::new(1), 8);
-    if let Some(converted) = Converted::of(&dir, &options, &Positional, &ShardMachine).unwrap() {
+    read_node(&dir, options).await
+}
+
+/// Returns the entries that only the sample commands of a release have, because a coordinator deletes them soon.
+async fn read_short_lived(release: &Path) -> State {
+    let unpacked = unpack(&release.join("node.tar.gz"));
+    let options = Options::single(ClusterId::new("recorded"), NodeId::new(1), 1);
+    let tables = [Starts::TABLE, Cause::TABLE, TokenRecord::TABLE].map(keys::entry);
+    let mut state = read_node(unpacked.path(), options).await;
+    state.retain(|(_, key), _| tables.iter().any(|table| key.starts_with(table)));
+    state
+}
+
+async fn read_node(dir: &Path, options: Options) -> State {
+    if let Some(converted) = Converted::of(dir, &options, &Positional, &ShardMachine).unwrap() {
         converted.install(&options).unwrap();
     }
     let node = ConsensusNode::open(dir, options, Arc::new(ShardMachine));
@@ -115,7 +142,9 @@ async fn each_stored_value_is_written_again_unchanged() {
     let mut seen = BTreeSet::new();
     for release in releases() {
         let unpacked = unpack(&release.join("coordinator.tar.gz"));
-        for ((_, key), value) in read_state(unpacked.path()).await {
+        let mut state = read_state(unpacked.path()).await;
+        state.extend(read_short_lived(&release).await);
+        for ((_, key), value) in state {
             let (name, rewrite) = type_of(&key);
             let place = format!("{} in {}", key.escape_ascii(), release.display());
             assert_eq!(Bytes::from(rewrite(&value)), value, "{place}");

@@ -4,6 +4,9 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use meson_consensus::NodeId;
+use meson_core::automation::news::{News, NewsEvent, Source};
+use meson_core::automation::outbox::{Occasion, Start, Starts};
+use meson_core::automation::triggers::Cause;
 use meson_core::expression::ArtifactRef;
 use meson_core::ids::{self, Attempt, Instance, IterPath};
 use meson_core::resources::MilliCpus;
@@ -11,16 +14,20 @@ use meson_core::run::record::{
     GroupProgress, ItemsList, KillReason, LoopProgress, PartialRetry, Todo, Work,
 };
 use meson_core::run::{
-    Failure, FailureClass, LateReport, Pause, Reuse, RunEvent, RunHeader, RunState, Selection,
-    StepState, TaskPlacement,
+    Failure, FailureClass, LateReport, Pause, Reuse, RunEvent, RunHeader, RunState, SavedFolder,
+    Selection, StepState, TaskPlacement,
 };
-use meson_core::sizing::{MeasuredEnd, SizedRequest, SizingReason, Usage, UsageSummary};
+use meson_core::search::Score;
+use meson_core::sizing::{GpuUsage, MeasuredEnd, SizedRequest, SizingReason, Usage, UsageSummary};
+use meson_core::trigger::Trigger;
 use meson_core::units::{self, Timestamp};
 use meson_core::version::ClusterVersion;
-use meson_protocol::api::Role;
+use meson_protocol::api::{Identity, Role};
 use serde_json::json;
 
-use crate::machine::{ArtifactEntry, Change, Command, Deletion, Stuck, TokenRecord, digest_of};
+use crate::machine::{
+    ArtifactEntry, Change, Command, Deletion, OwnedArtifact, Stuck, TokenRecord, digest_of,
+};
 
 /// Returns at least one command of each type, and one event of each type, with all fields.
 pub(super) fn samples() -> Vec<Command> {
@@ -123,6 +130,12 @@ pub(super) fn samples() -> Vec<Command> {
         at: Timestamp(3_000),
     }];
     let mut commands = vec![
+        // The upgrade converts the profile of this run.
+        Command::RaiseVersion {
+            to: ClusterVersion::V2,
+        },
+        create("recommend-0"),
+        append("recommend-0", 1, &began),
         Command::RaiseVersion {
             to: ClusterVersion::NEWEST,
         },
@@ -143,7 +156,17 @@ pub(super) fn samples() -> Vec<Command> {
         create("recommend-2"),
         // This run stays active.
         append("recommend-2", 1, &began),
+        append("recommend-2", first_end, &training()),
         artifact("global/2026", false),
+        artifact("assigned", false),
+        Command::AssignArtifacts {
+            items: vec![OwnedArtifact {
+                name: "model".to_owned(),
+                id: "assigned".to_owned(),
+                task: "recommend-1.train.2-17.3".parse().unwrap(),
+                owner: "ranking".into(),
+            }],
+        },
         artifact("announced", true),
         artifact("expired", true),
         registered("recommend-3"),
@@ -154,23 +177,82 @@ pub(super) fn samples() -> Vec<Command> {
         append("recommend-5", 1, &run_ended),
     ];
     commands.extend(upkeep());
+    commands.push(short_lived_entries());
     commands
+}
+
+fn token_record(name: &str) -> TokenRecord {
+    TokenRecord {
+        name: name.to_owned(),
+        role: Role::Author,
+        owners: vec!["ranking".into()],
+        digest: Some(digest_of(name.as_bytes())),
+        created_at: Timestamp(5_000),
+        expires_at: Some(Timestamp(9_000)),
+        identity: Some(Identity {
+            person: "ada@example.com".to_owned(),
+            provider: "company".to_owned(),
+            subject: "1815".to_owned(),
+        }),
+        reads: vec!["ads".into()],
+    }
+}
+
+/// Writes the entries that a coordinator keeps only for a short time, so that its recorded data lacks them.
+fn short_lived_entries() -> Command {
+    let time = Timestamp(8_000);
+    let occasions = [
+        Occasion::Schedule {
+            time,
+            replaces: Some(Timestamp(7_000)),
+        },
+        Occasion::Backfill { time },
+        Occasion::Event {
+            key: "recommend/0/1".to_owned(),
+            tags: BTreeMap::from([("team".to_owned(), "ads".to_owned())]),
+            values: Some(BTreeMap::from([("rate".to_owned(), json!(0.5))])),
+        },
+    ];
+    let start = |occasion| Start {
+        by: "ada".to_owned(),
+        occasion,
+    };
+    let starts = Starts {
+        workflow: "recommend".to_owned(),
+        version: 2,
+        owner: "ranking".into(),
+        runs: occasions.map(start).into(),
+    };
+    let cause = Cause {
+        trigger: Trigger::SharedArtifact {
+            name: "clicks".to_owned(),
+            owner: "ads".into(),
+        },
+        news: News {
+            at: time,
+            event: NewsEvent::ArtifactStored {
+                name: "clicks".to_owned(),
+                id: "monday".to_owned(),
+                run: Some("export-1".parse().unwrap()),
+            },
+            source: Some(Source {
+                owner: "ads".into(),
+                depth: Some(1),
+            }),
+        },
+    };
+    Command::Write {
+        changes: vec![
+            Change::put("recommend/0/1", 0, &starts).unwrap(),
+            Change::put("recommend/0/2", 0, &cause).unwrap(),
+            Change::put("ada", 0, &token_record("ada")).unwrap(),
+        ],
+    }
 }
 
 /// Commands for tokens, entries, stuck runs and retention.
 fn upkeep() -> Vec<Command> {
-    let token = |name: &str| {
-        Command::PutToken(Box::new(TokenRecord {
-            name: name.to_owned(),
-            role: Role::Author,
-            owners: vec!["ranking".into()],
-            digest: Some(digest_of(name.as_bytes())),
-            created_at: Timestamp(5_000),
-            expires_at: Some(Timestamp(9_000)),
-            identity: None,
-            reads: Vec::new(),
-        }))
-    };
+    let token = |name: &str| Command::PutToken(Box::new(token_record(name)));
     let change = |key: &str, revision: u64, value: Option<&'static [u8]>| Change {
         key: key.to_owned(),
         revision,
@@ -420,6 +502,71 @@ fn beginning() -> Vec<RunEvent> {
         },
     ]);
     events
+}
+
+/// Events of checkpoints, trials, GPUs and graphs. They follow [`beginning`].
+fn training() -> Vec<RunEvent> {
+    let (first, second) = (at(3, &[0]), at(3, &[1]));
+    let saved = |instance: &Instance, number: u32, rank: u32| RunEvent::CheckpointSaved {
+        instance: instance.clone(),
+        attempt: Attempt(1),
+        number,
+        rank,
+        tasks: 2,
+        folder: SavedFolder {
+            hash: format!("{number:032}{rank:032}"),
+            bytes: units::Bytes(2_048),
+        },
+        at: Timestamp(2_500),
+    };
+    let scored = |score: f64| RunEvent::TrialScored {
+        instance: first.clone(),
+        score: Score(score),
+    };
+    vec![
+        saved(&first, 1, 0),
+        saved(&first, 1, 1),
+        // This checkpoint stays incomplete.
+        saved(&first, 2, 1),
+        scored(0.25),
+        RunEvent::RungReached {
+            instance: first.clone(),
+        },
+        scored(f64::NAN),
+        RunEvent::TrialPaused {
+            instance: first.clone(),
+        },
+        // A complete checkpoint resets the count of infrastructure failures.
+        saved(&second, 1, 0),
+        saved(&second, 1, 1),
+        RunEvent::TrainingReset { instance: second },
+        RunEvent::AttemptMeasured {
+            instance: first.clone(),
+            attempt: Attempt(1),
+            step: "train".to_owned(),
+            asked_cpus: MilliCpus(500),
+            asked_mem: units::Bytes(1 << 30),
+            usage: Usage {
+                peak_rss_bytes: 600 << 20,
+                cpu_ms: 900,
+                wall_ms: 3_000,
+                gpu: Some(GpuUsage {
+                    busy_percent: 80,
+                    peak_bytes: 6 << 30,
+                }),
+            },
+            end: MeasuredEnd::Succeeded,
+        },
+        RunEvent::GraphMoved {
+            instance: at(2, &[0]),
+            succeeded: 1,
+            failed: 1,
+            next: vec![
+                (ids::NodeId(8), 1, None),
+                (ids::NodeId(9), 2, Some(ids::NodeId(3))),
+            ],
+        },
+    ]
 }
 
 /// Events that end the run and retry it.

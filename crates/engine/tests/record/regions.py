@@ -1,0 +1,83 @@
+"""Records a cluster with groups of shards in two regions."""
+
+from release import SECRET, Release, free_port
+from training import wait_for_hold
+
+# The region of each node.
+REGIONS = ["eu", "eu", "us"]
+
+# `{witness}` is the number of the last node. The nodes in `eu` have no replica of the regional shards of `us`.
+GROUPS = """
+[[cluster.group]]
+replication = "global"
+shards = 2
+[[cluster.group]]
+home = "eu"
+replication = "regional"
+witnesses = [{witness}]
+shards = 2
+[[cluster.group]]
+home = "us"
+replication = "regional"
+shards = 2
+[[cluster.group]]
+home = "eu"
+replication = "global"
+shards = 1
+"""
+
+CONFIG = f"""
+[node]
+cluster = "pool"
+data = "data-{{node}}"
+secret = "{SECRET}"
+[http]
+tokens = true
+[cluster]
+certificates = "certs/coordinators"
+[cluster.timing]
+heartbeat_ms = 200
+election_min_ms = 1000
+election_max_ms = 2000
+"""
+
+MEMBER = """
+[[cluster.member]]
+id = {node}
+addr = "127.0.0.1:{port}"
+http = "{url}"
+region = "{region}"
+"""
+
+
+def start_cluster(release: Release) -> None:
+    """Starts the nodes. The pools of both regions have the same master."""
+    release.mesonctl("certs", "init", "certs", "--cluster", "pool")
+    secret = release.folder / SECRET
+    secret.parent.mkdir()
+    (release.folder / "certs/secret").rename(secret)
+    config = CONFIG + GROUPS.format(witness=len(REGIONS))
+    urls = [f"http://127.0.0.1:{free_port()}" for _ in REGIONS]
+    for node, (region, url) in enumerate(zip(REGIONS, urls), 1):
+        config += MEMBER.format(node=node, port=free_port(), url=url, region=region)
+    pool = release.start_pool()
+    config += f'{pool}region = "eu"\n{pool}name = "us"\nregion = "us"\n'
+    release.start_coordinators(config, urls)
+
+
+def store_regional_runs(release: Release) -> None:
+    """Stores a registered workflow, a run that has ended and a training in progress for each group."""
+    template = (release.folder / "regional.star").read_text()
+    for region in ("eu", "us"):
+        for replication in ("regional", "global"):
+            name = f"{region}_{replication}"
+            text = template.replace('"eu", "regional"', f'"{region}", "{replication}"')
+            (release.folder / f"{name}.star").write_text(text)
+            release.mesonctl("deploy", f"{name}.star")
+            ended = release.run(f"{name} ended", name, "--key", "once", "--param", "hold=0")
+            release.wait_for_run(ended, "succeeded")
+            wait_for_hold(release, release.run(f"{name} training", name))
+            release.record("status", ended)
+            release.record("history", ended)
+            release.record("logs", ended, "train")
+            release.record("workflow", "versions", name)
