@@ -4,6 +4,7 @@ use meson_tests::{DEADLINE, find_step, root, wait_for};
 use serde_json::Value;
 
 use super::site::Site;
+use super::{artifacts, training};
 
 /// Fields whose values are not stored: sentences for people, and the node that answers.
 const NOT_STORED: [&str; 3] = ["text", "why", "coordinator"];
@@ -14,6 +15,13 @@ pub(super) fn everything_is_there(site: &mut Site) {
     runs_continue(site);
     if site.recorded["runs"]["registered"].is_string() {
         automation_continues(site);
+    }
+    if site.recorded["runs"]["training"].is_string() {
+        training::graph_continues(site);
+        training::search_continues(site);
+        artifacts::pieces_are_complete(site);
+        artifacts::alias_resolves_and_moves(site);
+        artifacts::owner_stays_private(site);
     }
 }
 
@@ -80,7 +88,7 @@ fn runs_continue(site: &Site) {
 }
 
 fn automation_continues(site: &Site) {
-    let token = |name: &str| site.recorded["tokens"][name].as_str().unwrap();
+    let token = |name: &str| site.token(name);
     let status = |token, run| site.mesonctl_as(token, &["status", site.run(run)]).status;
     assert!(status(token("author"), "registered").success());
     assert!(!status(token("revoked"), "registered").success());

@@ -3,8 +3,11 @@
 
 #![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
+mod artifacts;
 mod checks;
+mod regions;
 mod site;
+mod training;
 
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -82,14 +85,7 @@ fn backup_of_each_release_continues() {
 #[test]
 fn cluster_continues_from_one_converted_node() {
     let mut site = Site::unpack(POSITIONAL);
-    let secret = ["--secret", "coordinator/secret"];
-    site.mesonctl(
-        &[
-            &["certs", "init", "certs", "--cluster", "pool"][..],
-            &secret,
-        ]
-        .concat(),
-    );
+    site.create_certificates();
     site.configure("coordinator", &[1, 2, 3]);
     let (code, message) = refused(&site);
     assert_eq!(code, Some(2), "{message}");

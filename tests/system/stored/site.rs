@@ -1,5 +1,6 @@
 //! The recorded data of a release in a folder, with the present coordinators and a new pool.
 
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs::{self, File};
@@ -10,8 +11,16 @@ use meson_tests::pool::{Pool, free_port};
 use meson_tests::{DEADLINE, binaries, root, text, wait_for};
 use serde_json::Value;
 
+/// With this timing, a busy machine causes no elections.
+const SLOW_ELECTIONS: &str =
+    "[cluster.timing]\nheartbeat_ms = 200\nelection_min_ms = 1000\nelection_max_ms = 2000\n";
+
 fn recorded() -> PathBuf {
     root().join("crates/engine/tests/recorded")
+}
+
+fn free_address() -> String {
+    format!("127.0.0.1:{}", free_port())
 }
 
 /// Returns the versions of all recorded releases.
@@ -25,36 +34,63 @@ pub(super) fn releases() -> Vec<String> {
     releases
 }
 
+/// Returns the versions of the releases that have recorded a cluster.
+pub(super) fn releases_with_cluster() -> Vec<String> {
+    let mut releases = releases();
+    releases.retain(|it| !["0.0.0", "0.1.0", "0.2.0"].contains(&it.as_str()));
+    assert!(!releases.is_empty());
+    releases
+}
+
 pub(super) struct Site {
     pub(super) release: String,
-    /// The content of `answers.json`.
+    /// The content of `answers.json` or `cluster.json`.
     pub(super) recorded: Value,
     running: Vec<Child>,
     urls: Vec<String>,
+    admin: OnceCell<String>,
     /// Only its master and its agent run.
     pool: Pool,
     folder: tempfile::TempDir,
 }
 
 impl Site {
+    /// Unpacks the coordinator without a cluster, and configures it.
     pub(super) fn unpack(release: &str) -> Self {
+        let mut site = Self::new(release, "coordinator.tar.gz", "answers.json");
+        site.configure("coordinator", &[]);
+        site
+    }
+
+    /// Unpacks the cluster. It gets new certificates, because recorded ones would expire.
+    pub(super) fn unpack_cluster(release: &str) -> Self {
+        let site = Self::new(release, "cluster.tar.gz", "cluster.json");
+        site.create_certificates();
+        site
+    }
+
+    fn new(release: &str, archive: &str, answers: &str) -> Self {
         let (source, folder) = (recorded().join(release), tempfile::tempdir().unwrap());
         let mut tar = Command::new("tar");
-        tar.arg("-xzf").arg(source.join("coordinator.tar.gz"));
+        tar.arg("-xzf").arg(source.join(archive));
         assert!(tar.current_dir(&folder).status().unwrap().success());
         let mut pool = Pool::start(1, "");
         pool.kill("coordinator");
-        let answers = fs::read(source.join("answers.json")).unwrap();
-        let mut site = Self {
+        let answers = fs::read(source.join(answers)).unwrap();
+        Self {
             release: release.to_owned(),
             recorded: serde_json::from_slice(&answers).unwrap(),
             running: Vec::new(),
             urls: Vec::new(),
+            admin: OnceCell::new(),
             pool,
             folder,
-        };
-        site.configure("coordinator", &[]);
-        site
+        }
+    }
+
+    pub(super) fn create_certificates(&self) {
+        let init = ["certs", "init", "certs", "--cluster", "pool"];
+        self.mesonctl(&[&init[..], &["--secret", "coordinator/secret"]].concat());
     }
 
     pub(super) fn path(&self, name: &str) -> PathBuf {
@@ -76,37 +112,61 @@ impl Site {
             command = ["true"]
             [store]
             url = "file://{}"
-            [[pool]]
-            user = {:?}
-            masters = [{:?}]
-            executor = {{ command = {:?}, memory = "measure" }}
             [http]
             tokens = true
             "#,
             self.path("store").display(),
+        );
+        let addresses: Vec<_> = (0..members.len().max(1)).map(|_| free_address()).collect();
+        self.urls = addresses.iter().map(|it| format!("http://{it}")).collect();
+        if members.is_empty() {
+            writeln!(config, "listen = {:?}", addresses[0]).unwrap();
+        } else {
+            // The data of a cluster has the ports of its recording. `advertise` and `routes` replace them.
+            writeln!(config, "advertise = {:?}", self.urls).unwrap();
+            config.push_str(&self.cluster_sections(members));
+        }
+        config.push_str(&self.pool_sections());
+        fs::write(self.path("node.toml"), config).unwrap();
+    }
+
+    fn cluster_sections(&self, members: &[u64]) -> String {
+        let mut config = "[cluster]\ncertificates = \"certs/coordinators\"\n".to_owned();
+        let mut routes = "[cluster.routes]\n".to_owned();
+        for (index, (id, url)) in members.iter().zip(&self.urls).enumerate() {
+            let mesh = free_address();
+            let region = self.recorded["regions"][index].as_str().unwrap_or("local");
+            writeln!(
+                config,
+                "[[cluster.member]]\nid = {id}\naddr = {mesh:?}\nhttp = {url:?}\nregion = {region:?}"
+            )
+            .unwrap();
+            writeln!(routes, "{id} = {mesh:?}").unwrap();
+        }
+        if let Some(groups) = self.recorded["groups"].as_str() {
+            config.push_str(SLOW_ELECTIONS);
+            config.push_str(&groups.replace("{witness}", &members.last().unwrap().to_string()));
+        }
+        config + &routes
+    }
+
+    /// Returns a pool for each region. All have the same master.
+    fn pool_sections(&self) -> String {
+        let pool = format!(
+            r#"
+            [[pool]]
+            user = {:?}
+            masters = [{:?}]
+            executor = {{ command = {:?}, memory = "measure" }}
+            "#,
             meson_tests::slurm::user(),
             self.pool.master_url(),
             binaries().join("meson-executor"),
         );
-        let address = || format!("127.0.0.1:{}", free_port());
-        self.urls.clear();
-        if members.is_empty() {
-            let http = address();
-            writeln!(config, "listen = {http:?}").unwrap();
-            self.urls.push(format!("http://{http}"));
-        } else {
-            config.push_str("[cluster]\ncertificates = \"certs/coordinators\"\n");
+        if self.recorded["regions"].is_null() {
+            return pool;
         }
-        for id in members {
-            let (mesh, url) = (address(), format!("http://{}", address()));
-            writeln!(
-                config,
-                "[[cluster.member]]\nid = {id}\naddr = {mesh:?}\nhttp = {url:?}"
-            )
-            .unwrap();
-            self.urls.push(url);
-        }
-        fs::write(self.path("node.toml"), config).unwrap();
+        format!("{pool}region = \"eu\"\n{pool}name = \"us\"\nregion = \"us\"\n")
     }
 
     /// Returns `mesond start` or `mesond restore` for a node.
@@ -140,7 +200,7 @@ impl Site {
             let mut running = self.running.iter_mut();
             let has_ended = running.any(|process| process.try_wait().unwrap().is_some());
             assert!(!has_ended, "a coordinator has ended");
-            let runs = self.mesonctl_as(&self.admin(), &["runs", "--timeout", "1"]);
+            let runs = self.mesonctl_as(self.admin(), &["runs", "--timeout", "1"]);
             runs.status.success().then_some(())
         });
     }
@@ -158,7 +218,11 @@ impl Site {
         fs::read_to_string(self.path("log")).unwrap_or_default()
     }
 
-    fn admin(&self) -> String {
+    fn admin(&self) -> &str {
+        self.admin.get_or_init(|| self.create_admin_token())
+    }
+
+    fn create_admin_token(&self) -> String {
         let create = [
             "token",
             "create",
@@ -181,7 +245,7 @@ impl Site {
 
     /// Runs a command that must succeed, and returns its standard output.
     pub(super) fn mesonctl(&self, arguments: &[&str]) -> String {
-        let output = self.mesonctl_as(&self.admin(), arguments);
+        let output = self.mesonctl_as(self.admin(), arguments);
         assert!(output.status.success(), "{arguments:?}: {}", text(&output));
         String::from_utf8(output.stdout).unwrap()
     }
@@ -193,6 +257,10 @@ impl Site {
     /// Returns the id of a recorded run.
     pub(super) fn run(&self, label: &str) -> &str {
         self.recorded["runs"][label].as_str().unwrap()
+    }
+
+    pub(super) fn token(&self, name: &str) -> &str {
+        self.recorded["tokens"][name].as_str().unwrap()
     }
 
     /// Waits for the end of a run, which must succeed.

@@ -1,0 +1,53 @@
+//! The present release continues with the data of a cluster that has groups of shards in two regions.
+
+use super::checks::answers_are_the_same;
+use super::site::{Site, releases_with_cluster};
+use super::training::resumes_from_checkpoint;
+
+/// One registered workflow for each group.
+const WORKFLOWS: [&str; 4] = ["eu_regional", "eu_global", "us_regional", "us_global"];
+
+#[test]
+fn data_folders_of_each_cluster_continue() {
+    for release in releases_with_cluster() {
+        let mut site = Site::unpack_cluster(&release);
+        site.configure("data-{node}", &[1, 2, 3]);
+        cluster_continues(&mut site, &[1, 2, 3]);
+    }
+}
+
+#[test]
+fn backup_of_each_cluster_continues() {
+    for release in releases_with_cluster() {
+        let (mut site, nodes) = (Site::unpack_cluster(&release), [4, 5, 6]);
+        site.configure("data-{node}", &nodes);
+        for node in nodes {
+            site.restore(node, "backup");
+        }
+        cluster_continues(&mut site, &nodes);
+    }
+}
+
+fn cluster_continues(site: &mut Site, nodes: &[u64]) {
+    for node in nodes {
+        site.start(*node);
+    }
+    site.wait_until_ready();
+    answers_are_the_same(site);
+    for workflow in WORKFLOWS {
+        resumes_from_checkpoint(site, site.run(&format!("{workflow} training")));
+    }
+
+    site.mesonctl(&["cluster", "upgrade"]);
+    answers_are_the_same(site);
+    let started = WORKFLOWS.map(|workflow| {
+        let start = |key| site.json(&["run", workflow, "--key", key, "--param", "hold=0"]);
+        assert_eq!(start("once")["id"], site.run(&format!("{workflow} ended")));
+        start("twice")
+    });
+    for (workflow, run) in WORKFLOWS.into_iter().zip(started) {
+        site.succeeds(run["id"].as_str().unwrap());
+        let runs = site.json(&["runs", "--workflow", workflow]);
+        assert_eq!(runs["items"].as_array().unwrap().len(), 3, "{runs:#}");
+    }
+}
