@@ -59,7 +59,7 @@ data:
     kind = "kubernetes"
     namespace = "meson"
     image = "registry.example/python:3.13"
-    executor = { image = "registry.example/meson:0.3" }
+    executor = { image = "registry.example/meson:0.4" }
 
     # Without this section, the nodes are read from the cluster. That needs a ClusterRole.
     [pool.nodes.general]
@@ -125,7 +125,7 @@ spec:
                 labelSelector: { matchLabels: { app: meson } }
       containers:
         - name: mesond
-          image: registry.example/meson:0.3
+          image: registry.example/meson:0.4
           command: [/mesond, start, --config, /config/cluster.toml, --node, $(MESON_NODE)]
           env:
             - name: MESON_NODE

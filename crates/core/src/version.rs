@@ -18,9 +18,10 @@ impl ClusterVersion {
     pub const V1: Self = Self(1);
     pub const V2: Self = Self(2);
     pub const V3: Self = Self(3);
+    pub const V4: Self = Self(4);
 
     /// The newest version that this release knows. New clusters start with it.
-    pub const NEWEST: Self = Self::V3;
+    pub const NEWEST: Self = Self::V4;
 
     /// Returns the first release that knows this version. `None`: it is newer than this release.
     #[must_use]
@@ -29,6 +30,7 @@ impl ClusterVersion {
             1 => Some("0.1.0"),
             2 => Some("0.2.0"),
             3 => Some("0.3.0"),
+            4 => Some("0.4.0"),
             _ => None,
         }
     }

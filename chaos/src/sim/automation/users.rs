@@ -222,20 +222,29 @@ impl Users {
         }
     }
 
-    /// Waits until all shards have cluster version 3, which separates owners.
+    /// Waits until all shards have the newest cluster version.
     pub(super) async fn until_upgraded(&self) {
+        self.until_version(ClusterVersion::NEWEST).await;
+    }
+
+    /// Waits until all shards have cluster version 3, which separates owners and has trainings.
+    pub(super) async fn until_version_3(&self) {
+        self.until_version(ClusterVersion::V3).await;
+    }
+
+    async fn until_version(&self, needed: ClusterVersion) {
         let is_upgraded = async || {
             let read = async |engine: Engine, ()| Ok(engine.cluster().version);
             let version = self.request((), read).await.0;
-            (version >= Some(ClusterVersion::V3.0)).then_some(())
+            (version >= Some(needed.0)).then_some(())
         };
         self.until("the upgrade", is_upgraded).await;
     }
 
-    /// Waits for the upgrade if clocks jump. Cluster version 2 orders events by the clocks of the coordinators.
+    /// Waits for cluster version 3 if clocks jump. Version 2 orders events by the clocks of the coordinators.
     pub(super) async fn until_events_are_ordered(&self) {
         if self.shared.clocks_jump {
-            self.until_upgraded().await;
+            self.until_version_3().await;
         }
     }
 
