@@ -239,23 +239,17 @@ impl Layout {
             )?,
             None => writeln!(toml, "\n[store]\nurl = {store:?}")?,
         }
-        // Each input must come from the store. The previous release has neither this option nor a lasting cache.
-        let cache = if settings.previous.is_some() {
-            ""
-        } else {
-            ", cache = \"\""
-        };
-        // Release 0.1 has another name for this section.
         if settings.pool_per_region {
             writeln!(toml, "\n[failover]\nafter_ms = {}", settings.spill_ms)?;
         }
         let executor = text(&self.program("meson-executor")?);
         for (index, region) in settings.pools().iter().enumerate() {
             let name = if index == 0 { "default" } else { region };
+            // Without a cache, each input must come from the store.
             write!(
                 toml,
                 "\n[[pool]]\nname = {name:?}\nregion = {region:?}\nmasters = [{:?}]\nrole = \"*\"\n\
-                 user = {user:?}\nexecutor = {{ command = {executor}, cpus = 0.1, mem = 64{cache} }}\n\
+                 user = {user:?}\nexecutor = {{ command = {executor}, cpus = 0.1, mem = 64, cache = \"\" }}\n\
                  packing = \"spread\"\n",
                 self.master_url(index),
             )?;

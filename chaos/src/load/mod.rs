@@ -17,7 +17,7 @@ mod workload;
 pub(crate) use self::workload::DATA;
 pub use self::workload::Workload;
 pub(crate) use self::{
-    automation::{Automated, AutomationPlan, is_automated},
+    automation::{Automated, is_automated},
     probe::{BadInput, minority},
     schedule::SCHEDULED,
     stream::{Load, LoadPlan},

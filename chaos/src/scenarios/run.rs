@@ -30,7 +30,7 @@ use crate::{
         Automation, End, History, Recorder, What,
         training::{Report, Training},
     },
-    load::{Automated, AutomationPlan, Load, LoadPlan, Submitter, Workload, schedule},
+    load::{Automated, Load, LoadPlan, Submitter, Workload, schedule},
     observe::{self, Followers},
     settings::Settings,
 };
@@ -120,7 +120,7 @@ pub async fn run(plan: &Plan) -> Result<Outcome> {
             (&http, &directory, &recorder),
             Duration::from_millis(settings.end_ms),
         );
-        automated = Some(Automated::start(outside, automation(plan, &settings), patience).await?);
+        automated = Some(Automated::start(outside, waiters(plan, &settings), patience).await?);
     }
     let load = Load::start(
         &submitter,
@@ -184,15 +184,11 @@ pub async fn run(plan: &Plan) -> Result<Outcome> {
     })
 }
 
-fn automation(plan: &Plan, settings: &Settings) -> AutomationPlan {
-    let is_upgrade = plan.scenario == Scenario::Upgrade;
-    let is_finished = is_upgrade && !plan.rounds.is_multiple_of(2);
-    // In release 0.2, a long queue stops after a restart. It must continue after the upgrade.
-    let least = if is_finished { LONG_QUEUE } else { 0 };
-    AutomationPlan {
-        waiters: settings.load.waiters.max(least),
-        is_current: [!is_upgrade, !is_upgrade || is_finished],
-    }
+/// Returns the number of runs that wait under `max_runs`. A long queue must continue after an upgrade.
+fn waiters(plan: &Plan, settings: &Settings) -> usize {
+    let is_upgraded = plan.scenario == Scenario::Upgrade && !plan.rounds.is_multiple_of(2);
+    let least = if is_upgraded { LONG_QUEUE } else { 0 };
+    settings.load.waiters.max(least)
 }
 
 async fn one_round(scenario: Scenario, stage: &mut Stage) -> Result<()> {

@@ -25,13 +25,8 @@ pub(super) async fn upgrade(stage: &mut Stage) -> Result<()> {
             &[node],
             format!("node {node} gets the {release} release"),
         );
-        if !stage.cluster.stop_node(node).await? {
-            // The shutdown of release 0.1 can hang, and has no watchdog.
-            ensure!(!previous, "node {node} did not end after SIGTERM");
-            stage.healed(format!(
-                "node {node} of the previous release was killed, because it did not end"
-            ));
-        }
+        let has_ended = stage.cluster.stop_node(node).await?;
+        ensure!(has_ended, "node {node} did not end after SIGTERM");
         stage.cluster.install(node, previous);
         stage.cluster.start_node(node)?;
         stage.cluster.wait_healthy(node, limit).await?;

@@ -40,16 +40,6 @@ const QUIET: Duration = Duration::from_secs(2);
 /// The word of the signal after the faults.
 const LAST: &str = "last";
 
-/// The amount of work, and the releases that do it.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct AutomationPlan {
-    /// Runs that wait under `max_runs` from the beginning.
-    pub(crate) waiters: usize,
-    /// Whether the cluster has the current cluster version at the beginning, and at the end. The previous release does not
-    /// separate artifacts by owner, and may start runs for the events of a pause.
-    pub(crate) is_current: [bool; 2],
-}
-
 /// The running load.
 pub(crate) struct Automated {
     users: Users,
@@ -58,19 +48,19 @@ pub(crate) struct Automated {
 }
 
 impl Automated {
-    /// Deploys the workflows, and starts the runs that wait. Then sends requests in the background.
+    /// Deploys the workflows, and starts `waiters` runs that wait under `max_runs`. Then sends requests in the background.
     ///
     /// # Errors
     /// The cluster refuses a request, or does not answer.
     pub(crate) async fn start(
         (http, directory, recorder): (&Http, &Directory, &Recorder),
-        plan: AutomationPlan,
+        waiters: usize,
         patience: Duration,
     ) -> Result<Self> {
         let users = Users::new(http, directory, recorder, patience)?;
-        let holder = begin(&users, plan).await?;
+        let holder = begin(&users, waiters).await?;
         let (stop, stopped) = watch::channel(false);
-        let task = tokio::spawn(work(users.clone(), plan, holder, stopped));
+        let task = tokio::spawn(work(users.clone(), waiters, holder, stopped));
         Ok(Self { users, stop, task })
     }
 
@@ -104,20 +94,24 @@ impl Drop for Automated {
 }
 
 /// Returns the paused run that holds the slot of the queue.
-async fn begin(users: &Users, plan: AutomationPlan) -> Result<String> {
+async fn begin(users: &Users, waiters: usize) -> Result<String> {
     let slots = json!({ "slots": WAREHOUSE_SLOTS });
     users.send(Method::PUT, "limits/warehouse", slots).await?;
-    for workflow in [QUEUE, PRODUCERS[0], FOLLOWER, CONSUMER, RESTING] {
+    for workflow in [
+        QUEUE,
+        PRODUCERS[0],
+        PRODUCERS[1],
+        FOLLOWER,
+        CONSUMER,
+        RESTING,
+    ] {
         users.deploy(workflow).await?;
-    }
-    if plan.is_current[0] {
-        users.deploy(PRODUCERS[1]).await?;
     }
     let pause = format!("workflows/{RESTING}/pause");
     users.send(Method::POST, &pause, json!({})).await?;
     let holder = users.enqueue("holder", &["turn"]).await?;
     users.until(&holder, "paused").await?;
-    for number in 0..plan.waiters {
+    for number in 0..waiters {
         users.enqueue(&format!("early{number}"), &[]).await?;
     }
     for owner in OWNERS {
@@ -131,12 +125,11 @@ async fn begin(users: &Users, plan: AutomationPlan) -> Result<String> {
 
 async fn work(
     users: Users,
-    plan: AutomationPlan,
+    waiters: usize,
     holder: String,
     mut stopped: watch::Receiver<bool>,
 ) -> Result<()> {
-    let mut receivers = vec![PRODUCERS[0]];
-    receivers.extend(plan.is_current[0].then_some(PRODUCERS[1]));
+    let mut receivers = PRODUCERS.to_vec();
     for round in 0.. {
         let (word, owner) = (format!("word{round}"), OWNERS[round % 2]);
         let waiting = users.submit("waiting", owner, &word, json!({ "word": word }));
@@ -145,7 +138,7 @@ async fn work(
         for workflow in ["queries", CACHED] {
             users.submit(workflow, owner, &word, json!({})).await?;
         }
-        if round < plan.waiters {
+        if round < waiters {
             users.enqueue(&word, &[]).await?;
         }
         let is_last = tokio::select! {
@@ -160,15 +153,9 @@ async fn work(
             break;
         }
     }
-    if plan.is_current[1] {
-        if !plan.is_current[0] {
-            users.deploy(PRODUCERS[1]).await?;
-            receivers.push(PRODUCERS[1]);
-        }
-        let resume = format!("workflows/{RESTING}/resume");
-        users.send(Method::POST, &resume, json!(null)).await?;
-        receivers.push(RESTING);
-    }
+    let resume = format!("workflows/{RESTING}/resume");
+    users.send(Method::POST, &resume, json!(null)).await?;
+    receivers.push(RESTING);
     users.signal(LAST, &receivers).await?;
     for owner in OWNERS {
         users.submit(CACHED, owner, LAST, json!({})).await?;

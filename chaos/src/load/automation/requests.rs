@@ -179,8 +179,6 @@ impl Users {
             owner: owner.into(),
             ..self.definition(workflow)?.clone()
         };
-        // In the previous release, owners share their keys.
-        let key = format!("{owner}-{key}");
         let body = json!({ "definition": definition, "key": key, "params": params });
         self.start("runs", body, workflow, owner).await
     }
