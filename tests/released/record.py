@@ -15,6 +15,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from extract_guides import extract
+from files import add_missing_scripts, write, write_lines
+
 HERE = Path(__file__).resolve().parent
 # The system test starts its coordinator with the same options.
 AGENTS = ["--agents", "2", "--resources", "cpus:4;mem:4096"]
@@ -22,17 +25,7 @@ AGENTS = ["--agents", "2", "--resources", "cpus:4;mem:4096"]
 REPETITIONS = 3
 # The first of these values that a flag accepts is recorded.
 SAMPLES = ["1", "a=b", "1h", "admin", "127.0.0.1:1"]
-SCRIPT = re.compile(r'"([\w./-]+\.(?:py|R|scala|jar|sql|csv|txt|lock|sh))[":]')
 TYPES = {bool: "boolean", int: "integer", float: "number", str: "string", list: "array", dict: "object"}
-
-
-def write(file: Path, text: str) -> None:
-    file.parent.mkdir(parents=True, exist_ok=True)
-    file.write_text(text)
-
-
-def write_lines(file: Path, lines: set[str]) -> None:
-    write(file, "".join(f"{line}\n" for line in sorted(lines)))
 
 
 def output(*command: str | Path, folder: Path = HERE) -> str:
@@ -64,12 +57,7 @@ def copy_workflows(source: Path, to: Path) -> None:
             block += 'workflow(name = "example", flow = noop(name = "only"))\n'
         write(to / "reference" / name, block)
     for file in to.glob("*/*.star"):
-        for script in SCRIPT.findall(file.read_text()):
-            # The compiler reads a script only if a step calls a function in it.
-            if not script.startswith("/") and not (file.parent / script).exists():
-                write(file.parent / script, "")
-    for lock in to.glob("*/uv.lock"):
-        write(lock.with_name("pyproject.toml"), "")
+        add_missing_scripts(file)
 
 
 def flags(command: list[str], inherited: frozenset[str] = frozenset()) -> Iterator[str]:
@@ -155,6 +143,8 @@ def record_programs(release: Path) -> None:
             write(release / "openapi.json", output("curl", "-sSf", os.environ["MESON_URL"] + "/v1/openapi.json"))
         for program in sorted(release.glob("python/*.py")):
             write(program.with_suffix(".txt"), output(sys.executable, program, folder=folder))
+    with coordinator():
+        output(sys.executable, "check_guides.py", release / "guides")
     record_session(release)
 
 
@@ -170,6 +160,7 @@ def main() -> None:
         source = Path(folder)
         unpack(arguments.revision, source)
         copy_workflows(source, release / "workflows")
+        extract(source, release / "guides")
         for file in source.glob("cluster-config/*.toml"):
             write(release / "config" / file.name, file.read_text())
         if arguments.programs:
