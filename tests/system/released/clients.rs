@@ -40,12 +40,18 @@ impl Client {
             .then_some(Self { programs, python })
     }
 
-    /// Runs a script in `folder`, and returns the lines that it prints.
-    fn run(&self, dev: &Dev, interpreter: &str, script: &Path, folder: &Path) -> BTreeSet<String> {
+    /// Runs a script with its arguments in `folder`, and returns the lines that it prints.
+    fn run(
+        &self,
+        dev: &Dev,
+        interpreter: &str,
+        script: &[&Path],
+        folder: &Path,
+    ) -> BTreeSet<String> {
         let others = path();
         let folders = std::iter::once(self.programs.clone()).chain(std::env::split_paths(&others));
         let output = Command::new(interpreter)
-            .arg(script)
+            .args(script)
             .current_dir(folder)
             .env("PATH", std::env::join_paths(folders).unwrap())
             .env("PYTHONPATH", &self.python)
@@ -56,12 +62,7 @@ impl Client {
             .stdin(Stdio::null())
             .output()
             .unwrap();
-        assert!(
-            output.status.success(),
-            "{}: {}",
-            script.display(),
-            text(&output)
-        );
+        assert!(output.status.success(), "{script:?}: {}", text(&output));
         lines(&String::from_utf8_lossy(&output.stdout))
     }
 
@@ -71,7 +72,7 @@ impl Client {
         for file in entries(session) {
             std::fs::copy(&file, folder.path().join(file.file_name().unwrap())).unwrap();
         }
-        let variables = self.run(&dev, "sh", &session.join("session.sh"), folder.path());
+        let variables = self.run(&dev, "sh", &[&session.join("session.sh")], folder.path());
         let mut fields = BTreeSet::new();
         for file in with_ending(folder.path(), "json") {
             let value = serde_json::from_str(&read(&file)).unwrap();
@@ -91,7 +92,7 @@ impl Client {
     fn check_python(&self, programs: &Path) {
         let (dev, folder) = (Dev::start(&AGENTS), tempfile::tempdir().unwrap());
         for program in with_ending(programs, "py") {
-            let printed = self.run(&dev, "python3", &program, folder.path());
+            let printed = self.run(&dev, "python3", &[&program], folder.path());
             let file = program.with_extension("txt");
             assert_kept(&file, &lines(&read(&file)), &printed);
         }
@@ -134,6 +135,17 @@ fn sessions_print_their_json_fields_and_variables() {
 fn python_programs_give_their_results() {
     for programs in of_each_release("python") {
         Client::present().check_python(&programs);
+    }
+}
+
+#[test]
+fn examples_of_the_guides_pass_their_checks() {
+    let script = released().join("check_guides.py");
+    for guides in of_each_release("guides") {
+        let (dev, folder) = (Dev::start(&AGENTS), tempfile::tempdir().unwrap());
+        let printed = Client::present().run(&dev, "python3", &[&script, &guides], folder.path());
+        let checks = read(&guides.join("checks.jsonl")).lines().count();
+        assert_eq!(printed, lines(&format!("{checks} checks passed")));
     }
 }
 

@@ -3,6 +3,7 @@
 //! * [`files`]: workflow files, definitions and configurations.
 //! * [`flags`]: commands and flags.
 //! * [`clients`]: JSON fields, variables of a step and Python programs, with the present and with released clients.
+//!   Also the examples of the guides.
 //! * [`openapi`]: routes of the HTTP API, with their parameters and fields.
 //!
 //! These modules import only [`records`].

@@ -1,0 +1,3 @@
+# file: train.py
+print("loading data")
+print(open("sales.csv").read())

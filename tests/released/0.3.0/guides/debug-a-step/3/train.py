@@ -1,0 +1,2 @@
+# file: train.py
+print(open("sales.csv").read().strip().split(",")[1])

@@ -1,0 +1,3 @@
+# file: features.py
+def mean(values):
+    return sum(values) / len(values)

@@ -1,0 +1,4 @@
+# file: train.py
+import humanize
+
+print(humanize.intcomma(1234567))

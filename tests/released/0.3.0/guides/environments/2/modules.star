@@ -1,0 +1,4 @@
+# file: modules.star
+train = python(script = "train.py")
+
+workflow(name = "modules", flow = train)

@@ -1,0 +1,4 @@
+# file: train.py
+from features import mean
+
+print(mean([1, 2, 3]))

@@ -1,0 +1,4 @@
+# file: version.py
+import sys
+
+print(sys.prefix)

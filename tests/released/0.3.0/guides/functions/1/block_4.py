@@ -1,0 +1,2 @@
+def train(sales):
+    return LinearRegression().fit(sales[["day"]], sales["amount"])

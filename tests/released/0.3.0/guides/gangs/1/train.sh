@@ -1,0 +1,3 @@
+# file: train.sh
+echo "rank $RANK of $WORLD_SIZE"
+# python3 train.py

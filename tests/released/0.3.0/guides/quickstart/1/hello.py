@@ -1,0 +1,4 @@
+# file: hello.py
+import sys
+
+print(f"Hello, {sys.argv[1]}!")

@@ -1,0 +1,4 @@
+# file: ingest.star
+load_data = command(run = "echo loaded")
+
+workflow(name = "ingest", flow = load_data)
