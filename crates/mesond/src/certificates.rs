@@ -187,7 +187,9 @@ impl Sources {
                 let certificate = pool.tls.as_ref()?.certificate()?;
                 Some((pool.name.clone(), certificate.to_owned()))
             }
-            AnyPool::Slurm(_) | AnyPool::Kubernetes(_) => None,
+            AnyPool::Slurm(_) => None,
+            #[cfg(feature = "kubernetes")]
+            AnyPool::Kubernetes(_) => None,
         });
         Self {
             node: PeerId::new(config.node.id),

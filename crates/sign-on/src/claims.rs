@@ -9,6 +9,7 @@ pub(crate) struct Claims {
     all: Map<String, Value>,
 }
 
+#[cfg(feature = "providers")]
 impl openidconnect::AdditionalClaims for Claims {}
 
 impl Claims {

@@ -15,8 +15,7 @@ use crate::discovery::{Discovered, LEAST_AGE, Provider, USUAL_AGE};
 use crate::error::{SignOnError, excerpt, with_causes};
 use crate::flow::Flow;
 use crate::id_token::{IdToken, Verified};
-use crate::options::ClientOptions;
-use crate::transport::check_url;
+use crate::options::{ClientOptions, check_url};
 
 /// One sign-on of a person at a provider.
 pub(crate) struct CodeFlow<'a> {

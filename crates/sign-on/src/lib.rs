@@ -14,19 +14,26 @@
 //! * [`options`]: the settings of a provider. [`rules`]: from claims to permissions. [`claims`].
 //! * [`error`].
 
+#![cfg_attr(not(feature = "providers"), allow(dead_code))]
+
 mod claims;
+#[cfg(feature = "providers")]
 mod code;
+#[cfg(feature = "providers")]
 mod discovery;
 mod error;
+#[cfg(feature = "providers")]
 mod flow;
+#[cfg(feature = "providers")]
 mod id_token;
 mod options;
+#[cfg_attr(not(feature = "providers"), path = "no_providers.rs")]
 mod providers;
 mod rules;
+#[cfg(feature = "providers")]
 mod transport;
 
 pub use error::SignOnError;
-pub use options::{ClientOptions, ProviderOptions};
-pub use providers::{Admission, Providers};
-pub use rules::{Permissions, Rule};
-pub use transport::check_url;
+pub use options::{ClientOptions, ProviderOptions, check_url};
+pub use providers::Providers;
+pub use rules::{Admission, Permissions, Rule};

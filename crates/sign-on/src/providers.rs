@@ -1,6 +1,6 @@
 //! The steps of a sign-on, for all providers of a cluster.
 
-use meson_core::units::{Duration, Timestamp};
+use meson_core::units::Timestamp;
 use meson_protocol::api::{FinishSignOn, Identity, SignOnStarted};
 use meson_protocol::token::{ClusterSecret, NamedToken};
 
@@ -10,23 +10,12 @@ use crate::error::{SignOnError, excerpt};
 use crate::flow::Flow;
 use crate::id_token::{IdToken, Verified};
 use crate::options::ProviderOptions;
-use crate::rules::{self, Permissions};
+use crate::rules::{self, Admission};
 
 pub struct Providers {
     all: Vec<Provider>,
     /// The same on all coordinators.
     key: ClusterSecret,
-}
-
-/// A person or job that a provider has identified.
-#[derive(Debug)]
-pub struct Admission {
-    pub identity: Identity,
-    /// `None`: no rule matches.
-    pub permissions: Option<Permissions>,
-    /// The token to store. It is derived from the ID token, so a repeated request creates no second one.
-    pub token: NamedToken,
-    pub lifetime: Duration,
 }
 
 impl Providers {

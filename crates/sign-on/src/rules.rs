@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use meson_core::owner::Owner;
-use meson_protocol::api::Role;
+use meson_core::units::Duration;
+use meson_protocol::api::{Identity, Role};
+use meson_protocol::token::NamedToken;
 
 use crate::claims::Claims;
 
@@ -26,6 +28,17 @@ pub struct Permissions {
     pub owners: Vec<Owner>,
     /// The owners of the other rules. A viewer of one owner must not become its author through another rule.
     pub reads: Vec<Owner>,
+}
+
+/// A person or job that a provider has identified.
+#[derive(Debug)]
+pub struct Admission {
+    pub identity: Identity,
+    /// `None`: no rule matches.
+    pub permissions: Option<Permissions>,
+    /// The token to store. It is derived from the ID token, so a repeated request creates no second one.
+    pub token: NamedToken,
+    pub lifetime: Duration,
 }
 
 impl Rule {

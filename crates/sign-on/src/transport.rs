@@ -4,12 +4,12 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use openidconnect::{AsyncHttpClient, HttpRequest, HttpResponse};
-use reqwest::{Certificate, Url};
+use reqwest::Certificate;
 use serde::de::DeserializeOwned;
 use tokio::sync::Semaphore;
 
 use crate::error::with_causes;
-use crate::options::ProviderOptions;
+use crate::options::{ProviderOptions, check_url};
 
 /// Time limit of a request, including the wait for its turn.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -25,24 +25,6 @@ pub(crate) struct Transport {
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct RequestError(pub(crate) String);
-
-/// Checks an address of a provider. Without TLS, the network could replace its keys.
-///
-/// # Errors
-/// The address is invalid, or neither uses HTTPS nor belongs to this machine.
-pub fn check_url(text: &str) -> Result<(), String> {
-    let url = Url::parse(text).map_err(|error| format!("invalid URL {text:?}: {error}"))?;
-    let is_local = || {
-        url.as_str()
-            .parse()
-            .is_ok_and(|it| meson_http::is_loopback(&it))
-    };
-    match url.scheme() {
-        "https" => Ok(()),
-        "http" if is_local() => Ok(()),
-        _ => Err(format!("the URL {text:?} must start with https://")),
-    }
-}
 
 impl Transport {
     pub(crate) fn new(options: &ProviderOptions) -> Result<Self, String> {
@@ -109,23 +91,5 @@ impl<'c> AsyncHttpClient<'c> for Transport {
             let sent = sent.unwrap_or_else(|_| Err(format!("no response in {TIMEOUT:?}")));
             sent.map_err(|reason| RequestError(format!("{url}: {reason}")))
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_this_machine_may_use_plain_http() {
-        for (url, accepted) in [
-            ("https://login.example.com/realm", true),
-            ("http://127.0.0.1:8080", true),
-            ("http://login.example.com", false),
-            ("http://localhost.example.com", false),
-            ("login.example.com", false),
-        ] {
-            assert_eq!(check_url(url).is_ok(), accepted, "{url}");
-        }
     }
 }

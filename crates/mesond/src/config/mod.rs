@@ -11,6 +11,7 @@ mod cache;
 mod cluster;
 mod failover;
 mod http;
+#[cfg(feature = "kubernetes")]
 mod kubernetes;
 mod masters;
 mod mesos;
@@ -43,6 +44,7 @@ use serde::Deserialize;
 pub(crate) use self::cluster::Cluster;
 pub(crate) use self::failover::Failover;
 pub(crate) use self::http::{Http, Tls};
+#[cfg(feature = "kubernetes")]
 pub(crate) use self::kubernetes::KubernetesPool;
 pub(crate) use self::masters::{CredentialFile, MasterNames, MasterTls, PoolEncoding};
 pub(crate) use self::mesos::{CircuitBreaker, Executor, MemoryMode, Pacing, Packing, Pool};
@@ -219,6 +221,7 @@ impl Config {
             match pool {
                 AnyPool::Mesos(pool) => pool.resolve_paths(resolve),
                 AnyPool::Slurm(pool) => pool.resolve_paths(folder),
+                #[cfg(feature = "kubernetes")]
                 AnyPool::Kubernetes(pool) => pool.resolve_paths(folder),
             }
         }

@@ -6,6 +6,7 @@ use serde::de::{DeserializeOwned, Error};
 use serde::{Deserialize, Deserializer};
 
 use super::Pool;
+#[cfg(feature = "kubernetes")]
 use super::kubernetes::KubernetesPool;
 use super::prices::PoolPrices;
 use super::slurm::SlurmPool;
@@ -15,6 +16,7 @@ pub(crate) enum AnyPool {
     /// `kind = "mesos"`, the default.
     Mesos(Pool),
     Slurm(SlurmPool),
+    #[cfg(feature = "kubernetes")]
     Kubernetes(KubernetesPool),
 }
 
@@ -23,6 +25,7 @@ impl AnyPool {
         match self {
             Self::Mesos(pool) => &pool.name,
             Self::Slurm(pool) => &pool.name,
+            #[cfg(feature = "kubernetes")]
             Self::Kubernetes(pool) => &pool.name,
         }
     }
@@ -31,6 +34,7 @@ impl AnyPool {
         match self {
             Self::Mesos(pool) => pool.prices,
             Self::Slurm(pool) => pool.prices,
+            #[cfg(feature = "kubernetes")]
             Self::Kubernetes(pool) => pool.prices,
         }
     }
@@ -41,6 +45,7 @@ impl AnyPool {
         match self {
             Self::Mesos(pool) => pool.check(),
             Self::Slurm(pool) => pool.check(),
+            #[cfg(feature = "kubernetes")]
             Self::Kubernetes(pool) => pool.check(),
         }
     }
@@ -53,7 +58,12 @@ impl<'de> Deserialize<'de> for AnyPool {
         match kind.as_ref().map(toml::Value::as_str) {
             None | Some(Some("mesos")) => parse(table).map(Self::Mesos),
             Some(Some("slurm")) => parse(table).map(Self::Slurm),
+            #[cfg(feature = "kubernetes")]
             Some(Some("kubernetes")) => parse(table).map(Self::Kubernetes),
+            #[cfg(not(feature = "kubernetes"))]
+            Some(Some("kubernetes")) => Err(D::Error::custom(
+                "pool.kind: this mesond was built without Kubernetes; build it with the default features",
+            )),
             _ => Err(D::Error::custom(
                 "pool.kind: use \"mesos\", \"slurm\" or \"kubernetes\"",
             )),

@@ -1,31 +1,29 @@
 //! Creates the brokers of the configured pools.
 
+#[cfg(feature = "kubernetes")]
+mod kubernetes;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use async_trait::async_trait;
-use bytes::Bytes;
-use futures::TryStreamExt;
-use meson_artifacts::{BlobStore, Digest, ParseDigestError};
+use meson_artifacts::BlobStore;
 use meson_broker::{Brokers, ExecutorTemplate, MesosPool, Settings, StepUsers, slurm};
 use meson_core::matching;
 use meson_core::resources::{MilliCpus, Resources};
 use meson_core::units::{self, Duration};
-use meson_kubernetes::Results;
 use meson_mesos::types::{CommandInfo, Uri};
 use meson_protocol::shell;
-use meson_protocol::task::MAX_TASK_BYTES;
 use meson_slurm::Slurm;
 
 use crate::config::{
-    AnyPool, Config, ConfigError, CredentialFile, KubernetesPool, MasterTls, MemoryMode,
-    OwnerEntry, Packing, Pool, SlurmPool, container_variables, terms,
+    AnyPool, Config, ConfigError, CredentialFile, MasterTls, MemoryMode, OwnerEntry, Packing, Pool,
+    SlurmPool, container_variables, terms,
 };
 use crate::system;
 
 /// Returns all pools. Checks that this machine has everything that they need.
+#[cfg_attr(not(feature = "kubernetes"), expect(unused_variables))]
 pub(crate) async fn brokers(config: &Config, blobs: &BlobStore) -> Result<Brokers, ConfigError> {
-    let results: Arc<dyn Results> = Arc::new(StoredResults(blobs.clone()));
     let mut pools: Vec<Arc<dyn meson_broker::Pool>> = Vec::new();
     for pool in &config.pools {
         match pool {
@@ -48,8 +46,9 @@ pub(crate) async fn brokers(config: &Config, blobs: &BlobStore) -> Result<Broker
                 }
                 pools.push(Arc::new(slurm_pool(pool)?));
             }
+            #[cfg(feature = "kubernetes")]
             AnyPool::Kubernetes(pool) => {
-                pools.push(Arc::new(kubernetes_pool(pool, Arc::clone(&results))?));
+                pools.push(Arc::new(kubernetes::pool(pool, blobs)?));
             }
         }
     }
@@ -177,72 +176,6 @@ fn slurm_pool(pool: &SlurmPool) -> Result<slurm::SlurmPool, ConfigError> {
         settings,
         seed: system::seed(),
     })
-}
-
-fn kubernetes_pool(
-    pool: &KubernetesPool,
-    results: Arc<dyn Results>,
-) -> Result<meson_kubernetes::KubernetesPool, ConfigError> {
-    let wrong = |(key, problem): (&str, String)| ConfigError::Pool {
-        pool: pool.name.clone(),
-        reason: format!("{key}: {problem}"),
-    };
-    let nodes = pool.node_classes().map_err(wrong)?;
-    let (template, node_templates) = pool.templates().map_err(wrong)?;
-    let life = pool.worker_life_s.into();
-    let settings = settings("*", pool.keep_gpus, pool.packing, &pool.owners, life);
-    Ok(meson_kubernetes::KubernetesPool {
-        name: pool.name.clone(),
-        region: pool.region.clone(),
-        namespace: pool.namespace.clone(),
-        kubeconfig: pool.kubeconfig.clone(),
-        context: pool.context.clone(),
-        image: pool.image.clone(),
-        executor_image: pool.executor.image.clone(),
-        executor_mib: pool.executor.mem,
-        // `KubernetesPool::check` has validated them.
-        cache: pool.executor.cache_variables().unwrap_or_default(),
-        user: pool.user.into(),
-        pull_secrets: pool.pull_secrets.clone(),
-        service_account: pool.service_account.clone(),
-        spark_account: pool.spark_account.clone(),
-        priority_class: pool.priority_class.clone(),
-        labels: pool.labels.clone(),
-        environment: pool.environment.clone(),
-        gpu_resource: pool.gpu_resource.clone(),
-        nodes,
-        template,
-        node_templates,
-        results,
-        settings,
-        seed: system::seed(),
-    })
-}
-
-/// Reads results that are too large for a Pod from the artifact store.
-struct StoredResults(BlobStore);
-
-#[async_trait]
-impl Results for StoredResults {
-    async fn read(&self, digest: &str) -> Result<Option<Bytes>, String> {
-        let digest: Digest = digest
-            .parse()
-            .map_err(|error: ParseDigestError| error.to_string())?;
-        let size = self.0.size(&digest).await;
-        let Some(size) = size.map_err(|error| error.to_string())? else {
-            return Ok(None);
-        };
-        if size > MAX_TASK_BYTES as u64 {
-            return Err(format!("{digest} is too large for a result"));
-        }
-        let parts: Vec<Bytes> = self
-            .0
-            .stream(&digest, 0..size)
-            .try_collect()
-            .await
-            .map_err(|error| error.to_string())?;
-        Ok(Some(parts.concat().into()))
-    }
 }
 
 /// Returns the settings that every kind of pool has.
