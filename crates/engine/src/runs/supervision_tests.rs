@@ -117,30 +117,70 @@ async fn restarted_run_actor_loads_the_stored_state() {
     world.close().await;
 }
 
+/// Starts a run with a step that runs and a step that waits. Returns it with its actor.
+async fn endless_run(world: &World, number: usize) -> (RunId, ChildRef<RunActor>) {
+    // This limit does not exist, so the step keeps waiting for it.
+    let mut waits = task("b");
+    waits.limits.insert("warehouse".to_owned(), 1);
+    let flow = workflow("w", parallel([task("a").into(), waits.into()]));
+    let run = world.submit(&format!("w-{number}"), &flow).await;
+    running(world, &run, 1).await;
+    let actor = actor_of(world, &run).await.unwrap();
+    (run, actor)
+}
+
+/// Crashes an actor after the other tasks of this thread have had this number of turns.
+async fn crash_after(turns: usize, actor: &ChildRef<RunActor>) {
+    for _ in 0..turns {
+        tokio::task::yield_now().await;
+    }
+    // The actor never replies.
+    actor.send(PanicRun).await.unwrap_err();
+}
+
 #[actix::test]
 async fn cancel_takes_effect_if_the_run_actor_crashes_meanwhile() {
     let (dir, cluster) = (tempfile::tempdir().unwrap(), hanging());
     let world = World::open(dir.path(), &cluster).await;
-    // This limit does not exist, so the step keeps waiting for it.
-    let mut waits = task("b");
-    waits.limits.insert("warehouse".to_owned(), 1);
-    let flow = parallel([task("a").into(), waits.into()]);
-    let run = world.submit("w-1", &workflow("w", flow)).await;
-    running(&world, &run, 1).await;
-    let actor = actor_of(&world, &run).await.unwrap();
-    let proposals = &world.engine.node.metrics().proposals;
-    let before = proposals.get();
-    let input = Input::Cancel {
-        reason: "not needed".to_owned(),
-    };
-    actor.try_send(Report { input }).unwrap();
-    while proposals.get() == before {
-        tokio::task::yield_now().await;
+    for turns in [0, 1, 2, 4, 8, 16] {
+        let (run, actor) = endless_run(&world, turns).await;
+        let cancel = world.engine.cancel(&run, "not needed");
+        let (cancelled, ()) = tokio::join!(cancel, crash_after(turns, &actor));
+        cancelled.unwrap();
+        assert_eq!(world.ended(&run).await.state, "cancelled");
     }
-    // The proposal is in the queue of the shard.
-    actor.try_send(PanicRun).unwrap();
-    assert_eq!(world.ended(&run).await.state, "cancelled");
+    cluster.assert_launched_once_each();
     world.close().await;
+}
+
+/// The shard drops a proposal whose actor crashes while it waits in the queue. The caller gets no acknowledgement then,
+/// and repeats it. This test repeats nothing, so it crashes actors later and later, until a cancel has reached the log.
+#[actix::test]
+async fn next_run_actor_carries_out_a_cancel_in_the_log() {
+    let (dir, cluster) = (tempfile::tempdir().unwrap(), hanging());
+    let world = World::open_with(dir.path(), &cluster, 1, |_| {}).await;
+    for turns in 0..1_000 {
+        let (run, actor) = endless_run(&world, turns).await;
+        let input = Input::Cancel {
+            reason: "not needed".to_owned(),
+        };
+        actor.try_send(Report { input }).unwrap();
+        crash_after(turns, &actor).await;
+        // The shard commits in order. After this commit, the cancel is committed or dropped.
+        world
+            .submit(&format!("later-{turns}"), &workflow("later", noop("a")))
+            .await;
+        let events = world.engine.events(&run, 0, 100, Duration::ZERO).await;
+        if events
+            .unwrap()
+            .iter()
+            .any(|it| it.kind == "cancel_requested")
+        {
+            assert_eq!(world.ended(&run).await.state, "cancelled");
+            return world.close().await;
+        }
+    }
+    panic!("no cancel has reached the log");
 }
 
 #[actix::test]
