@@ -65,10 +65,13 @@ pub struct Settings {
     /// current release. Set on the command line.
     #[serde(skip)]
     pub previous: Option<PathBuf>,
+    /// Use the timers of `cluster-config`, even in scenarios that would make them longer. Set on the command line.
+    #[serde(skip)]
+    pub shipped_timing: bool,
 }
 
 /// Raft's timers in milliseconds.
-#[derive(Clone, Copy, Debug, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Timing {
     /// Interval of a leader's heartbeats.
@@ -77,6 +80,21 @@ pub struct Timing {
     pub election_min_ms: u64,
     /// Longest such time.
     pub election_max_ms: u64,
+}
+
+impl Timing {
+    /// The defaults of a coordinator.
+    pub const ONE_NETWORK: Self = Self {
+        heartbeat_ms: 50,
+        election_min_ms: 150,
+        election_max_ms: 300,
+    };
+    /// The timers of `cluster-config/three-regions.toml`.
+    pub const REGIONS: Self = Self {
+        heartbeat_ms: 300,
+        election_min_ms: 1_500,
+        election_max_ms: 3_000,
+    };
 }
 
 /// When logs are shortened, as `[snapshots]` in a coordinator's configuration.
@@ -185,11 +203,7 @@ impl Default for Settings {
             workers: false,
             spill_ms: 30_000,
             groups: Vec::new(),
-            timing: Timing {
-                heartbeat_ms: 50,
-                election_min_ms: 150,
-                election_max_ms: 300,
-            },
+            timing: Timing::ONE_NETWORK,
             snapshots: None,
             direct: false,
             distances: Vec::new(),
@@ -204,6 +218,7 @@ impl Default for Settings {
             kubernetes: None,
             s3: false,
             previous: None,
+            shipped_timing: false,
         }
     }
 }

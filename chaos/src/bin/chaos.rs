@@ -46,6 +46,9 @@ struct Args {
     /// Nodes, regions, timing, distances and load, in TOML.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
+    /// Use the election timers of `cluster-config`. Otherwise some scenarios use longer ones.
+    #[arg(long, conflicts_with = "config")]
+    shipped_timing: bool,
 }
 
 #[tokio::main(worker_threads = 2)]
@@ -87,6 +90,7 @@ async fn run_all(args: &Args) -> Result<ExitCode> {
         None => Settings::default(),
     };
     settings.previous.clone_from(&args.previous);
+    settings.shipped_timing = args.shipped_timing;
     let Selection { scenarios, skipped } =
         select(&args.scenario, |scenario| scenario.impossible(&settings))?;
     let bin = match &args.bin {

@@ -40,12 +40,15 @@ struct Arguments {
     /// The first of these seeds; chosen at random by default
     #[arg(long)]
     first: Option<u64>,
-    /// The simulated part: tasks, consensus, cluster or automation; all of them by default
+    /// The simulated part: a name from --list; all of them by default
     #[arg(long, value_parser = subject)]
     subject: Option<Subject>,
     /// Print the log of the coordinators, with the simulated time; MESON_LOG selects its parts
     #[arg(long, requires = "seed", conflicts_with = "seeds")]
     trace: bool,
+    /// Print the names of all simulated parts
+    #[arg(long)]
+    list: bool,
     /// Stop at the first violation
     #[arg(long)]
     until_violation: bool,
@@ -61,7 +64,12 @@ fn subject(name: &str) -> Result<Subject, String> {
     let known = Subject::ALL
         .into_iter()
         .find(|subject| subject.name() == name);
-    known.ok_or_else(|| "choose tasks, consensus, cluster or automation".to_owned())
+    known.ok_or_else(|| {
+        format!(
+            "choose one of {}",
+            Subject::ALL.map(Subject::name).join(", ")
+        )
+    })
 }
 
 thread_local! {
@@ -89,6 +97,10 @@ unsafe extern "C" fn getrandom(buffer: *mut u8, bytes: usize, _: u32) -> isize {
 
 fn main() -> Result<ExitCode> {
     let arguments = Arguments::parse();
+    if arguments.list {
+        println!("{}", Subject::ALL.map(Subject::name).join("\n"));
+        return Ok(ExitCode::SUCCESS);
+    }
     if arguments.seed.is_some() {
         for (resource, limit) in LIMITS {
             let (current, maximum) = (Some(limit), Some(limit));

@@ -333,6 +333,12 @@ impl Scenario {
                 keep_entries: 5,
             });
         }
+        if settings.shipped_timing {
+            settings.timing = match settings.distances[..] {
+                [] => Timing::ONE_NETWORK,
+                _ => Timing::REGIONS,
+            };
+        }
         settings
     }
 
@@ -438,6 +444,23 @@ mod tests {
             assert_eq!(Scenario::named(scenario.name()), Some(scenario));
         }
         assert_eq!(Scenario::named("nothing"), None);
+    }
+
+    #[test]
+    fn shipped_timing_is_that_of_the_shipped_files() {
+        for scenario in Scenario::ALL {
+            let file = match scenario {
+                Scenario::Regions => include_str!("../../../cluster-config/three-regions.toml"),
+                _ => include_str!("../../../cluster-config/three-nodes.toml"),
+            };
+            let file: toml::Table = file.parse().unwrap();
+            let shipped: Timing = file["cluster"]["timing"].clone().try_into().unwrap();
+            let asked = Settings {
+                shipped_timing: true,
+                ..Settings::default()
+            };
+            assert_eq!(scenario.settings(asked).timing, shipped, "{scenario:?}");
+        }
     }
 
     #[test]
