@@ -7,7 +7,7 @@ use std::process::{Child, Command, Output, Stdio};
 
 use nix::sys::signal::{Signal, kill};
 
-use crate::needs::{as_root, from_conda};
+use crate::needs::{as_root, from_conda, program};
 use crate::slurm::ports;
 use crate::{DEADLINE, available, binaries, processes, text, wait_for};
 
@@ -30,7 +30,7 @@ impl Spark {
     pub fn find() -> Option<Self> {
         // `cargo xtask test` sets the variable.
         let ratings = PathBuf::from(std::env::var_os("MESON_TEST_RATINGS").unwrap_or_default());
-        if !available("spark", ratings.is_file()) {
+        if !(available("spark", ratings.is_file()) && program("java") && program("Rscript")) {
             return None;
         }
         let environment = ratings
@@ -80,9 +80,9 @@ impl Kubernetes {
         programs.join(PROGRAM).is_file().then_some(programs)
     }
 
-    /// Returns whether a test may start a cluster. If not, the test fails or is reported as skipped.
+    /// Returns whether a test may start a cluster.
     pub fn available() -> bool {
-        from_conda(VARIABLE, PROGRAM).is_some() && as_root()
+        as_root() && from_conda(VARIABLE, PROGRAM).is_some()
     }
 
     /// Starts a cluster. Returns `None` if Kubernetes is not installed.

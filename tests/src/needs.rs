@@ -1,60 +1,54 @@
 //! Decides what happens to a test that cannot run on this machine. Every such test asks here before it returns.
 //!
-//! The test is reported as skipped, with the reason. `cargo xtask test` changes this with two variables:
-//!
-//! * `MESON_TEST_NO_SKIP`: the test fails.
-//! * `MESON_TEST_LEFT_OUT`, only if micromamba is missing: a file. A test that needs a program from conda-forge adds its
-//!   name to this file, and does not fail.
+//! `cargo xtask test` names a file in `MESON_TEST_LEFT_OUT`. The test adds a line with its name, a tab and its need. The
+//! command then installs the need, lists the test, or fails. Without the variable, the test is reported as skipped.
 
 use std::fs::File;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
-/// Returns whether a test may use a tool. If it is missing, the test fails or is reported as skipped.
+/// Returns whether a test may use a tool. `xtask/src/tools.rs` has the names of the tools that it can install.
 pub fn available(tool: &str, installed: bool) -> bool {
     if !installed {
-        skip(&format!(
-            "{tool} is missing; `cargo xtask test` installs it"
-        ));
+        match std::env::var_os("MESON_TEST_LEFT_OUT") {
+            Some(file) => {
+                let line = format!("{}\t{tool}\n", test_name());
+                append(Path::new(&file), &line).expect("xtask creates the file");
+            }
+            None => report(&format!("it needs {tool}; see `cargo xtask setup`")),
+        }
     }
     installed
 }
 
-/// Returns whether the test runs as root. If it does not, it fails or is reported as skipped.
+/// Returns whether the test runs as root.
 pub fn as_root() -> bool {
-    let is_root = nix::unistd::geteuid().is_root();
-    if !is_root {
-        skip("it needs root; run it as root");
-    }
-    is_root
+    available("root", nix::unistd::geteuid().is_root())
+}
+
+/// Returns whether a program is on the path.
+pub fn program(name: &str) -> bool {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    available(
+        name,
+        std::env::split_paths(&path).any(|it| it.join(name).is_file()),
+    )
+}
+
+/// Returns whether `python3` has the packages of the tests, such as pandas and Metaflow.
+pub fn python_packages() -> bool {
+    let code = "import importlib.util as it; assert all(map(it.find_spec, ['metaflow', 'pandas']))";
+    let found = Command::new("python3").args(["-c", code]).output();
+    available("Python packages", found.is_ok_and(|it| it.status.success()))
 }
 
 /// Returns the folder that a variable names, if it contains this program from conda-forge.
 pub(crate) fn from_conda(variable: &str, program: &str) -> Option<PathBuf> {
     let folder = std::env::var_os(variable).map(PathBuf::from);
     let folder = folder.filter(|it| it.join(program).is_file());
-    if folder.is_none() {
-        let reason =
-            format!("{variable} names no folder with {program}; `cargo xtask setup` installs it");
-        match std::env::var_os("MESON_TEST_LEFT_OUT") {
-            Some(file) => {
-                let line = format!("{}: needs {program}\n", test_name());
-                append(Path::new(&file), &line).expect("xtask creates the file");
-                report(&reason);
-            }
-            None => skip(&reason),
-        }
-    }
+    available(program, folder.is_some());
     folder
-}
-
-/// Fails the test, or reports it as skipped. The caller then returns.
-pub fn skip(reason: &str) {
-    assert!(
-        std::env::var_os("MESON_TEST_NO_SKIP").is_none(),
-        "cannot run the test: {reason}"
-    );
-    report(reason);
 }
 
 /// Prints the reason where the user sees it. Both runners count the test as passed, and hide what such a test prints.

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use meson_artifacts::Digest;
-use meson_tests::needs::as_root;
+use meson_tests::needs::{as_root, python_packages};
 use meson_tests::pool::Pool;
 use meson_tests::s3::S3;
 use meson_tests::{DEADLINE, Dev, find_step, text};
@@ -59,6 +59,9 @@ fn stored(dev: &Dev, content: &[u8]) -> PathBuf {
 
 #[test]
 fn array_is_on_the_disk_of_a_laptop_once_and_stays_unchanged() {
+    if !python_packages() {
+        return;
+    }
     let dev = Dev::start(&[]);
     let flow = r#"
 import mmap, numpy, meson

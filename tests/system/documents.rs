@@ -13,7 +13,7 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use meson_tests::{Dev, path, root};
+use meson_tests::{Dev, needs, path, root};
 
 /// Separates the outputs of the commands, and is followed by the exit code.
 const END_OF_OUTPUT: &str = "--- exit code ";
@@ -194,6 +194,9 @@ fn run(page: &Path, dev: &Dev) -> Vec<String> {
 
 #[test]
 fn commands_in_documents_run_as_written() {
+    if !(needs::python_packages() && needs::program("Rscript")) {
+        return;
+    }
     let dev = Dev::start(&[]);
     let failures: Vec<String> = pages().iter().flat_map(|page| run(page, &dev)).collect();
     assert!(failures.is_empty(), "{}", failures.join("\n"));

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
-use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
+use meson_tests::kubernetes::Spark;
 use meson_tests::{DEADLINE, Dev, available, find_step, root};
 
 #[test]
@@ -45,8 +45,7 @@ fn recommendations_reuse_the_model_and_agree_in_both_forms() {
         .stdout(Stdio::null())
         .stderr(Stdio::null())
         .status();
-    let Some(ratings) = std::env::var_os("MESON_TEST_RATINGS").map(PathBuf::from) else {
-        assert!(!available("spark", false));
+    let Some(Spark { ratings, .. }) = Spark::find() else {
         return;
     };
     if !available("docker", docker.is_ok_and(|status| status.success())) {

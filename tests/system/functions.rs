@@ -34,7 +34,7 @@ fit <- function(part, scale, table) part * scale * read.csv(table)$b
 
 #[test]
 fn values_pass_between_functions_in_python_and_r() {
-    if !available("r", has("Rscript")) {
+    if !available("Rscript", has("Rscript")) {
         return;
     }
     let dev = Dev::start(&[]);

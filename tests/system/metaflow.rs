@@ -13,7 +13,7 @@ fn metaflow_runs_its_flows_on_meson() {
     }
     let dev = Dev::start(&[]);
     let tested = Command::new("python3")
-        .args(["-m", "pytest", "-p", "no:cacheprovider"])
+        .arg(root().join("xtask/run_pytest.py"))
         .arg(root().join("sdk/metaflow/tests"))
         .env("PATH", path())
         .env("MESON_URL", dev.url())

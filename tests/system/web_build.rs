@@ -5,7 +5,7 @@
 use std::path::PathBuf;
 use std::process::Command;
 
-use meson_tests::{root, text};
+use meson_tests::{needs, root, text};
 
 /// The compiled script, and the files of the project that it reads.
 struct Checkout(tempfile::TempDir);
@@ -54,6 +54,9 @@ impl Checkout {
 
 #[test]
 fn release_build_makes_the_interface_outside_the_clone() {
+    if !needs::program("npm") {
+        return;
+    }
     let checkout = Checkout::new();
     let before = checkout.files();
     let code = checkout.build("release", &[("NODE_ENV", "production")]);

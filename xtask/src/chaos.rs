@@ -5,8 +5,10 @@ use std::path::PathBuf;
 use anyhow::Context;
 use clap::Args;
 
+use crate::releases;
+use crate::setup::Unavailable;
 use crate::shell::{self, cargo, program, target};
-use crate::{releases, setup};
+use crate::tools::{Tool, Tools};
 
 #[derive(Args)]
 #[command(disable_help_flag = true)]
@@ -49,16 +51,20 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     if wanted("upgrade") {
         chaos.arg("--previous").arg(previous(release)?);
     }
-    if wanted("kubernetes")
-        && let Some(programs) = setup::kubernetes()?
-    {
-        chaos.env("MESON_KUBERNETES", programs);
+    let mut tools = Tools::new()?;
+    for (scenario, need) in [
+        ("kubernetes", "kubelet"),
+        ("store", "weed"),
+        ("clock-jump", "faketime"),
+    ] {
+        if let Some(tool) = Tool::named(need).filter(|_| wanted(scenario))
+            && let Err(error) = tools.install(tool)
+        {
+            // The harness decides whether the other scenarios run.
+            shell::say(error.downcast::<Unavailable>()?.0);
+        }
     }
-    if wanted("store")
-        && let Some(programs) = setup::seaweedfs()?
-    {
-        chaos.env("MESON_SEAWEEDFS", programs);
-    }
+    chaos.envs(tools.variables());
     shell::run(&mut build)?;
     shell::run(&mut chaos)
 }

@@ -1,6 +1,6 @@
 //! `cargo xtask image`: builds a container image with all programs, for Kubernetes.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
 use clap::Args;
@@ -16,6 +16,9 @@ pub(crate) struct Options {
     /// Name of the image.
     #[arg(long, default_value = concat!("meson:", env!("CARGO_PKG_VERSION")))]
     tag: String,
+    /// Also write the image to this file, for `docker load`.
+    #[arg(long, value_name = "FILE")]
+    save: Option<PathBuf>,
 }
 
 pub(crate) fn build(options: &Options) -> anyhow::Result<()> {
@@ -55,5 +58,14 @@ pub(crate) fn build(options: &Options) -> anyhow::Result<()> {
         .env("DOCKER_BUILDKIT", "0")
         .args(["build", "--tag", &options.tag])
         .arg(&folder);
-    shell::run(&mut image)
+    shell::run(&mut image)?;
+    let Some(file) = &options.save else {
+        return Ok(());
+    };
+    let file = std::path::absolute(file)?;
+    shell::run(
+        program("docker")
+            .args(["save", &options.tag, "--output"])
+            .arg(file),
+    )
 }

@@ -1,7 +1,7 @@
 //! The project's own commands, `cargo xtask COMMAND`. Each one installs what it needs and prints its actions.
 //!
-//! * [`setup`]: installs Debian packages, the Python environment and a Docker engine.
-//! * [`demo`], [`mod@test`], [`verify`], [`mod@bench`], [`chaos`], [`sim`]: one module per command.
+//! * [`tools`]: the programs that the demo and the tests use. [`setup`]: installs packages.
+//! * [`demo`], [`mod@test`], [`soak`], [`verify`], [`mod@bench`], [`chaos`], [`sim`]: one module per command.
 //! * [`web`]: builds the web interface. [`wheel`]: builds the Python wheels. [`image`]: builds the container image.
 //! * [`checks`]: checks of language and structure, for `verify`. [`linters`]: checks of Python and TypeScript.
 //! * [`phases`]: measures the time of each phase of a command.
@@ -20,7 +20,9 @@ mod revision;
 mod setup;
 mod shell;
 mod sim;
+mod soak;
 mod test;
+mod tools;
 mod verify;
 mod web;
 mod wheel;
@@ -45,6 +47,8 @@ enum Command {
     Demo(demo::Options),
     /// Install missing packages, then run every check and test.
     Test(test::Options),
+    /// Run the long trials for some time: chaos scenarios, simulations and known defects. Continues where it stopped.
+    Soak(soak::Options),
     /// Build the web interface, if it has changed. `demo` and `test` do this too.
     Web,
     /// Build the Python wheels, with and without the programs, in `target/wheels`.
@@ -76,9 +80,10 @@ fn main() -> ExitCode {
 
 fn run(command: Command) -> anyhow::Result<()> {
     match command {
-        Command::Setup => web::install_servers().and_then(|()| setup::setup()),
+        Command::Setup => tools::setup(),
         Command::Demo(options) => demo::run(&options),
         Command::Test(options) => test::run(&options),
+        Command::Soak(options) => soak::run(&options),
         Command::Web => web::build(),
         Command::Wheel => wheel::build(),
         Command::Image(options) => image::build(&options),

@@ -48,6 +48,10 @@ impl Phases {
         result
     }
 
+    pub(crate) fn elapsed(&self) -> Duration {
+        self.begin.elapsed()
+    }
+
     pub(crate) fn print(self) {
         let ended = self.ended.into_inner();
         let ended = ended.unwrap_or_else(PoisonError::into_inner);

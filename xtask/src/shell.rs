@@ -77,17 +77,23 @@ pub(crate) fn cargo() -> Command {
 
 /// Returns the same command for the project's folder, but it leaves the processors to other programs that need them.
 pub(crate) fn at_low_priority(command: &Command) -> Command {
-    let mut nice = program("nice");
+    let mut nice = with_variables_of(command, "nice");
     nice.args(["-n", "19"])
         .arg(command.get_program())
         .args(command.get_args());
-    for (name, value) in command.get_envs() {
+    nice
+}
+
+/// Returns a command for the project's folder, with the environment variables of another command.
+pub(crate) fn with_variables_of(other: &Command, name: impl AsRef<OsStr>) -> Command {
+    let mut command = program(name);
+    for (name, value) in other.get_envs() {
         match value {
-            Some(value) => nice.env(name, value),
-            None => nice.env_remove(name),
+            Some(value) => command.env(name, value),
+            None => command.env_remove(name),
         };
     }
-    nice
+    command
 }
 
 /// Returns whether a program is on the path.

@@ -1,8 +1,8 @@
 //! `cargo xtask sim`: simulates clusters with random faults, and checks the promises of the design.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use anyhow::Context;
+use anyhow::{Context, bail, ensure};
 use clap::Args;
 
 use crate::revision;
@@ -17,6 +17,9 @@ pub(crate) struct Options {
     /// Put known defects back into a copy of the last commit, and check that each one is found.
     #[arg(long)]
     defects: bool,
+    /// Do the same for one file of `chaos/defects`, without its ending.
+    #[arg(long, value_name = "NAME")]
+    defect: Option<String>,
     /// Arguments of the program; `-- --help` lists them.
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     arguments: Vec<String>,
@@ -30,8 +33,8 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
         .partition(|argument| ["--release", "--defects"].contains(&argument.as_str()));
     let has = |name: &str| own.iter().any(|argument| *argument == name);
     let release = options.release || has("--release");
-    if options.defects || has("--defects") {
-        return find_defects(release);
+    if options.defects || has("--defects") || options.defect.is_some() {
+        return find_defects(options.defect.as_deref(), release);
     }
     let mut build = cargo();
     build.args(["build", "--quiet", "--workspace", "--bin", "sim"]);
@@ -44,8 +47,9 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
 }
 
 /// A patch that puts a defect back. It is active if MESON_DEFECT has its name.
-struct Defect {
-    name: String,
+pub(crate) struct Defect {
+    pub(crate) name: String,
+    patch: PathBuf,
     /// A description in one sentence.
     text: String,
     /// The simulated part that finds it.
@@ -71,6 +75,7 @@ impl Defect {
                 .unwrap_or_default()
                 .to_string_lossy()
                 .into_owned(),
+            patch: patch.to_owned(),
             subject: value("subject:")?,
             seed: value("seed:")?,
             seeds: value("seeds:")?,
@@ -79,28 +84,61 @@ impl Defect {
     }
 }
 
-/// Builds the simulation with all defects, and runs it once for each.
-fn find_defects(release: bool) -> anyhow::Result<()> {
+pub(crate) fn defects() -> anyhow::Result<Vec<Defect>> {
     let folder = shell::root().join("chaos/defects");
     let patches = std::fs::read_dir(&folder).context("cannot read chaos/defects")?;
-    let patches = patches.map(|entry| Ok(entry?.path()));
-    let mut patches = patches.collect::<anyhow::Result<Vec<_>>>()?;
-    patches.sort();
+    let defects = patches.map(|entry| Defect::read(&entry?.path()));
+    let mut defects = defects.collect::<anyhow::Result<Vec<_>>>()?;
+    defects.sort_by(|one, other| one.name.cmp(&other.name));
+    Ok(defects)
+}
+
+/// Returns the simulation with these defects. It is built again if the last commit or a patch has changed.
+fn with_defects(defects: &[Defect], release: bool) -> anyhow::Result<PathBuf> {
+    let patches: Vec<PathBuf> = defects.iter().map(|it| it.patch.clone()).collect();
+    let commit = shell::prints(program("git").args(["rev-parse", "HEAD"]));
+    let hashes = shell::prints(program("git").arg("hash-object").args(&patches));
+    let sources = format!("{commit}{hashes}{release}");
     let simulation = shell::cache()?.join("sim-with-defects");
-    revision::build("HEAD", &patches, "sim", release, &simulation)?;
+    let mark = simulation.with_extension("sources");
+    if !(simulation.is_file() && std::fs::read_to_string(&mark).is_ok_and(|it| it == sources)) {
+        revision::build("HEAD", &patches, "sim", release, &simulation)?;
+        std::fs::write(&mark, sources)
+            .with_context(|| format!("cannot write {}", mark.display()))?;
+    }
+    Ok(simulation)
+}
+
+/// Runs the simulation once for each defect, or only for one.
+fn find_defects(only: Option<&str>, release: bool) -> anyhow::Result<()> {
+    let all = defects()?;
+    let chosen = Vec::from_iter(
+        all.iter()
+            .filter(|it| only.is_none_or(|name| name == it.name)),
+    );
+    ensure!(
+        !chosen.is_empty(),
+        "unknown defect {:?}; use the name of a file in chaos/defects, without its ending",
+        only.unwrap_or_default()
+    );
+    let simulation = with_defects(&all, release)?;
     let mut missed = Vec::new();
-    for patch in &patches {
-        let defect = Defect::read(patch)?;
+    for defect in chosen {
         shell::say(format!("{}: {}", defect.name, defect.text));
         let mut run = program(&simulation);
         run.args(["--until-violation", "--first", &defect.seed])
             .args(["--subject", &defect.subject, "--seeds", &defect.seeds])
             .env("MESON_DEFECT", &defect.name);
-        if shell::run(&mut run).is_ok() {
-            missed.push(defect.name);
+        let status = run.status().context("cannot start the simulation")?;
+        match status.code() {
+            Some(0) => missed.push(defect.name.as_str()),
+            Some(1) => shell::say(format!("the simulation has found {}", defect.name)),
+            _ => bail!(
+                "cannot search for {}: the simulation ended with {status}",
+                defect.name
+            ),
         }
     }
-    anyhow::ensure!(missed.is_empty(), "not found: {}", missed.join(", "));
-    shell::say(format!("all {} defects were found", patches.len()));
+    ensure!(missed.is_empty(), "not found: {}", missed.join(", "));
     Ok(())
 }

@@ -3,15 +3,16 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::Path;
 use std::process::Command;
+use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Context, ensure};
 use serde_json::Value;
 
 use crate::setup::{self, Need};
-use crate::shell::{has, prints, program, root, run, run_quietly, say};
+use crate::shell::{has, prints, program, root, run_quietly, say};
 
 /// Debian has npm in a package of its own. Other packages of Node.js contain it.
-const NEEDS: [Need; 2] = [
+pub(crate) const NEEDS: [Need; 2] = [
     Need {
         installed: || has("node"),
         packages: &["nodejs"],
@@ -24,6 +25,9 @@ const NEEDS: [Need; 2] = [
 
 /// Builds the web interface if its sources have changed.
 pub(crate) fn build() -> anyhow::Result<()> {
+    // The installation of the browser and the build of the programs both ask for it.
+    static BUILD: Mutex<()> = Mutex::new(());
+    let _turn = BUILD.lock().unwrap_or_else(PoisonError::into_inner);
     let folder = root().join("web");
     // The build empties `dist` first, so an interrupted build is repeated.
     let mark = folder.join("dist/.sources");
@@ -42,16 +46,10 @@ pub(crate) fn generate_types() -> anyhow::Result<()> {
     run_quietly(npm(&root().join("web")).args(["run", "--silent", "api"]))
 }
 
-/// Checks the types of the web interface, which must be built, and runs its unit tests.
+/// Checks the types of the web interface, and runs its unit tests.
 pub(crate) fn test() -> anyhow::Result<()> {
-    say("tests of the web interface");
-    run(npm(&root().join("web")).args(["run", "--silent", "test"]))
-}
-
-/// Installs the provider of OpenID Connect and the emulator of Azure that the system tests start.
-pub(crate) fn install_servers() -> anyhow::Result<()> {
-    install(&root().join("tests/provider"))?;
-    install(&root().join("tests/azurite"))
+    build()?;
+    run_quietly(npm(&root().join("web")).args(["run", "--silent", "test"]))
 }
 
 /// Installs Node.js if it is missing, and the packages of a folder if their list has changed.

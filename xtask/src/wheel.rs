@@ -17,6 +17,7 @@ pub(crate) fn build() -> anyhow::Result<()> {
             .args(["-m", "build", "--wheel", "--outdir"])
             .arg(target("wheels"))
             .arg(root().join("sdk/python"))
+            .env("MESON_PROFILE", "release")
             .env("MESON_PROGRAMS", programs);
         shell::run(&mut build)?;
     }

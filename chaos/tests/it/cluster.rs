@@ -142,6 +142,9 @@ async fn minority_that_is_cut_off_accepts_nothing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clock_jump_does_not_affect_timeouts_and_retries() {
+    if !meson_tests::needs::program("faketime") {
+        return;
+    }
     let outcome = rounds(Scenario::ClockJump, 2, 5, Settings::default()).await;
     assert!(seen(&outcome, Promise::Durable) > 10, "hardly any load");
     assert_eq!(seen(&outcome, Promise::Recovery), 2);

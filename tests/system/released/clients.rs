@@ -36,8 +36,7 @@ impl Client {
         ));
         let python = programs.join("python");
         let is_built = programs.join("mesonctl").is_file() && python.join("meson").is_dir();
-        available(&format!("the client of release {version}"), is_built)
-            .then_some(Self { programs, python })
+        available("released clients", is_built).then_some(Self { programs, python })
     }
 
     /// Runs a script with its arguments in `folder`, and returns the lines that it prints.

@@ -9,8 +9,8 @@ use std::time::Duration;
 use anyhow::Context;
 
 use super::PROFILE;
-use crate::setup::{self, Tools};
 use crate::shell::{self, cache, cargo, say};
+use crate::tools::Tools;
 use crate::web;
 
 /// Time between two lines of progress.
@@ -21,11 +21,12 @@ pub(super) fn with_tools() -> anyhow::Result<Tools> {
     let log = cache()?.join("demo-build.log");
     let file = File::create(&log).with_context(|| format!("cannot write {}", log.display()))?;
     std::thread::scope(|scope| {
-        let installing = scope.spawn(setup::demo_tools);
+        let installing = scope.spawn(Tools::for_demo);
         web::build()?;
         say("building Meson; the first build takes several minutes");
         let mut build = cargo();
         build.args(["build", "--color", "never", "--profile", PROFILE]);
+        build.arg("--no-default-features");
         for package in ["mesond", "mesonctl", "meson-executor", "minimesos"] {
             build.args(["--package", package]);
         }

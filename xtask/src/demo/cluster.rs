@@ -10,8 +10,8 @@ use anyhow::{Context, bail};
 use serde_json::Value;
 
 use super::PROFILE;
-use crate::setup::Tools;
 use crate::shell::{self, cache, prints, program, root, say, target};
+use crate::tools::Tools;
 
 /// Limit for every state that the demo waits for, except the end of the pipeline.
 const STATE_LIMIT: Duration = Duration::from_secs(120);
@@ -37,7 +37,7 @@ pub(super) fn run(cohort: &str, tools: &Tools) -> anyhow::Result<()> {
     cluster.show(&["cluster", "status"])?;
 
     let pipeline = root().join("examples/recommendations/recommendations.star");
-    let ratings = format!("ratings={}", tools.ratings.display());
+    let ratings = format!("ratings={}", tools.ratings()?.display());
     let submitted = cluster.mesonctl(&[
         "run",
         &pipeline.display().to_string(),

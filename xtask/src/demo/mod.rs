@@ -17,8 +17,8 @@ use anyhow::{Context, bail};
 use clap::Args;
 use nix::sys::signal::{SigSet, Signal};
 
-use crate::setup::Tools;
 use crate::shell::{self, cache, program, say, target};
+use crate::tools::Tools;
 
 /// The profile in `Cargo.toml` with the shortest first build.
 const PROFILE: &str = "demo";
@@ -64,7 +64,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
         .args(["--wait", "--param"])
         .arg(format!("cohort={}", options.cohort))
         .arg("--param")
-        .arg(format!("ratings={}", tools.ratings.display()));
+        .arg(format!("ratings={}", tools.ratings()?.display()));
     // The progress is on standard error. Standard output has the id of the run, and then the table of its steps.
     let output = submit.stderr(Stdio::inherit()).output();
     let output = output.context("cannot start mesonctl")?;

@@ -38,8 +38,6 @@ fn image() -> Result<(), String> {
     static BUILT: OnceLock<Result<(), String>> = OnceLock::new();
     BUILT
         .get_or_init(|| {
-            docker(&["version", "--format", "{{.Server.Version}}"])
-                .ok_or("no Docker engine responds")?;
             if docker(&["image", "inspect", IMAGE]).is_some() {
                 return Ok(());
             }
@@ -83,9 +81,12 @@ fn image() -> Result<(), String> {
 
 macro_rules! needs_docker {
     () => {
-        if let Err(reason) = image() {
-            return meson_tests::needs::skip(&reason);
+        let has_engine = docker(&["version"]).is_some();
+        if !(meson_tests::available("docker", has_engine) && meson_tests::needs::program("busybox"))
+        {
+            return;
         }
+        image().unwrap();
     };
 }
 
@@ -463,7 +464,8 @@ async fn private_image_needs_the_login_of_the_user() {
     use std::os::unix::fs::PermissionsExt;
     needs_docker!();
     let Some(registry) = Registry::start().await else {
-        return meson_tests::needs::skip("docker-registry or htpasswd is missing");
+        meson_tests::available("docker-registry", false);
+        return;
     };
     let address = &registry.address;
     let login = |name, auth| {

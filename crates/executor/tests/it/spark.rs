@@ -10,7 +10,7 @@ use meson_core::run::LaunchKind;
 use meson_core::units::Bytes;
 use meson_mesos::types::TaskState;
 use meson_protocol::task::{ExecutorMessage, Started, TaskPayload};
-use meson_tests::needs::skip;
+use meson_tests::needs;
 
 use crate::agent::Agent;
 use crate::support::{Coordinator, alive, shell, text};
@@ -26,26 +26,14 @@ fn has_pyspark(python: &str) -> bool {
         .is_ok_and(|status| status.success())
 }
 
-/// Returns the value for `MESON_SPARK_HOMES`, which is empty if Spark is in `PATH`. Returns the reason if there is no
-/// Spark.
-fn home() -> Result<String, String> {
-    if Command::new("java")
-        .arg("-version")
-        .stderr(Stdio::null())
-        .status()
-        .is_err()
-    {
-        return Err("java is not in PATH".to_owned());
-    }
-    match std::env::var("MESON_TEST_SPARK") {
-        Ok(home) if has_pyspark(&format!("{home}/bin/python3")) => Ok(home),
-        Ok(home) => Err(format!("MESON_TEST_SPARK={home} has no pyspark 3.5")),
-        Err(_) if has_pyspark("python3") => Ok(String::new()),
-        Err(_) => Err(
-            "python3 cannot import pyspark 3.5; set MESON_TEST_SPARK to an environment that contains it"
-                .to_owned(),
-        ),
-    }
+/// Returns the value for `MESON_SPARK_HOMES`, which is empty if Spark is in `PATH`. `None`: there is no Spark.
+fn home() -> Option<String> {
+    let home = std::env::var("MESON_TEST_SPARK").unwrap_or_default();
+    let python = match home.as_str() {
+        "" => "python3".to_owned(),
+        home => format!("{home}/bin/python3"),
+    };
+    (needs::program("java") && needs::available("spark", has_pyspark(&python))).then_some(home)
 }
 
 fn application(task: &str, file: &std::path::Path) -> TaskPayload {
@@ -81,10 +69,7 @@ with open(os.environ["MESON_OUTPUT"], "a") as f:
 
 #[tokio::test]
 async fn an_application_runs_and_reports_its_progress() {
-    let home = match home() {
-        Ok(home) => home,
-        Err(reason) => return skip(&reason),
-    };
+    let Some(home) = home() else { return };
     let folder = tempfile::tempdir().unwrap();
     let file: PathBuf = folder.path().join("app.py");
     std::fs::write(&file, APPLICATION).unwrap();
@@ -154,10 +139,7 @@ async fn an_application_runs_and_reports_its_progress() {
 
 #[tokio::test]
 async fn killing_an_application_kills_its_driver() {
-    let home = match home() {
-        Ok(home) => home,
-        Err(reason) => return skip(&reason),
-    };
+    let Some(home) = home() else { return };
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("app.py");
     std::fs::write(

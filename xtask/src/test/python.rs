@@ -1,0 +1,88 @@
+//! The commands that run the tests of Python.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::process::Command;
+
+use crate::setup;
+use crate::shell::{self, cache, program, root, target};
+use crate::tools::{from_conda, path_with};
+
+/// The supported versions. The oldest is `requires-python` of the package.
+pub(super) const OLDEST_AND_NEWEST: [&str; 2] = ["3.9", "3.15"];
+
+const PACKAGE: &str = "sdk/python";
+
+/// The tests of the code that turns Python into workflows. It reads bytecode and frames, which differ between versions.
+const FRONT_END: &[&str] = &[
+    "branches",
+    "cache",
+    "constructs",
+    "equality",
+    "graphs",
+    "limits",
+    "local",
+    "members",
+    "placeholders",
+    "tuples",
+];
+
+/// The packages of these tests. They have no versions, because no version supports each Python.
+const FOR_FRONT_END: &[&str] = &["pytest", "pandas", "pyarrow", "ipython"];
+
+/// Returns the Python package and the examples that have tests. A system test runs those of the Metaflow extension.
+pub(super) fn folders() -> anyhow::Result<BTreeSet<String>> {
+    let files = shell::files()?;
+    let examples = files.iter().filter_map(|file| {
+        let (folder, name) = file.rsplit_once('/')?;
+        let is_test = name.starts_with("test_") && name.ends_with(".py");
+        (is_test && folder.starts_with("examples/")).then_some(folder)
+    });
+    Ok(examples.chain([PACKAGE]).map(str::to_owned).collect())
+}
+
+/// Returns the command for all tests of a folder.
+pub(super) fn all(folder: &str) -> anyhow::Result<Command> {
+    pytest(&cache()?.join("venv"), folder)
+}
+
+/// Installs a Python, and returns the command for the tests of the front end. `None`: the Python of this machine.
+pub(super) fn front_end(version: Option<&str>) -> anyhow::Result<Command> {
+    let name = format!("python-{}", version.unwrap_or("quick"));
+    let venv = cache()?.join(&name);
+    match version {
+        None => setup::venv(&venv, FOR_FRONT_END)?,
+        Some(version) => {
+            let programs = setup::conda(&name, &[&format!("python={version}")], "python3")?;
+            setup::venv_of(
+                &from_conda(&name, programs)?.join("python3"),
+                &venv,
+                FOR_FRONT_END,
+            )?;
+        }
+    }
+    let mut pytest = pytest(&venv, PACKAGE)?;
+    pytest.args(FRONT_END.iter().map(|name| format!("tests/test_{name}.py")));
+    Ok(pytest)
+}
+
+fn pytest(venv: &Path, folder: &str) -> anyhow::Result<Command> {
+    let mut pytest = program(venv.join("bin/python3"));
+    pytest
+        .arg(root().join("xtask/run_pytest.py"))
+        .current_dir(root().join(folder))
+        .env("PATH", path_with(venv)?)
+        .env("MESON_BIN", target("debug"));
+    Ok(pytest)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn oldest_python_is_the_one_that_the_package_requires() {
+        let line = format!("requires-python = \">={}\"", OLDEST_AND_NEWEST[0]);
+        assert!(include_str!("../../../sdk/python/pyproject.toml").contains(&line));
+    }
+}
