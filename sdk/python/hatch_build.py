@@ -5,6 +5,8 @@ The variable MESON_PROGRAMS selects the programs:
     not set     On Linux, cargo compiles them. Other systems get a pure Python wheel.
     none        A pure Python wheel.
     a folder    The programs in this folder.
+
+MESON_PROFILE selects the profile of cargo. The default is `source`, which compiles faster than `release`.
 """
 
 from __future__ import annotations
@@ -66,7 +68,8 @@ def compile_programs(workspace: Path) -> list[Path]:
             "cannot build the web interface: npm is not installed; install Node.js 18 or later with npm "
             "(https://nodejs.org), or set MESON_WEB_INTERFACE=none to build without the web interface"
         )
-    command = [cargo, "build", "--release", "--locked", "--message-format=json-render-diagnostics"]
+    profile = os.environ.get("MESON_PROFILE") or "source"
+    command = [cargo, "build", f"--profile={profile}", "--locked", "--message-format=json-render-diagnostics"]
     command += [f"--bin={name}" for name in PROGRAMS]
     # `cargo xtask` sets these variables. `ring` watches them, so cargo would compile it again.
     env = {name: value for name, value in os.environ.items() if not name.startswith(("CARGO_PKG_", "CARGO_MANIFEST_"))}
