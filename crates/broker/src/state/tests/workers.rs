@@ -232,6 +232,25 @@ fn last_result_is_acknowledged_after_its_commit() {
 }
 
 #[test]
+fn end_of_a_worker_waits_for_the_commit_of_its_last_success() {
+    let mut world = World::full(1);
+    world.request(task(2), "ada", 1);
+    world.succeed(1, 1);
+    world.confirm([2]);
+    let killed = TaskReport::Failed(TaskFailure::infrastructure("the executor was killed"));
+    let out = world.update(1, killed, Some(b"end"));
+    let is_for_next = |it: &Output| matches!(it, Output::Signal(to, _) if *to == task(2));
+    let (next, rest): (Vec<_>, Vec<_>) = out.into_iter().partition(is_for_next);
+    assert_eq!(failure(&next), Some(FailureClass::Infrastructure));
+    assert_eq!(count(&rest, is_acknowledge), 0);
+    assert_eq!(count(&world.commit(&next), is_acknowledge), 0);
+    // The run has committed the success.
+    let (task, wanted) = (task(1), Some(false));
+    let out = world.input(Input::Wanted { task, wanted });
+    assert_eq!(count(&out, is_acknowledge), 1);
+}
+
+#[test]
 fn attempt_gets_no_result_or_blame_of_an_earlier_one() {
     let out_of_memory = TaskFailure {
         class: FailureClass::OutOfMemory,

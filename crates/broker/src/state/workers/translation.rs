@@ -88,7 +88,8 @@ impl Broker {
                 Some(named.clone())
             }
             (_, Some(_)) => None,
-            (_, None) => launched.first().or(uncommitted).cloned(),
+            // The worker gets its next attempt only after the commit, so that one has not started.
+            (_, None) => uncommitted.or(launched.first()).cloned(),
         };
         self.set_phase(&id, Phase::Ended(receiver.clone()), now);
         for task in &placed {
