@@ -18,7 +18,7 @@ use super::submit::CreateRun;
 use crate::flows::{child, for_each, noop, parallel, sequence, task, workflow};
 use crate::foundation::layout::ShardKey;
 use crate::foundation::options::EngineOptions;
-use crate::scripted::{Cluster, Fate};
+use crate::scripted::Cluster;
 use crate::service::{Coverage, Submitter};
 use crate::world::{World, until};
 
@@ -61,21 +61,16 @@ async fn running(world: &World, run: &RunId, count: usize) {
     .await;
 }
 
-/// A cluster where each task runs for 300 ms.
-fn slow() -> std::sync::Arc<Cluster> {
-    Cluster::new(Duration::from_millis(300), |_, _| {
-        Fate::Succeed(std::collections::BTreeMap::new())
-    })
-}
-
-/// A cluster where no task ends by itself.
-fn hanging() -> std::sync::Arc<Cluster> {
-    Cluster::new(Duration::ZERO, |_, _| Fate::Hang)
+/// A cluster whose tasks run until the test clears `are_held`.
+fn holding() -> std::sync::Arc<Cluster> {
+    let cluster = Cluster::willing();
+    cluster.tasks().are_held = true;
+    cluster
 }
 
 #[actix::test]
 async fn restarted_step_actor_adopts_its_attempt() {
-    let (dir, cluster) = (tempfile::tempdir().unwrap(), slow());
+    let (dir, cluster) = (tempfile::tempdir().unwrap(), holding());
     let world = World::open(dir.path(), &cluster).await;
     let run = world
         .submit("w-1", &workflow("w", for_each(2, None, task("a"))))
@@ -84,6 +79,7 @@ async fn restarted_step_actor_adopts_its_attempt() {
     for step in steps_of(&world, &run, 2).await {
         let _ = step.try_send(PanicStep);
     }
+    cluster.tasks().are_held = false;
     assert_eq!(world.ended(&run).await.state, "succeeded");
     cluster.assert_launched_once_each();
     assert_eq!(cluster.tasks().launches.len(), 2);
@@ -97,7 +93,7 @@ async fn restarted_step_actor_adopts_its_attempt() {
 
 #[actix::test]
 async fn restarted_run_actor_loads_the_stored_state() {
-    let (dir, cluster) = (tempfile::tempdir().unwrap(), slow());
+    let (dir, cluster) = (tempfile::tempdir().unwrap(), holding());
     let world = World::open(dir.path(), &cluster).await;
     let flow = sequence([
         noop("a").into(),
@@ -111,6 +107,7 @@ async fn restarted_run_actor_loads_the_stored_state() {
         .unwrap()
         .try_send(PanicRun)
         .unwrap();
+    cluster.tasks().are_held = false;
     assert_eq!(world.ended(&run).await.state, "succeeded");
     cluster.assert_launched_once_each();
     assert_eq!(cluster.tasks().launches.len(), 3);
@@ -140,7 +137,7 @@ async fn crash_after(turns: usize, actor: &ChildRef<RunActor>) {
 
 #[actix::test]
 async fn cancel_takes_effect_if_the_run_actor_crashes_meanwhile() {
-    let (dir, cluster) = (tempfile::tempdir().unwrap(), hanging());
+    let (dir, cluster) = (tempfile::tempdir().unwrap(), holding());
     let world = World::open(dir.path(), &cluster).await;
     for turns in [0, 1, 2, 4, 8, 16] {
         let (run, actor) = endless_run(&world, turns).await;
@@ -157,7 +154,7 @@ async fn cancel_takes_effect_if_the_run_actor_crashes_meanwhile() {
 /// and repeats it. This test repeats nothing, so it crashes actors later and later, until a cancel has reached the log.
 #[actix::test]
 async fn next_run_actor_carries_out_a_cancel_in_the_log() {
-    let (dir, cluster) = (tempfile::tempdir().unwrap(), hanging());
+    let (dir, cluster) = (tempfile::tempdir().unwrap(), holding());
     let world = World::open_with(dir.path(), &cluster, 1, |_| {}).await;
     for turns in 0..1_000 {
         let (run, actor) = endless_run(&world, turns).await;
@@ -185,7 +182,7 @@ async fn next_run_actor_carries_out_a_cancel_in_the_log() {
 
 #[actix::test]
 async fn missing_run_actors_are_started_in_the_same_term() {
-    let (dir, cluster) = (tempfile::tempdir().unwrap(), slow());
+    let (dir, cluster) = (tempfile::tempdir().unwrap(), holding());
     let world = World::open_with(dir.path(), &cluster, 1, |_| {}).await;
     let shard = world.node.shards()[0].clone();
     let term = shard.wait_until_leader().await.unwrap();
@@ -199,6 +196,7 @@ async fn missing_run_actors_are_started_in_the_same_term() {
         let actor = actor_of(&world, run).await.unwrap();
         actor.try_send(LoseProposal).unwrap();
     }
+    cluster.tasks().are_held = false;
     // Reading a summary does not start an actor.
     for run in &runs {
         assert_eq!(world.ended(run).await.state, "succeeded");
@@ -210,7 +208,7 @@ async fn missing_run_actors_are_started_in_the_same_term() {
 
 #[actix::test]
 async fn crashed_guardian_steps_down_and_restarts() {
-    let (dir, cluster) = (tempfile::tempdir().unwrap(), slow());
+    let (dir, cluster) = (tempfile::tempdir().unwrap(), holding());
     let world = World::open_with(dir.path(), &cluster, 1, |_| {}).await;
     let run = world
         .submit("w-1", &workflow("w", for_each(2, None, task("a"))))
@@ -225,11 +223,12 @@ async fn crashed_guardian_steps_down_and_restarts() {
         .unwrap()
         .try_send(PanicGuardian)
         .unwrap();
+    until("a new term", async || {
+        shard.wait_until_leader().await.unwrap() > before
+    })
+    .await;
+    cluster.tasks().are_held = false;
     assert_eq!(world.ended(&run).await.state, "succeeded");
-    assert!(
-        shard.wait_until_leader().await.unwrap() > before,
-        "a new term started"
-    );
     cluster.assert_launched_once_each();
     world.close().await;
 }
@@ -260,7 +259,7 @@ async fn make_stuck(world: &World, run: &RunId) {
 
 #[actix::test]
 async fn crashing_run_gets_stuck_and_others_continue() {
-    let (dir, cluster) = (tempfile::tempdir().unwrap(), slow());
+    let (dir, cluster) = (tempfile::tempdir().unwrap(), holding());
     let few = |options: &mut EngineOptions| options.timing.run_intensity.restarts = 2;
     let world = World::open_with(dir.path(), &cluster, 1, few).await;
     let term = world.node.shards()[0].wait_until_leader().await.unwrap();
@@ -298,6 +297,7 @@ async fn crashing_run_gets_stuck_and_others_continue() {
         live.iter().any(|live| live.message.contains("is stuck"))
     })
     .await;
+    cluster.tasks().are_held = false;
     assert_eq!(world.ended(&other).await.state, "succeeded");
     world.close().await;
 
@@ -312,9 +312,11 @@ async fn crashing_run_gets_stuck_and_others_continue() {
     cluster.assert_launched_once_each();
 
     // Another release tries the run again.
+    cluster.tasks().are_held = true;
     let run = world.submit("w-2", &workflow("w", task("a"))).await;
     make_stuck(&world, &run).await;
     world.close().await;
+    cluster.tasks().are_held = false;
     let newer = |options: &mut EngineOptions| options.release = "newer".to_owned();
     let world = World::open_with(dir.path(), &cluster, 1, newer).await;
     until("the run has succeeded", async || {
@@ -326,7 +328,7 @@ async fn crashing_run_gets_stuck_and_others_continue() {
 
 #[actix::test]
 async fn stuck_run_is_reported_to_its_target() {
-    let (dir, cluster) = (tempfile::tempdir().unwrap(), hanging());
+    let (dir, cluster) = (tempfile::tempdir().unwrap(), holding());
     let world = World::open_with(dir.path(), &cluster, 1, |options| {
         options.timing.run_intensity.restarts = 1;
     })
@@ -352,7 +354,7 @@ async fn stuck_run_is_reported_to_its_target() {
 
 #[actix::test]
 async fn unreadable_run_gets_stuck_and_can_be_cancelled() {
-    let (dir, cluster) = (tempfile::tempdir().unwrap(), slow());
+    let (dir, cluster) = (tempfile::tempdir().unwrap(), holding());
     let world = World::open_with(dir.path(), &cluster, 1, |options| {
         options.timing.run_intensity.restarts = 1;
     })
@@ -414,7 +416,7 @@ async fn too_large_change_fails_only_its_run() {
 
 #[actix::test]
 async fn guardian_that_keeps_crashing_stops_the_node() {
-    let (dir, cluster) = (tempfile::tempdir().unwrap(), slow());
+    let (dir, cluster) = (tempfile::tempdir().unwrap(), holding());
     let world = World::open_with(dir.path(), &cluster, 1, |options| {
         options.timing.guardian_intensity.restarts = 2;
     })

@@ -53,6 +53,8 @@ pub(crate) struct Tasks {
     pub(crate) order: Vec<TaskId>,
     pub(crate) killed: BTreeSet<TaskId>,
     pub(crate) panic_next: bool,
+    /// While this is set, no task ends by itself.
+    pub(crate) are_held: bool,
     /// The highest number of tasks that ran at the same time.
     pub(crate) most_alive: usize,
     /// Whether attempts may be adopted without their resources.
@@ -295,9 +297,20 @@ impl ScriptedBroker {
             Some(Task { ended: Some(_), .. }) => {}
             Some(_) => {
                 self.update(&task, AttemptState::Running { url: None });
-                ctx.run_later(self.cluster.delay, move |broker, _| broker.finish(&task));
+                ctx.run_later(self.cluster.delay, move |broker, ctx| {
+                    broker.finish_unless_held(task, ctx)
+                });
             }
         }
+    }
+
+    fn finish_unless_held(&self, task: TaskId, ctx: &mut Context<Self>) {
+        if !self.cluster.tasks().are_held {
+            return self.finish(&task);
+        }
+        ctx.run_later(Duration::from_millis(20), move |broker, ctx| {
+            broker.finish_unless_held(task, ctx);
+        });
     }
 
     fn finish(&self, task: &TaskId) {
