@@ -386,6 +386,10 @@ fn check_refuses_a_missing_store_and_a_server_that_is_no_master() {
 
 #[test]
 fn check_tries_a_job_on_slurm_and_starts_none() {
+    // The job runs as another user.
+    if !meson_tests::needs::as_root() {
+        return;
+    }
     let Some(slurm) = meson_tests::slurm::Slurm::start(&[("n1", 1, 1000)]) else {
         return;
     };
