@@ -6,7 +6,7 @@ use anyhow::{Context, ensure};
 use clap::Args;
 
 use crate::shell::{self, cache, cargo, program, root, say, target};
-use crate::{setup, web};
+use crate::{releases, setup, web};
 
 const PROGRAMS: [&str; 3] = ["mesond", "mesonctl", "meson-executor"];
 const AUTHORITIES: &str = "/etc/ssl/certs/ca-certificates.crt";
@@ -22,6 +22,7 @@ pub(crate) struct Options {
 }
 
 pub(crate) fn build(options: &Options) -> anyhow::Result<()> {
+    releases::check_tag()?;
     web::build()?;
     let _engine = setup::docker()?;
     say("building programs without libraries");

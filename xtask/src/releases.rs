@@ -1,4 +1,4 @@
-//! Builds programs of earlier releases once, and keeps them in `.meson/releases`.
+//! Builds programs of earlier releases once, and keeps them in `.meson/releases`. Checks the tag of a new release.
 
 use std::path::{Path, PathBuf};
 
@@ -42,6 +42,18 @@ pub(crate) fn clients() -> anyhow::Result<()> {
         shell::run_quietly(pack.arg(&archive).arg(format!("{revision}:sdk/python/src")))?;
         shell::run_quietly(program("tar").arg("-xf").arg(&archive).current_dir(&folder))?;
     }
+    Ok(())
+}
+
+/// Fails if GitHub Actions builds a tag that does not name the version of this source.
+pub(crate) fn check_tag() -> anyhow::Result<()> {
+    const TAG: &str = concat!("v", env!("CARGO_PKG_VERSION"));
+    let reference = std::env::var("GITHUB_REF").unwrap_or_default();
+    let tag = reference.strip_prefix("refs/tags/").unwrap_or(TAG);
+    anyhow::ensure!(
+        tag == TAG,
+        "cannot build the tag {tag}: Cargo.toml expects {TAG}; correct the tag or the version"
+    );
     Ok(())
 }
 

@@ -20,7 +20,7 @@ pub(crate) struct Options {
     /// Build with optimizations, as for an installation.
     #[arg(long)]
     release: bool,
-    /// Print the trials, beginning with the next one.
+    /// Build the programs and print the trials, beginning with the next one.
     #[arg(long)]
     list: bool,
 }

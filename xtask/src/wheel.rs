@@ -3,9 +3,10 @@
 //! `sdk/python/hatch_build.py` compiles the programs, as it does for `pip install`.
 
 use crate::shell::{self, cache, program, root, say, target};
-use crate::{setup, web};
+use crate::{releases, setup, web};
 
 pub(crate) fn build() -> anyhow::Result<()> {
+    releases::check_tag()?;
     web::build()?;
     let venv = cache()?.join("wheel");
     setup::venv(&venv, &["build==1.6.1"])?;
