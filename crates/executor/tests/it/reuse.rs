@@ -231,6 +231,10 @@ async fn a_leak_ends_the_warm_process_with_its_growth() {
 
 #[tokio::test]
 async fn a_forked_attempt_is_limited_to_its_memory() {
+    // Only a cgroup stops such a short peak.
+    if !meson_tests::needs::as_root() {
+        return;
+    }
     let mut steps = Steps::start(false, &[("MESON_EXECUTOR_MEMORY", "enforce")]).await;
     let mut peak = steps.attempt("peak");
     peak.spec.resources.mem = Bytes::from_mib(64);
