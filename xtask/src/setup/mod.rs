@@ -144,8 +144,6 @@ pub(crate) fn venv_of(python: &Path, folder: &Path, packages: &[&str]) -> anyhow
     run_quietly(
         program(folder.join("bin/pip"))
             .args(["install", "--quiet", "--disable-pip-version-check"])
-            // Python compiles the few modules that are used when it imports them.
-            .arg("--no-compile")
             .args(packages),
     )?;
     // The environment keeps its other packages, but not other versions of these.

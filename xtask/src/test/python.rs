@@ -27,8 +27,9 @@ const FRONT_END: &[&str] = &[
     "tuples",
 ];
 
-/// The packages of these tests. They have no versions, because no version supports each Python.
-const FOR_FRONT_END: &[&str] = &["pytest", "pandas", "pyarrow", "ipython"];
+/// The packages of these tests. They have no versions, because no version supports each Python. Python compiles
+/// the few modules that they import.
+const FOR_FRONT_END: &[&str] = &["--no-compile", "pytest", "pandas", "pyarrow", "ipython"];
 
 /// Returns the Python package and the examples that have tests. A system test runs those of the Metaflow extension.
 pub(super) fn folders() -> anyhow::Result<BTreeSet<String>> {
