@@ -47,12 +47,12 @@ fn five_hundred_tasks_survive_failure_of_each_component() {
     let made = std::process::Command::new("mkfifo").arg(&gate).status();
     assert!(made.expect("mkfifo runs").success());
     // Each task writes a line when it starts, and waits until the gate file exists. Iteration 7 fails at its
-    // first attempt.
+    // first start. That may be attempt 2: on a loaded machine, a placement can expire before its task is launched.
     let file = pool.path().join("hold.star");
     let script = format!(
         r#"
 hold = command(
-    run = "echo $MESON_TASK >> {starts}; if [ ${{{{ n }}}} = 7 ] && [ $MESON_ATTEMPT = 1 ]; then exit 3; fi; exec cat {gate}",
+    run = "echo $MESON_TASK >> {starts}; if [ ${{{{ n }}}} = 7 ] && mkdir {starts}.failed; then exit 3; fi; exec cat {gate}",
     resources = {{"cpus": 0.1, "mem": "32m"}},
     retries = 1,
     unreachable = "30m",
