@@ -106,10 +106,10 @@ pub use node::ConsensusNode;
 pub use options::{Limits, Options, SnapshotPolicy, Timing};
 pub use proposer::Committed;
 pub use shard::{Consistency, Shard};
-pub use status::{Durations, IoStats, NodeStatus, ShardStatus};
+pub use status::{Durations, IoStats, NodeStatus, ReplicaLog, ShardStatus};
 pub use store::{
-    CannotApply, ChangedKeys, Conversion, Converted, MAX_KEY_BYTES, RecentChanges, StateMachine,
-    Transaction,
+    CannotApply, ChangedKeys, Conversion, Converted, MAX_KEY_BYTES, OfflineReplicas, RecentChanges,
+    StateMachine, Transaction,
 };
 pub use traffic::{Amount, MessageKind, TrafficStats};
 pub use view::View;

@@ -6,7 +6,7 @@
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, PoisonError, atomic::Ordering},
     time::Duration,
 };
 
@@ -216,7 +216,8 @@ impl ConsensusNode {
 
     /// Creates the data directory of a node in a new cluster that continues from a backup.
     /// `backups` contains the files that [`View::write_backup`](crate::View::write_backup) wrote
-    /// for each shard. All nodes of the new cluster need the same files. Blocks the thread. After
+    /// for each shard. A shard with an empty list starts empty.
+    /// All nodes of the new cluster need the same files. Blocks the thread. After
     /// an error the directory is unusable.
     ///
     /// # Errors
@@ -282,6 +283,22 @@ impl ConsensusNode {
                 .get()
                 .map_or_else(IoStats::default, |store| store.counters.stats()),
             traffic: self.inner.traffic.stats(),
+        }
+    }
+
+    /// Returns the number of the write of the log that is in progress. While it stays the same, the disk makes no progress.
+    #[must_use]
+    pub fn pending_write(&self) -> Option<u64> {
+        let store = self.inner.store.get()?;
+        let number = store.counters.pending_write.load(Ordering::Relaxed);
+        (number > 0).then_some(number)
+    }
+
+    /// Starts a small write with a sync, so that [`pending_write`](Self::pending_write) shows the disk of an idle node.
+    pub fn probe_disk(&self) {
+        let running = self.inner.running.lock();
+        if let Some(running) = &*running.unwrap_or_else(PoisonError::into_inner) {
+            running.writer.probe();
         }
     }
 

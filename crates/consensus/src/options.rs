@@ -7,6 +7,8 @@ use std::{
     time::Duration,
 };
 
+use tokio::sync::watch;
+
 use crate::{
     ids::{ClusterId, NodeId, ShardId},
     members::{Member, Members, StartMode},
@@ -41,6 +43,8 @@ pub struct Options {
     /// before the fsync, as two big-endian `u64`. (If the database begins another journal file, this
     /// file is preallocated. Its length is useful only after the node was opened again.)
     pub track_synced: Option<PathBuf>,
+    /// For simulations of a slow disk: the time that each write of the log takes. A change ends the wait.
+    pub write_delay: Option<watch::Receiver<Duration>>,
 }
 
 impl Options {
@@ -60,6 +64,7 @@ impl Options {
             timing: Timing::single_node(),
             network: Arc::new(NoNetwork),
             track_synced: None,
+            write_delay: None,
         }
     }
 

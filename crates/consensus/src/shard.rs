@@ -19,7 +19,7 @@ use crate::{
     members::{Member, Members, MembershipError},
     proposer::{Committed, Proposal},
     raft::{self, ReadBarrierError, ReplicaProgress, Rest, ShardRaft},
-    status::ShardStatus,
+    status::{ReplicaLog, ShardStatus},
     store::{LogInfo, RecentChanges, StoreRef},
     view::View,
 };
@@ -229,7 +229,7 @@ impl Shard {
             });
         }
         // Without a recent heartbeat, any voter that learns of the transfer would become a candidate at once.
-        self.inner.rest.end_for_write().await;
+        self.inner.rest.end_for_transfer().await;
         raft::transfer(&self.inner.raft, to).await
     }
 
@@ -287,6 +287,16 @@ impl Shard {
             raft::change(&self.inner.raft, raft::Change::Remove(node)).await?;
         }
         Ok(())
+    }
+
+    /// Returns the voters and the end of the log on this node.
+    #[must_use]
+    pub fn replica_log(&self) -> ReplicaLog {
+        let last = self.inner.log.last();
+        ReplicaLog {
+            voters: self.status().voters,
+            last: last.map(|last| (last.leader_id.term, last.index)),
+        }
     }
 
     /// Returns this node's view of the shard.

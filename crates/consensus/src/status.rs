@@ -79,3 +79,12 @@ impl Durations {
         100, 200, 500, 1_000, 2_000, 5_000, 10_000, 20_000, 50_000, 200_000, 1_000_000,
     ];
 }
+
+/// What a node has of a shard. A recovery compares these.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplicaLog {
+    /// The voters, as this node knows them.
+    pub voters: Vec<NodeId>,
+    /// Term and index of the last entry. The greatest pair belongs to the most complete log.
+    pub last: Option<(u64, u64)>,
+}

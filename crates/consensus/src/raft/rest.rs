@@ -29,6 +29,7 @@ use std::{
 };
 
 use futures::future::join_all;
+use openraft::ReadPolicy;
 use openraft::type_config::async_runtime::watch::WatchReceiver as _;
 use tokio::{
     sync::watch,
@@ -104,6 +105,13 @@ impl Rest {
         if self.end() {
             // After an error, the write fails in the same way.
             let _ = super::read_barrier(&self.raft).await;
+        }
+    }
+
+    /// Ends the rest of the leader with a round of heartbeats. Does not wait for the local state, whose disk may be stalled.
+    pub(crate) async fn end_for_transfer(&self) {
+        if self.end() {
+            let _ = self.raft.get_read_linearizer(ReadPolicy::ReadIndex).await;
         }
     }
 

@@ -21,7 +21,8 @@ use super::{
 };
 use crate::{
     errors::OpenError,
-    ids::ShardId,
+    ids::{NodeId, ShardId},
+    members::Member,
     options::Options,
     raft_types::{LogId, Membership, SnapshotMeta, Vote, encode},
 };
@@ -59,7 +60,14 @@ pub(crate) fn restore(
     let store = Store::open(root, options)?;
     for number in 0..options.shards {
         let shard = ShardId::new(number);
-        let files = backups.get(&shard).map_or(&[][..], Vec::as_slice);
+        // No leader would update the copy of another node.
+        if !options
+            .first_voters(shard)
+            .contains_key(&options.node_id.get())
+        {
+            continue;
+        }
+        let files = backups.get(&shard).map(Vec::as_slice);
         restore_shard(&store, options, shard, files)
             .map_err(|error| OpenError::io(root, format!("restore shard {shard}"), error.into()))?;
     }
@@ -72,32 +80,52 @@ fn restore_shard(
     store: &Store,
     options: &Options,
     shard: ShardId,
-    files: &[PathBuf],
+    files: Option<&[PathBuf]>,
 ) -> Result<(), StoreError> {
     let action = "write restored data";
     let generation = AppliedMark::default().generation;
     let mut last: Option<LogId> = None;
-    for path in files {
+    for path in files.unwrap_or_default() {
         let failed = |error: io::Error| StoreError::new(format!("read {}", path.display()), error);
         let file = SnapshotFile::open(path).map_err(failed)?;
         let meta = write_records(store, shard, generation, &file).map_err(failed)?;
         last = last.or(meta.last_log_id);
     }
-    let Some(last) = last else {
-        return Err(StoreError::new(action, "the backup does not contain it"));
+    let applied = match (last, files) {
+        (Some(last), _) => Some((last.leader_id.term, last.index)),
+        (None, Some([])) => Some((1, 1)),
+        (None, _) => return Err(StoreError::new(action, "the backup does not contain it")),
     };
-    let voters = options.first_voters(shard);
+    let mark = AppliedMark {
+        generation,
+        applied,
+    };
+    begin_log(
+        store,
+        options.node_id,
+        shard,
+        mark,
+        options.first_voters(shard),
+    )
+}
+
+/// Lets a replica start as if it had installed its state as a snapshot, with this position and these voters.
+pub(super) fn begin_log(
+    store: &Store,
+    node: NodeId,
+    shard: ShardId,
+    mark: AppliedMark,
+    voters: BTreeMap<u64, Member>,
+) -> Result<(), StoreError> {
+    let action = "begin a new log";
+    let last = log_id(mark).ok_or_else(|| StoreError::new(action, "it has no position"))?;
     let ids: BTreeSet<u64> = voters.keys().copied().collect();
     let members = openraft::Membership::new(vec![ids], voters)
         .map_err(|error| StoreError::new(action, error))?;
     let mut batch = store.batch();
     let encoded = |bytes: Result<Vec<u8>, _>| bytes.map_err(|error| StoreError::new(action, error));
     // No node leads in this term. The first election starts a later one.
-    let vote = Vote::new(last.leader_id.term, options.node_id.get());
-    let mark = AppliedMark {
-        generation,
-        applied: Some((last.leader_id.term, last.index)),
-    };
+    let vote = Vote::new(last.leader_id.term, node.get());
     for (kind, value) in [
         (keys::Meta::Vote, encoded(encode(&vote))?),
         (keys::Meta::Purged, encoded(encode(&last))?),

@@ -14,6 +14,7 @@
 //! `changes` has the last changes of a shard. `install` replaces a state by a received snapshot, and `backup` creates new data directories. `dir`
 //! locks and checks the data directory. `journal` repairs the journal after a crash. `garbage` removes the marks of deleted keys.
 //! `convert` translates a directory of an earlier format. `live` has the keys of some indexes in memory.
+//! `offline` reads and changes the replicas of a stopped node.
 //!
 //! # Crash safety
 //!
@@ -43,6 +44,7 @@ mod keys;
 mod live;
 mod log;
 mod machine;
+mod offline;
 mod snapshot;
 mod state;
 mod tail;
@@ -71,6 +73,7 @@ pub use self::convert::{Conversion, Converted};
 use self::garbage::Garbage;
 pub(crate) use self::live::LiveKeys;
 pub use self::machine::{CannotApply, MAX_KEY_BYTES, StateMachine, Transaction};
+pub use self::offline::OfflineReplicas;
 use self::tracker::SyncTracker;
 pub(crate) use self::{
     backup::restore,
@@ -129,6 +132,8 @@ pub(crate) struct Counters {
     pub(crate) commands: AtomicU64,
     pub(crate) snapshots_built: AtomicU64,
     pub(crate) snapshots_installed: AtomicU64,
+    /// The number of the write of the log that is in progress, from 1. 0: there is none.
+    pub(crate) pending_write: AtomicU64,
     fsync_us: AtomicU64,
     fsync_counts: [AtomicU64; 12],
 }
@@ -175,6 +180,7 @@ pub(crate) struct Store {
     pub(crate) counters: Counters,
     pub(crate) failures: FailureReport,
     synced: Option<SyncTracker>,
+    write_delay: Option<watch::Receiver<Duration>>,
     /// Held while the store is open. Fields are dropped in order, so the database is closed before
     /// the lock is released.
     _lock: std::fs::File,
@@ -247,6 +253,7 @@ impl Store {
             counters: Counters::default(),
             failures: FailureReport::new(),
             synced,
+            write_delay: options.write_delay.clone(),
             _lock: opened.lock,
             closed: watch::Sender::new(()),
         })

@@ -89,6 +89,16 @@ impl LogWriter {
         WriterHandle(self.sender.clone())
     }
 
+    /// Queues a sync. Does nothing if the queue is full.
+    pub(crate) fn probe(&self) {
+        let probe = Operation {
+            writes: Vec::new(),
+            sync: true,
+            done: Box::new(drop),
+        };
+        let _ = self.sender.try_send(Message::Write(probe));
+    }
+
     /// Completes all queued operations, then ends the task.
     pub(crate) async fn close(self) {
         let _ = self.sender.send(Message::Close).await;
@@ -98,6 +108,7 @@ impl LogWriter {
 
 async fn run(store: Arc<Store>, mut queue: mpsc::Receiver<Message>) {
     let mut open = true;
+    let (pending, mut number) = (&store.counters.pending_write, 0);
     while open {
         let mut operations = Vec::new();
         let mut bytes = 0;
@@ -122,12 +133,22 @@ async fn run(store: Arc<Store>, mut queue: mpsc::Receiver<Message>) {
             }
         }
         if !operations.is_empty() {
+            number += 1;
+            pending.store(number, Ordering::Relaxed);
+            if let Some(mut delays) = store.write_delay.clone() {
+                let delay = *delays.borrow_and_update();
+                if !delay.is_zero() {
+                    let _ = tokio::time::timeout(delay, delays.changed()).await;
+                }
+            }
+
             let store = Arc::clone(&store);
             let written = blocking("write the log", move || {
                 write(&store, operations);
                 Ok(())
             })
             .await;
+            pending.store(0, Ordering::Relaxed);
             if written.is_err() {
                 // The runtime shuts down, or the thread has panicked. The callbacks were dropped,
                 // so nothing was reported as durable.
