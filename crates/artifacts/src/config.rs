@@ -44,7 +44,8 @@ impl StoreConfig {
     }
 
     /// Returns the URL without a user and a password.
-    pub(crate) fn shown_url(&self) -> String {
+    #[must_use]
+    pub fn shown_url(&self) -> String {
         match self.url.split_once("://").zip(self.url.rsplit_once('@')) {
             Some(((scheme, _), (_, place))) if scheme != "file" => format!("{scheme}://…@{place}"),
             _ => self.url.clone(),

@@ -15,7 +15,8 @@
 //!
 //! No type of the `object_store` crate is public.
 //!
-//! Imports point down this list: `reports`, `external`; `logs`, `areas`, `signing`, `cache`, `linking`, `sending`; `lists`;
+//! Imports point down this list: `lost_logs`, `marker`, `reports`, `external`;
+//! `logs`, `areas`, `signing`, `cache`, `linking`, `sending`; `lists`;
 //! `store`, `cutting`, `seal`; `upload`, `download`, `bundle`, `recent`; `backend`, `archive`, `pieces`; `clouds`; `blob`,
 //! `temporary`, `hashing`, `locks`, `proxy`; `error`, `config`; `digest`.
 
@@ -37,6 +38,8 @@ mod linking;
 mod lists;
 mod locks;
 mod logs;
+mod lost_logs;
+mod marker;
 mod pieces;
 mod proxy;
 mod recent;
@@ -61,6 +64,7 @@ pub use external::{Access, External};
 pub use linking::Linkable;
 pub use locks::DigestLocks;
 pub use logs::{LogChunk, LogInfo, LogKey, LogStore, MAX_SEGMENT_BYTES};
+pub use marker::Marker;
 pub use pieces::{FileEntry, MAX_LIST_BYTES, PIECE_BYTES, Piece, PieceList};
 pub use seal::is_program;
 pub use sending::{BlobSink, send};

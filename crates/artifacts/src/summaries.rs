@@ -7,7 +7,7 @@ use crate::error::Error;
 use crate::logs::{FOLDER, LogKey, LogStore, decode, encode};
 
 /// No step has this name after [`encode`].
-const SUMMARIES: &str = "=summaries";
+pub(crate) const SUMMARIES: &str = "=summaries";
 
 fn folder(run: &str) -> Result<String, Error> {
     Ok(format!("{FOLDER}/{}/{SUMMARIES}", encode("run", run)?))
