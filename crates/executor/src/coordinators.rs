@@ -291,8 +291,13 @@ async fn follow_members(shared: Weak<Shared>) {
         let list = body(response, 64 << 10).await.unwrap_or_default();
         let urls: Vec<String> = serde_json::from_slice(&list).unwrap_or_default();
         if !urls.is_empty() {
-            let known = coordinators.0.urls.lock();
-            *known.unwrap_or_else(PoisonError::into_inner) = base_urls(&urls);
+            let (known, urls) = (coordinators.0.urls.lock(), base_urls(&urls));
+            let mut known = known.unwrap_or_else(PoisonError::into_inner);
+            if *known != urls {
+                // The list begins with the live coordinators of this region.
+                coordinators.0.current.store(0, Ordering::Relaxed);
+                *known = urls;
+            }
         }
     }
 }

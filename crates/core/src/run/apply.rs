@@ -118,6 +118,7 @@ pub fn apply(records: &mut dyn RecordsMut, event: &RunEvent) {
         }
         RunEvent::CheckpointSaved {
             instance,
+            number,
             rank,
             tasks,
             folder,
@@ -127,7 +128,7 @@ pub fn apply(records: &mut dyn RecordsMut, event: &RunEvent) {
             if step
                 .training
                 .get_or_insert_default()
-                .add(*rank, *tasks, folder, *at)
+                .add(*number, *rank, *tasks, folder, *at)
             {
                 step.failures[FailureClass::Infrastructure as usize] = 0;
             }

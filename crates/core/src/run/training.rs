@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::definition::Step;
 use crate::expression::ArtifactRef;
 use crate::search::Score;
 use crate::units::{Bytes, Timestamp};
@@ -45,9 +46,19 @@ pub struct Training {
 }
 
 impl Training {
+    /// Returns whether an attempt that saves this checkpoint must be replaced. After the restore of a backup, a surviving
+    /// attempt may have saved checkpoints that its run does not know. A single task just continues. But a gang could mix
+    /// the folders of two checkpoints, and a trial could skip a rung.
+    #[must_use]
+    pub fn is_out_of_step(&self, step: &Step, number: u32) -> bool {
+        number.saturating_sub(self.checkpoints) > 1
+            && (step.gang.tasks > 1 || step.search.is_some())
+    }
+
     /// Adds the folder of one of `tasks`. Returns whether it completes a checkpoint.
     pub(super) fn add(
         &mut self,
+        number: u32,
         rank: u32,
         tasks: u32,
         folder: &SavedFolder,
@@ -57,7 +68,7 @@ impl Training {
         let is_complete = self.next.len() >= tasks as usize;
         if is_complete {
             self.folders = std::mem::take(&mut self.next).into_values().collect();
-            self.checkpoints = self.checkpoints.saturating_add(1);
+            self.checkpoints = number;
             self.saved_at = Some(at);
         }
         is_complete

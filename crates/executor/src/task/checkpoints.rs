@@ -98,13 +98,14 @@ impl Snapshot {
         coordinators.meter().finish();
         drop(self);
         let digest = sent.map_err(|error| error.to_string())?.digest.to_string();
-        let mut request = SaveTraining {
+        // Each try sends all of it, because a restored cluster may lack an earlier one.
+        let request = SaveTraining {
             checkpoint: Some(StoredCheckpoint { number, digest }),
             score: score.map(|it| it.to_string()),
         };
         let mut pause = Retry::new(LONGEST_PAUSE);
         loop {
-            match tell(coordinators, &std::mem::take(&mut request)).await? {
+            match tell(coordinators, &request).await? {
                 state if !state.is_current => {
                     return Err("a later attempt has replaced this one".to_owned());
                 }

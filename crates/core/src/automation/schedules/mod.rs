@@ -35,7 +35,19 @@ pub(super) fn advance(
     };
     // A run in the outbox is not active yet, and has not ended.
     let unsent = format!("{name}/schedule");
-    if workflow.paused.is_some() || d.get::<Starts>(&unsent)?.is_some() {
+    if workflow.paused.is_some() {
+        return Ok(());
+    }
+    if let Some(starts) = d.get::<Starts>(&unsent)? {
+        if !is_for_former_place(&starts, &workflow) {
+            return Ok(());
+        }
+        // That region may be lost. Its runs start when it returns.
+        let aside = format!("{unsent}-{}", starts.version);
+        d.put(&aside, &starts)?;
+        d.wake(Kind::Outbox, &aside);
+        d.delete::<Starts>(&unsent)?;
+        d.wake(Kind::Schedule, name);
         return Ok(());
     }
     let schedule = workflow.automation.schedule.clone();
@@ -96,6 +108,16 @@ pub(super) fn advance(
         outbox::send(d, &unsent, &workflow, runs)?;
     }
     d.put(name, &workflow)
+}
+
+/// Returns whether the workflow has moved to another region since these runs were decided.
+fn is_for_former_place(starts: &Starts, workflow: &WorkflowEntry) -> bool {
+    let moved_at = workflow.former_places.iter().map(|it| it.until).max();
+    let is_earlier = |start: &Start| match start.occasion {
+        Occasion::Schedule { time, .. } | Occasion::Backfill { time } => Some(time) <= moved_at,
+        Occasion::Event { .. } => false,
+    };
+    starts.version < workflow.version && starts.runs.iter().all(is_earlier)
 }
 
 /// Spreads the jitter of workflows with the same schedule.

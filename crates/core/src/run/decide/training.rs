@@ -30,7 +30,9 @@ impl Transition<'_> {
         };
         let (known, tasks) = (self.training(instance), step.gang.tasks);
         let is_next = |number: u32| {
-            number.checked_sub(1) == Some(known.checkpoints) && !known.next.contains_key(&rank)
+            number > known.checkpoints
+                && !known.is_out_of_step(step, number)
+                && !known.next.contains_key(&rank)
         };
         if known.is_paused || rank >= tasks || folder.is_some_and(|(number, _)| !is_next(*number)) {
             return;
