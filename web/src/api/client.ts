@@ -1,5 +1,6 @@
 import createFetchClient from "openapi-fetch";
 import createQueryClient from "openapi-react-query";
+import { partialLists } from "./missing";
 import type { ErrorBody, ErrorDetail, paths } from "./schema";
 
 /** Sends requests. Use it for reads without a cache, such as logs. */
@@ -15,6 +16,8 @@ const unavailable: ErrorDetail = {
   message: "the coordinator does not answer",
   remedy: "Meson tries again as soon as it is connected",
 };
+
+client.use(partialLists);
 
 // A proxy in between has errors of its own.
 client.use({

@@ -10,6 +10,7 @@ import { useKeys } from "../parts/keys";
 import { routes } from "../routes";
 import { ErrorBoundary } from "./ErrorBoundary";
 import { Foot } from "./Foot";
+import { Incomplete } from "./Incomplete";
 import { Nav } from "./Nav";
 import { SignIn } from "./SignIn";
 import { SignOnResponse } from "./SignOnResponse";
@@ -40,6 +41,7 @@ export function Shell() {
         <Foot onShowKeys={() => setShowsKeys(true)} />
       </div>
       <main id="main" tabIndex={-1}>
+        <Incomplete />
         <ErrorBoundary key={location}>
           <Suspense>
             <Switch>

@@ -12,7 +12,7 @@ const PARALLEL = 8;
 
 /** Finds all runs that match a filter and are in one of the states. */
 async function findRuns(where: string, states: string[], signal: AbortSignal): Promise<string[]> {
-  const query = { where, state: states.join(","), limit: PAGE };
+  const query = { where, state: states.join(","), limit: PAGE, partial: false };
   const runs = await readPages((after) => client.GET("/v1/runs", { params: { query: { ...query, after } }, signal }));
   return runs.map((run) => run.id);
 }
