@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use futures::future::join_all;
-use meson_chaos::cluster::Reading;
 use meson_consensus::{ClusterId, ConsensusNode, NodeId, Options, StateMachine};
 use meson_core::clock::Clock;
 use meson_core::definition::Definition;
@@ -15,6 +14,7 @@ use meson_core::ids::RunId;
 use meson_core::units::Timestamp;
 use meson_engine::clock::TokioClock;
 use meson_engine::{Engine, EngineOptions, ShardMachine};
+use meson_harness::cluster::Reading;
 use meson_protocol::api::SubmitRun;
 use meson_protocol::token::ClusterSecret;
 use tokio::time::Instant;

@@ -7,8 +7,8 @@ use std::time::Duration;
 use anyhow::Context;
 use futures::StreamExt;
 use meson_artifacts::{BlobStore, StoreConfig};
-use meson_chaos::cluster::Reading;
 use meson_core::units;
+use meson_harness::cluster::Reading;
 use tokio::time::Instant;
 
 use crate::engine::Bench;

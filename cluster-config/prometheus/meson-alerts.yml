@@ -44,6 +44,10 @@ groups:
         for: 5m
         annotations:
           summary: "The data disk of {{ $labels.instance }} is nearly full"
+      - alert: MesonDiskStalled
+        expr: meson_disk_stalled > 0
+        annotations:
+          summary: "Writes to the data disk of {{ $labels.instance }} make no progress"
       - alert: MesonDiskSlow
         expr: histogram_quantile(0.99, rate(meson_log_fsync_seconds_bucket[5m])) > 0.1
         for: 10m

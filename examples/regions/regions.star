@@ -1,6 +1,6 @@
 """Forecasts the sales of two regions. The run survives the loss of either region."""
 
-# These steps use data that must not leave its region. They wait if their region is lost.
+# These steps run only in the region of their tables. They wait if their region is lost.
 count_eu = python(script = "count.py", args = ["eu"], outputs = ["sales"], region = "eu")
 count_us = python(script = "count.py", args = ["us"], outputs = ["sales"], region = "us")
 

@@ -20,6 +20,7 @@ mod masters;
 mod metaflow;
 mod notifications;
 mod openapi;
+mod operations;
 mod ports;
 mod private_owners;
 mod released;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use meson_chaos::settings::Settings;
+use meson_harness::settings::Settings;
 
 use super::phases::{Idle, Steps, idle, steps};
 use super::rig::Rig;

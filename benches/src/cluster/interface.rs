@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Stdio;
 
 use anyhow::{Context, ensure};
-use meson_chaos::settings::Settings;
+use meson_harness::settings::Settings;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
 

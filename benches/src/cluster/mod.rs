@@ -5,11 +5,13 @@
 //! * [`growth`]: one, three and five nodes.
 //! * [`memory`]: three nodes, idle and under load.
 //! * [`regions`]: three distant regions.
+//! * [`failover`]: how long a stalled disk and a lost region interrupt runs.
 //! * [`mod@trace`]: the way of a log entry through three nodes.
 //! * [`interface`]: the pages that a coordinator serves, in a browser.
 //!
 //! All nodes and the load share the processors of one machine. More nodes therefore show only their cost.
 
+mod failover;
 mod growth;
 mod interface;
 mod memory;
@@ -67,6 +69,10 @@ pub(crate) fn measure_growth(table: &mut Table, plan: &Plan) -> anyhow::Result<(
 
 pub(crate) fn measure_regions(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
     block_on(regions::measure(table, plan))
+}
+
+pub(crate) fn measure_failover(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
+    block_on(failover::measure(table, plan))
 }
 
 pub(crate) fn measure_memory(table: &mut Table, plan: &Plan, minutes: u32) -> anyhow::Result<()> {

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use anyhow::Context;
-use meson_chaos::cluster::Reading;
 use meson_core::definition::Definition;
+use meson_harness::cluster::Reading;
 use tokio::time::{Instant, sleep};
 
 use super::rig::Rig;

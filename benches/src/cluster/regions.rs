@@ -1,8 +1,8 @@
 //! Measures three regions with two coordinators each, and a seventh as a witness: the cost of a step if its
 //! run survives the loss of a node, and of a region.
 
-use meson_chaos::settings::{Distance, Group, Settings, Timing};
 use meson_core::definition::{Definition, Replication};
+use meson_harness::settings::{Distance, Group, Settings, Timing};
 
 use super::phases::{Idle, idle, steps};
 use super::rig::Rig;
@@ -21,7 +21,7 @@ const WITNESS: u64 = 20;
 
 const WITNESS_NODE: u64 = 7;
 
-fn settings() -> Settings {
+pub(super) fn settings() -> Settings {
     let distance = |one: &str, other: &str, round_trip_ms: u64| Distance {
         between: [one.to_owned(), other.to_owned()],
         one_way_ms: round_trip_ms / 2,

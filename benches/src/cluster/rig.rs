@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use futures::StreamExt;
-use meson_chaos::cluster::{Cluster, Http, Reading};
-use meson_chaos::history::Recorder;
-use meson_chaos::settings::Settings;
 use meson_core::definition::Definition;
+use meson_harness::cluster::{Cluster, Http, Reading};
+use meson_harness::history::Recorder;
+use meson_harness::settings::Settings;
 use meson_protocol::api::{ClusterView, Page, RunSummary, SubmitRun};
 use tokio::time::{Instant, sleep};
 
@@ -27,7 +27,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 const SETTLE: Duration = Duration::from_secs(3);
 
 pub(super) struct Rig {
-    cluster: Cluster,
+    pub(super) cluster: Cluster,
     http: Http,
     urls: Vec<String>,
     _folder: tempfile::TempDir,

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use anyhow::Context;
-use meson_chaos::settings::Settings;
 use meson_core::units::Timestamp;
+use meson_harness::settings::Settings;
 
 use super::rig::Rig;
 use super::{Plan, median};

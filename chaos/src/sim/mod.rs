@@ -65,15 +65,18 @@ pub enum Subject {
     Automation,
     /// Three coordinators with checkpoints and a search.
     Training,
+    /// Three coordinators, of which one lacks the replica of a shard.
+    Regions,
 }
 
 impl Subject {
-    pub const ALL: [Self; 5] = [
+    pub const ALL: [Self; 6] = [
         Self::Tasks,
         Self::Consensus,
         Self::Cluster,
         Self::Automation,
         Self::Training,
+        Self::Regions,
     ];
 
     /// Returns the name on the command line.
@@ -85,6 +88,7 @@ impl Subject {
             Self::Cluster => "cluster",
             Self::Automation => "automation",
             Self::Training => "training",
+            Self::Regions => "regions",
         }
     }
 }
@@ -179,6 +183,7 @@ pub fn simulate(subject: Subject, seed: u64) -> Report {
         Subject::Cluster => runs::run(seed),
         Subject::Automation => automation::run(seed),
         Subject::Training => automation::run_trainings(seed),
+        Subject::Regions => runs::run_regions(seed),
     }
 }
 

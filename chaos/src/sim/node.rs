@@ -17,7 +17,7 @@ use meson_consensus::{
 use meson_core::version::ClusterVersion;
 use meson_engine::{Coordinators, Engine, PeerLink, PeerTraffic, bootstrap::History};
 use meson_protocol::notification::Notification;
-use tokio::time::timeout;
+use tokio::{sync::watch, time::timeout};
 
 use super::{
     wire::{Place, Process, Reply, Wire, answered},
@@ -45,6 +45,10 @@ pub(super) struct Nodes {
     pub(super) running: BTreeMap<u64, Services>,
     /// Whether each node had data when its process started.
     pub(super) had_data: BTreeMap<u64, bool>,
+    /// Whether the second shard has replicas on nodes 1 and 2 only.
+    pub(super) is_regional: bool,
+    /// The time of a write on each node.
+    pub(super) disks: BTreeMap<u64, watch::Sender<Duration>>,
     /// Requests to the world, each for a node.
     pub(super) requests: Vec<(u64, Request)>,
     /// The number of notifications that have reached a target.
@@ -128,7 +132,9 @@ pub(super) fn member(node: u64, region: &str) -> Member {
 
 /// Returns the options of a node that starts a cluster with all of its first members.
 pub(super) fn options(start: &Start, shards: u16) -> Options {
-    let founders = start.link.directory.lock().founders;
+    let mut nodes = start.link.directory.lock();
+    let founders = nodes.founders;
+    let regional = (ShardId::new(1), [1, 2].map(NodeId::new).into());
     let member = |node| (NodeId::new(node), member(node, start.region(node)));
     Options {
         members: (1..=founders).map(member).collect(),
@@ -138,6 +144,8 @@ pub(super) fn options(start: &Start, shards: u16) -> Options {
             election_max: Duration::from_millis(600),
         },
         network: start.link.clone(),
+        voters: nodes.is_regional.then_some(regional).into_iter().collect(),
+        write_delay: Some(nodes.disks.entry(start.node).or_default().subscribe()),
         track_synced: Some(tracker(&start.shards())),
         ..Options::single(ClusterId::new("sim"), NodeId::new(start.node), shards)
     }

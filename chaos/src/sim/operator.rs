@@ -59,7 +59,10 @@ impl Operator {
         if installed == Release::Previous {
             self.upgrade().await;
         }
-        self.replace_member().await;
+        // A shard with two replicas does not survive the loss of data.
+        if !self.client.directory.lock().is_regional {
+            self.replace_member().await;
+        }
     }
 
     /// Follows `docs/operations/upgrade.md`. Half of the upgrades contain a mistake that the cluster must refuse.

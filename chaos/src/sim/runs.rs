@@ -36,7 +36,7 @@ use super::{
     wire::Wire,
     world::{EPOCH, Start, World, simulate},
 };
-use crate::{
+use meson_harness::{
     check,
     history::{End, Entry, History, Member as HistoryMember, Replica, RunAtEnd, TaskAtEnd, What},
     load::{SCHEDULED, Workload, schedule},
@@ -140,6 +140,19 @@ async fn serve(start: Start, cluster: Cluster) {
             shards: SHARDS / 2,
         };
         options.layout = Layout::new(vec![group("eu"), group("us")]).ok();
+    }
+    if directory.lock().is_regional {
+        // The broker is in the regional group.
+        let group = |reach| Group {
+            home: String::new(),
+            reach,
+            shards: 1,
+        };
+        options.layout = Layout::new(vec![
+            group(Replication::Global),
+            group(Replication::Regional),
+        ])
+        .ok();
     }
     options.newest_version = start.release.version();
     options.peers = start.link.clone();
@@ -341,6 +354,25 @@ pub(super) fn run(seed: u64) -> Report {
     })
 }
 
+/// Runs a simulation in which a node lacks the replica of a shard.
+pub(super) fn run_regions(seed: u64) -> Report {
+    let cluster = Cluster::new(EPOCH, AGENTS, StdRng::seed_from_u64(seed));
+    let pool = cluster.clone();
+    let program = Box::new(move |start| serve(start, pool.clone()).boxed_local());
+    simulate(
+        seed,
+        FOUNDERS,
+        FOUNDERS,
+        Release::Present,
+        program,
+        |world| {
+            world.directory.lock().is_regional = true;
+            world.add_mesos(cluster);
+            Ok(format!("{} runs", run_and_check(world, Release::Present)?))
+        },
+    )
+}
+
 /// Starts coordinators and Mesos. `work` adds clients and faults, and returns a description of what was done.
 pub(super) fn simulate_coordinators(
     seed: u64,
@@ -361,6 +393,7 @@ pub(super) fn simulate_coordinators(
 
 /// Reads the present state of all replicas.
 fn replicas(world: &World) -> Result<Vec<Replica>> {
+    let is_regional = world.directory.lock().is_regional;
     let mut all = Vec::new();
     for (node, services) in &world.directory.lock().running {
         let view = services.engine.as_ref().and_then(|engine| {
@@ -368,7 +401,8 @@ fn replicas(world: &World) -> Result<Vec<Replica>> {
             read?.ok()
         });
         ensure!(view.is_some(), "node {node} cannot be read");
-        for state in view.into_iter().flat_map(|view| view.shards) {
+        let states = view.into_iter().flat_map(|view| view.shards);
+        for state in states.filter(|it| !(is_regional && it.shard == 1 && *node == FOUNDERS)) {
             all.push(Replica {
                 node: *node,
                 shard: state.shard,

@@ -10,7 +10,7 @@ use meson_protocol::task::{TaskResult, Usage};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-use crate::history::{Effect, Moment};
+use meson_harness::history::{Effect, Moment};
 
 /// The plan for the process of a step.
 #[derive(Clone)]

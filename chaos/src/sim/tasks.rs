@@ -880,7 +880,7 @@ impl Simulation {
     fn check(&self) -> Result<()> {
         let mut starts = BTreeSet::new();
         for effect in &self.mesos.effects {
-            if effect.moment == crate::history::Moment::Start {
+            if effect.moment == meson_harness::history::Moment::Start {
                 ensure!(
                     starts.insert(effect.to_string()),
                     "{effect} was started twice"

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, os::unix::fs::OpenOptionsExt, path::Path};
 
-use meson_chaos::settings::Settings;
+use meson_harness::settings::Settings;
 use nix::{libc::O_NONBLOCK, sys::stat::Mode, unistd::mkfifo};
 use serde_json::Value;
 

@@ -2,7 +2,7 @@
 
 use std::{fmt::Write, path::Path, process::Stdio};
 
-use meson_chaos::{cluster::free_ports, settings::Settings};
+use meson_harness::{cluster::free_ports, settings::Settings};
 use tokio::process::{Child, Command};
 
 use crate::{

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use meson_chaos::{
+use meson_harness::{
     check::Promise,
     report::{standstill, timeline},
     scenarios::{Outcome, Plan, Scenario, run},
@@ -59,6 +59,7 @@ pub(crate) fn patient(settings: Settings) -> Settings {
         fault_ms: 5_000,
         recover_ms: 600_000,
         end_ms: 600_000,
+        servers: Some(&meson_chaos::servers::Installed),
         ..settings
     }
 }
@@ -184,4 +185,25 @@ async fn trainings_survive_killed_steps_and_a_leader() {
 async fn search_survives_a_killed_leader() {
     let outcome = one_round(Scenario::Search, 38).await;
     assert!(seen(&outcome, Promise::Decisions) > 50, "hardly any trials");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn node_with_a_stalled_disk_gives_up_its_shards() {
+    let mut settings = Settings::default();
+    (
+        settings.load.runs_per_second,
+        settings.load.runs_per_fault,
+        settings.load.automation,
+    ) = (0.5, 1, false);
+    let outcome = rounds(Scenario::DiskStall, 1, 39, settings).await;
+    assert!(
+        seen(&outcome, Promise::Available) > 100,
+        "hardly any checks"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn trainings_and_logs_are_right_after_a_restore() {
+    let outcome = one_round(Scenario::Restore, 40).await;
+    assert_eq!(seen(&outcome, Promise::Recovery), 1);
 }

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use meson_chaos::settings::Settings;
+use meson_harness::settings::Settings;
 use meson_tests::kubernetes::{Kubernetes, Spark};
 use meson_tests::{find_step, root};
 use nix::sys::signal::Signal;

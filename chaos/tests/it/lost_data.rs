@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use meson_chaos::cluster::{Http, Reading};
+use meson_harness::cluster::{Http, Reading};
 
 use crate::{
     cluster::alone,

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use meson_chaos::{check::Promise, cluster::Http, scenarios::Scenario, settings::Settings};
+use meson_harness::{check::Promise, cluster::Http, scenarios::Scenario, settings::Settings};
 use meson_protocol::api::EventView;
 use serde_json::Value;
 use tokio::time::timeout;

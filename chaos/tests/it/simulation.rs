@@ -63,6 +63,12 @@ fn clusters_keep_their_promises_with_fresh_seeds() {
     simulate(&["--subject", "cluster", "--seeds", "20"]);
 }
 
+/// These seeds have drains, a rolling restart, bad disks and a restore.
+#[test]
+fn nodes_without_a_replica_keep_their_promises() {
+    simulate(&["--subject", "regions", "--first", "1", "--seeds", "3"]);
+}
+
 /// These seeds have long queues, upgrades and clocks that jump.
 #[test]
 fn automation_keeps_its_promises() {

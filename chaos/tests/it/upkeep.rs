@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use meson_chaos::{cluster::Cluster, history::Recorder, settings::Settings};
+use meson_harness::{cluster::Cluster, history::Recorder, settings::Settings};
 use serde_json::Value;
 use tokio::{process::Command, sync::watch, time::timeout};
 

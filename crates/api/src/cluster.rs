@@ -95,7 +95,7 @@ pub(crate) async fn remove(
     empty()
 }
 
-/// Returns status 200 while this coordinator can answer all requests, else 503. Both with a list of problems.
+/// Returns status 200 while this coordinator is ready, else 503. Both with a list of problems.
 pub(crate) async fn health(state: Data<ApiOptions>) -> HttpResponse {
     let health = state.engine.health();
     if !health.ready {
@@ -131,6 +131,9 @@ pub(crate) async fn ready(state: Data<ApiOptions>) -> Result<HttpResponse, Refus
 pub(crate) struct BackupQuery {
     /// `runs` or `shared`.
     part: String,
+    /// Copy the most complete replica that can be reached, even if the shard has no leader.
+    #[serde(default)]
+    unconfirmed: bool,
 }
 
 /// Streams the state of a shard. If that fails, the connection is closed before the end of the body.
@@ -140,7 +143,10 @@ pub(crate) async fn backup(
     query: Query<BackupQuery>,
 ) -> Result<HttpResponse, Refusal> {
     let part = query.part.parse()?;
-    let copy = state.engine.backup(shard.into_inner(), part).await?;
+    let copy = state
+        .engine
+        .backup(shard.into_inner(), part, query.unconfirmed)
+        .await?;
     Ok(HttpResponse::Ok()
         .content_type("application/octet-stream")
         .streaming(copy))

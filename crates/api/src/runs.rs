@@ -191,7 +191,7 @@ pub(crate) async fn profile(
     workflow: Path<String>,
     query: Query<OwnerQuery>,
 ) -> Response {
-    let mut found = engine.profiles(&workflow).await?;
+    let (mut found, missing) = engine.profiles(&workflow).await?;
     found.retain(|it| engine.shows(&it.owner));
     query.narrow(&caller, &mut found, |it| &it.owner);
     let newest = found
@@ -201,6 +201,7 @@ pub(crate) async fn profile(
             workflow: workflow.into_inner(),
             owner: "".into(),
             steps: Vec::new(),
+            missing,
         });
     Ok(HttpResponse::Ok().json(newest))
 }

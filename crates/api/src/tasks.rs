@@ -36,8 +36,8 @@ pub(crate) async fn message(
     Ok(HttpResponse::NoContent().finish())
 }
 
-pub(crate) async fn coordinators(state: Data<ApiOptions>) -> Response {
-    Ok(HttpResponse::Ok().json(state.engine.urls()))
+pub(crate) async fn coordinators(state: Data<ApiOptions>, task: Path<String>) -> Response {
+    Ok(HttpResponse::Ok().json(state.engine.urls_for(task_id(&task)?).await))
 }
 
 pub(crate) async fn work(state: Data<ApiOptions>, task: Path<String>, body: Payload) -> Response {

@@ -238,8 +238,12 @@ impl Handler<Tick> for BrokerActor {
         let now = self.context.clock.now();
         self.state.tick(now, &mut self.outputs);
         self.carry_out(ctx);
-        self.metrics
-            .export(self.state.stats(), &self.state.status());
+        let status = self.state.status();
+        self.metrics.export(self.state.stats(), &status);
+        // An idle broker gets no offers, so it knows nothing about agents.
+        self.context
+            .host
+            .publish_lack_of_agents(status.agents == 0 && status.queued > 0);
         if let Some(next) = self.next_tick.take() {
             ctx.cancel_future(next);
         }

@@ -138,6 +138,9 @@ pub trait BrokerHost: Send + Sync + 'static {
     /// Reports whether the broker has a session with the resource manager.
     fn publish_session(&self, session: bool);
 
+    /// Reports whether attempts wait although the broker knows no agent.
+    fn publish_lack_of_agents(&self, lacks: bool);
+
     /// Counts a restart of the broker.
     fn restarted(&self);
 }

@@ -44,6 +44,8 @@ impl BrokerHost for Host {
     }
 
     fn publish_session(&self, _: bool) {}
+
+    fn publish_lack_of_agents(&self, _: bool) {}
     fn restarted(&self) {}
 }
 

@@ -33,6 +33,7 @@ mod service;
 mod stored_tests;
 
 pub use cluster::bootstrap;
+pub use cluster::recovery::{Remedy, Survey};
 pub use cluster::time::cluster_clock;
 pub use foundation::coordinators::{Coordinators, PeerLink, PeerTraffic};
 pub use foundation::error::{EngineError, ErrorKind};
@@ -41,6 +42,7 @@ pub use foundation::notifier::Notifier;
 pub use foundation::options::{EngineLimits, EngineOptions, EngineTiming, Retention, Traces};
 pub use foundation::{clock, error, metrics, options};
 pub use machine::ShardMachine;
+pub use retention::ownership::StoredState;
 pub use runs::attempts::AttemptAccess;
 pub use runs::owners::OwnerChange;
 /// The pure state machine of an attempt, for simulations.

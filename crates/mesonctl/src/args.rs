@@ -332,7 +332,15 @@ pub(crate) enum Command {
         /// Folder to create.
         #[arg(value_hint = ValueHint::DirPath)]
         dir: PathBuf,
+        /// Continue if shards have no leader: copy a surviving replica, or leave the shard out.
+        #[arg(long)]
+        partial: bool,
     },
+    /// Inject faults into a cluster under load, and check the promises of Meson.
+    ///
+    /// Starts its own cluster on this machine, unless `--faults` is given. Exit codes: 0 all promises were kept, 1 a promise
+    /// was broken, 2 the test could not be done, 3 `--scenario all` has skipped a scenario.
+    Chaos(Box<crate::chaos::ChaosArgs>),
     /// Show and manage coordinators and shards.
     Cluster {
         #[command(subcommand)]

@@ -6,14 +6,19 @@ use std::path::Path;
 
 use futures::StreamExt;
 use meson_protocol::api::ClusterView;
-use meson_protocol::backup::{FORMAT, MANIFEST, Manifest, PARTS, file};
+use meson_protocol::backup::{FORMAT, MANIFEST, Manifest, NO_REPLICA, PARTS, file};
 
 use crate::client::Client;
 use crate::clock;
 use crate::failure::Failure;
 
 /// Writes into `FOLDER.unfinished` and renames it at the end, so that `folder` is always complete.
-pub(crate) async fn run(client: &Client, folder: &Path, json: bool) -> Result<(), Failure> {
+pub(crate) async fn run(
+    client: &Client,
+    folder: &Path,
+    partial: bool,
+    json: bool,
+) -> Result<(), Failure> {
     if folder.exists() {
         return Err(Failure::input(format!(
             "{} exists already: use a new folder for each backup",
@@ -33,18 +38,36 @@ pub(crate) async fn run(client: &Client, folder: &Path, json: bool) -> Result<()
         fs::remove_dir_all(&unfinished).map_err(failed)?;
     }
     fs::create_dir_all(&unfinished).map_err(failed)?;
-    let mut bytes = 0;
+    let leaderless = cluster.shards.iter().filter(|it| it.leader.is_none());
+    let mut unconfirmed: Vec<u16> = leaderless.map(|it| it.id).collect();
+    let (mut bytes, mut missing) = (0, Vec::new());
     for part in PARTS {
         for shard in 0..shards {
-            bytes += copy(client, shard, part, &file(&unfinished, shard, part)).await?;
+            let (path, is_leaderless) =
+                (file(&unfinished, shard, part), unconfirmed.contains(&shard));
+            match copy(client, shard, part, partial && is_leaderless, &path).await {
+                Ok(copied) => bytes += copied,
+                Err(failure) if failure.reason().contains(NO_REPLICA) => missing.push(shard),
+                Err(failure @ Failure::Unreachable(_)) if is_leaderless && !partial => {
+                    return Err(Failure::unreachable(format!(
+                        "{failure}\nhelp: if its nodes stay down, use --partial"
+                    )));
+                }
+                Err(failure) => return Err(failure),
+            }
         }
     }
+    missing.sort_unstable();
+    missing.dedup();
+    unconfirmed.retain(|shard| partial && !missing.contains(shard));
     let manifest = Manifest {
         format: FORMAT,
         taken_at,
         shards,
         nodes: cluster.nodes.iter().map(|node| node.id).collect(),
         version: cluster.version,
+        unconfirmed,
+        missing,
     };
     let text = serde_json::to_vec_pretty(&manifest).unwrap_or_default();
     File::create(unfinished.join(MANIFEST))
@@ -52,6 +75,10 @@ pub(crate) async fn run(client: &Client, folder: &Path, json: bool) -> Result<()
         .and_then(|()| File::open(&unfinished)?.sync_all())
         .and_then(|()| fs::rename(&unfinished, folder))
         .map_err(failed)?;
+    for gap in manifest.gaps() {
+        eprintln!("warning: {gap}");
+    }
+    let shards = usize::from(shards) - manifest.missing.len();
     if json {
         println!("{}", String::from_utf8_lossy(&text));
     } else {
@@ -65,11 +92,21 @@ pub(crate) async fn run(client: &Client, folder: &Path, json: bool) -> Result<()
 }
 
 /// Downloads one part of a shard's state. Returns its size in bytes.
-async fn copy(client: &Client, shard: u16, part: &str, path: &Path) -> Result<u64, Failure> {
+async fn copy(
+    client: &Client,
+    shard: u16,
+    part: &str,
+    unconfirmed: bool,
+    path: &Path,
+) -> Result<u64, Failure> {
     let local =
         |error: std::io::Error| Failure::input(format!("cannot write {}: {error}", path.display()));
     let route = format!("/v1/cluster/shards/{shard}/backup");
-    let (_, body) = client.bytes(&route, &[("part", part.to_owned())]).await?;
+    let query = [
+        ("part", part.to_owned()),
+        ("unconfirmed", unconfirmed.to_string()),
+    ];
+    let (_, body) = client.bytes(&route, &query).await?;
     let mut body = std::pin::pin!(body);
     let mut file = File::create(path).map_err(local)?;
     let mut bytes = 0;

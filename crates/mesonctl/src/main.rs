@@ -9,7 +9,7 @@
 //! * [`compile`]: compiles workflow files, with the help of [`python`]. [`arguments`]: values of parameters. [`shell`]: the
 //!   variables for steps on this machine.
 //! * [`limits`], [`secrets`]: objects that workflows share. [`owners`]: their settings. [`gates`]: signals and approvals.
-//! * [`cluster`], [`pool`], [`tokens`], [`backup`], [`certs`]: commands for operators.
+//! * [`cluster`], [`pool`], [`tokens`], [`backup`], [`certs`], [`chaos`]: commands for operators.
 //! * [`login`]: gets a token through OpenID Connect.
 //! * [`target`]: finds the cluster that a command addresses. [`local`]: a coordinator on this machine.
 //!   [`contexts`]: saved clusters.
@@ -25,6 +25,7 @@ mod arguments;
 mod artifacts;
 mod backup;
 mod certs;
+mod chaos;
 mod client;
 mod clock;
 mod cluster;
@@ -94,6 +95,10 @@ fn main() -> ExitCode {
     exit_if_output_is_closed();
     // rustls needs a default crypto provider before the first connection.
     let _ = rustls::crypto::ring::default_provider().install_default();
+    // The harness has a runtime with more threads.
+    if let Command::Chaos(args) = &cli.command {
+        return chaos::run(args, &cli.connection, cli.json).unwrap_or_else(Failure::report);
+    }
     let runtime = match tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -229,6 +234,7 @@ async fn run(cli: Cli) -> Result<(), Failure> {
         Command::Alias { command } => aliases::run(command, &client()?, json).await,
         Command::Profile { workflow, owner } => {
             let profile = profile::fetch(&client()?, &workflow, owner).await?;
+            show::warn_missing_shards("attempts", &profile.missing);
             show::print(json, &profile, profile::table)
         }
         Command::Cancel {
@@ -298,7 +304,8 @@ async fn run(cli: Cli) -> Result<(), Failure> {
             let command = command.unwrap_or(PoolCommand::List);
             pool::run(command, &client()?, json).await
         }
-        Command::Backup { dir } => backup::run(&client()?, &dir, json).await,
+        Command::Backup { dir, partial } => backup::run(&client()?, &dir, partial, json).await,
+        Command::Chaos(_) => unreachable!("`main` runs it"),
         Command::Cluster { command } => cluster::run(command, &client()?, json).await,
         Command::Token { command } => tokens::run(command, client, json).await,
         Command::Login(login) => login::run(login, &cli.connection, &contexts, timeout, json).await,

@@ -164,6 +164,7 @@ mod tests {
             why: "because".to_owned(),
         };
         let mut profile = WorkflowProfile {
+            missing: Vec::new(),
             owner: Owner::default(),
             workflow: "w".to_owned(),
             steps: vec![step(Some(Amounts {

@@ -84,10 +84,9 @@ pub(crate) async fn definition(
 
 /// Reads all registered workflows.
 async fn all(client: &Client) -> Result<Vec<WorkflowView>, Failure> {
-    Ok(client
-        .list("/v1/workflows", &[], PAGE, usize::MAX)
-        .await?
-        .items)
+    let page = client.list("/v1/workflows", &[], PAGE, usize::MAX).await?;
+    show::warn_missing_shards("recent runs", &page.missing);
+    Ok(page.items)
 }
 
 pub(crate) async fn list(client: &Client, json: bool) -> Result<(), Failure> {

@@ -7,6 +7,7 @@ use meson_protocol::token::ClusterSecret;
 use nix::unistd::{AccessFlags, access};
 
 use crate::certificates::Certificates;
+use crate::claim::Claim;
 use crate::config::{Config, ConfigError};
 use crate::notifier::Targets;
 use crate::{pools, store};
@@ -49,10 +50,9 @@ pub(crate) async fn run(path: &Path, node: Option<u64>) -> anyhow::Result<()> {
             )],
         ),
         Ok(blobs) => {
-            let problem = store::problem(&blobs).await;
             report(
                 "store",
-                Vec::from_iter(problem.map(|it| format!("{it}; check [store]"))),
+                Vec::from_iter(store_problem(&config, &blobs).await),
             );
             match pools::brokers(&config, &blobs).await {
                 Err(error) => report("pools", vec![error.to_string()]),
@@ -69,6 +69,17 @@ pub(crate) async fn run(path: &Path, node: Option<u64>) -> anyhow::Result<()> {
         1 => Err(ConfigError::Argument("the check found a problem".to_owned()).into()),
         _ => Err(ConfigError::Argument(format!("the check found {problems} problems")).into()),
     }
+}
+
+async fn store_problem(config: &Config, blobs: &BlobStore) -> Option<String> {
+    if let Some(problem) = store::problem(blobs).await {
+        return Some(format!("{problem}; check [store]"));
+    }
+    let joins = config.cluster.as_ref().is_some_and(|it| it.join);
+    let problem = async { Claim::new(config, blobs.clone())?.problem(joins).await };
+    problem
+        .await
+        .unwrap_or_else(|error| Some(format!("{error:#}")))
 }
 
 /// A start creates a missing folder. Here it counts as a problem, because it may be a share that is not mounted.

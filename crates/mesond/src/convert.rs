@@ -72,6 +72,8 @@ fn write_backup(
         }
     }
     let text = serde_json::to_vec_pretty(&Manifest {
+        unconfirmed: Vec::new(),
+        missing: Vec::new(),
         format: FORMAT,
         taken_at: system::now().to_rfc3339(),
         shards,

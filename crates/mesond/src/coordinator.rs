@@ -12,10 +12,13 @@ use meson_consensus::{ClusterId, ConsensusNode, NodeId, Options};
 use meson_engine::machine::ShardMachine;
 use meson_engine::options::EngineOptions;
 use meson_engine::{Engine, bootstrap, cluster_clock};
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
 
 use crate::certificates::Certificates;
+use crate::claim::Claim;
 use crate::cluster::{ClusterNode, wait_for_node_id_conflict};
-use crate::config::Config;
+use crate::config::{Config, ConfigError};
 use crate::convert;
 use crate::interface;
 use crate::notifier::Targets;
@@ -28,6 +31,8 @@ use crate::watchdog::Watchdog;
 /// Time to move shard leadership to other nodes before the coordinator stops.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
+const DRILL: &str = "this cluster is a drill: it starts no steps, schedules or notifications";
+
 /// A running coordinator.
 pub(crate) struct Coordinator {
     consensus: ConsensusNode,
@@ -36,6 +41,9 @@ pub(crate) struct Coordinator {
     scheme: &'static str,
     /// `None` without a `[cluster]` section.
     member: Option<ClusterNode>,
+    /// Why this node must stop for good.
+    retired: watch::Receiver<Option<String>>,
+    claiming: Option<JoinHandle<()>>,
 }
 
 /// Runs `mesond start` until the process receives SIGINT or SIGTERM.
@@ -48,10 +56,12 @@ pub(crate) async fn run(path: PathBuf, node: Option<u64>) -> anyhow::Result<()> 
         reason = coordinator.failed() => Some(reason),
         () = signal => None,
     };
+    let is_retired = coordinator.retired.borrow().is_some();
     let watchdog = Watchdog::start();
     coordinator.stop(&watchdog).await;
     watchdog.watch_exit();
     match failed {
+        Some(reason) if is_retired => Err(ConfigError::Argument(reason).into()),
         Some(reason) => anyhow::bail!("the coordinator failed: {reason}; restart it"),
         None => Ok(()),
     }
@@ -69,6 +79,9 @@ impl Coordinator {
         let certificates = Certificates::load(&config, &secret)?;
         let https = certificates.https()?;
         let blobs = BlobStore::open(&config.store)?;
+        let claim = Claim::new(&config, blobs.clone())?;
+        claim.check_start().await?;
+        let is_drill = claim.notes.is_drill;
 
         let listen: std::net::SocketAddr = config
             .http
@@ -91,8 +104,8 @@ impl Coordinator {
         options.follows_members = config.http.follows_members;
         options.authority = certificates.authority();
         let store_problems = store::problems(blobs.clone());
-        options.warnings = vec![certificates.warnings(), store_problems.clone()];
-        options.blobs = Some(blobs.clone());
+        let (warn, warnings) = watch::channel(Vec::from_iter(is_drill.then(|| DRILL.to_owned())));
+        options.warnings = vec![certificates.warnings(), store_problems.clone(), warnings];
         options.data = Some(data.clone());
         options.retention = config.retention.kept();
         let prices = config
@@ -107,22 +120,30 @@ impl Coordinator {
         let member = config.cluster.as_ref();
         let member = member.and_then(|cluster| cluster.own(config.node.id));
         options.http_addr = member.map_or(own_url, |member| member.http.clone());
-        if config.notify.is_some() {
-            options.notifier = Arc::new(Targets::new(&config)?);
+        options.is_drill = is_drill;
+        let mut exporter = None;
+        // A drill has no effect outside of its own data.
+        if !is_drill {
+            if config.notify.is_some() {
+                options.notifier = Arc::new(Targets::new(&config)?);
+            }
+            (options.traces, exporter) = traces::exporter(&config)?.unzip();
+            options.brokers = Some(Arc::new(pools::brokers(&config, &blobs).await?));
+            options.blobs = Some(blobs.clone());
         }
-        let (queue, exporter) = traces::exporter(&config)?.unzip();
-        options.traces = queue;
-        options.brokers = Some(Arc::new(pools::brokers(&config, &blobs).await?));
-
         let layout = config.layout().map_err(anyhow::Error::msg)?;
         options.layout = Some(layout.clone());
         let cluster_id = ClusterId::new(&config.node.cluster);
         let single = Options::single(cluster_id, NodeId::new(config.node.id), layout.shards());
         convert::if_needed(&config, single.clone()).await?;
         let member = match (&config.cluster, certificates.identity()) {
-            (Some(cluster), Some(identity)) => {
-                Some(ClusterNode::join_mesh(&config, cluster, identity)?)
-            }
+            (Some(cluster), Some(identity)) => Some(ClusterNode::join_mesh(
+                &config,
+                cluster,
+                identity,
+                cluster.members(),
+                claim.notes.lost.clone(),
+            )?),
             _ => None,
         };
         let machine = Arc::new(ShardMachine);
@@ -146,6 +167,11 @@ impl Coordinator {
         }
         let engine = Engine::start(consensus.clone(), options);
         tokio::spawn(store::publish(store_problems, engine.metrics().clone()));
+        let (retire, retired) = watch::channel(None);
+        let claiming = (!is_drill).then(|| {
+            let reason = claim.maintain(engine.clone(), warn);
+            tokio::spawn(async move { drop(retire.send(Some(reason.await))) })
+        });
         if let Some(exporter) = exporter {
             tokio::spawn(exporter.run(engine.metrics().clone()));
         }
@@ -175,6 +201,8 @@ impl Coordinator {
             api,
             scheme,
             member,
+            retired,
+            claiming,
         })
     }
 
@@ -186,6 +214,7 @@ impl Coordinator {
     pub(crate) fn failed(&self) -> impl Future<Output = String> + use<> {
         let mut storage = self.consensus.failures();
         let mut engine = self.engine.failures();
+        let mut retired = self.retired.clone();
         let is_member = self.member.is_some();
         let conflict = is_member.then(|| wait_for_node_id_conflict(self.engine.clone()));
         async move {
@@ -197,6 +226,7 @@ impl Coordinator {
             };
             tokio::select! {
                 reason = conflict => reason,
+                Ok(reason) = retired.wait_for(Option::is_some) => reason.clone().unwrap_or_default(),
                 failure = storage.wait_for(Option::is_some) => match failure.as_deref() {
                     Ok(Some(failure)) => failure.to_string(),
                     _ => "its storage stopped".to_owned(),
@@ -211,6 +241,7 @@ impl Coordinator {
 
     /// Stops the API first, then the actors, and the log last.
     pub(crate) async fn stop(self, watchdog: &Watchdog) {
+        self.claiming.iter().for_each(JoinHandle::abort);
         if self.member.is_some() {
             watchdog.enter("transfer the leadership of shards");
             self.engine.leave(DRAIN_TIMEOUT).await;

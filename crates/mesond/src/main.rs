@@ -7,6 +7,8 @@
 //!   processes of the same program.
 //! * [`coordinator`]: creates, runs and stops a node. [`restore`]: creates the data of a new node from a
 //!   backup. [`check`]: tries a configuration.
+//! * [`recover`]: continues without a majority. [`takeover`]: prepares the store after a restore or a recovery.
+//! * [`claim`]: which cluster owns the store. [`notes`]: what a node knows before it opens its data.
 //! * [`convert`]: converts the data from before release 0.1.
 //! * [`cluster`]: connections to other coordinators. [`certificates`]: certificates of this node, and their
 //!   renewal. [`pools`]: creates the brokers. [`notifier`]: sends notifications. [`traces`]: sends traces.
@@ -18,6 +20,7 @@
 mod agent;
 mod certificates;
 mod check;
+mod claim;
 mod cluster;
 #[cfg(test)]
 #[path = "../../../docs/reference/commands.rs"]
@@ -28,20 +31,24 @@ mod coordinator;
 mod dev;
 mod exit;
 mod interface;
+mod notes;
 mod notifier;
 mod pools;
+mod recover;
 #[cfg(test)]
 #[path = "../../../docs/reference/generate.rs"]
 mod reference;
 mod restore;
 mod store;
 mod system;
+mod takeover;
 mod traces;
 mod watchdog;
 
 use std::io::IsTerminal;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use clap::{Parser, Subcommand};
 use tracing_subscriber::EnvFilter;
@@ -64,6 +71,13 @@ enum Command {
     Check(Configuration),
     /// Create the data of a new node from a backup of `mesonctl backup`, before the node starts.
     Restore(restore::Options),
+    /// Let shards continue on this stopped node, after their majority is lost for good.
+    Recover(recover::Options),
+    /// Make the cluster of this node the owner of its store. It then deletes the files of other clusters there.
+    TakeStore(Configuration),
+    /// Mesos master or agent of `mesonctl chaos`.
+    #[command(hide = true, subcommand)]
+    Minimesos(Box<minimesos::Role>),
     /// Mesos agent of `mesond dev`.
     #[command(hide = true)]
     Agent(agent::Options),
@@ -98,7 +112,12 @@ fn main() -> ExitCode {
         Command::Dev(options) => system::run(dev::run(options)),
         Command::Start(it) => system::run(coordinator::run(it.config, it.node)),
         Command::Check(it) => system::run(async move { check::run(&it.config, it.node).await }),
-        Command::Restore(options) => restore::run(&options),
+        Command::Restore(options) => system::run(restore::run(options)),
+        Command::Recover(options) => system::run(recover::run(options)),
+        Command::TakeStore(it) => {
+            system::run(async move { claim::take(&it.config, it.node).await })
+        }
+        Command::Minimesos(role) => system::run(role.run(Duration::from_millis(system::now().0))),
         Command::Agent(options) => system::run(agent::run(options)),
     };
     match outcome {

@@ -2,15 +2,21 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use anyhow::{Context, bail, ensure};
 use clap::Args;
-use meson_consensus::{ClusterId, ConsensusNode, NodeId, Options as Raft, ShardId};
+use meson_consensus::{
+    ClusterId, ConsensusNode, NodeId, OfflineReplicas, Options as Raft, ShardId,
+};
 use meson_core::version::ClusterVersion;
+use meson_engine::ShardMachine;
 use meson_engine::bootstrap::{new_incarnation, write_restored_record};
 use meson_protocol::backup::{FORMAT, MANIFEST, Manifest, PARTS, file};
 
 use crate::config::Config;
+use crate::notes::Notes;
+use crate::takeover;
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {
@@ -20,12 +26,18 @@ pub(crate) struct Options {
     /// Number of this node, if all nodes use the same file.
     #[arg(long, value_name = "NUMBER")]
     node: Option<u64>,
+    /// Only try the backup. The cluster starts no steps, schedules or notifications, and the store stays with its owner.
+    #[arg(long)]
+    drill: bool,
+    /// Take over the store, even if the address of an old node accepts connections.
+    #[arg(long, conflicts_with = "drill")]
+    force: bool,
     /// Folder that `mesonctl backup` has written.
     #[arg(value_name = "DIR")]
     backup: PathBuf,
 }
 
-pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
+pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
     let config = Config::read(&options.config, options.node)?;
     let (id, data) = (config.node.id, &config.node.data);
     let manifest = read(&options.backup)?;
@@ -52,6 +64,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
         NodeId::new(id),
         layout.shards(),
     );
+    let with_all_shards = raft.clone();
     if let Some(cluster) = &config.cluster {
         raft.members = cluster.members();
         raft.voters = cluster.voters();
@@ -60,30 +73,63 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     let backups: BTreeMap<ShardId, Vec<PathBuf>> = (0..manifest.shards)
         .map(|shard| {
             let files = PARTS.map(|part| file(&options.backup, shard, part));
-            (ShardId::new(shard), files.to_vec())
+            let files = files
+                .into_iter()
+                .filter(|_| !manifest.missing.contains(&shard));
+            (ShardId::new(shard), files.collect())
         })
         .collect();
     // Writes to another folder first, so that an interrupted restore does not look complete.
     let unfinished = data.join("shards.unfinished");
-    if unfinished.exists() {
-        std::fs::remove_dir_all(&unfinished)
-            .with_context(|| format!("cannot remove {}", unfinished.display()))?;
+    let write = |raft: &Raft| {
+        remove(&unfinished)?;
+        anyhow::Ok(ConsensusNode::restore(&unfinished, raft, &backups)?)
+    };
+    // The takeover reads all shards, also those of other regions.
+    let has_all = raft.voters.values().all(|it| it.contains(&raft.node_id));
+    write(if has_all { &raft } else { &with_all_shards })?;
+    let notes = if options.drill {
+        Notes {
+            is_drill: true,
+            ..Notes::default()
+        }
+    } else {
+        let replicas = OfflineReplicas::open(&unfinished, &raft, Arc::new(ShardMachine))?;
+        let taken = takeover::after_restore(&config, &layout, &manifest, &replicas, options.force);
+        taken.await.context("cannot take over the store")?
+    };
+    if !has_all {
+        write(&raft)?;
     }
-    ConsensusNode::restore(&unfinished, &raft, &backups)?;
-    if shards.exists() {
-        std::fs::remove_dir_all(&shards)
-            .with_context(|| format!("cannot remove {}", shards.display()))?;
-    }
+    notes.write(data)?;
+    remove(&shards)?;
     std::fs::rename(&unfinished, &shards)
         .with_context(|| format!("cannot create {}", shards.display()))?;
     if config.cluster.is_some() {
         write_restored_record(data, raft.incarnation)?;
+    }
+    for gap in manifest.gaps() {
+        eprintln!("warning: {gap}");
+    }
+    if options.drill {
+        println!("this is a drill: the cluster starts no steps, and deletes nothing in the store");
+    } else {
+        println!(
+            "all changes after the backup are lost: steps and scheduled times may run again, and revoked tokens work again"
+        );
     }
     println!(
         "restored node {id} from the backup of {}; restore the other nodes too, then start all of them",
         manifest.taken_at
     );
     Ok(())
+}
+
+fn remove(folder: &Path) -> anyhow::Result<()> {
+    if !folder.exists() {
+        return Ok(());
+    }
+    std::fs::remove_dir_all(folder).with_context(|| format!("cannot remove {}", folder.display()))
 }
 
 fn read(folder: &Path) -> anyhow::Result<Manifest> {

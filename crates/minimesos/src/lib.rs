@@ -18,3 +18,6 @@ mod browser;
 pub mod clock;
 pub mod link;
 pub mod master;
+mod role;
+
+pub use role::Role;

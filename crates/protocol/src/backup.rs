@@ -20,6 +20,9 @@ pub const MANIFEST: &str = "backup.json";
 /// The format that this release writes, and the newest one that it reads.
 pub const FORMAT: u32 = 1;
 
+/// The cause in the error for a shard that a partial backup leaves out.
+pub const NO_REPLICA: &str = "no reachable node has a replica";
+
 /// The description of a backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Manifest {
@@ -34,6 +37,32 @@ pub struct Manifest {
     /// The cluster version of the data. `None`: unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<u32>,
+    /// Shards of a partial backup that had no leader. They were copied from a replica, which may lack the last commits.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unconfirmed: Vec<u16>,
+    /// Shards of a partial backup that had no reachable replica. They have no files, and are restored empty.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing: Vec<u16>,
+}
+
+impl Manifest {
+    /// Returns warnings about what a partial backup lacks.
+    #[must_use]
+    pub fn gaps(&self) -> Vec<String> {
+        let gaps = [
+            (
+                &self.unconfirmed,
+                "had no leader, so the backup may lack their last commits",
+            ),
+            (
+                &self.missing,
+                "had no reachable replica, so the backup lacks all their runs",
+            ),
+        ];
+        let gaps = gaps.iter().filter(|(shards, _)| !shards.is_empty());
+        gaps.map(|(shards, gap)| format!("shards {shards:?} {gap}"))
+            .collect()
+    }
 }
 
 /// Returns the path of a part of a shard.

@@ -33,7 +33,7 @@ use super::{
     runs::{FAULTS, RECOVERY, settled_replicas, simulate_coordinators, wait_for_versions},
     world::World,
 };
-use crate::{
+use meson_harness::{
     check,
     history::{End, History},
 };

@@ -34,7 +34,16 @@ pub(super) async fn story(users: Users) -> Result<String> {
             spec.task
         );
     }
-    let read = async |engine: Engine, ()| engine.profiles("sized").await;
+    let read = async |engine: Engine, ()| {
+        let (profiles, missing) = engine.profiles("sized").await?;
+        match missing.into_iter().next() {
+            Some(shard) => Err(meson_engine::EngineError::Unavailable {
+                action: "read all profiles",
+                reason: shard.reason,
+            }),
+            None => Ok(profiles),
+        }
+    };
     let profiles = users.request((), read).await.0;
     for (owner, mib) in USED {
         let profile = profiles.iter().find(|it| it.owner == owner);

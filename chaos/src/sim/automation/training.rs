@@ -18,10 +18,8 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use super::users::{Users, compile};
-use crate::{
-    check::search::{EPOCHS, loss, problems},
-    sim::runs::read_run,
-};
+use crate::sim::runs::read_run;
+use meson_harness::check::search::{EPOCHS, loss, problems};
 
 const POLL: Duration = Duration::from_millis(100);
 

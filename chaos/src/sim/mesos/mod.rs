@@ -38,7 +38,7 @@ use rand::{RngExt, rngs::StdRng};
 use uuid::Uuid;
 
 use super::steps::{Execution, Process};
-use crate::history::{Effect, Moment};
+use meson_harness::history::{Effect, Moment};
 
 /// Milliseconds between two processes of the cluster.
 const DELAY: u64 = 1;

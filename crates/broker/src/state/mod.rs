@@ -303,6 +303,7 @@ impl Broker {
             .collect();
         let (busy, idle) = self.workers.count();
         PoolView {
+            shard: None,
             busy_workers: busy as u64,
             idle_workers: idle as u64,
             name: pool.to_owned(),

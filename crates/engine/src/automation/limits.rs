@@ -1,5 +1,6 @@
 //! Finds the holders of a limit that have ended.
 
+use futures::future::join_all;
 use tracing::{info, warn};
 
 use crate::foundation::error::EngineError;
@@ -10,8 +11,10 @@ use crate::runs::{Node, control};
 
 pub(super) async fn gone(node: &Node, limit: &str, holders: Vec<String>) -> Vec<String> {
     let mut gone = Vec::new();
-    for holder in holders {
-        match is_gone(node, &holder).await {
+    // At the same time, because each holder in a lost region takes the whole time limit.
+    let answers = join_all(holders.iter().map(|holder| is_gone(node, holder))).await;
+    for (holder, answer) in holders.into_iter().zip(answers) {
+        match answer {
             Ok(is_gone) => gone.extend(is_gone.then_some(holder)),
             // The others can be checked nevertheless.
             Err(error) => warn!(limit, holder, %error, "cannot check a holder"),

@@ -60,6 +60,7 @@ fn answer(leader: Leader, subject: Subject, question: Question) -> driver::Answe
             Question::Notify(delivery) => {
                 Answer::Notified(notifications::send(&leader, name, &delivery).await?)
             }
+            Question::Start(..) if node.options().is_drill => std::future::pending().await,
             Question::Start(starts, receipt) => {
                 Answer::Started(receipt, outbox::start(&leader, &starts).await?)
             }

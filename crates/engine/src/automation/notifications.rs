@@ -57,7 +57,10 @@ pub(super) async fn previous_end(
         before,
     };
     let shards = node.consensus().shards().iter();
-    let ends = join_all(shards.map(|shard| node.call_shard(shard, call.clone()))).await;
+    let ends = join_all(
+        shards.map(|shard| node.call_unless_lost(shard, call.clone(), node.timing().call)),
+    )
+    .await;
     // Runs in an unreachable shard are left out. The notification must not wait for them.
     let ends = ends.into_iter().filter_map(Result::ok).flatten();
     let end = ends.max_by_key(|(at, _)| *at);

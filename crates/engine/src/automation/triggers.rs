@@ -31,7 +31,7 @@ pub(super) async fn positions(leader: &Leader) -> Result<Positions, EngineError>
     let node = &leader.node;
     let read = node.consensus().shards().iter().map(|shard| async {
         let (after, wait) = (None, Duration::ZERO);
-        let page = node.call_shard_within(shard, ReadNews { after, wait }, POSITION_TIMEOUT);
+        let page = node.call_unless_lost(shard, ReadNews { after, wait }, POSITION_TIMEOUT);
         Some((shard.id().get(), page.await.ok()?.position))
     });
     Ok(join_all(read).await.into_iter().flatten().collect())

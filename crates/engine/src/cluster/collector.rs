@@ -13,6 +13,7 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 
+use super::leaders::Leaders;
 use crate::foundation::coordinators::Coordinators;
 use crate::foundation::disk::Disk;
 
@@ -21,6 +22,7 @@ pub(super) struct NodeCollector {
     pub(super) consensus: ConsensusNode,
     pub(super) peers: Arc<dyn Coordinators>,
     pub(super) disk: Disk,
+    pub(super) leaders: Arc<Leaders>,
 }
 
 impl fmt::Debug for NodeCollector {
@@ -73,6 +75,12 @@ impl Collector for NodeCollector {
         )?;
         fsyncs(&mut encoder, &io.fsync_times)?;
         self.leadership(&mut encoder, &status)?;
+        gauge(
+            &mut encoder,
+            "disk_stalled",
+            "1 while writes to the data folder make no progress",
+            self.leaders.table.is_stalled().into(),
+        )?;
         if let Some(space) = self.disk.space() {
             gauge(
                 &mut encoder,
@@ -154,11 +162,15 @@ impl NodeCollector {
             "1 if this coordinator leads the shard",
             leads,
         )?;
-        let without = status.shards.iter().filter(|it| it.leader.is_none());
+        let without = self
+            .leaders
+            .working(self.consensus.shards())
+            .into_iter()
+            .filter(Option::is_none);
         gauge(
             encoder,
             "shards_without_leader",
-            "Shards for which this coordinator knows no leader",
+            "Shards for which this coordinator reaches no working leader",
             without.count() as u64,
         )?;
         let changes = status.shards.iter();

@@ -4,7 +4,7 @@
 //!   monitor ── once a second: PeerCall::State ──► other coordinators
 //!      │                                               │
 //!      │◄──────────── NodeState ───────────────────────┘
-//!      ├─► peer_table: who is up, who leads what ──► used to find the leader of a shard
+//!      ├─► peer_table: who is up, who leads what ──► leaders
 //!      └─► placement: who should lead ──► transfer of leadership
 //! ```
 //!
@@ -14,38 +14,42 @@
 //! * [`bootstrap`]: decides how a node without data starts; [`time`]: compares its clock with the others.
 //! * [`placement`]: selects the leader of a shard; [`upgrade`]: checks before the cluster version
 //!   is raised.
+//! * [`leaders`]: the leader of each shard; [`stall`]: watches the disk of this node.
+//! * [`recovery`]: decides how shards continue after the loss of their majority.
 //! * [`collector`]: metrics of the log, the disk and the network.
 //!
 //! May import [`foundation`](crate::foundation) and [`machine`].
 
 pub mod bootstrap;
 mod collector;
+mod leaders;
 pub(crate) mod monitor;
 mod peer_table;
 mod placement;
+pub(crate) mod recovery;
+pub(crate) mod stall;
 pub(crate) mod time;
 pub(crate) mod upgrade;
 pub(crate) mod wire;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use meson_consensus::{ConsensusNode, NodeId, Shard, ShardId};
 use meson_core::units::Timestamp;
 use tokio::sync::watch;
 
 use self::collector::NodeCollector;
+use self::leaders::{Leaders, has_majority};
+use self::peer_table::Lead;
 pub(crate) use self::peer_table::{NodeState, PeerTable};
+use self::stall::DiskState;
 use crate::foundation::coordinators::Coordinators;
 use crate::foundation::disk::Disk;
 use crate::foundation::layout::{Layout, ShardKey};
 use crate::foundation::metrics::Metrics;
 use crate::foundation::options::{EngineLimits, EngineOptions, EngineTiming};
 use crate::machine;
-
-/// A wait for news about leaders ends after this time, because the last news may have come just
-/// before it.
-const LEADER_NEWS: Duration = Duration::from_millis(500);
 
 /// This coordinator as a member of the cluster. Cheap to clone.
 #[derive(Clone)]
@@ -58,17 +62,34 @@ struct Inner {
     layout: Layout,
     options: EngineOptions,
     metrics: Metrics,
-    peer_table: PeerTable,
+    leaders: Arc<Leaders>,
     closing: watch::Sender<bool>,
 }
 
 impl Cluster {
-    /// Returns the URLs at which executors and clients reach the coordinators.
-    pub(crate) fn urls(&self) -> Vec<String> {
+    /// Returns the URLs at which executors and clients reach the coordinators. For the executors of a pool, live
+    /// coordinators come first, and among them those of the pool's region.
+    pub(crate) fn urls(&self, pool: Option<&str>) -> Vec<String> {
         let mut urls = Vec::new();
         if self.options().follows_members {
-            let members = self.consensus().members();
-            urls.extend(members.borrow().values().map(|it| it.http.clone()));
+            let members = self.consensus().members().borrow().clone();
+            let mut members = Vec::from_iter(members);
+            if let Some(pool) = pool {
+                let (own, table, region) = (
+                    self.consensus().node_id(),
+                    self.peer_table(),
+                    self.region_of(pool),
+                );
+                members.sort_by_cached_key(|(node, member)| {
+                    let works = if *node == own {
+                        !table.is_stalled()
+                    } else {
+                        table.works(*node)
+                    };
+                    (!works, member.region != region)
+                });
+            }
+            urls.extend(members.into_iter().map(|(_, member)| member.http));
             urls.retain(|url| !url.is_empty());
         }
         if urls.is_empty() {
@@ -81,7 +102,12 @@ impl Cluster {
         let shards = u16::try_from(consensus.shards().len()).unwrap_or(u16::MAX);
         let layout = options.layout.clone();
         let metrics = Metrics::new();
+        let leaders = Arc::new(Leaders::new(
+            consensus.node_id(),
+            Arc::clone(&options.peers),
+        ));
         let collector = NodeCollector {
+            leaders: Arc::clone(&leaders),
             consensus: consensus.clone(),
             peers: Arc::clone(&options.peers),
             disk: Disk(options.data.clone()),
@@ -93,7 +119,7 @@ impl Cluster {
                 consensus,
                 options,
                 metrics,
-                peer_table: PeerTable::new(),
+                leaders,
                 closing: watch::Sender::new(false),
             }),
         }
@@ -132,7 +158,11 @@ impl Cluster {
     }
 
     pub(crate) fn peer_table(&self) -> &PeerTable {
-        &self.inner.peer_table
+        &self.inner.leaders.table
+    }
+
+    pub(crate) fn leaders(&self) -> &Leaders {
+        &self.inner.leaders
     }
 
     pub(crate) fn layout(&self) -> &Layout {
@@ -152,9 +182,15 @@ impl Cluster {
 
     /// Returns the key of a pool. The leader of its shard runs the pool's broker.
     pub(crate) fn pool_key(&self, pool: &str) -> ShardKey {
+        ShardKey::pool(pool, &self.region_of(pool))
+    }
+
+    /// Returns the region of a pool. Empty: it has none.
+    pub(crate) fn region_of(&self, pool: &str) -> String {
         let factory = self.options().brokers.as_ref();
-        let region = factory.and_then(|factory| factory.region(pool));
-        ShardKey::pool(pool, &region.unwrap_or_default())
+        factory
+            .and_then(|factory| factory.region(pool))
+            .unwrap_or_default()
     }
 
     /// Completes when the engine shuts down.
@@ -170,9 +206,22 @@ impl Cluster {
 
     /// Returns the state that this coordinator reports to the others.
     pub(crate) fn own_state(&self) -> NodeState {
+        let led = self
+            .consensus()
+            .shards()
+            .iter()
+            .filter(|it| it.leadership().borrow().local);
+        let details: BTreeMap<_, _> = led.map(|it| (it.id().get(), Lead::of(it))).collect();
+        let links = self.peers().links();
+        let alone = details
+            .iter()
+            .filter(|(_, it)| !has_majority(&it.voters, &links));
         NodeState {
             draining: *self.peer_table().draining().borrow(),
-            leads: self.led_shards(),
+            leads: details.keys().copied().collect(),
+            without_majority: alone.map(|(shard, _)| *shard).collect(),
+            details,
+            disk: *self.peer_table().disk().borrow(),
             version: machine::RELEASE.to_owned(),
             knows: self.options().newest_version,
             clock: self.now(),
@@ -195,16 +244,21 @@ impl Cluster {
         self.peer_table().set_draining(on);
     }
 
-    /// Returns the leader of a shard as another coordinator reported it. Needed for shards without a
-    /// replica here.
-    pub(crate) fn reported_leader(&self, shard: ShardId) -> Option<NodeId> {
-        self.peer_table().leader_of(shard)
+    /// Returns the shards of the first group. They have all data except runs and pools.
+    pub(crate) fn shared_shards(&self) -> &[Shard] {
+        let (all, first) = (self.consensus().shards(), self.layout().groups().first());
+        all.get(..first.map_or(0, |it| it.shards.into()))
+            .unwrap_or(all)
     }
 
-    /// Waits until another coordinator reports a change of the shards that it leads, or half a second.
-    pub(crate) async fn leader_news(&self) {
-        let mut changes = self.peer_table().leader_changes();
-        // The table lives as long as `self`.
-        let _ = tokio::time::timeout(LEADER_NEWS, changes.changed()).await;
+    /// Returns whether the disk of this node is stalled, while a majority of these nodes can work without it.
+    pub(crate) fn is_stalled_among(&self, nodes: &[NodeId]) -> bool {
+        let table = self.peer_table();
+        let is_well = |node: &&NodeId| {
+            table
+                .get(**node)
+                .is_some_and(|it| it.state.disk == DiskState::Well)
+        };
+        table.is_stalled() && 2 * nodes.iter().filter(is_well).count() > nodes.len()
     }
 }

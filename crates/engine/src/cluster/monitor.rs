@@ -12,6 +12,7 @@ use tokio::time::{Instant, MissedTickBehavior};
 use super::Cluster;
 use super::peer_table::NodeState;
 use super::placement::{Voter, successor};
+use super::stall::{self, DiskState};
 use super::wire::fetch_state;
 use crate::machine;
 
@@ -29,6 +30,15 @@ const FIRST_VERSION_INTERVAL: Duration = Duration::from_millis(25);
 
 /// Runs until the engine shuts down.
 pub(crate) async fn run(cluster: Cluster) {
+    tokio::select! {
+        biased;
+        () = follow_peers(cluster.clone()) => {}
+        () = stall::watch(&cluster) => {}
+    }
+}
+
+async fn follow_peers(cluster: Cluster) {
+    let mut disk = cluster.peer_table().disk();
     let mut fetch = tokio::time::interval(FETCH_INTERVAL);
     fetch.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut draining = cluster.peer_table().draining();
@@ -38,16 +48,19 @@ pub(crate) async fn run(cluster: Cluster) {
             () = cluster.closed() => return,
             _ = fetch.tick() => {
                 fetch_states(&cluster).await;
+                cluster.leaders().observe(cluster.consensus().shards());
                 update_versions(&cluster).await;
                 if cluster.peer_table().version().is_none() && other_nodes(&cluster).is_empty() {
                     fetch.reset_after(FIRST_VERSION_INTERVAL);
                 }
             }
             Ok(()) = draining.changed() => balance_at = Instant::now(),
+            Ok(()) = disk.changed() => balance_at = Instant::now(),
             () = tokio::time::sleep_until(balance_at) => {
                 let drains = *draining.borrow();
                 balance(&cluster, drains).await;
-                balance_at = Instant::now() + if drains { DRAIN_INTERVAL } else { BALANCE_INTERVAL };
+                let is_urgent = drains || cluster.peer_table().is_stalled();
+                balance_at = Instant::now() + if is_urgent { DRAIN_INTERVAL } else { BALANCE_INTERVAL };
             }
         }
     }
@@ -69,7 +82,7 @@ pub(super) async fn current_states(cluster: &Cluster) -> BTreeMap<NodeId, NodeSt
     states.into_iter().flatten().collect()
 }
 
-pub(super) fn other_nodes(cluster: &Cluster) -> Vec<NodeId> {
+pub(crate) fn other_nodes(cluster: &Cluster) -> Vec<NodeId> {
     let own = cluster.consensus().node_id();
     let members = cluster.consensus().members();
     let members = members.borrow();
@@ -117,41 +130,60 @@ async fn update_versions(cluster: &Cluster) {
 }
 
 async fn balance(cluster: &Cluster, drains: bool) {
-    for shard in cluster.consensus().shards() {
-        if !shard.leadership().borrow().local {
-            continue;
-        }
-        let voters = voters(cluster, shard, drains);
-        let own = cluster.consensus().node_id();
-        let home = cluster.home_of(shard.id());
-        let Some(next) = successor(shard.id().get(), home, own, drains, &voters) else {
-            continue;
-        };
-        // If the next leader is down, the shard has no leader until the next election. So check it
-        // first.
-        if fetch_state(cluster.peers(), next, CHECK_TIMEOUT)
-            .await
-            .is_err()
-        {
-            continue;
-        }
-        tracing::info!(shard = %shard.id(), to = %next, drains, "transferring leadership");
-        if let Err(error) = shard.transfer(next).await {
-            tracing::debug!(shard = %shard.id(), %error, "cannot transfer leadership");
-        }
+    let (own, is_stalled) = (
+        cluster.consensus().node_id(),
+        cluster.peer_table().is_stalled(),
+    );
+    let led = cluster.consensus().shards().iter().filter(|shard| {
+        let now = *shard.leadership().borrow();
+        // A stalled node may have won an election, and never applied its first entry.
+        now.local || (is_stalled && now.leader == Some(own))
+    });
+    futures::future::join_all(led.map(|shard| balance_shard(cluster, shard, drains))).await;
+}
+
+async fn balance_shard(cluster: &Cluster, shard: &Shard, drains: bool) {
+    let yields = cluster.is_stalled_among(&shard.status().voters);
+    // The election would wait for slow disks too.
+    if cluster.peer_table().is_stalled() && !yields && !drains {
+        return;
+    }
+    let voters = voters(cluster, shard, drains, yields);
+    let drains = drains || yields;
+    let own = cluster.consensus().node_id();
+    let home = cluster.home_of(shard.id());
+    let Some(next) = successor(shard.id().get(), home, own, drains, &voters) else {
+        return;
+    };
+    // If the next leader is down, the shard has no leader until the next election. So check it
+    // first.
+    if fetch_state(cluster.peers(), next, CHECK_TIMEOUT)
+        .await
+        .is_err()
+    {
+        return;
+    }
+    tracing::info!(shard = %shard.id(), to = %next, drains, "transferring leadership");
+    if let Err(error) = shard.transfer(next).await {
+        tracing::debug!(shard = %shard.id(), %error, "cannot transfer leadership");
     }
 }
 
-fn voters(cluster: &Cluster, shard: &Shard, drains: bool) -> Vec<Voter> {
+fn voters(cluster: &Cluster, shard: &Shard, drains: bool, yields: bool) -> Vec<Voter> {
     let own = cluster.consensus().node_id();
     let members = shard.members();
     let can_lead = |voter: NodeId| {
         if voter == own {
-            return !drains;
+            return !drains && !yields;
         }
         cluster.peer_table().get(voter).is_some_and(|peer| {
-            // A draining leader accepts any node that is up.
-            !peer.state.draining && (drains || peer.up_for >= STABLE_AFTER)
+            // A draining leader accepts any node that makes progress.
+            let is_fit = match peer.state.disk {
+                DiskState::Well => drains || yields || peer.up_for >= STABLE_AFTER,
+                DiskState::Slow => drains,
+                DiskState::Stalled => false,
+            };
+            is_fit && !peer.state.draining
         })
     };
     let voters = shard.status().voters.into_iter();

@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use meson_consensus::{NodeId, ShardId};
+use meson_consensus::{NodeId, Shard, ShardId};
 use meson_core::units::{self, Timestamp};
 use meson_core::version::ClusterVersion;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::Instant;
+
+use super::stall::DiskState;
 
 /// A coordinator that did not report its state for this time counts as down.
 const EXPIRES_AFTER: Duration = Duration::from_secs(3);
@@ -29,6 +31,32 @@ pub(crate) struct NodeState {
     pub(crate) knows: ClusterVersion,
     /// The current time of its clock.
     pub(crate) clock: Timestamp,
+    /// More about each shard in `leads`. Release 0.3 sends neither this nor the following fields.
+    #[serde(default)]
+    pub(crate) details: BTreeMap<u16, Lead>,
+    /// The shards in `leads` for which it reaches no majority.
+    #[serde(default)]
+    pub(crate) without_majority: Vec<u16>,
+    #[serde(default)]
+    pub(crate) disk: DiskState,
+}
+
+/// The term and the voters of a shard.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Lead {
+    pub(crate) term: u64,
+    pub(crate) voters: Vec<NodeId>,
+}
+
+impl Lead {
+    /// Reads the replica on this node.
+    pub(super) fn of(shard: &Shard) -> Self {
+        let status = shard.status();
+        Self {
+            term: status.term.get(),
+            voters: status.voters,
+        }
+    }
 }
 
 /// The states of the other coordinators, and some states of this one.
@@ -38,6 +66,7 @@ pub(crate) struct PeerTable {
     /// Counts changes of shard leaders.
     leader_changes: watch::Sender<u64>,
     draining: watch::Sender<bool>,
+    disk: watch::Sender<DiskState>,
     version: watch::Sender<Option<ClusterVersion>>,
 }
 
@@ -64,6 +93,7 @@ impl PeerTable {
             peers: Mutex::default(),
             leader_changes: watch::Sender::new(0),
             draining: watch::Sender::new(false),
+            disk: watch::Sender::default(),
             version: watch::Sender::new(None),
         }
     }
@@ -106,6 +136,13 @@ impl PeerTable {
         }
     }
 
+    /// Returns whether a coordinator is up, and its disk is not stalled.
+    pub(super) fn works(&self, node: NodeId) -> bool {
+        self.peers().get(&node).is_some_and(|it| {
+            it.reported.elapsed() <= EXPIRES_AFTER && it.state.disk != DiskState::Stalled
+        })
+    }
+
     /// Returns a coordinator. `None`: it is down or unknown.
     pub(crate) fn get(&self, node: NodeId) -> Option<Peer> {
         let now = Instant::now();
@@ -118,14 +155,32 @@ impl PeerTable {
         })
     }
 
-    /// Returns the coordinator that reports to lead a shard.
-    pub(super) fn leader_of(&self, shard: ShardId) -> Option<NodeId> {
+    /// Returns the coordinator that reports to lead a shard in the latest term.
+    pub(super) fn leader_of(&self, shard: ShardId) -> Option<(NodeId, Lead)> {
         let now = Instant::now();
         self.peers()
             .iter()
             .filter(|(_, entry)| now.duration_since(entry.reported) <= EXPIRES_AFTER)
-            .find(|(_, entry)| entry.state.leads.contains(&shard.get()))
-            .map(|(node, _)| *node)
+            .filter(|(_, entry)| entry.state.leads.contains(&shard.get()))
+            .map(|(node, entry)| {
+                (
+                    *node,
+                    entry
+                        .state
+                        .details
+                        .get(&shard.get())
+                        .cloned()
+                        .unwrap_or_default(),
+                )
+            })
+            .max_by_key(|(_, lead)| lead.term)
+    }
+
+    /// Returns whether a leader has reported that it reaches no majority of a shard.
+    pub(super) fn lacks_majority(&self, leader: NodeId, shard: ShardId) -> bool {
+        self.peers()
+            .get(&leader)
+            .is_some_and(|it| it.state.without_majority.contains(&shard.get()))
     }
 
     pub(super) fn leader_changes(&self) -> watch::Receiver<u64> {
@@ -139,6 +194,19 @@ impl PeerTable {
 
     pub(crate) fn set_version(&self, version: Option<ClusterVersion>) {
         self.version.send_replace(version);
+    }
+
+    /// Watches the disk of this coordinator.
+    pub(super) fn disk(&self) -> watch::Receiver<DiskState> {
+        self.disk.subscribe()
+    }
+
+    pub(crate) fn is_stalled(&self) -> bool {
+        *self.disk.borrow() == DiskState::Stalled
+    }
+
+    pub(super) fn set_disk(&self, state: DiskState) {
+        self.disk.send_replace(state);
     }
 
     /// Watches whether this coordinator is draining.

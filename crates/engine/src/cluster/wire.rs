@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use meson_consensus::NodeId;
+use meson_consensus::{NodeId, ReplicaLog};
 use meson_protocol::api::ErrorDetail;
 use meson_protocol::wire::{self, WireError};
 use serde::de::{DeserializeOwned, IgnoredAny};
@@ -32,6 +32,8 @@ pub(crate) enum PeerCall<C> {
     Register { node: NodeId, incarnation: String },
     /// Starts or ends drain mode.
     Drain { on: bool },
+    /// Asks what the coordinator has of each shard.
+    Logs,
 }
 
 /// A [`PeerCall::Shard`]. With this type, the other variants are not compiled again for each call.
@@ -47,6 +49,7 @@ pub(crate) enum PeerAnswer {
     #[serde(skip_serializing)]
     Shard(IgnoredAny),
     State(NodeState),
+    Logs(Vec<ReplicaLog>),
     Done,
     /// This coordinator does not lead the shard.
     NotLeader {
@@ -83,7 +86,7 @@ impl PeerAnswer {
                 action,
                 reason: format!("coordinator {from} does not lead the shard"),
             },
-            Self::Shard(_) | Self::State(_) | Self::Done => EngineError::Internal {
+            Self::Shard(_) | Self::State(_) | Self::Logs(_) | Self::Done => EngineError::Internal {
                 action,
                 reason: format!("unexpected reply from coordinator {from}"),
             },
@@ -132,6 +135,19 @@ pub(super) async fn fetch_state(
     let call = PeerCall::State;
     match ask(peers, node, &call, action, limit).await? {
         PeerAnswer::State(state) => Ok(state),
+        other => Err(other.unexpected(action, node)),
+    }
+}
+
+/// Fetches what a coordinator has of each shard.
+pub(super) async fn fetch_logs(
+    peers: &dyn Coordinators,
+    node: NodeId,
+    limit: Duration,
+) -> Result<Vec<ReplicaLog>, EngineError> {
+    let action = "compare the replicas";
+    match ask(peers, node, &PeerCall::Logs, action, limit).await? {
+        PeerAnswer::Logs(logs) => Ok(logs),
         other => Err(other.unexpected(action, node)),
     }
 }

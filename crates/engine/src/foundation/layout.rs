@@ -211,6 +211,11 @@ impl Layout {
             .unwrap_or_default()
     }
 
+    /// Returns the home of the group for runs with this region and replication. Empty: it has none.
+    pub(crate) fn home_for(&self, region: &str, replication: Replication) -> &str {
+        &self.groups[self.group_for(region, replication)].home
+    }
+
     /// Returns the characters that the id of a run with this region and replication may end with.
     pub(crate) fn last_characters(&self, region: &str, replication: Replication) -> Vec<u8> {
         let group = self.group_for(region, replication);

@@ -46,6 +46,8 @@ pub struct EngineOptions {
     pub data: Option<PathBuf>,
     /// The store of artifacts and logs, to delete unused ones. `None`: nothing is deleted there.
     pub blobs: Option<BlobStore>,
+    /// The cluster is a copy for a drill: schedules and triggers start no runs.
+    pub is_drill: bool,
     /// How long data is kept.
     pub retention: Retention,
     /// By pool.
@@ -236,6 +238,7 @@ impl EngineOptions {
             warnings: Vec::new(),
             data: None,
             blobs: None,
+            is_drill: false,
             retention: Retention::default(),
             layout: None,
             peers: Arc::new(NoPeers),

@@ -70,7 +70,11 @@ impl Reader {
 
     async fn open(shard: &Shard, consistency: Consistency) -> Result<Self, EngineError> {
         let view = shard.read(consistency).await.map_err(read_error)?;
-        Ok(Self { view: view.into() })
+        Ok(Self::of_view(view))
+    }
+
+    pub(crate) fn of_view(view: meson_consensus::View) -> Self {
+        Self { view: view.into() }
     }
 
     /// Returns the header of a run, or an error if the run does not exist.

@@ -14,6 +14,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use super::directory::BrokerDirectory;
 use super::messages::{FromBroker, ToBroker};
+use super::reachability::Session;
 use crate::cluster::{Cluster, wire};
 
 /// Signals that wait to be sent. If there are more, the connection is closed, and the other
@@ -170,7 +171,10 @@ fn has_room<M>(sent: Result<(), SendError<M>>) -> bool {
 }
 
 /// Reports whether the broker has a session with the resource manager, now and after each change.
-async fn report_sessions(mut sessions: watch::Receiver<bool>, relay: &Addr<SignalRelay>) -> String {
+async fn report_sessions(
+    mut sessions: watch::Receiver<Session>,
+    relay: &Addr<SignalRelay>,
+) -> String {
     loop {
         let session = *sessions.borrow_and_update();
         if relay.send(SessionChanged(session)).await.is_err() {
@@ -206,7 +210,7 @@ pub(super) async fn send_all<T: Serialize>(
 /// Whether the broker has a session with the resource manager.
 #[derive(Message)]
 #[rtype(result = "()")]
-struct SessionChanged(bool);
+struct SessionChanged(Session);
 
 /// Receives the broker's signals for all step actors of the other coordinator.
 struct SignalRelay {
@@ -238,6 +242,10 @@ impl Handler<SessionChanged> for SignalRelay {
     type Result = ();
 
     fn handle(&mut self, SessionChanged(session): SessionChanged, ctx: &mut Context<Self>) {
-        self.send(FromBroker::Session(session), ctx);
+        let message = match session {
+            Session::NoAgents => FromBroker::NoAgents,
+            other => FromBroker::Session(other == Session::Open),
+        };
+        self.send(message, ctx);
     }
 }

@@ -6,7 +6,7 @@ use dashmap::DashMap;
 use meson_broker::BrokerLink;
 use tokio::sync::watch;
 
-use super::reachability::{Cause, Outage, Reachability};
+use super::reachability::{Cause, Outage, Reachability, Session};
 use super::route::Route;
 
 /// The brokers of all pools. Cheap to clone.
@@ -22,7 +22,7 @@ pub(crate) struct BrokerDirectory {
 struct Entry {
     local: watch::Sender<Option<BrokerLink>>,
     /// Whether the local broker has a session with the resource manager.
-    local_session: watch::Sender<bool>,
+    local_session: watch::Sender<Session>,
     remote: Mutex<Remote>,
     /// The local or the remote broker.
     current: watch::Sender<Option<BrokerLink>>,
@@ -34,7 +34,7 @@ struct Entry {
 struct Remote {
     link: Option<BrokerLink>,
     /// Whether it has a session with the resource manager.
-    session: bool,
+    session: Session,
 }
 
 impl Entry {
@@ -42,9 +42,9 @@ impl Entry {
     /// concurrent updates are published in order.
     fn update_reachability(&self, remote: &Remote) {
         let cause = if self.local.borrow().is_some() {
-            (!*self.local_session.borrow()).then_some(Cause::NoSession)
+            self.local_session.borrow().problem()
         } else if remote.link.is_some() {
-            (!remote.session).then_some(Cause::NoSession)
+            remote.session.problem()
         } else {
             Some(Cause::NoBroker)
         };
@@ -89,15 +89,24 @@ impl BrokerDirectory {
 
     /// Returns the outage of each pool of a route, in the order of the route. `None`: the pool is
     /// reachable.
-    pub(crate) fn outages(&self, route: &Route) -> Vec<Option<Outage>> {
+    pub(crate) fn outages(&self, route: &Route, is_launched: bool) -> Vec<Option<Outage>> {
+        // The resource manager reports the agent of a launched attempt. Without a choice, the broker explains the wait.
+        let counts =
+            |it: &Outage| it.cause != Cause::NoAgents || (route.has_choice() && !is_launched);
         let pools = route.pools().iter();
         pools
-            .map(|pool| self.entry(&pool.name).reachability.borrow().outage())
+            .map(|pool| {
+                self.entry(&pool.name)
+                    .reachability
+                    .borrow()
+                    .outage()
+                    .filter(counts)
+            })
             .collect()
     }
 
     /// Watches whether the broker on this coordinator has a session with the resource manager.
-    pub(super) fn watch_local_session(&self, pool: &str) -> watch::Receiver<bool> {
+    pub(super) fn watch_local_session(&self, pool: &str) -> watch::Receiver<Session> {
         self.entry(pool).local_session.subscribe()
     }
 
@@ -116,8 +125,24 @@ impl BrokerDirectory {
     pub(crate) fn publish_session(&self, pool: &str, session: bool) {
         let entry = self.entry(pool);
         let remote = lock(&entry.remote);
-        entry.local_session.send_replace(session);
+        entry.local_session.send_replace(session.into());
         entry.update_reachability(&remote);
+    }
+
+    /// Sets whether attempts wait although the broker on this coordinator knows no agent.
+    pub(crate) fn publish_lack_of_agents(&self, pool: &str, lacks: bool) {
+        let entry = self.entry(pool);
+        let remote = lock(&entry.remote);
+        let next = if lacks {
+            Session::NoAgents
+        } else {
+            Session::Open
+        };
+        let change =
+            |it: &mut Session| *it != Session::Closed && std::mem::replace(it, next) != next;
+        if entry.local_session.send_if_modified(change) {
+            entry.update_reachability(&remote);
+        }
     }
 
     /// Sets the broker on another coordinator. It has no session until it reports one.
@@ -129,7 +154,7 @@ impl BrokerDirectory {
         }
         *remote = Remote {
             link: link.clone(),
-            session: false,
+            session: Session::Closed,
         };
         entry.update_reachability(&remote);
         if entry.local.borrow().is_none() {
@@ -138,7 +163,7 @@ impl BrokerDirectory {
     }
 
     /// Sets whether the broker on another coordinator has a session with the resource manager.
-    pub(super) fn publish_remote_session(&self, pool: &str, session: bool) {
+    pub(super) fn publish_remote_session(&self, pool: &str, session: Session) {
         let entry = self.entry(pool);
         let mut remote = lock(&entry.remote);
         remote.session = session;

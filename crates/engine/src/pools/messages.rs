@@ -16,6 +16,12 @@ use serde::{Deserialize, Serialize};
 pub(crate) enum Opening {
     /// Connects to the broker of a pool.
     Broker { pool: String },
+    /// Requests a copy of a shard, for a coordinator without a replica.
+    Backup {
+        shard: u16,
+        is_shared: bool,
+        unconfirmed: bool,
+    },
 }
 
 /// From a step actor to the broker.
@@ -73,5 +79,7 @@ pub(super) enum FromBroker {
     Up,
     /// Whether the broker has a session with the resource manager.
     Session(bool),
+    /// The broker has a session, but no agents. Needs cluster version 4.
+    NoAgents,
     Signal(Signal),
 }

@@ -14,6 +14,7 @@
 //! * [`remote_broker`]: the client side of a broker on another coordinator; [`broker_connection`]:
 //!   its server side; [`messages`]: their protocol.
 //! * [`reachability`]: whether a pool can be used from here, and since when not.
+//! * [`regions`]: refuses steps whose regions have no pool.
 //! * [`route`]: the pools that an attempt may use, and when it moves to the next one.
 //!
 //! Nothing here is durable. If a stream breaks, step actors send their requests again, and the task
@@ -25,6 +26,7 @@ pub(crate) mod broker_connection;
 mod directory;
 pub(crate) mod messages;
 mod reachability;
+mod regions;
 pub(crate) mod remote_broker;
 mod route;
 

@@ -1,8 +1,7 @@
 //! Whether this coordinator can use a pool, and since when not.
 //!
 //! A pool is reachable if this coordinator can send messages to its broker, and the broker has a
-//! session with the resource manager. For a waiting step it makes no difference which of the two is
-//! missing.
+//! session with the resource manager. A waiting step also needs agents there.
 //!
 //! Coordinators may disagree about a pool. The leader of a run decides from its own view and commits the decision, so
 //! they need no agreement.
@@ -23,12 +22,40 @@ pub(crate) enum Cause {
     NoBroker,
     /// The broker has no session with the resource manager.
     NoSession,
+    /// Attempts wait, and the broker knows no agent.
+    NoAgents,
+}
+
+/// The session of a broker with its resource manager.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Session {
+    #[default]
+    Closed,
+    Open,
+    NoAgents,
+}
+
+impl From<bool> for Session {
+    fn from(is_open: bool) -> Self {
+        if is_open { Self::Open } else { Self::Closed }
+    }
+}
+
+impl Session {
+    pub(super) fn problem(self) -> Option<Cause> {
+        match self {
+            Self::Closed => Some(Cause::NoSession),
+            Self::Open => None,
+            Self::NoAgents => Some(Cause::NoAgents),
+        }
+    }
 }
 
 impl Cause {
     pub(super) fn text(self) -> &'static str {
         match self {
             Self::NoBroker => "no coordinator with its broker can be reached",
+            Self::NoAgents => "it has no agents",
             Self::NoSession => "its broker has no session with the resource manager",
         }
     }
@@ -49,8 +76,13 @@ impl Reachability {
     pub(super) fn next(self, cause: Option<Cause>) -> Self {
         match (cause, self) {
             (None, _) => Self::Reachable,
-            (Some(cause), Self::Unreachable { since, .. }) => Self::Unreachable { since, cause },
-            (Some(cause), Self::Reachable) => Self::Unreachable {
+            // For launched attempts, a lack of agents was no outage.
+            (Some(cause), Self::Unreachable { since, cause: last })
+                if last != Cause::NoAgents || last == cause =>
+            {
+                Self::Unreachable { since, cause }
+            }
+            (Some(cause), _) => Self::Unreachable {
                 since: Instant::now(),
                 cause,
             },

@@ -19,6 +19,7 @@ use tokio::sync::mpsc;
 use super::broker_connection::send_all;
 use super::directory::BrokerDirectory;
 use super::messages::{FromBroker, Opening, Request, ToBroker};
+use super::reachability::Session;
 use crate::cluster::{Cluster, wire};
 
 /// Messages that wait to be sent. If there are more, the connection is closed and opened again.
@@ -86,25 +87,12 @@ async fn keep_connected(cluster: Cluster, pool: String, client: Addr<RemoteBroke
     let Some(shard) = cluster.shard_at(&cluster.pool_key(&pool)) else {
         return;
     };
-    let mut leadership = shard.leadership();
     loop {
-        let leader = leadership.borrow_and_update().leader;
-        let leader = leader.or_else(|| cluster.reported_leader(shard.id()));
-        let Some(leader) = leader.filter(|leader| *leader != own) else {
-            tokio::select! {
-                changed = leadership.changed() => if changed.is_err() { return },
-                () = cluster.leader_news() => {}
-            }
-            continue;
-        };
-        let moved = async {
-            let _ = leadership
-                .wait_for(|now| now.leader.is_some_and(|now| now != leader))
-                .await;
-        };
+        let leader = cluster.leaders().wait_for(&shard, |it| it != own).await;
+        let moved = cluster.leaders().wait_for(&shard, |it| it != leader);
         let reason = tokio::select! {
             reason = connect(&cluster, &pool, leader, &client) => reason,
-            () = moved => "another coordinator leads the pool's shard".to_owned(),
+            _ = moved => "another coordinator leads the pool's shard".to_owned(),
         };
         tracing::debug!(pool, %leader, reason, "connection to the remote broker closed");
         if client.send(Disconnected).await.is_err() {
@@ -163,7 +151,8 @@ async fn receive(
                 Some(out) => client.send(Connected(out)).await,
                 None => Ok(()),
             },
-            FromBroker::Session(session) => client.send(SessionChanged(session)).await,
+            FromBroker::Session(is_open) => client.send(SessionChanged(is_open.into())).await,
+            FromBroker::NoAgents => client.send(SessionChanged(Session::NoAgents)).await,
             FromBroker::Signal(signal) => client.send(Received(signal)).await,
         };
         if sent.is_err() {
@@ -183,7 +172,7 @@ struct Disconnected;
 /// Whether the broker has a session with the resource manager.
 #[derive(Message)]
 #[rtype(result = "()")]
-struct SessionChanged(bool);
+struct SessionChanged(Session);
 
 #[derive(Message)]
 #[rtype(result = "()")]

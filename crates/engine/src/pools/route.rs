@@ -59,9 +59,7 @@ impl Cluster {
         let options = self.options();
         let factory = options.brokers.as_ref();
         let option = |name: String| PoolOption {
-            region: factory
-                .and_then(|factory| factory.region(&name))
-                .unwrap_or_default(),
+            region: self.region_of(&name),
             name,
         };
         if !pool.is_empty() {

@@ -11,6 +11,8 @@
 //!     [`logs`]    merges the parts of its log, or marks it as incomplete
 //! ```
 //!
+//! Nothing is deleted in the store of another cluster: see [`ownership`].
+//!
 //! Only leaders delete data. A Delete command contains the state in which the leader saw the
 //! object, and the state machine deletes the object only if it is still in this state. So a command
 //! may be repeated, and may come from an old leader. After a crash, the next round continues: it
@@ -20,6 +22,7 @@
 
 mod logs;
 mod owners;
+pub(crate) mod ownership;
 mod runs;
 mod search;
 mod sweep;

@@ -211,7 +211,7 @@ async fn delete_group(
             }
         }
     }
-    if let Some(blobs) = &node.options().blobs {
+    if let Some(blobs) = super::ownership::own_store(&node).await? {
         let logs = LogStore::new(blobs);
         let deletions = runs.iter().map(|run| logs.delete_run(run.as_str()));
         let deleted = try_join_all(deletions).await;

@@ -23,6 +23,7 @@ use meson_consensus::{Shard, ShardId};
 use meson_core::units::{self, Timestamp};
 
 use super::earliest_now;
+use super::ownership::own_store;
 use super::runs::Delete;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
@@ -105,7 +106,7 @@ pub(super) async fn run(node: &Node) -> Result<(), EngineError> {
         found.delete_artifacts(node).await?;
         found.delete_state(node).await?;
         pieces?;
-        if let Some(blobs) = &node.options().blobs {
+        if let Some(blobs) = own_store(node).await? {
             found.delete_blobs(node, blobs).await?;
         }
         from = found.in_use.to;

@@ -49,6 +49,25 @@ impl ShardCall for IsWanted {
     }
 }
 
+shard_call! {
+    /// Reads the pool of a step's newest attempt. Empty: it has none.
+    pub(crate) struct ReadPool as TaskPool {
+        pub(crate) task: TaskId,
+    } -> String;
+}
+
+impl ShardCall for ReadPool {
+    const ACTION: &'static str = "find the pool of a task";
+
+    async fn serve(self, leader: Leader) -> Result<String, EngineError> {
+        let found = StepOf::find(&leader, &Reader::local(&leader.shard).await?, &self.task)?;
+        Ok(found
+            .and_then(|it| it.record.place)
+            .map(|it| it.pool)
+            .unwrap_or_default())
+    }
+}
+
 /// The access rights of a live attempt's token.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AttemptAccess {

@@ -71,9 +71,7 @@ impl ShardCall for ReadNews {
 
 /// Starts the tasks that wake waiting attempts. They run until the engine shuts down.
 pub(crate) fn start(node: &Node) {
-    // Signals are in the first group of shards.
-    let shared = node.layout().groups().first().map_or(0, |it| it.shards);
-    for shard in node.consensus().shards().iter().take(shared.into()) {
+    for shard in node.shared_shards() {
         let shard = shard.clone();
         node.supervise("follow signals", move |node| follow(node, shard.clone()));
     }

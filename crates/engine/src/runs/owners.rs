@@ -32,7 +32,7 @@ pub(crate) fn stored(reader: &Reader) -> Result<Owners, EngineError> {
 /// Returns the settings with all changes that were acknowledged before this call.
 pub(crate) async fn read(node: &Node) -> Result<Owners, EngineError> {
     // Release 0.2 does not know the call. The replica of one shard may lag, so any shard counts.
-    for shard in node.consensus().shards() {
+    for shard in node.shared_shards() {
         if version_of(shard).await.ok() >= Some(ClusterVersion::V3) {
             return node.call(&ShardKey::cluster(), ReadOwners {}).await;
         }

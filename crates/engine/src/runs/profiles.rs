@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures::future::{join_all, try_join_all};
 use meson_core::definition::Definition;
 use meson_core::owner::Owner;
 use meson_core::sizing::{Profile, UsageSummary};
-use tokio::time::timeout;
+use meson_protocol::api::MissingShard;
 use tracing::warn;
 
 use super::call::{Leader, ShardCall, shard_call};
@@ -39,18 +38,25 @@ impl ShardCall for ReadProfiles {
     }
 }
 
-/// Returns the profiles of a workflow's steps, by owner. `owner` leaves out other owners.
+/// Returns the profiles of a workflow's steps by owner, and the shards without a reply. `owner` leaves out other owners.
 pub(crate) async fn read(
     node: &Node,
     workflow: &str,
     owner: Option<&Owner>,
-) -> Result<BTreeMap<Owner, BTreeMap<String, Profile>>, EngineError> {
+) -> Result<
+    (
+        BTreeMap<Owner, BTreeMap<String, Profile>>,
+        Vec<MissingShard>,
+    ),
+    EngineError,
+> {
     let call = ReadProfiles {
         workflow: workflow.to_owned(),
         owner: owner.cloned(),
     };
-    let shards = node.consensus().shards().iter();
-    let parts = try_join_all(shards.map(|shard| node.call_shard(shard, call.clone()))).await?;
+    let (parts, missing) = node
+        .call_reachable(node.consensus().shards(), &call, node.timing().call)
+        .await?;
     let mut owners: BTreeMap<Owner, Vec<_>> = BTreeMap::new();
     for (step, profile) in parts.into_iter().flatten() {
         let owner = profile
@@ -61,10 +67,10 @@ pub(crate) async fn read(
             .unwrap_or_default();
         owners.entry(owner).or_default().push((step, profile));
     }
-    Ok(owners
+    let merged = owners
         .into_iter()
-        .map(|(owner, part)| (owner, merge([part])))
-        .collect())
+        .map(|(owner, part)| (owner, merge([part])));
+    Ok((merged.collect(), missing))
 }
 
 /// Returns the past resource usage of the steps with `auto` resources. Shards that do not reply in
@@ -86,22 +92,18 @@ pub(super) async fn learned(
         workflow: definition.name.clone(),
         owner: Some(owner.clone()),
     };
-    let replies = node.consensus().shards().iter().map(|shard| {
-        let reply = timeout(WAIT, node.call_shard(shard, call.clone()));
-        async move {
-            match reply.await {
-                Ok(Ok(part)) => return Some(part),
-                Ok(Err(error)) => {
-                    warn!(shard = %shard.id(), %error, "cannot read step profiles for a new run");
-                }
-                Err(_) => {
-                    warn!(shard = %shard.id(), "timeout while reading step profiles for a new run");
-                }
-            }
-            None
-        }
-    });
-    merge(join_all(replies).await.into_iter().flatten())
+    let shards = node.consensus().shards();
+    let (parts, _) = node
+        .call_reachable(shards, &call, WAIT)
+        .await
+        .unwrap_or_default();
+    if parts.len() < shards.len() {
+        warn!(
+            shards = shards.len() - parts.len(),
+            "cannot read all step profiles for a new run"
+        );
+    }
+    merge(parts)
         .into_iter()
         .filter(|(step, _)| steps.contains(&step.as_str()))
         .map(|(step, profile)| (step, profile.learned()))

@@ -23,10 +23,7 @@ const NEWEST_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Returns the number of the newest signal in each shard that is reachable and has cluster version 3.
 pub(super) async fn newest(node: &Node) -> BTreeMap<u16, u64> {
-    // Signals are in the first group of shards.
-    let shared = node.layout().groups().first().map_or(0, |it| it.shards);
-    let shards = node.consensus().shards().iter().take(shared.into());
-    let read = shards.map(|shard| async {
+    let read = node.shared_shards().iter().map(|shard| async {
         require(shard, ClusterVersion::V3).await.ok()?;
         let newest = node.call_shard_within(shard, ReadNewestSignal {}, NEWEST_TIMEOUT);
         Some((shard.id().get(), newest.await.ok()?))

@@ -221,6 +221,11 @@ pub(crate) async fn accept(
 ) -> Result<(Bytes, String, Arc<Plan>), EngineError> {
     let (bytes, digest, plan) = validate(node, definition)?;
     let definition = plan.definition();
+    let problems = node.misplaced_steps(definition);
+    if !problems.is_empty() {
+        let workflow = definition.name.clone();
+        return Err(EngineError::Rejected { workflow, problems });
+    }
     if definition.has_graphs()
         && let Some(shard) = node.shard_at(&ShardKey::cluster())
         && let Err(error) = require(&shard, ClusterVersion::V3).await

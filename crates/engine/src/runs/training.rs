@@ -2,7 +2,7 @@
 
 use meson_core::ids::{Instance, TaskId};
 use meson_core::run::record::StepPhase;
-use meson_core::run::{Input, SavedFolder};
+use meson_core::run::{Failure, FailureClass, Input, Outcome, SavedFolder};
 use meson_core::search::Score;
 use meson_protocol::task::TrainingState;
 
@@ -39,13 +39,37 @@ impl ShardCall for Save {
         let mut found = current().await?;
         let node = found.as_ref().and_then(|it| it.plan.step_named(&task.step));
         if let Some(node) = node.filter(|_| folder.is_some() || score.is_some()) {
-            let path = task.path.clone();
-            let input = Input::Saved {
-                instance: Instance { node, path },
-                attempt: task.attempt,
-                rank: task.rank,
-                folder,
-                score,
+            let (instance, attempt) = (
+                Instance {
+                    node,
+                    path: task.path.clone(),
+                },
+                task.attempt,
+            );
+            let is_out_of_step =
+                found
+                    .as_ref()
+                    .zip(folder.as_ref())
+                    .is_some_and(|(it, (number, _))| {
+                        let training = it.record.training.clone().unwrap_or_default();
+                        it.plan
+                            .step(node)
+                            .is_some_and(|step| training.is_out_of_step(step, *number))
+                    });
+            let input = match is_out_of_step {
+                true => Input::Ended {
+                    instance,
+                    attempt,
+                    outcome: out_of_step(),
+                    usage: None,
+                },
+                false => Input::Saved {
+                    instance,
+                    attempt,
+                    rank: task.rank,
+                    folder,
+                    score,
+                },
             };
             let run = task.run.clone();
             ChangeRun { run, input }.serve(leader.clone()).await?;
@@ -66,4 +90,12 @@ impl ShardCall for Save {
             is_paused: training.is_paused,
         })
     }
+}
+
+fn out_of_step() -> Outcome {
+    Outcome::Failed(Failure {
+        class: FailureClass::Infrastructure,
+        message: "the attempt has saved checkpoints that the restored cluster lacks".to_owned(),
+        retryable: true,
+    })
 }

@@ -45,6 +45,7 @@ impl Engine {
                     Err(error) => failed(error),
                 }
             }
+            Ok(PeerCall::Logs) => encode(&PeerAnswer::Logs(self.replica_logs())),
             Ok(PeerCall::Drain { on }) => {
                 self.node.drain(on);
                 encode(&PeerAnswer::Done)
@@ -56,6 +57,14 @@ impl Engine {
     /// Serves a stream of another coordinator until one side closes it.
     pub async fn converse(&self, from: NodeId, opening: Bytes, stream: FrameStream) {
         match wire::decode::<Opening>("the first message of a stream", &opening) {
+            Ok(Opening::Backup {
+                shard,
+                is_shared,
+                unconfirmed,
+            }) => {
+                self.send_backup(shard, is_shared, unconfirmed, stream)
+                    .await
+            }
             Ok(Opening::Broker { pool }) => {
                 let (cluster, brokers) = (self.node.cluster(), self.node.brokers());
                 broker_connection::serve(cluster, brokers, from, pool, stream).await;

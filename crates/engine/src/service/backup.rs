@@ -11,14 +11,20 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use futures::StreamExt;
 use futures::stream::BoxStream;
-use meson_consensus::{Consistency, View};
+use meson_consensus::{Consistency, FrameStream, NodeId, ReplicaLog, Shard, Urgency, View};
+use meson_protocol::backup::NO_REPLICA;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::Engine;
+use crate::cluster::recovery::Survey;
+use crate::cluster::{monitor, wire};
 use crate::foundation::error::EngineError;
 use crate::machine::keys;
+use crate::pools::messages::Opening;
 use crate::runs::{Leader, ShardCall, shard_call};
+
+type Chunks = BoxStream<'static, io::Result<Bytes>>;
 
 const BACK_UP: &str = "back up a shard";
 /// Bytes sent at a time.
@@ -78,14 +84,137 @@ impl Engine {
     /// can be restored with [`ConsensusNode::restore`](meson_consensus::ConsensusNode::restore). If
     /// the stream contains an error, the copy is incomplete.
     ///
+    /// With `unconfirmed`, it copies the most complete replica that is reachable, and needs no leader.
+    ///
     /// # Errors
-    /// The shard does not exist, has no leader, or has no replica on this coordinator.
+    /// The shard does not exist, or has no leader or no reachable replica.
     pub async fn backup(
         &self,
         shard: u16,
         part: BackupPart,
-    ) -> Result<BoxStream<'static, io::Result<Bytes>>, EngineError> {
-        let view = self.current_view(shard).await?;
+        unconfirmed: bool,
+    ) -> Result<Chunks, EngineError> {
+        let shard = self.shard(shard, BACK_UP)?;
+        let own = self.node.consensus().node_id();
+        let source = if unconfirmed {
+            self.best_replica(&shard).await?
+        } else if shard.status().replicas.contains(&own) && !self.node.peer_table().is_stalled() {
+            own
+        } else {
+            self.node.call_shard(&shard, ReadApplied {}).await?;
+            self.node.leaders().of(&shard).unwrap_or(own)
+        };
+        let shard = shard.id().get();
+        if source == own {
+            return self.copy_replica(shard, part, unconfirmed).await;
+        }
+        let is_shared = part == BackupPart::Shared;
+        self.fetch_backup(
+            source,
+            &Opening::Backup {
+                shard,
+                is_shared,
+                unconfirmed,
+            },
+        )
+        .await
+    }
+
+    pub(super) fn replica_logs(&self) -> Vec<ReplicaLog> {
+        self.node
+            .consensus()
+            .shards()
+            .iter()
+            .map(Shard::replica_log)
+            .collect()
+    }
+
+    async fn best_replica(&self, shard: &Shard) -> Result<NodeId, EngineError> {
+        let mut survey = Survey::new(self.node.consensus().node_id(), self.replica_logs());
+        let mut others = monitor::other_nodes(&self.node);
+        let links = self.node.peers().links();
+        others.retain(|node| {
+            !links
+                .iter()
+                .any(|it| it.node == *node && it.problem.is_some())
+        });
+        survey.ask(self.node.peers(), others).await;
+        survey
+            .best(shard.id())
+            .map(|(node, _)| node)
+            .ok_or_else(|| EngineError::BadInput {
+                action: BACK_UP,
+                reason: format!("{NO_REPLICA} of shard {}", shard.id()),
+                remedy: "start one of its nodes".to_owned(),
+            })
+    }
+
+    /// Receives a copy from another coordinator. An empty frame marks its end.
+    async fn fetch_backup(&self, from: NodeId, opening: &Opening) -> Result<Chunks, EngineError> {
+        let opening = wire::encode("the first message of a stream", opening)?;
+        let stream = self
+            .node
+            .peers()
+            .open(from, opening, self.node.timing().call)
+            .await;
+        let stream = stream.map_err(|error| unavailable(error.to_string()))?;
+        let mut chunks = futures::stream::try_unfold(stream, |mut stream| async move {
+            match stream.source.next().await.map_err(io::Error::other)? {
+                Some(chunk) => Ok((!chunk.is_empty()).then_some((chunk, stream))),
+                None => Err(io::Error::from(io::ErrorKind::UnexpectedEof)),
+            }
+        })
+        .boxed();
+        // Before the first byte, the client can still try another coordinator.
+        match chunks.next().await {
+            Some(Ok(first)) => Ok(futures::stream::iter([Ok(first)]).chain(chunks).boxed()),
+            _ => Err(unavailable(format!(
+                "node {from} sent no copy; see its log"
+            ))),
+        }
+    }
+
+    /// Sends a copy to [`fetch_backup`](Self::fetch_backup).
+    pub(super) async fn send_backup(
+        &self,
+        shard: u16,
+        is_shared: bool,
+        unconfirmed: bool,
+        mut stream: FrameStream,
+    ) {
+        let part = if is_shared {
+            BackupPart::Shared
+        } else {
+            BackupPart::Runs
+        };
+        let sent = async {
+            let chunks = self
+                .copy_replica(shard, part, unconfirmed)
+                .await
+                .map_err(io::Error::other)?;
+            let mut chunks = chunks.chain(futures::stream::iter([Ok(Bytes::new())]));
+            while let Some(chunk) = chunks.next().await {
+                stream
+                    .sink
+                    .send(Urgency::Snapshot, chunk?)
+                    .await
+                    .map_err(io::Error::other)?;
+            }
+            io::Result::Ok(())
+        };
+        if let Err(error) = sent.await {
+            tracing::warn!(shard, %error, "cannot send the copy of a shard");
+        }
+        stream.sink.finish();
+    }
+
+    async fn copy_replica(
+        &self,
+        shard: u16,
+        part: BackupPart,
+        unconfirmed: bool,
+    ) -> Result<Chunks, EngineError> {
+        let view = self.current_view(shard, unconfirmed).await?;
         let (chunks, copied) = mpsc::channel(MAX_CHUNKS);
         tokio::task::spawn_blocking(move || {
             let mut out = ChunkWriter {
@@ -102,12 +231,9 @@ impl Engine {
     }
 
     /// Waits until this coordinator's replica has caught up with the leader, and returns a view of it.
-    async fn current_view(&self, shard: u16) -> Result<View, EngineError> {
+    async fn current_view(&self, shard: u16, unconfirmed: bool) -> Result<View, EngineError> {
         let shard = self.shard(shard, BACK_UP)?;
-        let unavailable = |reason: String| EngineError::Unavailable {
-            action: BACK_UP,
-            reason,
-        };
+
         let own = self.node.consensus().node_id();
         if !shard.status().replicas.contains(&own) {
             return Err(unavailable(format!(
@@ -115,7 +241,10 @@ impl Engine {
                 shard.id()
             )));
         }
-        let applied = self.node.call_shard(&shard, ReadApplied {}).await?;
+        let applied = match unconfirmed {
+            true => 0,
+            false => self.node.call_shard(&shard, ReadApplied {}).await?,
+        };
         let caught_up = async {
             loop {
                 let view = shard.read(Consistency::Stale).await;
@@ -136,6 +265,13 @@ impl Engine {
     }
 }
 
+fn unavailable(reason: String) -> EngineError {
+    EngineError::Unavailable {
+        action: BACK_UP,
+        reason,
+    }
+}
+
 /// Sends written bytes in chunks.
 struct ChunkWriter {
     chunks: mpsc::Sender<io::Result<Bytes>>,
@@ -152,6 +288,9 @@ impl Write for ChunkWriter {
     }
 
     fn flush(&mut self) -> io::Result<()> {
+        if self.next.is_empty() {
+            return Ok(());
+        }
         let chunk = self.next.split().freeze();
         self.chunks
             .blocking_send(Ok(chunk))

@@ -7,6 +7,7 @@ use meson_core::version::ClusterVersion;
 use meson_protocol::api::{ClusterView, NodeView, ShardView};
 
 use super::Engine;
+use crate::cluster::stall::{DiskState, STALLED};
 use crate::cluster::{NodeState, upgrade, wire};
 use crate::foundation::error::EngineError;
 use crate::machine::Command;
@@ -19,25 +20,32 @@ impl Engine {
     /// Returns the nodes and shards that this coordinator knows.
     #[must_use]
     pub fn cluster(&self) -> ClusterView {
-        let status = self.node.consensus().status();
+        let (shards, leaders) = (self.node.consensus().shards(), self.node.leaders());
+        let view = |(shard, leader): (&Shard, Option<NodeId>)| {
+            let (status, lead) = (shard.status(), leaders.lead(shard));
+            let has_replica = status.replicas.contains(&self.node.consensus().node_id());
+            let replicas = if has_replica {
+                status.replicas
+            } else {
+                lead.voters
+            };
+            ShardView {
+                id: shard.id().get(),
+                leader: leader.map(NodeId::get),
+                term: lead.term,
+                replicas: replicas.into_iter().map(NodeId::get).collect(),
+                commit_index: status.commit_index.map_or(0, |index| index.get()),
+            }
+        };
         ClusterView {
             shells: None,
             nodes: self.node_views(),
             version: self.node.peer_table().version().map(|version| version.0),
             next_version: self.next_version().map(|version| version.0),
-            shards: status
-                .shards
-                .into_iter()
-                .map(|shard| ShardView {
-                    id: shard.id.get(),
-                    leader: shard
-                        .leader
-                        .or_else(|| self.node.reported_leader(shard.id))
-                        .map(NodeId::get),
-                    term: shard.term.get(),
-                    replicas: shard.replicas.iter().map(|node| node.get()).collect(),
-                    commit_index: shard.commit_index.map_or(0, |index| index.get()),
-                })
+            shards: shards
+                .iter()
+                .zip(leaders.working(shards))
+                .map(view)
                 .collect(),
         }
     }
@@ -62,6 +70,9 @@ impl Engine {
             .map(|(node, member)| {
                 let link = links.iter().find(|link| link.node == node);
                 let round_trip = link.and_then(|link| link.round_trip);
+                let stalled = self
+                    .reported_state(node)
+                    .filter(|it| it.disk == DiskState::Stalled);
                 NodeView {
                     id: node.get(),
                     region: member.region,
@@ -74,7 +85,9 @@ impl Engine {
                         .flatten()
                         .map(|peer| peer.clock_ahead_ms),
                     rtt_ms: round_trip.map(|time| time.as_secs_f64() * 1e3),
-                    problem: link.and_then(|link| link.problem.clone()),
+                    problem: link
+                        .and_then(|link| link.problem.clone())
+                        .or(stalled.map(|_| STALLED.to_owned())),
                 }
             })
             .collect()
@@ -123,21 +136,9 @@ impl Engine {
         let shard = self.shard(shard, action)?;
         let call = TransferLeadership { to };
         self.node.call_shard(&shard, call).await?;
-        let mut leadership = shard.leadership();
-        let transferred = async {
-            loop {
-                let leader = leadership.borrow_and_update().leader;
-                if leader.or_else(|| self.node.reported_leader(shard.id())) == Some(to) {
-                    return;
-                }
-                tokio::select! {
-                    Ok(()) = leadership.changed() => {}
-                    () = self.node.leader_news() => {}
-                }
-            }
-        };
+        let transferred = self.node.leaders().wait_for(&shard, |it| it == to);
         let transferred = tokio::time::timeout(TRANSFER_TIMEOUT, transferred).await;
-        transferred.map_err(|_| EngineError::Unavailable {
+        transferred.map(drop).map_err(|_| EngineError::Unavailable {
             action,
             reason: format!("node {to} did not become the leader; it may be down or behind"),
         })

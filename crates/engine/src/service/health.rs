@@ -2,18 +2,18 @@
 
 use std::collections::BTreeMap;
 
-use meson_consensus::{NodeId, ShardId, ShardStatus};
+use meson_consensus::{NodeId, ShardId};
 use serde::Serialize;
 
 use super::Engine;
+use crate::cluster::stall::STALLED;
 use crate::foundation::coordinators::PeerLink;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Health {
-    /// Whether this node works and reaches the leaders of all shards that have a replica here.
+    /// Whether this node works and reaches the leaders of the first group of shards.
     pub ready: bool,
-    /// Includes problems with shards that have no replica here. They do not make the node unready,
-    /// because requests for other shards still succeed.
+    /// Includes problems with other shards. They do not make the node unready, because all nodes have them.
     pub problems: Vec<String>,
 }
 
@@ -22,12 +22,28 @@ impl Engine {
     pub fn health(&self) -> Health {
         let consensus = self.node.consensus();
         let status = consensus.status();
-        let shards = status.shards.iter().map(|shard| ShardLeader {
-            id: shard.id,
-            leader: shard.leader.or_else(|| self.node.reported_leader(shard.id)),
-            has_replica: has_replica(shard, consensus.node_id()),
+        let (leaders, links) = (self.node.leaders(), self.node.peers().links());
+        let is_lost = |node: &NodeId| {
+            links
+                .iter()
+                .any(|it| it.node == *node && it.problem.is_some())
+        };
+        let shards = consensus
+            .shards()
+            .iter()
+            .zip(leaders.working(consensus.shards()));
+        let shards = shards.map(|(shard, working)| ShardLeader {
+            id: shard.id(),
+            leader: working.or_else(|| leaders.of(shard).filter(is_lost)),
+            is_shared: usize::from(shard.id().get()) < self.node.shared_shards().len(),
         });
-        let mut health = check_leaders(shards, &self.node.peers().links());
+        let mut health = check_leaders(shards, &links);
+        if self.node.peer_table().is_stalled() {
+            let members: Vec<_> = consensus.members().borrow().keys().copied().collect();
+            // If all disks are slow, a load balancer must keep all nodes.
+            health.ready &= !self.node.is_stalled_among(&members);
+            health.problems.push(STALLED.to_owned());
+        }
         let failed = status.failure.map(|failure| failure.to_string());
         let crashed = self.node.failures().borrow().as_deref().map(str::to_owned);
         for problem in failed.into_iter().chain(crashed) {
@@ -42,17 +58,12 @@ impl Engine {
     }
 }
 
-fn has_replica(shard: &ShardStatus, own: NodeId) -> bool {
-    // The list is empty until the shard has had a leader.
-    shard.replicas.is_empty() || shard.replicas.contains(&own)
-}
-
 /// A shard and its leader, as far as this node knows it.
 struct ShardLeader {
     id: ShardId,
     leader: Option<NodeId>,
-    /// Whether this node has a replica of the shard.
-    has_replica: bool,
+    /// Whether the shard is in the first group.
+    is_shared: bool,
 }
 
 /// Checks that this node has a connection to the leader of each shard. A follower that is
@@ -79,7 +90,7 @@ fn check_leaders(shards: impl Iterator<Item = ShardLeader>, links: &[PeerLink]) 
             }
             Some(_) => continue,
         }
-        health.ready &= !shard.has_replica;
+        health.ready &= !shard.is_shared;
     }
     if health.problems.is_empty() && led_by_lost.is_empty() {
         // Unreachable nodes that lead no shard are shown in the cluster status only.
@@ -112,23 +123,23 @@ mod tests {
     fn health(shards: &[(Option<u64>, bool)], lost: &[u64]) -> Health {
         let shards = (0..)
             .zip(shards)
-            .map(|(id, (leader, has_replica))| ShardLeader {
+            .map(|(id, (leader, is_shared))| ShardLeader {
                 id: ShardId::new(id),
                 leader: leader.map(NodeId::new),
-                has_replica: *has_replica,
+                is_shared: *is_shared,
             });
         check_leaders(shards, &links(lost))
     }
 
     #[test]
-    fn node_is_ready_if_it_reaches_the_leaders_of_its_shards() {
+    fn node_is_ready_if_it_reaches_the_shared_shards() {
         for (shards, lost, ready, problems) in [
             (vec![(Some(1), true), (Some(2), true)], vec![], true, 0),
             (vec![(Some(2), true)], vec![3], true, 0),
             (vec![(Some(2), true)], vec![2], false, 1),
             (vec![(None, true), (Some(2), true)], vec![], false, 1),
             (vec![(None, true), (Some(2), true)], vec![3], false, 2),
-            // Shards without a replica here.
+            // Shards of other groups.
             (vec![(Some(1), true), (Some(2), false)], vec![2], true, 1),
             (vec![(Some(1), true), (None, false)], vec![], true, 1),
         ] {

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use futures::future::{join_all, try_join_all};
+use futures::future::try_join_all;
+use meson_consensus::Shard;
 use meson_core::expression::{EvalError, limits};
 use meson_core::ids::RunId;
 use meson_core::owner::Owner;
@@ -144,7 +145,7 @@ impl Engine {
             after,
             limit: limit + 1,
         };
-        let (entries, missing) = self.call_all_shards(&call, coverage).await?;
+        let (entries, missing) = self.call_shared_shards(&call, coverage).await?;
         let mut entries: Vec<_> = entries.into_iter().flatten().collect();
         entries.sort_by(|a, b| (&a.name, &a.id).cmp(&(&b.name, &b.id)));
         // The position has no owner, so equal names and ids must be on one page.
@@ -174,36 +175,37 @@ impl Engine {
         call: &C,
         coverage: Coverage,
     ) -> Result<(Vec<C::Reply>, Vec<MissingShard>), EngineError> {
-        let shards = self.node.consensus().shards();
-        let default_limit = self.node.timing().call;
-        let limit = match coverage {
-            Coverage::Whole => default_limit,
-            Coverage::Reachable => default_limit.min(REACHABLE_TIMEOUT),
-        };
+        self.call_shards(self.node.consensus().shards(), call, coverage)
+            .await
+    }
+
+    /// Does the same for the shards with the data that all regions share.
+    pub(super) async fn call_shared_shards<C: ShardCall>(
+        &self,
+        call: &C,
+        coverage: Coverage,
+    ) -> Result<(Vec<C::Reply>, Vec<MissingShard>), EngineError> {
+        self.call_shards(self.node.shared_shards(), call, coverage)
+            .await
+    }
+
+    async fn call_shards<C: ShardCall>(
+        &self,
+        shards: &[Shard],
+        call: &C,
+        coverage: Coverage,
+    ) -> Result<(Vec<C::Reply>, Vec<MissingShard>), EngineError> {
+        let limit = self.node.timing().call;
+        if coverage == Coverage::Reachable {
+            return self
+                .node
+                .call_reachable(shards, call, limit.min(REACHABLE_TIMEOUT))
+                .await;
+        }
         let replies = shards
             .iter()
-            .map(|shard| self.node.call_shard_within(shard, call.clone(), limit));
-        if coverage == Coverage::Whole {
-            return Ok((try_join_all(replies).await?, Vec::new()));
-        }
-        let (mut found, mut missing, mut last_error) = (Vec::new(), Vec::new(), None);
-        for (shard, reply) in shards.iter().zip(join_all(replies).await) {
-            match reply {
-                Ok(reply) => found.push(reply),
-                Err(error) if error.is_transient() => {
-                    missing.push(MissingShard {
-                        shard: shard.id().to_string(),
-                        reason: error.to_string(),
-                    });
-                    last_error = Some(error);
-                }
-                Err(error) => return Err(error),
-            }
-        }
-        match last_error {
-            Some(error) if found.is_empty() => Err(error),
-            _ => Ok((found, missing)),
-        }
+            .map(|it| self.node.call_shard_within(it, call.clone(), limit));
+        Ok((try_join_all(replies).await?, Vec::new()))
     }
 }
 

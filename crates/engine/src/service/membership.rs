@@ -6,12 +6,13 @@ use std::time::Duration;
 use meson_consensus::{Member, NodeId};
 use meson_core::definition::Replication;
 
-use super::Engine;
 use super::cluster::{TRANSFER_TIMEOUT, membership_result};
+use super::{Coverage, Engine};
 use crate::cluster::monitor;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::{Command, Response};
+use crate::retention::ownership;
 use crate::runs::{Leader, ShardCall, shard_call};
 
 /// Time limit for copying the state of one shard to a new replica. The shard's leader fails earlier
@@ -21,7 +22,17 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
 impl Engine {
     /// Returns the URLs at which executors and clients reach the coordinators.
     pub fn urls(&self) -> Vec<String> {
-        self.node.urls()
+        self.node.urls(None)
+    }
+
+    /// Returns the id of the cluster. If it has none yet, it gets the proposed one.
+    ///
+    /// # Errors
+    /// The shard of the cluster is unavailable, or its leader has an earlier release.
+    pub async fn cluster_id(&self, proposed: String) -> Result<String, EngineError> {
+        ownership::cluster_id(&self.node, Some(proposed))
+            .await
+            .map(Option::unwrap_or_default)
     }
 
     /// Adds a node as a voter to every shard. The node must be running and have a certificate of
@@ -103,8 +114,11 @@ impl Engine {
     /// Fails if a shard would lose its last voter or its majority. A lost majority could not be
     /// restored, because without it a shard cannot commit a change of its members.
     async fn check_removal(&self, node: NodeId) -> Result<(), EngineError> {
-        let mut shards = self.node.consensus().shards().iter();
-        if let Some(shard) = shards.find(|shard| shard.status().voters == [node]) {
+        let (shards, leaders) = (self.node.consensus().shards(), self.node.leaders());
+        if let Some(shard) = shards
+            .iter()
+            .find(|shard| leaders.lead(shard).voters == [node])
+        {
             return Err(EngineError::BadInput {
                 action: RemoveMember::ACTION,
                 reason: format!("node {node} is the last voter of shard {}", shard.id()),
@@ -114,14 +128,18 @@ impl Engine {
         let reachable = monitor::reachable_nodes(&self.node).await;
         let mut blocked: BTreeMap<Vec<NodeId>, Vec<String>> = BTreeMap::new();
         for shard in self.node.consensus().shards() {
-            let voters = shard.status().voters;
+            let voters = leaders.lead(shard).voters;
             if let Some(down) = blocking_nodes(&voters, node, &reachable) {
                 let shards = blocked.entry(down).or_default();
                 shards.push(shard.id().to_string());
             }
         }
         let Some((down, shards)) = blocked.into_iter().next() else {
-            return Ok(());
+            // A removal that stopped at a shard without a leader would be half done.
+            let asked = self
+                .call_all_shards(&KnowsNode { node }, Coverage::Whole)
+                .await;
+            return asked.map(drop).map_err(|_| EngineError::Unavailable { action: RemoveMember::ACTION, reason: "some shards have no leader; if their majority is lost for good, run `mesond recover` first".to_owned() });
         };
         let down: Vec<String> = down.iter().map(ToString::to_string).collect();
         Err(EngineError::BadInput {
@@ -131,7 +149,7 @@ impl Engine {
                 shards.join(", "),
                 down.join(", ")
             ),
-            remedy: "start these nodes first, or remove them instead if they are lost".to_owned(),
+            remedy: "start these nodes first, or remove them instead if they are lost; if the majority is lost, use `mesond recover`".to_owned(),
         })
     }
 
@@ -140,8 +158,7 @@ impl Engine {
     async fn wait_until_follower(&self, node: NodeId) {
         let done = async {
             for shard in self.node.consensus().shards() {
-                let mut leadership = shard.leadership();
-                let _ = leadership.wait_for(|now| now.leader != Some(node)).await;
+                self.node.leaders().wait_for(shard, |it| it != node).await;
             }
         };
         if tokio::time::timeout(TRANSFER_TIMEOUT, done).await.is_err() {

@@ -98,7 +98,11 @@ impl Engine {
         let shard = self.node.shard_at(&self.node.pool_key(name));
         let shard = shard.ok_or_else(|| unavailable("this coordinator has no shards"))?;
         let view = self.node.call_shard_within(&shard, call, limit).await?;
-        view.ok_or_else(|| unavailable("its broker is starting"))
+        let view = view.ok_or_else(|| unavailable("its broker is starting"))?;
+        Ok(PoolView {
+            shard: Some(shard.id().get()),
+            ..view
+        })
     }
 }
 

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use meson_core::resources::MilliCpus;
 use meson_core::sizing::{Histogram, MIN_SAMPLES, Profile};
 use meson_core::units::Bytes;
-use meson_protocol::api::{Amounts, Quantiles, StepProfile, WorkflowProfile};
+use meson_protocol::api::{Amounts, MissingShard, Quantiles, StepProfile, WorkflowProfile};
 
 use super::Engine;
 use crate::foundation::error::EngineError;
@@ -17,16 +17,21 @@ impl Engine {
     /// for each owner that has run a workflow with this name, the one with the newest attempt first.
     ///
     /// # Errors
-    /// A shard is unavailable.
-    pub async fn profiles(&self, workflow: &str) -> Result<Vec<WorkflowProfile>, EngineError> {
-        let mut owners = Vec::from_iter(profiles::read(&self.node, workflow, None).await?);
+    /// All shards are unavailable.
+    pub async fn profiles(
+        &self,
+        workflow: &str,
+    ) -> Result<(Vec<WorkflowProfile>, Vec<MissingShard>), EngineError> {
+        let (owners, missing) = profiles::read(&self.node, workflow, None).await?;
+        let mut owners = Vec::from_iter(owners);
         owners.sort_by_key(|(_, steps)| Reverse(steps.values().map(|it| it.last_at).max()));
         let view = |(owner, steps): (_, BTreeMap<_, _>)| WorkflowProfile {
             workflow: workflow.to_owned(),
             owner,
             steps: steps.into_iter().map(step_view).collect(),
+            missing: missing.clone(),
         };
-        Ok(owners.into_iter().map(view).collect())
+        Ok((owners.into_iter().map(view).collect(), missing))
     }
 }
 

@@ -26,7 +26,7 @@ impl Engine {
             after: after.map(str::to_owned),
             limit: limit + 1,
         };
-        let (pages, missing) = self.call_all_shards(&call, Coverage::Whole).await?;
+        let (pages, missing) = self.call_shared_shards(&call, Coverage::Whole).await?;
         let mut items: Vec<_> = pages.into_iter().flatten().collect();
         items.sort_by(|(a, _), (b, _)| a.cmp(b));
         let more = items.len() > limit;

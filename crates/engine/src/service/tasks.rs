@@ -1,5 +1,7 @@
 //! Requests of executors about their tasks.
 
+use std::time::Duration;
+
 use meson_broker::messages::Signal;
 use meson_core::ids::TaskId;
 use meson_core::run::SavedFolder;
@@ -11,10 +13,25 @@ use super::Engine;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::require;
-use crate::runs::attempts::{AttemptAccess, JoinGang, MarkReport, ReadAccess, TellStep};
+use crate::runs::attempts::{AttemptAccess, JoinGang, MarkReport, ReadAccess, ReadPool, TellStep};
 use crate::runs::training::Save;
 
 impl Engine {
+    /// Returns the URLs of the coordinators, in the order in which the executor of a task should try them.
+    pub async fn urls_for(&self, task: TaskId) -> Vec<String> {
+        let mut pool = String::new();
+        if self.node.has_regional_pools()
+            && let Some(shard) = self.node.shard_at(&ShardKey::run(&task.run))
+        {
+            // Without an answer, only the order is worse.
+            let read =
+                self.node
+                    .call_unless_lost(&shard, ReadPool { task }, Duration::from_secs(1));
+            pool = read.await.unwrap_or_default();
+        }
+        self.node.urls(Some(&pool))
+    }
+
     /// Returns what an attempt may read. `None`: the attempt has ended or does not exist.
     ///
     /// # Errors
@@ -66,7 +83,7 @@ impl Engine {
         score: Option<Score>,
     ) -> Result<TrainingState, EngineError> {
         let key = ShardKey::run(&task.run);
-        if let Some(shard) = self.node.shard_at(&key) {
+        if let Some(shard) = self.node.shard_at(&ShardKey::cluster()) {
             require(&shard, ClusterVersion::V3).await?;
         }
         self.node

@@ -103,7 +103,11 @@ impl Engine {
         let state = Some(RunState::Succeeded.name());
         let (runs, steps) = tokio::try_join!(
             self.runs(None, RUNS, Some(workflow), state, Coverage::Whole),
-            profiles::read(&self.node, workflow, Some(owner)),
+            async {
+                profiles::read(&self.node, workflow, Some(owner))
+                    .await
+                    .map(|(found, _)| found)
+            },
         )?;
         let mut durations = Durations::default();
         for run in runs

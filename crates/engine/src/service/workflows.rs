@@ -11,9 +11,9 @@ use meson_core::schedule::{Overlap, Schedule, Times, Timetable};
 use meson_core::trigger::Trigger;
 use meson_core::units::Timestamp;
 use meson_protocol::api::{
-    BackfillStarted, BackfillView, DeployWorkflow, OmittedRun, Page, PauseView, RecentRun,
-    RunAccepted, ScheduleTimes, ScheduleView, StartBackfill, StartRun, VersionDetail, VersionView,
-    WorkflowDeployed, WorkflowView,
+    BackfillStarted, BackfillView, DeployWorkflow, MissingShard, OmittedRun, Page, PauseView,
+    RecentRun, RunAccepted, ScheduleTimes, ScheduleView, StartBackfill, StartRun, VersionDetail,
+    VersionView, WorkflowDeployed, WorkflowView,
 };
 
 use super::Engine;
@@ -46,13 +46,14 @@ impl Engine {
         submitter: Submitter,
     ) -> Result<WorkflowDeployed, EngineError> {
         let DeployWorkflow {
-            definition,
+            mut definition,
             bundle,
             note,
         } = request;
         check_note(Deploy::ACTION, &note)?;
         self.check_targets(&definition)?;
         let workflow = definition.name.clone();
+        let homed = self.give_home(&mut definition).await?;
         let (bytes, _, plan) = submit::accept(&self.node, definition).await?;
         let definition = plan.definition();
         let schedule = definition.automation.schedule.as_ref();
@@ -75,6 +76,7 @@ impl Engine {
             self.blocked_triggers(triggers, &owner.clone().unwrap_or_default())
                 .await?,
         );
+        warnings.extend(homed);
         let call = Deploy {
             definition: String::from_utf8(bytes.into()).map_err(crate::machine::codec)?,
             bundle,
@@ -90,6 +92,27 @@ impl Engine {
             next_run: next_times(schedule, self.node.now(), 1).pop(),
             warnings,
         })
+    }
+
+    /// Gives a workflow without `region` that of its last version, or else that of this coordinator. The ids of its runs
+    /// must not depend on the coordinator that starts them. Returns a warning that names the region.
+    async fn give_home(&self, definition: &mut Definition) -> Result<Option<String>, EngineError> {
+        let (layout, own) = (self.node.layout(), &self.node.options().region);
+        if !definition.region.is_empty() || layout.groups().len() == 1 {
+            return Ok(None);
+        }
+        let region = match self.version(&definition.name, None).await {
+            Ok(last) => last.definition.region,
+            Err(error) if error.code() == "workflow_not_found" => own.clone(),
+            Err(error) => return Err(error),
+        };
+        if layout.home_for(&region, definition.replication) == region
+            && self.node.has_pool_for(&region)
+        {
+            definition.region = region;
+        }
+        let home = layout.home_for(&definition.region, definition.replication);
+        Ok((!home.is_empty()).then(|| format!("the workflow names no region, so its runs are at home in {home}; set `region` to choose")))
     }
 
     /// Fails if the workflow notifies a target that no operator has configured.
@@ -201,12 +224,12 @@ impl Engine {
             after: after.map(str::to_owned),
             limit: limit + 1,
         };
-        let (pages, missing) = self.call_all_shards(&call, Coverage::Whole).await?;
+        let (pages, _) = self.call_shared_shards(&call, Coverage::Whole).await?;
         let mut items: Vec<WorkflowView> = pages.into_iter().flatten().collect();
         items.sort_by(|a, b| a.name.cmp(&b.name));
         let more = items.len() > limit;
         items.truncate(limit);
-        self.add_recent_runs(&mut items).await?;
+        let missing = self.add_recent_runs(&mut items).await?;
         let next = items.last().filter(|_| more).map(|last| last.name.clone());
         Ok(Page {
             items,
@@ -234,15 +257,19 @@ impl Engine {
         self.node.call(&ShardKey::workflow(workflow), call).await
     }
 
-    async fn add_recent_runs(&self, workflows: &mut [WorkflowView]) -> Result<(), EngineError> {
+    /// Returns the shards whose runs are missing.
+    async fn add_recent_runs(
+        &self,
+        workflows: &mut [WorkflowView],
+    ) -> Result<Vec<MissingShard>, EngineError> {
         if workflows.is_empty() {
-            return Ok(());
+            return Ok(Vec::new());
         }
         let call = ListRecentRuns {
             workflows: workflows.iter().map(|it| it.name.clone()).collect(),
             limit: RECENT,
         };
-        let (found, _) = self.call_all_shards(&call, Coverage::Reachable).await?;
+        let (found, missing) = self.call_all_shards(&call, Coverage::Reachable).await?;
         for mut runs in found {
             for workflow in &mut *workflows {
                 workflow
@@ -257,7 +284,7 @@ impl Engine {
                 .sort_by(|a, b| b.created_at.cmp(&a.created_at));
             workflow.recent.truncate(RECENT);
         }
-        Ok(())
+        Ok(missing)
     }
 
     /// Lists the versions of a workflow, the newest first.

@@ -16,7 +16,7 @@
 mod link;
 mod router;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
@@ -48,6 +48,8 @@ pub(crate) struct ClusterNode {
     router: Arc<Router>,
     /// The members in the configuration. Used until the node has received the replicated list.
     founders: Members,
+    /// See [`Notes::lost`](crate::notes::Notes::lost).
+    lost: BTreeSet<u64>,
 }
 
 impl ClusterNode {
@@ -57,12 +59,14 @@ impl ClusterNode {
         config: &Config,
         cluster: &Cluster,
         identity: Identity,
+        mut founders: Members,
+        lost: BTreeSet<u64>,
     ) -> anyhow::Result<Self> {
         let listen: SocketAddr = cluster
             .listen
             .parse()
             .context("invalid address in cluster.listen")?;
-        let founders = cluster.members();
+        founders.retain(|node, _| !lost.contains(&node.get()));
         let has_data = !ConsensusNode::is_new(config.node.data.join("shards"));
         let router = Arc::new(Router::new(has_data));
         let routes = cluster.routes().into_iter();
@@ -87,6 +91,7 @@ impl ClusterNode {
             mesh,
             router,
             founders,
+            lost,
         })
     }
 
@@ -139,6 +144,7 @@ impl ClusterNode {
             self.mesh.clone(),
             consensus.clone(),
             self.founders.clone(),
+            self.lost.clone(),
         ));
     }
 
@@ -173,7 +179,12 @@ fn addresses(members: &Members) -> BTreeMap<PeerId, String> {
 
 /// Updates the addresses in the mesh when members change. A node that has not received the list of members
 /// yet also uses the members in its configuration.
-async fn follow_members(mesh: Mesh, consensus: ConsensusNode, configured: Members) {
+async fn follow_members(
+    mesh: Mesh,
+    consensus: ConsensusNode,
+    configured: Members,
+    lost: BTreeSet<u64>,
+) {
     let mut members = consensus.members();
     loop {
         let mut known = members.borrow_and_update().clone();
@@ -184,6 +195,7 @@ async fn follow_members(mesh: Mesh, consensus: ConsensusNode, configured: Member
                 known.entry(*node).or_insert_with(|| member.clone());
             }
         }
+        known.retain(|node, _| !lost.contains(&node.get()));
         mesh.set_members(addresses(&known));
         if members.changed().await.is_err() {
             return;

@@ -7,6 +7,9 @@ use utoipa::ToSchema;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PoolView {
     pub name: String,
+    /// The shard whose leader runs the broker of the pool.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shard: Option<u16>,
     /// Whether the broker is connected to the resource manager.
     pub connected: bool,
     /// The id that the resource manager gave this Meson cluster.

@@ -13,6 +13,9 @@ pub struct WorkflowProfile {
     pub owner: Owner,
     /// Steps with at least one measured attempt, by name.
     pub steps: Vec<StepProfile>,
+    /// Shards that did not answer, so their attempts are not counted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing: Vec<super::MissingShard>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]

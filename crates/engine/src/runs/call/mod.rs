@@ -18,7 +18,9 @@ mod receive;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::join_all;
 use meson_consensus::{Shard, Term};
+use meson_protocol::api::MissingShard;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -167,6 +169,61 @@ impl Node {
         self.call_shard_within(shard, call, limit).await
     }
 
+    /// Calls all these shards, and returns their replies and the shards without one. Does not wait for lost shards.
+    pub(crate) async fn call_reachable<C: ShardCall>(
+        &self,
+        shards: &[Shard],
+        call: &C,
+        limit: Duration,
+    ) -> Result<(Vec<C::Reply>, Vec<MissingShard>), EngineError> {
+        let replies = shards
+            .iter()
+            .map(|shard| self.call_unless_lost(shard, call.clone(), limit));
+        let (mut found, mut missing, mut last_error) = (Vec::new(), Vec::new(), None);
+        for (shard, reply) in shards.iter().zip(join_all(replies).await) {
+            match reply {
+                Ok(reply) => found.push(reply),
+                Err(error) if error.is_transient() => {
+                    missing.push(MissingShard {
+                        shard: shard.id().to_string(),
+                        reason: error.to_string(),
+                    });
+                    last_error = Some(error);
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        match last_error {
+            Some(error) if found.is_empty() => Err(error),
+            _ => Ok((found, missing)),
+        }
+    }
+
+    /// Calls the leader of a shard. Fails at once if the shard has had no leader for some time.
+    pub(crate) async fn call_unless_lost<C: ShardCall>(
+        &self,
+        shard: &Shard,
+        call: C,
+        limit: Duration,
+    ) -> Result<C::Reply, EngineError> {
+        if self.leaders().is_lost(shard) {
+            return Err(self.no_leader(shard, C::ACTION));
+        }
+        self.call_shard_within(shard, call, limit).await
+    }
+
+    fn no_leader(&self, shard: &Shard, action: &'static str) -> EngineError {
+        let home = self
+            .home_of(shard.id())
+            .map(|home| format!("; its region is {home}"));
+        let reason = format!(
+            "shard {} has no leader{}",
+            shard.id(),
+            home.unwrap_or_default()
+        );
+        EngineError::Unavailable { action, reason }
+    }
+
     pub(crate) async fn call_shard_within<C: ShardCall>(
         &self,
         shard: &Shard,
@@ -238,20 +295,21 @@ impl Node {
         let unavailable = |reason: String| EngineError::Unavailable { action, reason };
         let mut leadership = shard.leadership();
         loop {
-            let now = *leadership.borrow_and_update();
-            if let Some(leader) = Leader::here(self, shard) {
+            leadership.mark_unchanged();
+            // A stalled replica cannot store that it was deposed.
+            let is_deposed =
+                self.peer_table().is_stalled() && self.leaders().of(shard) != Some(own);
+            if let Some(leader) = Leader::here(self, shard).filter(|_| !is_deposed) {
                 return Ok(Reached::Here(leader));
             }
-            let leader = now.leader.or_else(|| self.reported_leader(shard.id()));
+            let leader = self.leaders().of(shard);
             let Some(leader) = leader.filter(|leader| *leader != own) else {
-                last_error.get_or_insert_with(|| {
-                    unavailable(format!("shard {} has no leader", shard.id()))
-                });
+                last_error.get_or_insert_with(|| self.no_leader(shard, action));
                 tokio::select! {
                     changed = leadership.changed() => if changed.is_err() {
                         return Err(unavailable("this coordinator is shutting down".to_owned()));
                     },
-                    () = self.leader_news() => {}
+                    _ = self.leaders().wait_for(shard, |it| it != own) => {}
                 }
                 continue;
             };
@@ -261,9 +319,8 @@ impl Node {
             let left = until.saturating_duration_since(Instant::now());
             let answer = tokio::select! {
                 answer = wire::send(self.peers(), leader, request()?, action, bulk, left) => answer,
-                // There is a new leader. The reply of the old one does not matter any more. If this replica
-                // has stopped, the wait fails at once, which must not repeat the request.
-                Ok(_) = leadership.wait_for(|next| next.local || next.leader.is_some_and(|it| it != leader)) => continue,
+                // There is a new leader. The reply of the old one does not matter any more.
+                _ = self.leaders().wait_for(shard, |it| it != leader) => continue,
             };
             let error = match answer {
                 Ok((answer, PeerAnswer::Shard(_))) => return Ok(Reached::There(answer)),

@@ -7,6 +7,7 @@ use meson_actors::BoxError;
 use meson_broker::{BrokerContext, BrokerHost, BrokerLink};
 use meson_consensus::{Shard, Term};
 use meson_core::ids::TaskId;
+use meson_core::version::ClusterVersion;
 use tracing::error;
 
 use super::Guardian;
@@ -98,6 +99,13 @@ impl BrokerHost for Host {
 
     fn publish_session(&self, session: bool) {
         self.node.brokers().publish_session(&self.pool, session);
+    }
+
+    fn publish_lack_of_agents(&self, lacks: bool) {
+        let lacks = lacks && self.node.peer_table().version() >= Some(ClusterVersion::V4);
+        self.node
+            .brokers()
+            .publish_lack_of_agents(&self.pool, lacks);
     }
 
     fn restarted(&self) {

@@ -172,7 +172,7 @@ async fn registered(
     blob: &ArtifactRef,
 ) -> Result<Option<ArtifactEntry>, EngineError> {
     let is_same = |it: &ArtifactEntry| it.blob == *blob && it.owner.as_ref() == Some(&source.owner);
-    for shard in node.consensus().shards() {
+    for shard in node.shared_shards() {
         let mut after = None;
         loop {
             let name = Some(name.to_owned());

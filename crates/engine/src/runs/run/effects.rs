@@ -127,6 +127,19 @@ impl RunActor {
                 return self.end_attempt(instance, attempt, Outcome::Failed(failure));
             }
         };
+        // The configuration may have changed since the submission.
+        let needs_pool = signal.is_none()
+            && kind.work != AttemptWork::ChildRun
+            && place.is_none()
+            && kind.pool.is_empty();
+        if needs_pool && let Some(message) = node.missing_pool(&kind.regions) {
+            let failure = Failure {
+                class: FailureClass::Step,
+                message,
+                retryable: false,
+            };
+            return self.end_attempt(instance, attempt, Outcome::Failed(failure));
+        }
         let seed = StepSeed {
             node: node.clone(),
             workflow: ctx.address(),

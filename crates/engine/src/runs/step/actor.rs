@@ -350,7 +350,9 @@ impl StepActor {
         }
         cancel(&mut self.failover_timer, ctx);
         let node = &self.seed.node;
-        let outages = node.brokers().outages(&self.route);
+        let outages = node
+            .brokers()
+            .outages(&self.route, !self.state.is_waiting());
         let failover = node.timing().pool_failover;
         match self
             .route

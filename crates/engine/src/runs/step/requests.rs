@@ -203,7 +203,7 @@ impl StepActor {
         let payload = TaskPayload {
             worker: self.worker_terms(&spec),
             bundle,
-            coordinators: node.urls(),
+            coordinators: node.urls(Some(self.state.pool())),
             authority: options.authority.borrow().clone(),
             store_authority: options.blobs.as_ref().and_then(|it| it.authority()),
             token: node.secret().token(task).into(),

@@ -342,7 +342,7 @@ fn pool_of(
         let place = record.place.as_deref();
         route.set_pool(place.map_or("", |place| place.pool.as_str()));
         let launched = place.is_some_and(|place| !place.agent.is_empty());
-        let outages = node.brokers().outages(&route);
+        let outages = node.brokers().outages(&route, launched);
         PoolStatus {
             outage: route.explain(&outages, node.timing().pool_failover, launched),
             name: route.pool().to_owned(),

@@ -1,0 +1,74 @@
+//! Promise 1: an acknowledged run is never lost, and it ends. The workflows of the load fail less often than
+//! their retries allow, so they must succeed.
+
+use super::{Findings, Promise};
+use crate::history::{History, What};
+
+pub(super) fn check(history: &History) -> Findings {
+    let mut findings = Findings::of(Promise::Durable);
+    for (run, at) in history.acknowledged() {
+        if !history.end.runs.contains_key(run) {
+            findings.add(
+                run,
+                format!("was acknowledged at {at} ms, but no node knows it"),
+            );
+        }
+    }
+    for (id, run) in &history.end.runs {
+        match run.state.as_str() {
+            "succeeded" => {}
+            "running" => findings.add(id, "did not end, although its shard has a majority"),
+            state => findings.add(
+                id,
+                format!(
+                    "{state}, although it succeeds without faults: {}",
+                    run.error.as_deref().unwrap_or("without a reason")
+                ),
+            ),
+        }
+    }
+    for entry in &history.entries {
+        if let What::Refused { run, reason } = &entry.what {
+            findings.add(run, format!("is valid, but was refused: {reason}"));
+        }
+    }
+    findings
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::check::samples::{RUN, broken};
+
+    #[test]
+    fn lost_run_is_reported() {
+        broken(Promise::Durable, |history| {
+            history.end.runs.remove(RUN);
+            history.end.effects.clear();
+        });
+    }
+
+    #[test]
+    fn run_that_does_not_end_is_reported() {
+        broken(Promise::Durable, |history| {
+            history.end.runs.get_mut(RUN).unwrap().state = "running".to_owned();
+        });
+    }
+
+    #[test]
+    fn failed_run_is_reported() {
+        broken(Promise::Durable, |history| {
+            history.end.runs.get_mut(RUN).unwrap().state = "failed".to_owned();
+        });
+    }
+
+    #[test]
+    fn refused_valid_run_is_reported() {
+        broken(Promise::Durable, |history| {
+            let at = history.entries[0].at;
+            let (run, reason) = ("chain-9".to_owned(), "409".to_owned());
+            let what = What::Refused { run, reason };
+            history.entries.push(crate::history::Entry { at, what });
+        });
+    }
+}

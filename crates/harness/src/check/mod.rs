@@ -1,0 +1,274 @@
+//! Checks whether a history keeps every promise.
+//!
+//! Each promise has a file with a pure function of the history. `flow` knows the order of the steps in a
+//! workflow. `samples` makes small histories for the tests: a good one that each test breaks in one place.
+
+mod artifacts;
+mod automation;
+mod available;
+mod completion;
+mod durable;
+mod elsewhere;
+mod flow;
+mod input;
+mod leadership;
+mod majority;
+mod order;
+mod orphans;
+mod recovery;
+mod replicas;
+#[cfg(test)]
+mod samples;
+mod schedule;
+pub mod search;
+mod training;
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::history::{History, What};
+
+/// The promises of the design.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Promise {
+    /// An acknowledged run is never lost, and it ends.
+    Durable,
+    /// At most one effective completion per attempt.
+    OneCompletion,
+    /// At most one leader per shard and term.
+    OneLeader,
+    /// A step starts only after everything it depends on is done.
+    Order,
+    /// No task runs without a run that knows it.
+    NoOrphans,
+    /// All replicas of a shard hold the same bytes at the end.
+    SameState,
+    /// An acknowledged artifact can be read back unchanged.
+    Artifacts,
+    /// Bad input gets a clear error.
+    BadInput,
+    /// A minority accepts nothing and returns no old data.
+    MajorityOnly,
+    /// Everything works again after the fault.
+    Recovery,
+    /// Without a region, global runs continue elsewhere.
+    Elsewhere,
+    /// Each time of a schedule has one run.
+    Schedule,
+    /// A limit is never exceeded, and each waiter gets its turn.
+    Limits,
+    /// Each event starts one run, and an ignored event none.
+    Events,
+    /// Artifacts, results and runs stay with their owners.
+    Owners,
+    /// Runs and cached results are kept until they are deleted or expire.
+    Kept,
+    /// No committed checkpoint is lost, and a training ends with the weights of an undisturbed one.
+    Checkpoints,
+    /// No score or decision of a search is lost or changed, and its result is the best trial.
+    Decisions,
+    /// During a fault, work that does not need the lost part goes on.
+    Available,
+}
+
+impl Promise {
+    pub const ALL: [Self; 19] = [
+        Self::Durable,
+        Self::OneCompletion,
+        Self::OneLeader,
+        Self::Order,
+        Self::NoOrphans,
+        Self::SameState,
+        Self::Artifacts,
+        Self::BadInput,
+        Self::MajorityOnly,
+        Self::Recovery,
+        Self::Elsewhere,
+        Self::Schedule,
+        Self::Limits,
+        Self::Events,
+        Self::Owners,
+        Self::Kept,
+        Self::Checkpoints,
+        Self::Decisions,
+        Self::Available,
+    ];
+
+    /// Returns the promise as text.
+    #[must_use]
+    pub fn text(self) -> &'static str {
+        match self {
+            Self::Durable => "an acknowledged run is never lost, and it ends",
+            Self::OneCompletion => "one effective completion per attempt",
+            Self::OneLeader => "one leader per shard and term",
+            Self::Order => "a step starts after everything it depends on",
+            Self::NoOrphans => "no orphaned or forgotten tasks",
+            Self::SameState => "all replicas hold the same bytes",
+            Self::Artifacts => "artifacts can be read back unchanged",
+            Self::BadInput => "bad input gets a clear error",
+            Self::MajorityOnly => "a minority accepts nothing and returns no old data",
+            Self::Recovery => "the cluster recovers from each fault",
+            Self::Elsewhere => "other regions continue when one is lost",
+            Self::Schedule => "each time of a schedule has one run",
+            Self::Limits => "a limit holds, and each waiter gets its turn",
+            Self::Events => "one run for each event, none for an ignored one",
+            Self::Owners => "nothing crosses owners",
+            Self::Kept => "runs and results are kept until they expire",
+            Self::Checkpoints => "a training continues from its last checkpoint",
+            Self::Available => "during a fault, work that does not need the lost part goes on",
+            Self::Decisions => "a search keeps its scores and decisions",
+        }
+    }
+
+    /// Returns the amount of evidence in a history. Without evidence, nothing is proved.
+    #[must_use]
+    pub fn evidence(self, history: &History) -> usize {
+        let seen = |what: fn(&What) -> bool| {
+            let entries = history.entries.iter();
+            entries.filter(|entry| what(&entry.what)).count()
+        };
+        match self {
+            Self::Durable => history.acknowledged().len(),
+            Self::OneCompletion if history.is_untraced => history.executions(),
+            Self::OneCompletion | Self::NoOrphans => history.end.effects.len() / 2,
+            Self::OneLeader => seen(|what| matches!(what, What::Leader { .. })),
+            Self::Order => history.end.runs.values().map(|run| run.events.len()).sum(),
+            Self::SameState => history.end.replicas.len(),
+            Self::Schedule => history.end.scheduled.len(),
+            Self::Limits => automation::limits::evidence(history),
+            Self::Events => history.end.automation.due().len(),
+            Self::Owners => history.end.automation.runs.len(),
+            Self::Kept => history.end.automation.started.len(),
+            Self::Checkpoints => training::evidence(history),
+            Self::Available => seen(|what| matches!(what, What::Available { .. })),
+            Self::Decisions => search::evidence(history),
+            Self::Artifacts => history.end.artifacts.len(),
+            Self::BadInput => seen(|what| {
+                matches!(
+                    what,
+                    What::BadInput {
+                        status: Some(_),
+                        ..
+                    }
+                )
+            }),
+            Self::MajorityOnly => {
+                seen(|what| matches!(what, What::MinorityWrite { .. } | What::MinorityRead { .. }))
+            }
+            Self::Recovery => seen(|what| matches!(what, What::Recovered { .. })),
+            Self::Elsewhere => {
+                seen(|what| matches!(what, What::WentOn { .. })) + elsewhere::moved(history)
+            }
+        }
+    }
+
+    /// Returns the unit of the evidence.
+    #[must_use]
+    pub fn unit(self) -> &'static str {
+        match self {
+            Self::Durable | Self::Owners | Self::Kept => "runs",
+            Self::OneCompletion | Self::NoOrphans | Self::Limits => "executions",
+            Self::OneLeader => "views",
+            Self::Order | Self::Events => "events",
+            Self::SameState => "replicas",
+            Self::Artifacts => "artifacts",
+            Self::BadInput => "requests",
+            Self::MajorityOnly => "probes",
+            Self::Recovery => "recoveries",
+            Self::Elsewhere => "runs and moves",
+            Self::Schedule => "scheduled runs",
+            Self::Checkpoints => "starts from a checkpoint",
+            Self::Available => "operations",
+            Self::Decisions => "scores and decisions",
+        }
+    }
+}
+
+/// A broken promise.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Violation {
+    pub promise: Promise,
+    /// A run, task, shard or node.
+    pub subject: String,
+    /// The problem and its evidence.
+    pub text: String,
+}
+
+impl fmt::Display for Violation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self {
+            promise,
+            subject,
+            text,
+        } = self;
+        write!(f, "{}: {subject}: {text}", promise.text())
+    }
+}
+
+/// Collects the findings of one check.
+struct Findings {
+    promise: Promise,
+    found: Vec<Violation>,
+}
+
+impl Findings {
+    fn of(promise: Promise) -> Self {
+        Self {
+            promise,
+            found: Vec::new(),
+        }
+    }
+
+    fn add(&mut self, subject: impl fmt::Display, text: impl Into<String>) {
+        self.found.push(Violation {
+            promise: self.promise,
+            subject: subject.to_string(),
+            text: text.into(),
+        });
+    }
+}
+
+/// Returns all violations in a history.
+#[must_use]
+pub fn check(history: &History) -> Vec<Violation> {
+    [
+        durable::check,
+        completion::check,
+        leadership::check,
+        order::check,
+        orphans::check,
+        replicas::check,
+        artifacts::check,
+        input::check,
+        majority::check,
+        recovery::check,
+        elsewhere::check,
+        schedule::check,
+        automation::limits::check,
+        automation::events::check,
+        automation::owners::check,
+        automation::kept::check,
+        training::check,
+        search::check,
+        available::check,
+    ]
+    .into_iter()
+    .flat_map(|check| check(history).found)
+    .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn good_history_has_no_violation() {
+        assert_eq!(check(&samples::good()), []);
+    }
+
+    #[test]
+    fn empty_history_has_no_violation() {
+        assert_eq!(check(&History::default()), []);
+    }
+}

@@ -1,0 +1,139 @@
+//! A client of the HTTP API.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use bytes::Bytes;
+use reqwest::Method;
+use serde::de::DeserializeOwned;
+
+/// Default limit for a response.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// An HTTP client. Cheap to clone.
+#[derive(Clone)]
+pub struct Http {
+    client: reqwest::Client,
+}
+
+/// A response.
+#[derive(Clone, Debug)]
+pub struct Answer {
+    pub status: u16,
+    pub body: Bytes,
+}
+
+impl Answer {
+    /// Returns the body as JSON, if the status is a success.
+    #[must_use]
+    pub fn json<T: DeserializeOwned>(&self) -> Option<T> {
+        (200..300).contains(&self.status).then_some(())?;
+        serde_json::from_slice(&self.body).ok()
+    }
+
+    /// Returns whether this response of `/health` is ready, and shows no problem that a fault can cause.
+    pub(crate) fn is_healthy(&self) -> bool {
+        let problems = String::from_utf8_lossy(&self.body);
+        self.status == 200
+            && !["shard", "stalled", "object store"]
+                .iter()
+                .any(|it| problems.contains(it))
+    }
+
+    /// Returns the body as text.
+    #[must_use]
+    pub fn text(&self) -> String {
+        let text = String::from_utf8_lossy(&self.body);
+        let short: String = text.chars().take(300).collect();
+        format!("{} {short}", self.status)
+    }
+}
+
+impl Http {
+    /// Creates a client.
+    ///
+    /// # Errors
+    /// HTTP cannot be set up.
+    pub fn new() -> Result<Self> {
+        Self::with_access(None, None)
+    }
+
+    /// Creates a client with a token, which trusts the certificate authority `ca` (PEM).
+    pub(crate) fn with_access(token: Option<&str>, ca: Option<&str>) -> Result<Self> {
+        // The client requires a TLS provider, even for plain HTTP.
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let mut builder = reqwest::Client::builder();
+        if let Some(token) = token {
+            let value = format!("Bearer {token}").parse().context("invalid token")?;
+            builder = builder.default_headers(
+                [(reqwest::header::AUTHORIZATION, value)]
+                    .into_iter()
+                    .collect(),
+            );
+        }
+        if let Some(ca) = ca {
+            builder = builder.tls_certs_only(reqwest::Certificate::from_pem_bundle(ca.as_bytes())?);
+        }
+        let client = builder
+            .connect_timeout(Duration::from_secs(1))
+            .timeout(TIMEOUT)
+            // A connection to a restarted process is useless.
+            .pool_idle_timeout(Duration::from_secs(2))
+            .no_proxy()
+            .build()
+            .context("set up HTTP")?;
+        Ok(Self { client })
+    }
+
+    /// Sends a `GET`. `None`: no response.
+    pub async fn get(&self, url: &str) -> Option<Answer> {
+        self.get_within(url, TIMEOUT).await
+    }
+
+    /// Sends a `GET` with this time limit.
+    pub async fn get_within(&self, url: &str, limit: Duration) -> Option<Answer> {
+        answer(self.client.get(url).timeout(limit).send().await)
+            .await
+            .ok()
+    }
+
+    /// Sends a `GET`, and returns the status without waiting for the body.
+    pub(crate) async fn status(&self, url: &str) -> Result<u16> {
+        Ok(self.client.get(url).send().await?.status().as_u16())
+    }
+
+    /// Sends a `POST` with JSON and this time limit.
+    ///
+    /// # Errors
+    /// There was no response, for this reason.
+    pub async fn post(&self, url: &str, body: Vec<u8>, limit: Duration) -> Result<Answer> {
+        self.send(Method::POST, url, body, limit).await
+    }
+
+    /// Sends a request with JSON and this time limit.
+    ///
+    /// # Errors
+    /// There was no response, for this reason.
+    pub async fn send(
+        &self,
+        method: Method,
+        url: &str,
+        body: Vec<u8>,
+        limit: Duration,
+    ) -> Result<Answer> {
+        let request = self
+            .client
+            .request(method, url)
+            .header("content-type", "application/json")
+            .timeout(limit)
+            .body(body);
+        answer(request.send().await).await
+    }
+}
+
+async fn answer(response: reqwest::Result<reqwest::Response>) -> Result<Answer> {
+    let response = response?;
+    let status = response.status().as_u16();
+    let body = response.bytes().await?;
+    Ok(Answer { status, body })
+}

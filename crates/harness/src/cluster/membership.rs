@@ -1,0 +1,89 @@
+//! Adds, removes and restores coordinators, as an operator does.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Context, Result, ensure};
+use tokio::process::Command;
+
+use super::{Cluster, READY};
+
+impl Cluster {
+    /// Returns the members of the cluster, running or not.
+    #[must_use]
+    pub fn present(&self) -> &BTreeSet<u64> {
+        &self.present
+    }
+
+    /// Starts a spare coordinator, and makes it a member.
+    ///
+    /// # Errors
+    /// It cannot join, or does not become healthy.
+    pub async fn add_node(&mut self, node: u64) -> Result<()> {
+        self.start_node(node)?;
+        let mesh = self.layout.mesh();
+        let address = mesh.get(&node).context("the node has no address")?;
+        let (address, url) = (address.to_string(), self.layout.url(node));
+        self.operate("join", node, &["--addr", &address, "--http", &url])
+            .await?;
+        self.present.insert(node);
+        self.wait_healthy(node, READY).await
+    }
+
+    /// Removes a member, and ends its process.
+    ///
+    /// # Errors
+    /// The cluster refuses the removal.
+    pub async fn remove_node(&mut self, node: u64) -> Result<()> {
+        self.present.remove(&node);
+        self.operate("remove", node, &[]).await?;
+        self.kill_node(node).await
+    }
+
+    pub(crate) async fn operate(&self, command: &str, node: u64, options: &[&str]) -> Result<()> {
+        self.mesonctl(&[&["cluster", command, &node.to_string()], options].concat())
+            .await
+            .map(drop)
+    }
+
+    /// Runs `mesonctl` for this cluster, and returns its output.
+    pub(crate) async fn mesonctl(&self, arguments: &[&str]) -> Result<String> {
+        let urls: Vec<_> = self.present.iter().map(|it| self.layout.url(*it)).collect();
+        self.run(
+            "mesonctl",
+            &[&["--url", &urls.join(",")], arguments].concat(),
+        )
+        .await
+    }
+
+    pub(super) async fn run(&self, program: &str, arguments: &[&str]) -> Result<String> {
+        let mut command = Command::new(self.layout.program(program)?);
+        command
+            .args(arguments)
+            .env_remove("MESON_TOKEN")
+            .env_remove("MESON_CA");
+        let output = command.kill_on_drop(true).output().await?;
+        let error = String::from_utf8_lossy(&output.stderr);
+        ensure!(
+            output.status.success(),
+            "`{program} {}` failed: {}",
+            arguments.join(" "),
+            error.trim()
+        );
+        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    }
+
+    /// Replaces all coordinators, which must be down, by new ones with the data of a backup. They keep their addresses.
+    pub(crate) async fn restore(&mut self, backup: &str) -> Result<()> {
+        self.layout.restores += 1;
+        self.write_configs()?;
+        for node in self.present.clone() {
+            let config = self.layout.config(node).display().to_string();
+            self.run("mesond", &["restore", "--config", &config, backup])
+                .await?;
+        }
+        self.present
+            .clone()
+            .into_iter()
+            .try_for_each(|node| self.start_node(node))
+    }
+}

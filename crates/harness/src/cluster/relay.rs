@@ -1,0 +1,52 @@
+//! A TCP relay between the coordinators and a Mesos master. The agents reach the master without it.
+
+use std::net::Ipv4Addr;
+
+use tokio::net::{TcpListener, TcpStream};
+use tokio::{sync::watch, task::JoinSet};
+
+/// Dropping it closes all connections.
+pub(super) struct Relay {
+    pub(super) port: u16,
+    is_cut: watch::Sender<bool>,
+    _task: JoinSet<()>,
+}
+
+impl Relay {
+    pub(super) async fn open(to: u16) -> std::io::Result<Self> {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
+        let (port, (is_cut, cuts), mut task) = (
+            listener.local_addr()?.port(),
+            watch::channel(false),
+            JoinSet::new(),
+        );
+        task.spawn(async move {
+            while let Ok((client, _)) = listener.accept().await {
+                let mut cuts = cuts.clone();
+                tokio::spawn(async move {
+                    tokio::select! {
+                        biased;
+                        _ = cuts.wait_for(|is_cut| *is_cut) => {}
+                        _ = copy(client, to) => {}
+                    }
+                });
+            }
+        });
+        Ok(Self {
+            port,
+            is_cut,
+            _task: task,
+        })
+    }
+
+    pub(super) fn cut(&self, is_cut: bool) {
+        self.is_cut.send_replace(is_cut);
+    }
+}
+
+async fn copy(mut client: TcpStream, to: u16) -> std::io::Result<(u64, u64)> {
+    let mut server = TcpStream::connect((Ipv4Addr::LOCALHOST, to)).await?;
+    client.set_nodelay(true)?;
+    server.set_nodelay(true)?;
+    tokio::io::copy_bidirectional(&mut client, &mut server).await
+}

@@ -1,0 +1,329 @@
+//! The options of `mesonctl chaos`, the order of its scenarios, and its output.
+
+use std::{
+    path::{Path, PathBuf},
+    process::ExitCode,
+    time::Duration,
+};
+
+use anyhow::{Context, Result, anyhow, bail};
+use clap::Args;
+use futures::future::select_all;
+use serde_json::json;
+use tokio::signal::unix::{SignalKind, signal};
+
+use crate::{
+    check::Promise,
+    report::{interruptions, table, timeline},
+    scenarios::{self, Outcome, Plan, Scenario},
+    servers::Servers,
+    settings::{OwnWorkflows, Settings},
+    staging::Staging,
+};
+
+const ROUNDS: u32 = 5;
+
+#[derive(Args)]
+pub struct Options {
+    /// Names from --list, separated by commas, or `all` [default: failovers for a configuration of mesond, else leader-kill].
+    #[arg(long, value_delimiter = ',', value_name = "NAME")]
+    scenario: Vec<String>,
+    /// Number of faults, one after the other [default: each fault of failovers or --faults once, else 5].
+    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..))]
+    rounds: Option<u32>,
+    /// Seed of all random choices.
+    #[arg(long, default_value_t = 1, value_name = "NUMBER")]
+    seed: u64,
+    /// Print the names of all scenarios.
+    #[arg(long)]
+    list: bool,
+    /// A configuration of mesond. The test uses a copy of its topology on this machine, and none of its addresses.
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// Add a workflow to the load. Can be repeated.
+    #[arg(long, value_name = "FILE")]
+    workflow: Vec<PathBuf>,
+    /// A parameter for the workflows that declare it. Can be repeated.
+    #[arg(long, value_name = "NAME=VALUE", requires = "workflow")]
+    param: Vec<String>,
+    /// The longest time for one run of these workflows.
+    #[arg(long, default_value_t = 600, value_name = "SECONDS")]
+    workflow_limit: u32,
+    /// Write the table and a timeline per scenario to this folder [default: a temporary folder].
+    #[arg(long, value_name = "DIR")]
+    report: Option<PathBuf>,
+    /// Keep data and logs even if no promise was broken.
+    #[arg(long)]
+    keep: bool,
+    /// Folder with mesond, mesonctl and meson-executor [default: the folder of this program].
+    #[arg(long, value_name = "DIR")]
+    bin: Option<PathBuf>,
+    /// Folder with mesond of the previous release, for the scenario `upgrade`.
+    #[arg(long, value_name = "DIR")]
+    previous: Option<PathBuf>,
+    /// Use the election timers of the shipped configurations. Otherwise some scenarios use longer ones.
+    #[arg(long, conflicts_with = "config")]
+    shipped_timing: bool,
+}
+
+/// The cluster that gets the faults.
+pub enum Place {
+    /// The harness starts it on this machine.
+    Here(Option<&'static dyn Servers>),
+    Staging(Staging),
+}
+
+/// Runs the command in a runtime of its own.
+#[must_use]
+pub fn run(options: &Options, place: Place, json: bool) -> ExitCode {
+    if options.list {
+        let names = Scenario::ALL.map(Scenario::name);
+        println!(
+            "{}",
+            if json {
+                json!(names[..]).to_string()
+            } else {
+                names.join("\n")
+            }
+        );
+        return ExitCode::SUCCESS;
+    }
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(2)
+        .enable_all()
+        .build();
+    let code = runtime
+        .map_err(Into::into)
+        .and_then(|it| it.block_on(run_all(options, place, json)));
+    code.unwrap_or_else(|error| {
+        eprintln!("error: {error:#}");
+        ExitCode::from(2)
+    })
+}
+
+/// Handles Ctrl-C, SIGTERM and the end of the terminal from now on. The result completes with the first of them.
+fn interruption() -> Result<impl Future<Output = anyhow::Error>> {
+    let mut signals = [
+        signal(SignalKind::interrupt())?,
+        signal(SignalKind::terminate())?,
+        signal(SignalKind::hangup())?,
+    ];
+    Ok(async move {
+        select_all(signals.iter_mut().map(|it| Box::pin(it.recv()))).await;
+        anyhow!(Interrupted)
+    })
+}
+
+#[derive(Debug)]
+struct Interrupted;
+
+impl std::fmt::Display for Interrupted {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("interrupted")
+    }
+}
+
+/// Returns success only if all scenarios ran and kept all promises.
+async fn run_all(options: &Options, place: Place, json: bool) -> Result<ExitCode> {
+    if let Some(folder) = &options.report {
+        std::fs::create_dir_all(folder)
+            .with_context(|| format!("cannot create {}", folder.display()))?;
+    }
+    let limit = if options.workflow.is_empty() {
+        0
+    } else {
+        options.workflow_limit
+    };
+    let own = OwnWorkflows {
+        files: options.workflow.clone(),
+        params: options.param.clone(),
+        limit: Duration::from_secs(limit.into()),
+    };
+    let (data, stop) = (temporary("meson-chaos-")?, interruption()?);
+    let (mut outcomes, mut skipped) = (Vec::new(), Vec::new());
+    let ended = match place {
+        Place::Staging(staging) => staging
+            .run(options.rounds, &own, data.path(), stop)
+            .await
+            .map(|it| outcomes.push(it)),
+        Place::Here(servers) => {
+            let settings = options
+                .config
+                .as_deref()
+                .map(Settings::read)
+                .transpose()?
+                .unwrap_or_default();
+            let settings = Settings {
+                previous: options.previous.clone(),
+                shipped_timing: options.shipped_timing,
+                own,
+                servers,
+                ..settings
+            };
+            let usual = [if settings.is_copy() {
+                Scenario::Failovers
+            } else {
+                Scenario::LeaderKill
+            }
+            .name()
+            .to_owned()];
+            let names = if options.scenario.is_empty() {
+                &usual[..]
+            } else {
+                &options.scenario
+            };
+            let selection = select(names, |scenario| scenario.impossible(&settings))?;
+            skipped = selection.skipped;
+            tokio::select! {
+                ended = run_here(options, &settings, &selection.scenarios, data.path(), &mut outcomes) => ended,
+                // Dropping the cluster ends all its processes.
+                reason = stop => Err(reason),
+            }
+        }
+    };
+    if !outcomes.is_empty() {
+        report(options, &outcomes, &skipped, json)?;
+    }
+    let kept = outcomes.iter().all(|outcome| outcome.violations.is_empty());
+    let has_failed = ended.as_ref().is_err_and(|it| !it.is::<Interrupted>());
+    if (options.keep || !kept || has_failed) && data.path().read_dir()?.next().is_some() {
+        eprintln!("data and logs: {}", data.keep().display());
+    }
+    ended.map(|()| match (kept, skipped.is_empty()) {
+        (false, _) => ExitCode::from(1),
+        (true, false) => ExitCode::from(3),
+        (true, true) => ExitCode::SUCCESS,
+    })
+}
+
+fn temporary(prefix: &str) -> Result<tempfile::TempDir> {
+    tempfile::Builder::new()
+        .prefix(prefix)
+        .tempdir()
+        .context("cannot create a temporary folder")
+}
+
+async fn run_here(
+    options: &Options,
+    settings: &Settings,
+    scenarios: &[Scenario],
+    data: &Path,
+    outcomes: &mut Vec<Outcome>,
+) -> Result<()> {
+    let beside = std::env::current_exe()?.with_file_name("");
+    for (number, scenario) in (1..).zip(scenarios.iter().copied()) {
+        let name = scenario.name();
+        eprintln!("{name} (seed {}): {}", options.seed, scenario.proves());
+        let each_once = scenario
+            .parts(settings)
+            .filter(|_| scenario == Scenario::Failovers);
+        let plan = Plan {
+            scenario,
+            rounds: options
+                .rounds
+                .unwrap_or(each_once.map_or(ROUNDS, |parts| parts.len() as u32)),
+            seed: options.seed,
+            bin: options.bin.clone().unwrap_or_else(|| beside.clone()),
+            folder: data.join(format!("{number}-{name}")),
+            settings: settings.clone(),
+            loud: true,
+        };
+        outcomes.push(
+            scenarios::run(&plan)
+                .await
+                .with_context(|| format!("{name} was not completed"))?,
+        );
+    }
+    Ok(())
+}
+
+#[derive(Debug, Default)]
+struct Selection {
+    scenarios: Vec<Scenario>,
+    /// Name and reason for each scenario of `all` that cannot run.
+    skipped: Vec<String>,
+}
+
+/// Returns the scenarios to run. Fails if a scenario that is named cannot run.
+fn select(names: &[String], impossible: impl Fn(Scenario) -> Option<String>) -> Result<Selection> {
+    let mut selection = Selection::default();
+    for name in names {
+        let scenarios = match Scenario::named(name) {
+            Some(scenario) => vec![scenario],
+            None if name == "all" => Scenario::ALL.to_vec(),
+            None => bail!("unknown scenario {name:?}; --list shows all"),
+        };
+        for scenario in scenarios {
+            match impossible(scenario) {
+                None => selection.scenarios.push(scenario),
+                Some(reason) if name == "all" => {
+                    let line = format!("{}: {reason}", scenario.name());
+                    selection.skipped.push(line);
+                }
+                Some(reason) => bail!("cannot run the scenario {name}: {reason}"),
+            }
+        }
+    }
+    Ok(selection)
+}
+
+fn report(options: &Options, outcomes: &[Outcome], skipped: &[String], json: bool) -> Result<()> {
+    let folder = match &options.report {
+        Some(folder) => folder.clone(),
+        None => temporary("meson-report-")?.keep(),
+    };
+    let write = |name: &str, text: &str| {
+        let path = folder.join(name);
+        std::fs::write(&path, text).with_context(|| format!("cannot write {}", path.display()))?;
+        anyhow::Ok(path.display().to_string())
+    };
+    let (mut text, mut scenarios) = (table(outcomes), Vec::new());
+    text.extend(skipped.iter().map(|line| format!("SKIPPED {line}\n")));
+    write("chaos.txt", &text)?;
+    for outcome in outcomes {
+        let history = &outcome.history;
+        let page = write(
+            &format!("{}-{}.html", history.scenario, history.seed),
+            &timeline(outcome),
+        )?;
+        text.push_str(&format!("\ntimeline: {page}"));
+        let promises = Promise::ALL.map(
+            |it| json!({ "promise": it, "text": it.text(), "evidence": it.evidence(history) }),
+        );
+        scenarios.push(json!({
+            "name": history.scenario, "rounds": outcome.rounds, "promises": promises, "violations": outcome.violations,
+            "interruptions": interruptions(history), "timeline": page,
+        }));
+    }
+    match json {
+        true => println!(
+            "{:#}",
+            json!({ "scenarios": scenarios, "skipped": skipped })
+        ),
+        false => println!("\n{text}"),
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn without_root(scenario: Scenario) -> Option<String> {
+        (scenario == Scenario::DiskFull).then(|| "it needs root".to_owned())
+    }
+
+    #[test]
+    fn named_scenario_that_cannot_run_is_an_error() {
+        let names = ["leader-kill".to_owned(), "disk-full".to_owned()];
+        let error = select(&names, without_root).unwrap_err().to_string();
+        assert_eq!(error, "cannot run the scenario disk-full: it needs root");
+    }
+
+    #[test]
+    fn all_lists_the_scenarios_that_cannot_run() {
+        let selection = select(&["all".to_owned()], without_root).unwrap();
+        assert_eq!(selection.skipped, ["disk-full: it needs root"]);
+        assert_eq!(selection.scenarios.len(), Scenario::ALL.len() - 1);
+    }
+}

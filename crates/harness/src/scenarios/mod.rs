@@ -1,0 +1,617 @@
+//! All scenarios, with the promise that each one proves.
+//!
+//! * `run`: starts a cluster under load, injects faults round after round, and checks the history.
+//! * `stage`: the cluster and the random choices of a round.
+//! * `processes`, `networks`, `resources`, `kubernetes`, `regions`, `replace`, `search`, `store`, `training`,
+//!   `upgrades`, `upkeep`, `disks`, `restore`: the rounds.
+
+mod absence;
+mod disks;
+mod kubernetes;
+mod networks;
+mod processes;
+mod regions;
+mod replace;
+mod resources;
+mod restore;
+mod run;
+mod search;
+mod stage;
+mod store;
+mod training;
+mod upgrades;
+mod upkeep;
+
+use meson_core::definition::Replication;
+
+use crate::cluster::SyncDelay;
+use crate::load::DATA;
+use crate::settings::{Distance, Group, Settings, Snapshots, Timing};
+
+pub(crate) use self::run::save;
+pub use self::run::{Outcome, Plan, run};
+
+/// A scenario.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "`proves` describes each scenario")]
+pub enum Scenario {
+    LeaderKill,
+    RandomKill,
+    KillAll,
+    Pause,
+    ClockJump,
+    PartitionHalves,
+    OneWay,
+    IsolateLeader,
+    Flapping,
+    Lossy,
+    Partitions,
+    AgentKill,
+    ExecutorKill,
+    MasterRestart,
+    DiskFull,
+    LongAbsence,
+    PurgedAbsence,
+    Mixed,
+    Regions,
+    Upgrade,
+    Kubernetes,
+    Store,
+    Workers,
+    Replace,
+    Training,
+    Search,
+    Failovers,
+    Drain,
+    RollingRestart,
+    MajorityKill,
+    DiskStall,
+    DiskSlow,
+    PoolCut,
+    StoreCut,
+    Restore,
+}
+
+impl Scenario {
+    pub const ALL: [Self; 35] = [
+        Self::LeaderKill,
+        Self::RandomKill,
+        Self::KillAll,
+        Self::Pause,
+        Self::ClockJump,
+        Self::PartitionHalves,
+        Self::OneWay,
+        Self::IsolateLeader,
+        Self::Flapping,
+        Self::Lossy,
+        Self::Partitions,
+        Self::AgentKill,
+        Self::ExecutorKill,
+        Self::MasterRestart,
+        Self::DiskFull,
+        Self::LongAbsence,
+        Self::PurgedAbsence,
+        Self::Mixed,
+        Self::Regions,
+        Self::Upgrade,
+        Self::Kubernetes,
+        Self::Store,
+        Self::Workers,
+        Self::Replace,
+        Self::Training,
+        Self::Search,
+        Self::Failovers,
+        Self::Drain,
+        Self::RollingRestart,
+        Self::MajorityKill,
+        Self::DiskStall,
+        Self::DiskSlow,
+        Self::PoolCut,
+        Self::StoreCut,
+        Self::Restore,
+    ];
+
+    /// The faults of [`Self::Failovers`], in their order.
+    const FAILOVERS: [Self; 9] = [
+        Self::Drain,
+        Self::LeaderKill,
+        Self::Regions,
+        Self::DiskStall,
+        Self::RollingRestart,
+        Self::IsolateLeader,
+        Self::PoolCut,
+        Self::StoreCut,
+        Self::MajorityKill,
+    ];
+
+    /// Scenarios that break the network between coordinators.
+    const NETWORK: [Self; 5] = [
+        Self::PartitionHalves,
+        Self::OneWay,
+        Self::IsolateLeader,
+        Self::Flapping,
+        Self::Lossy,
+    ];
+
+    /// Returns the name on the command line.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::LeaderKill => "leader-kill",
+            Self::RandomKill => "random-kill",
+            Self::KillAll => "kill-all",
+            Self::Pause => "pause",
+            Self::ClockJump => "clock-jump",
+            Self::PartitionHalves => "partition-halves",
+            Self::OneWay => "one-way",
+            Self::IsolateLeader => "isolate-leader",
+            Self::Flapping => "flapping",
+            Self::Lossy => "lossy",
+            Self::Partitions => "partitions",
+            Self::AgentKill => "agent-kill",
+            Self::ExecutorKill => "executor-kill",
+            Self::MasterRestart => "master-restart",
+            Self::DiskFull => "disk-full",
+            Self::LongAbsence => "long-absence",
+            Self::PurgedAbsence => "purged-absence",
+            Self::Mixed => "mixed",
+            Self::Regions => "regions",
+            Self::Upgrade => "upgrade",
+            Self::Kubernetes => "kubernetes",
+            Self::Store => "store",
+            Self::Workers => "workers",
+            Self::Replace => "replace",
+            Self::Training => "training",
+            Self::Search => "search",
+            Self::Failovers => "failovers",
+            Self::Drain => "drain",
+            Self::RollingRestart => "rolling-restart",
+            Self::MajorityKill => "majority-kill",
+            Self::DiskStall => "disk-stall",
+            Self::DiskSlow => "disk-slow",
+            Self::PoolCut => "pool-cut",
+            Self::StoreCut => "store-cut",
+            Self::Restore => "restore",
+        }
+    }
+
+    /// Returns what happens and what it proves.
+    #[must_use]
+    pub fn proves(self) -> &'static str {
+        match self {
+            Self::LeaderKill => {
+                "SIGKILL for the coordinator that leads most shards: the others take over its runs, which continue"
+            }
+            Self::RandomKill => {
+                "SIGKILL for any coordinator, sometimes again while it starts: a follower may fail at any time"
+            }
+            Self::KillAll => {
+                "SIGKILL for all coordinators at once: acknowledged runs are on disk and continue after the restart"
+            }
+            Self::Pause => {
+                "SIGSTOP for the leader, SIGCONT after its successor was elected: the old leader changes nothing"
+            }
+            Self::ClockJump => {
+                "a coordinator's clock is changed by seconds or hours, and corrected: timeouts and retries are not affected"
+            }
+            Self::PartitionHalves => {
+                "a minority is cut off: the majority continues, the minority accepts nothing and returns no old data"
+            }
+            Self::OneWay => {
+                "one direction between the leader and others is cut: the cluster continues"
+            }
+            Self::IsolateLeader => {
+                "the leader is cut off and comes back: it acknowledges nothing in the meantime, and the tasks of its broker are adopted"
+            }
+            Self::Flapping => {
+                "a node is reachable only at times: it does not depose working leaders"
+            }
+            Self::Lossy => {
+                "packets are lost, duplicated, delayed and reordered: the cluster is slower, but correct"
+            }
+            Self::Partitions => "any of the five scenarios above in turn",
+            Self::AgentKill => {
+                "SIGKILL for a Mesos agent, every other time with everything that runs on it: steps are adopted, or repeated without using their retries"
+            }
+            Self::ExecutorKill => {
+                "SIGKILL for executors: their steps are repeated without using their retries, and no process is left"
+            }
+            Self::MasterRestart => {
+                "SIGKILL for the Mesos master: brokers subscribe again with their old id, and reconcile"
+            }
+            Self::DiskFull => {
+                "a coordinator's disk is full: it stops without losing data, and continues when there is space"
+            }
+            Self::LongAbsence => {
+                "SIGKILL for a follower, which is started again after 100,000 missed events: it catches up while the others continue"
+            }
+            Self::PurgedAbsence => "the same with short logs: it catches up from snapshots",
+            Self::Mixed => "any of these in turn: no fault has an effect on the next one",
+            Self::Regions => {
+                "a region is cut off, killed, or loses its pools: \
+                 its global runs go on elsewhere, steps with several regions run in another one, the rest waits"
+            }
+            Self::Upgrade => {
+                "all coordinators are upgraded one after the other, and downgraded again: replicas stay equal"
+            }
+            Self::Kubernetes => {
+                "steps run on Kubernetes, while its API server does not answer, its node is drained, or the leader is \
+                 killed: they continue, or are repeated without using their retries"
+            }
+            Self::Store => {
+                "SIGKILL for an S3 server, the leader and executors in turn, while steps exchange large folders and the \
+                 retention runs: artifacts and logs stay whole, and no step runs again because of a transfer"
+            }
+            Self::Workers => {
+                "SIGKILL for the leader, executors, an agent and all coordinators in turn, while tasks run several \
+                 attempts: each attempt starts once, and gets only its own result"
+            }
+            Self::Replace => {
+                "each of three rounds replaces one of the first coordinators by a new one, while steps exchange large \
+                 folders: new nodes can join, and artifacts and logs stay whole"
+            }
+            Self::Training => {
+                "SIGKILL for the steps, executors, agents and coordinators of a training and of a gang, often during a \
+                 save: no committed checkpoint is lost, and the weights are those of an undisturbed training"
+            }
+            Self::Failovers => {
+                "each loss in the table of availability in turn: work that does not need the lost part goes on"
+            }
+            Self::Drain => "a node is drained: its shards and brokers move, and all work goes on",
+            Self::RollingRestart => {
+                "all coordinators are restarted one after the other: all work goes on"
+            }
+            Self::MajorityKill => {
+                "SIGKILL for a majority: the others are not ready, and everything continues after the restart"
+            }
+            Self::DiskStall => {
+                "the syncs of the leader do not return: it gives up its shards, reports why, and returns later"
+            }
+            Self::DiskSlow => {
+                "syncs take 5 s on the leader, and every other time on all nodes: shards move only if that helps"
+            }
+            Self::PoolCut => {
+                "the coordinators cannot reach a pool: its steps continue, and other pools work"
+            }
+            Self::StoreCut => {
+                "the coordinators cannot reach the store: steps without artifacts go on, and nothing is lost"
+            }
+            Self::Restore => {
+                "new nodes continue from an older backup: trainings go on, and no log shows a lost execution"
+            }
+            Self::Search => {
+                "SIGKILL for the leader of a search, once in 50 trials: no score or decision is lost or changed, and \
+                 the result is the best trial"
+            }
+        }
+    }
+
+    /// Returns the scenario with this name.
+    #[must_use]
+    pub fn named(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|one| one.name() == name)
+    }
+
+    /// Returns the settings of the scenario. Settings that the operator chose are kept.
+    #[must_use]
+    pub fn settings(self, mut settings: Settings) -> Settings {
+        let timing = settings.timing;
+        settings.slow_disks = matches!(
+            self,
+            Self::DiskStall | Self::DiskSlow | Self::Failovers | Self::Mixed
+        ) && SyncDelay::is_possible();
+        if self == Self::Restore {
+            // A restore loses the runs after its backup.
+            (
+                settings.load.most_open,
+                settings.load.runs_per_fault,
+                settings.load.automation,
+            ) = (0, 0, false);
+            settings.own.files.clear();
+            settings.own.params.clear();
+        }
+        if self == Self::ClockJump {
+            settings.own_clocks = true;
+            // A process notices a changed clock within a second. The fault must last longer.
+            settings.fault_ms = settings.fault_ms.max(4_000);
+        }
+        if self == Self::Regions && settings.distances.is_empty() && !settings.is_copy() {
+            let distance = |one: &str, other: &str, round_trip_ms: u64| Distance {
+                between: [one.to_owned(), other.to_owned()],
+                one_way_ms: round_trip_ms / 2,
+                jitter_ms: round_trip_ms / 20,
+            };
+            settings.regions = ["eu", "us", "ap"].map(str::to_owned).to_vec();
+            settings.distances = vec![
+                distance("eu", "us", 40),
+                distance("eu", "ap", 120),
+                distance("us", "ap", 120),
+            ];
+            settings.agents = settings.agents.max(3);
+            settings.pool_per_region = true;
+            settings.spill_ms = 2_000;
+            if settings.groups.is_empty() {
+                settings.groups = groups(&settings.regions);
+            }
+            let timing = settings.timing;
+            settings.timing = Timing {
+                heartbeat_ms: timing.heartbeat_ms.max(200),
+                election_min_ms: timing.election_min_ms.max(800),
+                election_max_ms: timing.election_max_ms.max(1_600),
+            };
+            settings.fault_ms = settings.fault_ms.max(5_000);
+            settings.end_ms = settings.end_ms.max(120_000);
+        }
+        if matches!(
+            self,
+            Self::Upgrade
+                | Self::Kubernetes
+                | Self::Store
+                | Self::Replace
+                | Self::Training
+                | Self::Search
+        ) {
+            // These scenarios do not measure the speed of elections on a busy machine.
+            let timing = &mut settings.timing;
+            timing.heartbeat_ms = timing.heartbeat_ms.max(200);
+            timing.election_min_ms = timing.election_min_ms.max(1_000);
+            timing.election_max_ms = timing.election_max_ms.max(2_000);
+            settings.recover_ms = settings.recover_ms.max(60_000);
+        }
+        if self == Self::Upgrade {
+            // A hundred runs wait under a limit, and run one after the other at the end.
+            settings.end_ms = settings.end_ms.max(300_000);
+        }
+        if self == Self::Kubernetes {
+            // The programs of this machine, because the image has few.
+            settings.kubernetes = Some(vec!["/usr".to_owned()]);
+            settings.agents = 0;
+            // A Pod needs a second of processor time.
+            settings.load.runs_per_second = settings.load.runs_per_second.min(0.3);
+            settings.load.most_open = settings.load.most_open.min(6);
+            settings.load.automation = false;
+            settings.load.runs_per_fault = settings.load.runs_per_fault.min(2);
+            if settings.load.workflows.is_empty() {
+                let names = ["pair", "diamond", "flaky", "gang", "model"];
+                settings.load.workflows = names.map(str::to_owned).to_vec();
+            }
+            settings.fault_ms = settings.fault_ms.max(5_000);
+            settings.recover_ms = settings.recover_ms.max(120_000);
+            settings.end_ms = settings.end_ms.max(600_000);
+        }
+        if matches!(self, Self::Training | Self::Search) {
+            // The rounds wait for the progress of their own runs, and are short, so that there can be many.
+            settings.steady_ms = 0;
+            settings.direct = true;
+            settings.fault_ms = settings.fault_ms.min(1_000);
+            settings.load.runs_per_second = settings.load.runs_per_second.min(0.1);
+            settings.load.runs_per_fault = 0;
+            settings.load.automation = false;
+            settings.recover_ms = settings.recover_ms.max(120_000);
+        }
+        settings.workers |= self == Self::Workers;
+        if self == Self::Replace && settings.spares == 0 {
+            (settings.nodes, settings.spares) = (6, 3);
+            // A new node learns the addresses of the members from their connections.
+            settings.direct = true;
+        }
+        if matches!(self, Self::Store | Self::Replace) {
+            settings.s3 |= self == Self::Store;
+            settings.load.runs_per_second = settings.load.runs_per_second.min(0.5);
+            settings.load.most_open = settings.load.most_open.min(6);
+            settings.load.automation = false;
+            settings.load.runs_per_fault = settings.load.runs_per_fault.min(2);
+            if settings.load.workflows.is_empty() {
+                settings.load.workflows = vec![DATA.to_owned()];
+            }
+            settings.recover_ms = settings.recover_ms.max(120_000);
+            settings.end_ms = settings.end_ms.max(300_000);
+        }
+        if matches!(self, Self::LongAbsence | Self::PurgedAbsence) {
+            // Catching up takes longer on a busy machine.
+            settings.recover_ms = settings.recover_ms.max(60_000);
+        }
+        if self == Self::PurgedAbsence && settings.snapshots.is_none() {
+            settings.snapshots = Some(Snapshots {
+                every_entries: 60,
+                keep_entries: 5,
+            });
+        }
+        if settings.is_copy() {
+            settings.timing = timing;
+        }
+        if settings.shipped_timing {
+            settings.timing = match settings.distances[..] {
+                [] => Timing::ONE_NETWORK,
+                _ => Timing::REGIONS,
+            };
+        }
+        settings
+    }
+
+    /// Returns the scenarios from which it draws each round, if it is a mixed one.
+    #[must_use]
+    pub(crate) fn parts(self, settings: &Settings) -> Option<Vec<Self>> {
+        let parts = match self {
+            Self::Failovers => Some(Self::FAILOVERS.to_vec()),
+            Self::Partitions => Some(Self::NETWORK.to_vec()),
+            // A small disk, separate clocks and distant regions must exist from the start. Long absences take
+            // long.
+            Self::Mixed => Some(
+                Self::ALL
+                    .into_iter()
+                    .filter(|one| {
+                        !matches!(
+                            one,
+                            Self::ClockJump
+                                | Self::Partitions
+                                | Self::Mixed
+                                | Self::Failovers
+                                | Self::Restore
+                                | Self::DiskSlow
+                                | Self::DiskFull
+                                | Self::LongAbsence
+                                | Self::PurgedAbsence
+                                | Self::Regions
+                                | Self::Upgrade
+                                | Self::Kubernetes
+                                | Self::Store
+                                | Self::Workers
+                                | Self::Replace
+                                | Self::Training
+                                | Self::Search
+                        )
+                    })
+                    .collect(),
+            ),
+            _ => None,
+        };
+        let has_regions = !regions::survivable(settings).is_empty();
+        let is_possible = |one: &Self| {
+            one.impossible(settings).is_none() && (*one != Self::Regions || has_regions)
+        };
+        Some(parts?.into_iter().filter(is_possible).collect())
+    }
+
+    /// Returns whether a fault of the scenario has a column in the table of availability.
+    pub(crate) fn checks_availability(self) -> bool {
+        Self::FAILOVERS.contains(&self)
+            || matches!(
+                self,
+                Self::Failovers
+                    | Self::Mixed
+                    | Self::Partitions
+                    | Self::PartitionHalves
+                    | Self::Lossy
+                    | Self::RandomKill
+                    | Self::Pause
+                    | Self::DiskSlow
+            )
+    }
+
+    /// Returns why the scenario cannot run on this machine, if so.
+    #[must_use]
+    pub fn impossible(self, settings: &Settings) -> Option<String> {
+        let mesh =
+            matches!(self, Self::Partitions | Self::Regions) || Self::NETWORK.contains(&self);
+        let followers = matches!(
+            self,
+            Self::LongAbsence
+                | Self::PurgedAbsence
+                | Self::Upgrade
+                | Self::Drain
+                | Self::RollingRestart
+                | Self::MajorityKill
+                | Self::DiskStall
+                | Self::DiskSlow
+        );
+        if self == Self::Upgrade && settings.previous.is_none() {
+            return Some(
+                "it needs the programs of the previous release: name their folder with --previous"
+                    .to_owned(),
+            );
+        }
+        if (mesh || followers) && settings.nodes < 3 {
+            return Some("it needs 3 coordinators or more".to_owned());
+        }
+        if self == Self::ClockJump && crate::cluster::clock_library().is_none() {
+            return Some("libfaketime is missing: apt-get install faketime".to_owned());
+        }
+        if self == Self::Kubernetes && !settings.servers.is_some_and(|it| it.has_kubernetes()) {
+            return Some(
+                "Kubernetes is missing: use `cargo xtask chaos` in the source tree, with micromamba".to_owned(),
+            );
+        }
+        if self == Self::Store && !settings.servers.is_some_and(|it| it.has_store()) {
+            return Some(
+                "SeaweedFS is missing: use `cargo xtask chaos` in the source tree, with micromamba"
+                    .to_owned(),
+            );
+        }
+        if matches!(self, Self::DiskStall | Self::DiskSlow) && !SyncDelay::is_possible() {
+            return Some("this system does not allow seccomp filters with a listener".to_owned());
+        }
+        if settings.is_copy() && matches!(self, Self::Replace | Self::Kubernetes) {
+            return Some("it has a topology of its own; leave out --config".to_owned());
+        }
+        if settings.is_copy() && self == Self::Regions && regions::survivable(settings).is_empty() {
+            return Some("the cluster has no region without which a majority is left".to_owned());
+        }
+        if (mesh || self == Self::PoolCut) && settings.direct {
+            return Some("network faults need the proxy, but `direct` is set".to_owned());
+        }
+        if self == Self::DiskFull && !crate::cluster::SmallDisk::possible() {
+            return Some("mounting a small disk needs root and the right to mount".to_owned());
+        }
+        None
+    }
+}
+
+/// Returns groups of shards: one for all regions, and a regional and a global one for each region.
+fn groups(regions: &[String]) -> Vec<Group> {
+    let group = |home: &str, replication| Group {
+        home: home.to_owned(),
+        replication,
+        shards: 1,
+        witnesses: Vec::new(),
+    };
+    let mut groups = vec![group("", Replication::Global)];
+    for region in regions {
+        groups.push(group(region, Replication::Regional));
+        groups.push(group(region, Replication::Global));
+    }
+    groups
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_scenario_is_found_by_name() {
+        for scenario in Scenario::ALL {
+            assert_eq!(Scenario::named(scenario.name()), Some(scenario));
+        }
+        assert_eq!(Scenario::named("nothing"), None);
+    }
+
+    #[test]
+    fn shipped_timing_is_that_of_the_shipped_files() {
+        for scenario in Scenario::ALL {
+            let file = match scenario {
+                Scenario::Regions => include_str!("../../../../cluster-config/three-regions.toml"),
+                _ => include_str!("../../../../cluster-config/three-nodes.toml"),
+            };
+            let file: toml::Table = file.parse().unwrap();
+            let shipped: Timing = file["cluster"]["timing"].clone().try_into().unwrap();
+            let asked = Settings {
+                shipped_timing: true,
+                ..Settings::default()
+            };
+            assert_eq!(scenario.settings(asked).timing, shipped, "{scenario:?}");
+        }
+    }
+
+    #[test]
+    fn settings_of_the_operator_are_kept() {
+        let own = Settings {
+            regions: vec!["a".to_owned(), "b".to_owned()],
+            distances: vec![Distance {
+                between: ["a".to_owned(), "b".to_owned()],
+                one_way_ms: 3,
+                jitter_ms: 0,
+            }],
+            ..Settings::default()
+        };
+        let settings = Scenario::Regions.settings(own);
+        assert_eq!(settings.regions, ["a", "b"]);
+        assert!(settings.groups.is_empty() && !settings.pool_per_region);
+        assert_eq!(
+            Scenario::Regions
+                .settings(Settings::default())
+                .regions
+                .len(),
+            3
+        );
+    }
+}

@@ -1,0 +1,386 @@
+//! Runs a scenario: starts cluster and load, injects faults round after round, and checks the history.
+
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use anyhow::{Context, Result};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
+use tokio::time::Instant;
+
+use super::{
+    Scenario,
+    absence::long_absence,
+    disks::{disk_slow, disk_stall},
+    kubernetes::kubernetes,
+    networks::{flapping, isolate_leader, lossy, one_way, partition_halves},
+    processes::{clock_jump, kill_all, leader_kill, majority_kill, pause, random_kill},
+    regions::regions,
+    resources::{
+        SMALL_DISK, agent_kill, disk_full, executor_kill, master_restart, pool_cut, store_cut,
+    },
+    restore::restore,
+    search::search,
+    stage::Stage,
+    store::store,
+    training::{self, training},
+    upgrades::upgrade,
+    upkeep::{drain, rolling_restart},
+};
+use crate::{
+    availability::Prober,
+    check::{Violation, check},
+    cluster::{Cluster, Http},
+    history::{
+        Automation, End, History, Recorder, What,
+        training::{Report, Training},
+    },
+    load::{Automated, Load, LoadPlan, OwnLoad, OwnRuns, Submitter, Workload, schedule},
+    observe::{self, Followers},
+    settings::Settings,
+};
+
+/// How long killed tasks may take to disappear after the last run has ended.
+const SETTLE: Duration = Duration::from_secs(60);
+
+/// Pause between two checks whether all runs have ended.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// More waiters than the stored queue of a limit has.
+const LONG_QUEUE: usize = 100;
+
+/// The automation has one round of requests for this number of other runs.
+const RUNS_PER_PACE: f64 = 12.0;
+
+/// What to run.
+#[derive(Clone, Debug)]
+pub struct Plan {
+    pub scenario: Scenario,
+    /// Number of faults, one after the other.
+    pub rounds: u32,
+    /// Seed of all random choices. The order in which processes work stays random.
+    pub seed: u64,
+    /// Folder of the programs.
+    pub bin: PathBuf,
+    /// An empty folder for data and logs.
+    pub folder: PathBuf,
+    pub settings: Settings,
+    /// Print each action.
+    pub loud: bool,
+}
+
+/// The result of a scenario.
+#[derive(Clone, Debug)]
+pub struct Outcome {
+    /// Number of completed faults.
+    pub rounds: u32,
+    pub history: History,
+    pub violations: Vec<Violation>,
+}
+
+/// Runs a scenario.
+///
+/// # Errors
+/// The cluster does not start, or does not answer at the end. The promises are then neither kept nor broken.
+pub async fn run(plan: &Plan) -> Result<Outcome> {
+    let mut settings = plan.scenario.settings(plan.settings.clone());
+    if plan.scenario != Scenario::Upgrade {
+        settings.previous = None;
+    }
+    std::fs::create_dir_all(&plan.folder)
+        .with_context(|| format!("make {}", plan.folder.display()))?;
+    let recorder = Recorder::create(&plan.folder.join("history.jsonl"), plan.loud)?;
+    let mut workload = Workload::compile()?
+        .of_regions(&settings.pool_regions())?
+        .choose(&settings.load.workflows)?;
+    match plan.scenario {
+        Scenario::Training => workload = workload.with_trainings(1)?,
+        Scenario::Search => workload = workload.with_trainings(plan.rounds)?,
+        _ => {}
+    }
+    let disk = (plan.scenario == Scenario::DiskFull).then_some(SMALL_DISK);
+    recorder.progress(&format!(
+        "starting {} coordinators and {} agents",
+        settings.nodes, settings.agents
+    ));
+    let cluster = Cluster::start(
+        &plan.bin,
+        &plan.folder,
+        &settings,
+        plan.seed,
+        disk,
+        &recorder,
+    )
+    .await?;
+    let http = Http::new()?;
+    let directory = cluster.directory();
+    let workload = workload.placed(&http, &directory).await?;
+    let every = Duration::from_millis(settings.timing.election_min_ms * 2 / 3);
+    // A restored cluster uses terms again.
+    let watching = (plan.scenario != Scenario::Restore)
+        .then(|| observe::watch(&http, &directory, &recorder, every));
+    let submitter = Submitter {
+        http: http.clone(),
+        directory: directory.clone(),
+        workload: workload.clone(),
+        recorder: recorder.clone(),
+    };
+    let own = OwnLoad::rehearse(
+        &settings.own,
+        &submitter,
+        plan.bin.join("mesonctl"),
+        Vec::new(),
+    )
+    .await?;
+    let limit = Duration::from_millis(settings.recover_ms);
+    let mut prober = plan
+        .scenario
+        .checks_availability()
+        .then(|| Prober::new(&http, &directory, &recorder, plan.seed, limit));
+    if let Some(prober) = &mut prober {
+        recorder.progress("trying each operation without a fault");
+        prober.learn().await?;
+    }
+    let own = own.start();
+    schedule::begin(&http, &directory).await?;
+    let mut automated = None;
+    if settings.load.automation {
+        let (outside, patience) = (
+            (&http, &directory, &recorder),
+            Duration::from_millis(settings.end_ms),
+        );
+        let pace = Duration::from_secs_f64(RUNS_PER_PACE / settings.load.runs_per_second);
+        automated =
+            Some(Automated::start(outside, waiters(plan, &settings), patience, pace).await?);
+    }
+    let load = Load::start(
+        &submitter,
+        LoadPlan {
+            runs_per_second: settings.load.runs_per_second,
+            most_open: settings.load.most_open,
+            seed: plan.seed ^ ((plan.scenario as u64) << 32),
+        },
+    );
+    let mut stage = Stage {
+        cluster,
+        random: StdRng::seed_from_u64(plan.seed),
+        recorder: recorder.clone(),
+        submitter,
+        followers: Followers::default(),
+        settings,
+        seed: plan.seed,
+        round: 0,
+        turn: 0,
+        prober,
+        last: false,
+    };
+
+    let mut rounds = 0;
+    for round in 1..=plan.rounds {
+        (stage.round, stage.turn) = (round, round);
+        recorder.progress(&format!("round {round} of {}", plan.rounds));
+        stage.last = round == plan.rounds;
+        let steady = stage.settings.steady_ms;
+        stage.pass(Duration::from_millis(steady / 2)).await?;
+        stage.a_while(steady).await?;
+        stage.load_is_on().await?;
+        one_round(plan.scenario, &mut stage).await?;
+        rounds = round;
+        if !recovered(&mut stage).await? {
+            break;
+        }
+    }
+    if plan.scenario == Scenario::Training {
+        training::finish(&stage)?;
+    }
+    if let Err(error) = schedule::end(&http, &directory).await {
+        let text = format!("cannot pause the schedule: {error:#}");
+        recorder.note(What::NotRecovered { text });
+    }
+    if let Some(prober) = &stage.prober
+        && let Err(error) = prober.finish(Instant::now() + limit).await
+    {
+        recorder.note(What::NotRecovered {
+            text: format!("{error:#}"),
+        });
+    }
+    recorder.progress("waiting for the last runs, and reading their histories");
+    let end = end(&mut stage, (load, own), automated, &http, &workload).await?;
+    drop(watching);
+    let history = History {
+        scenario: plan.scenario.name().to_owned(),
+        seed: plan.seed,
+        nodes: stage.cluster.members(),
+        shards: stage.settings.all_shards(),
+        entries: recorder.entries(),
+        workflows: workload.definitions().clone(),
+        end,
+        is_untraced: false,
+    };
+    stage.cluster.stop().await;
+    save(&plan.folder, &history)?;
+    Ok(Outcome {
+        rounds,
+        violations: check(&history),
+        history,
+    })
+}
+
+/// Returns the number of runs that wait under `max_runs`. A long queue must continue after an upgrade.
+fn waiters(plan: &Plan, settings: &Settings) -> usize {
+    let is_upgraded = plan.scenario == Scenario::Upgrade && !plan.rounds.is_multiple_of(2);
+    let least = if is_upgraded { LONG_QUEUE } else { 0 };
+    settings.load.waiters.max(least)
+}
+
+async fn one_round(scenario: Scenario, stage: &mut Stage) -> Result<()> {
+    match scenario {
+        Scenario::LeaderKill => leader_kill(stage).await,
+        Scenario::RandomKill => random_kill(stage).await,
+        Scenario::KillAll => kill_all(stage).await,
+        Scenario::Pause => pause(stage).await,
+        Scenario::ClockJump => clock_jump(stage).await,
+        Scenario::PartitionHalves => partition_halves(stage).await,
+        Scenario::OneWay => one_way(stage).await,
+        Scenario::IsolateLeader => isolate_leader(stage).await,
+        Scenario::Flapping => flapping(stage).await,
+        Scenario::Lossy => lossy(stage).await,
+        Scenario::AgentKill => agent_kill(stage).await,
+        Scenario::ExecutorKill => executor_kill(stage).await,
+        Scenario::MasterRestart => master_restart(stage).await,
+        Scenario::DiskFull => disk_full(stage).await,
+        Scenario::LongAbsence | Scenario::PurgedAbsence => long_absence(stage).await,
+        Scenario::Regions => regions(stage).await,
+        Scenario::Upgrade => upgrade(stage).await,
+        Scenario::Kubernetes => kubernetes(stage).await,
+        Scenario::Store => store(stage).await,
+        Scenario::Replace => super::replace::replace(stage).await,
+        Scenario::Training => training(stage).await,
+        Scenario::Search => search(stage).await,
+        Scenario::Workers => match stage.round % 4 {
+            1 => leader_kill(stage).await,
+            2 => executor_kill(stage).await,
+            3 => agent_kill(stage).await,
+            _ => kill_all(stage).await,
+        },
+        Scenario::Drain => drain(stage).await,
+        Scenario::RollingRestart => rolling_restart(stage).await,
+        Scenario::MajorityKill => majority_kill(stage).await,
+        Scenario::DiskStall => disk_stall(stage).await,
+        Scenario::DiskSlow => disk_slow(stage).await,
+        Scenario::PoolCut => pool_cut(stage).await,
+        Scenario::StoreCut => store_cut(stage).await,
+        Scenario::Restore => restore(stage).await,
+        Scenario::Partitions | Scenario::Mixed | Scenario::Failovers => {
+            let parts = scenario.parts(&stage.settings).unwrap_or_default();
+            let mut index = stage.random.random_range(0..parts.len());
+            if scenario == Scenario::Failovers {
+                let (done, count) = (stage.round - 1, u32::try_from(parts.len())?);
+                // The first pass has the second form of each fault: a region is lost with everything in it.
+                (index, stage.turn) = ((done % count) as usize, done / count + 2);
+            }
+            Box::pin(one_round(parts[index], stage)).await
+        }
+    }
+}
+
+/// Waits until every node is healthy and a new run succeeds. Returns whether that happened.
+async fn recovered(stage: &mut Stage) -> Result<bool> {
+    let has_failed = |what: &What| matches!(what, What::NotRecovered { .. });
+    if stage.recorder.count(has_failed) > 0 {
+        return Ok(false);
+    }
+    let began = Instant::now();
+    let limit = Duration::from_millis(stage.settings.recover_ms);
+    for node in stage.others(&[]) {
+        if let Err(error) = stage.cluster.wait_healthy(node, limit).await {
+            // The error has the whole log. The history gets one line.
+            let text = format!("{error:#}");
+            let text = text.lines().next().unwrap_or_default().to_owned();
+            stage.recorder.note(What::NotRecovered { text });
+            return Ok(false);
+        }
+    }
+    let run = format!("pair-{:x}r{}", stage.seed, stage.round);
+    let nodes = stage.others(&[]);
+    let mut submitted = false;
+    while began.elapsed() < limit {
+        submitted = submitted || stage.submitter.submit(&run, "pair", &nodes).await?;
+        if submitted && stage.submitter.state(&run).await.as_deref() == Some("succeeded") {
+            let after_ms = u64::try_from(began.elapsed().as_millis())?;
+            stage.recorder.note(What::Recovered { after_ms });
+            return Ok(true);
+        }
+        stage.pass(CHECK_INTERVAL).await?;
+    }
+    let text = format!("the new run {run} did not end within {} s", limit.as_secs());
+    stage.recorder.note(What::NotRecovered { text });
+    Ok(false)
+}
+
+/// Waits until all runs have ended, then reads the final state.
+async fn end(
+    stage: &mut Stage,
+    (load, own): (Load, OwnRuns),
+    automated: Option<Automated>,
+    http: &Http,
+    workload: &Workload,
+) -> Result<End> {
+    let deadline =
+        Instant::now() + Duration::from_millis(stage.settings.end_ms) + stage.settings.own.limit;
+    let directory = stage.cluster.directory();
+    let submitter = load.submitter().clone();
+    automated.iter().for_each(Automated::stop);
+    tokio::join!(load.stop(), own.stop());
+    let mut automation = Automation::default();
+    if let Some(automated) = automated {
+        while !automated.has_ended() && Instant::now() < deadline {
+            stage.pass(CHECK_INTERVAL).await?;
+        }
+        automation = automated.result().await?;
+    }
+    // Includes runs that were not acknowledged, and child runs.
+    while submitter.still_running().await != Some(0) && Instant::now() < deadline {
+        stage.pass(CHECK_INTERVAL).await?;
+    }
+    stage.recorder.note(What::Over);
+    let mut training = Training {
+        seen: std::mem::take(&mut stage.followers).seen(),
+        reports: Report::read(&directory.traces)?,
+        ..Training::default()
+    };
+    for run in training.seen.keys() {
+        let outputs = observe::last_outputs(http, &directory, run).await?;
+        training.outputs.insert(run.clone(), outputs);
+    }
+    let deadline = Instant::now() + SETTLE;
+    loop {
+        let mut end = observe::fetch(
+            http,
+            &directory,
+            workload.definitions(),
+            !stage.settings.own.files.is_empty(),
+        )
+        .await?;
+        end.processes = stage.cluster.step_processes();
+        end.tasks.extend(stage.cluster.pods());
+        let quiet = end.tasks.is_empty() && end.processes.is_empty();
+        if quiet || Instant::now() > deadline {
+            return Ok(End {
+                automation,
+                training,
+                ..end
+            });
+        }
+        stage.pass(CHECK_INTERVAL).await?;
+    }
+}
+
+pub(crate) fn save(folder: &Path, history: &History) -> Result<()> {
+    let path = folder.join("history.json");
+    let file =
+        std::fs::File::create(&path).with_context(|| format!("create {}", path.display()))?;
+    serde_json::to_writer(std::io::BufWriter::new(file), history)
+        .with_context(|| format!("write {}", path.display()))
+}

@@ -1,0 +1,147 @@
+//! The file with the operator's commands, and their execution.
+
+use std::fs::File;
+use std::path::Path;
+use std::process::Stdio;
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail, ensure};
+use nix::sys::signal::{Signal, killpg};
+use nix::unistd::Pid;
+use serde::Deserialize;
+use tokio::process::Command;
+
+use crate::availability::Loss;
+
+const LONGEST_S: u64 = 86_400;
+/// Lines from the end of a command's output that an error shows.
+const LINES_SHOWN: usize = 10;
+
+/// The faults for a staging cluster.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Faults {
+    /// Seconds that a command may take.
+    #[serde(default = "two_minutes")]
+    command_limit_s: u64,
+    /// Seconds in which the operations must work during a fault, and in which the cluster must recover after it.
+    #[serde(default = "two_minutes")]
+    pub(super) recovery_limit_s: u64,
+    #[serde(rename = "fault")]
+    pub(super) all: Vec<Fault>,
+}
+
+fn two_minutes() -> u64 {
+    120
+}
+
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Fault {
+    pub(super) name: String,
+    pub(super) begin: String,
+    pub(super) end: String,
+    #[serde(default)]
+    nodes: Vec<u64>,
+    #[serde(default)]
+    pools: Vec<String>,
+    #[serde(default)]
+    store: bool,
+}
+
+impl Fault {
+    pub(super) fn loss(&self) -> Loss {
+        Loss {
+            pools: self.pools.clone(),
+            store: self.store,
+            ..Loss::of(&self.nodes)
+        }
+    }
+}
+
+/// Kills a command with its children when it is dropped.
+struct Group(Pid);
+
+impl Drop for Group {
+    fn drop(&mut self) {
+        let _ = killpg(self.0, Signal::SIGKILL);
+    }
+}
+
+impl Faults {
+    /// # Errors
+    /// The file cannot be read, or is invalid.
+    pub fn read(path: &Path) -> Result<Self> {
+        let read = || {
+            let faults: Self =
+                toml::from_str(std::fs::read_to_string(path)?.trim_start_matches('\u{feff}'))?;
+            ensure!(!faults.all.is_empty(), "it has no fault; add a [[fault]]");
+            for (key, limit) in [
+                ("command_limit_s", faults.command_limit_s),
+                ("recovery_limit_s", faults.recovery_limit_s),
+            ] {
+                ensure!(
+                    (1..=LONGEST_S).contains(&limit),
+                    "{key}: {limit} is not between 1 and {LONGEST_S}"
+                );
+            }
+            for Fault {
+                name, begin, end, ..
+            } in &faults.all
+            {
+                ensure!(
+                    !begin.trim().is_empty() && !end.trim().is_empty(),
+                    "the fault {name:?} needs commands in `begin` and `end`"
+                );
+            }
+            Ok(faults)
+        };
+        read().with_context(|| format!("cannot use the faults in {}", path.display()))
+    }
+
+    #[must_use]
+    pub fn names(&self) -> Vec<&str> {
+        self.all.iter().map(|fault| fault.name.as_str()).collect()
+    }
+
+    /// Runs a command with `sh`. Its output goes to `log`, so that a server which it starts holds no pipe.
+    pub(super) async fn run(&self, command: &str, log: &Path) -> Result<()> {
+        let output = File::create(log)?;
+        let mut shell = Command::new("sh");
+        shell
+            .args(["-c", command])
+            .stdin(Stdio::null())
+            .stdout(output.try_clone()?)
+            .stderr(output);
+        // In its own group, Ctrl-C does not interrupt the command that ends a fault.
+        let mut child = shell.process_group(0).spawn().context("cannot start sh")?;
+        let group = Group(Pid::from_raw(i32::try_from(
+            child.id().context("it has no process id")?,
+        )?));
+        let problem =
+            match tokio::time::timeout(Duration::from_secs(self.command_limit_s), child.wait())
+                .await
+            {
+                Err(_) => format!(
+                    "did not end within {} s; if it needs longer, raise command_limit_s",
+                    self.command_limit_s
+                ),
+                Ok(status) => {
+                    // What it has started must go on.
+                    std::mem::forget(group);
+                    match status? {
+                        status if status.success() => return Ok(()),
+                        status => format!("failed with {status}"),
+                    }
+                }
+            };
+        let output = String::from_utf8_lossy(&std::fs::read(log)?).into_owned();
+        let shown = output
+            .lines()
+            .skip(output.lines().count().saturating_sub(LINES_SHOWN));
+        bail!(
+            "`{command}` {problem}{}",
+            String::from_iter(shown.flat_map(|line| ["\n  ", line]))
+        )
+    }
+}

@@ -1,0 +1,228 @@
+//! Runs the commands of the runbooks for disasters, as they are written.
+
+use meson_tests::root;
+use nix::sys::signal::Signal::{SIGKILL, SIGTERM};
+
+use super::{shipped::HELLO, site::Site};
+
+/// Returns all `sh` blocks of a page. A further block fails the test, until it runs too.
+fn commands<const N: usize>(page: &str) -> [String; N] {
+    let page = std::fs::read_to_string(root().join("docs/operations").join(page)).unwrap();
+    let blocks = page.split("```").filter_map(|it| it.strip_prefix("sh\n"));
+    blocks
+        .map(str::to_owned)
+        .collect::<Vec<_>>()
+        .try_into()
+        .unwrap()
+}
+
+fn is_kept_out(site: &Site, node: u64) {
+    site.refuses(
+        &format!("timeout 60 mesond start --config cluster.toml --node {node}"),
+        "has replaced node",
+    );
+}
+
+/// Runs a workflow, and waits until this node has all of it. Returns the run.
+fn replicated(site: &Site, workflow: &str, node: u64) -> String {
+    let run = site.succeeds(workflow);
+    site.until(&format!("mesonctl logs {run}"), "hello");
+    site.run(&format!(
+        "rm -rf copy; mesonctl --url {} backup copy",
+        site.urls[&node]
+    ));
+    run
+}
+
+#[test]
+fn one_survivor_continues_without_its_majority() {
+    let [backup, recover, status] = commands("runbooks/majority-lost.md");
+    let mut site = Site::start("three-nodes.toml");
+    let run = replicated(&site, HELLO, 1);
+    site.refuses(&recover, "node 1 is running");
+    site.stop_node(1, SIGTERM);
+    site.refuses(&recover, "is running; take it out of --lost");
+    site.refuses(&recover.replace("2,3", "9"), "not one of the other members");
+    site.stop_node(3, SIGKILL);
+    site.refuses(&recover.replace("2,3", "3"), "each shard has a majority");
+    site.stop_node(2, SIGKILL);
+    site.start_node(1);
+    site.until(
+        &format!("curl -s {}/metrics", site.urls[&1]),
+        "meson_shards_without_leader 8",
+    );
+
+    assert!(site.run(&backup).contains("may lack their last commits"));
+    site.stop_node(1, SIGTERM);
+    assert!(site.run(&recover).contains("steps may run again"));
+    site.start_node(1);
+    site.wait_ready(1);
+    site.run(&status);
+    assert!(site.run(&format!("mesonctl logs {run}")).contains("hello"));
+    site.succeeds(HELLO);
+    is_kept_out(&site, 2);
+}
+
+#[test]
+fn recovery_uses_the_most_complete_survivor() {
+    let mut site = Site::start("five-nodes.toml");
+    site.stop_node(1, SIGKILL);
+    let run = replicated(&site, HELLO, 2);
+    (3..=5).for_each(|node| site.stop_node(node, SIGKILL));
+    let recover = |node| format!("mesond recover --config cluster.toml --node {node} --lost 3,4,5");
+    assert!(
+        site.run(&recover(1))
+            .contains("node 2 has the most complete replica")
+    );
+    site.start_node(1);
+    site.stop_node(2, SIGKILL);
+    site.run(&recover(2));
+    site.start_node(2);
+    site.wait_ready(1);
+    assert_eq!(site.json(&format!("status {run}"))["state"], "succeeded");
+    site.succeeds(HELLO);
+    let digests = |node| {
+        format!(
+            "curl -s '{}/v1/cluster/replicas?digest=true' | grep -o 'sha256:[0-9a-f]*' > {node}",
+            site.urls[&node]
+        )
+    };
+    site.until(&format!("{}; {}; cmp 1 2", digests(1), digests(2)), "");
+}
+
+#[test]
+fn region_is_given_up_for_good() {
+    let [backup, recover, remove] = commands("runbooks/region-lost.md");
+    let mut site = Site::start("three-regions.toml");
+    let run = replicated(&site, HELLO, 7);
+    [1, 2]
+        .into_iter()
+        .for_each(|node| site.stop_node(node, SIGKILL));
+    let deploy = |region: &str| {
+        site.write("w.star", &format!("a = noop()\nworkflow(name = 'w', flow = a, region = '{region}', schedule = every('2s'))"));
+        site.until("mesonctl deploy w.star", "");
+    };
+    deploy("eu");
+    for url in site.urls.values().skip(2) {
+        site.until(
+            &format!("curl -s {url}/metrics"),
+            "meson_shards_without_leader 4",
+        );
+        site.until(&format!("curl -sf {url}/readyz"), "");
+    }
+    assert!(
+        site.run("mesonctl limit list; mesonctl workflows")
+            .contains("shard 6")
+    );
+    site.until("cat node-*.log", "automation failed");
+    deploy("us");
+    site.until("mesonctl runs --workflow w", "succeeded");
+    site.run("mesonctl schedule pause w");
+    assert!(site.run(&backup).contains("[6, 7, 8, 9] had no leader"));
+
+    site.stop_node(7, SIGTERM);
+    assert!(
+        site.run(&recover)
+            .contains("shards 6, 7, 8, 9: continue on nodes 7")
+    );
+    site.start_node(7);
+    (3..=7).for_each(|node| site.wait_ready(node));
+    site.run(&remove);
+    assert_eq!(site.json(&format!("status {run}"))["state"], "succeeded");
+    site.succeeds(HELLO);
+    is_kept_out(&site, 1);
+}
+
+/// Returns another site with the secret and the store of this one.
+fn copy_of(site: &Site, node: u64) -> Site {
+    let mut copy = Site::prepare("one-node.toml");
+    copy.replace(
+        copy.path().to_owned().to_str().unwrap(),
+        site.path().to_str().unwrap(),
+    );
+    copy.run(&format!(
+        "mkdir -p data/one-node; cp {}/data/one-node/secret data/one-node",
+        site.path().display()
+    ));
+    copy.urls = [(node, copy.urls[&1].clone())].into();
+    copy
+}
+
+#[test]
+fn only_a_restore_takes_the_store_from_its_cluster() {
+    let [restore, drill] = commands("backup.md");
+    let mut site = Site::start("one-node.toml");
+    let run = replicated(&site, HELLO, 1);
+    let waiting = site
+        .run(&format!("mesonctl run {HELLO} --pause-before greet"))
+        .trim()
+        .to_owned();
+    site.until("cat store/cluster.json", "example");
+    site.run("mesonctl backup backups/2026-12-17");
+    let (link, marker) = (
+        format!("ln -s {}/backups", site.path().display()),
+        site.read("store/cluster.json"),
+    );
+
+    let mut trial = copy_of(&site, 4);
+    trial.run(&format!("{link}; cp cluster.toml drill.toml; {drill}"));
+    trial.start_all();
+    assert!(
+        trial
+            .run(&format!(
+                "mesonctl logs {run}; mesonctl delete {run}; mesonctl resume {waiting}"
+            ))
+            .contains("hello")
+    );
+    assert_eq!(trial.json("pool"), serde_json::json!([]));
+    assert_eq!(site.read("store/cluster.json"), marker);
+
+    let mut restored = copy_of(&site, 4);
+    restored.refuses(
+        &format!("{link}; {restore}"),
+        "node 1 of the old cluster still answers",
+    );
+    site.stop_node(1, SIGKILL);
+    assert!(restored.run(&restore).contains("revoked tokens work again"));
+    restored.start_all();
+    assert!(
+        restored
+            .run(&format!("mesonctl logs {run}"))
+            .contains("hello")
+    );
+    is_kept_out(&site, 1);
+    assert_eq!(trial.json(&format!("status {waiting}"))["state"], "running");
+}
+
+#[test]
+fn copied_configuration_deletes_nothing_in_the_store() {
+    let site = Site::start("one-node.toml");
+    // With a key, the runs of both clusters have the same id, and so the same logs.
+    let keyed = format!("{HELLO} --key same");
+    let run = replicated(&site, &keyed, 1);
+    site.until("cat store/cluster.json", "example");
+    let check = "mesond check --config cluster.toml";
+    site.until(&format!("{check} || true"), "ok       store");
+
+    let mut staging = copy_of(&site, 1);
+    staging.refuses(check, "belongs to the existing cluster");
+    staging.start_all();
+    staging.until(
+        &format!("curl -s {}/health", staging.urls[&1]),
+        "nothing is deleted in the store",
+    );
+    staging.refuses(check, "belongs to another cluster");
+    let delete = || staging.run(&format!("mesonctl delete {}", staging.succeeds(&keyed)));
+    delete();
+    staging.until(
+        &format!("curl -s {}/metrics", staging.urls[&1]),
+        "meson_runs_deleted_total 1",
+    );
+    assert!(site.run(&format!("mesonctl logs {run}")).contains("hello"));
+
+    staging.run("mesond take-store --config cluster.toml --node 1");
+    site.refuses(check, "belongs to another cluster");
+    staging.until(&format!("mesonctl run {keyed}"), &run);
+    delete();
+    site.until(&format!("test ! -e store/logs/{run}"), "");
+}

@@ -1,0 +1,133 @@
+//! Each shipped file runs its example, before and after a rolling restart.
+
+use meson_tests::kubernetes::{IMAGE, Kubernetes};
+use meson_tests::slurm::{Slurm, user};
+use nix::sys::signal::Signal;
+
+use super::site::Site;
+
+pub(super) const HELLO: &str = "$EXAMPLES/hello/hello.star";
+
+fn restart_between_runs(site: &mut Site, example: &str) {
+    site.succeeds(example);
+    for node in Vec::from_iter(site.urls.keys().copied()) {
+        site.stop_node(node, Signal::SIGTERM);
+        site.start_node(node);
+        site.wait_ready(node);
+    }
+    site.succeeds(example);
+}
+
+#[test]
+fn files_for_one_region_work() {
+    for file in ["one-node.toml", "three-nodes.toml", "five-nodes.toml"] {
+        restart_between_runs(&mut Site::start(file), HELLO);
+    }
+}
+
+#[test]
+fn file_for_three_regions_works() {
+    let mut site = Site::start("three-regions.toml");
+    restart_between_runs(&mut site, "$EXAMPLES/regions/regions.star");
+    // Node 3 lacks the replicas of two regions.
+    let us = format!("--url {}", site.urls[&3]);
+    assert!(
+        site.run(&format!("mesonctl {us} backup whole"))
+            .contains("24 shards")
+    );
+    site.until(
+        &format!("curl -s {}/metrics", site.urls[&3]),
+        "meson_shards_without_leader 0",
+    );
+    assert!(
+        site.run(&format!("mesonctl {us} deploy {HELLO}"))
+            .contains("at home in us")
+    );
+    let shard = site.json(&format!("status {}", site.succeeds("hello")))["shard"]
+        .as_u64()
+        .unwrap();
+    assert!((10..14).contains(&shard), "{shard}");
+
+    for (step, workflow, reason) in [
+        ("region = 'europe'", "", "no pool is in region europe"),
+        ("", "region = 'eu-west'", "no pool is in region eu-west"),
+        ("region = 'eu', pool = 'us'", "", "pool us is in region us"),
+    ] {
+        site.write(
+            "w.star",
+            &format!(
+                "a = command(run = 'true', {step})\nw = workflow(name = 'w', flow = a, {workflow})"
+            ),
+        );
+        site.write(
+            "caller.star",
+            "load('w.star', 'w')\ncall = run_workflow(w)\nworkflow(name = 'caller', flow = call)",
+        );
+        for command in ["run w.star", "deploy w.star", "run caller.star"] {
+            site.refuses(&format!("mesonctl {command}"), reason);
+        }
+    }
+
+    site.stop_agent(1);
+    site.write(
+        "w.star",
+        "a = command(run = 'true', region = ['us', 'asia'])\nworkflow(name = 'w', flow = a)",
+    );
+    let history = site
+        .json(&format!("history {}", site.succeeds("w.star")))
+        .to_string();
+    assert!(history.contains("it has no agents"), "{history}");
+}
+
+/// Starts a file with HTTPS and tokens. Steps reach this machine at `host`.
+fn start_secure(site: &mut Site, host: &str) {
+    site.replace("coordinator-1.example", host);
+    site.urls.insert(
+        1,
+        site.urls[&1].replace("http://127.0.0.1", &format!("https://{host}")),
+    );
+    site.start_node(1);
+    site.until("cat node-1.log", "ready");
+    let token = site.run("mesonctl token create --role admin --secret data/*/secret 2> /dev/null");
+    let ca = site.run("ls data/*/certificates/ca.pem");
+    site.variables = vec![("MESON_TOKEN", token), ("MESON_CA", ca.trim().to_owned())];
+}
+
+#[test]
+fn file_for_slurm_works() {
+    // The first node is reserved for steps with GPUs.
+    let Some(slurm) = Slurm::start(&[("n1", 4, 4000), ("n2", 2, 2000)]) else {
+        return;
+    };
+    let mut site = Site::prepare("slurm.toml");
+    site.replace("/shared/meson", slurm.shared().to_str().unwrap());
+    site.replace(
+        "# slurm_conf = \"/etc/slurm/slurm.conf\"",
+        &format!("slurm_conf = {:?}", slurm.config()),
+    );
+    site.replace("# user = \"alice\"", &format!("user = {:?}", user()));
+    start_secure(&mut site, "127.0.0.1");
+    restart_between_runs(&mut site, HELLO);
+}
+
+#[test]
+fn file_for_kubernetes_works() {
+    let Some(kubernetes) = Kubernetes::start() else {
+        return;
+    };
+    kubernetes.kubectl(&["create", "namespace", "meson"]);
+    let mut site = Site::prepare("kubernetes.toml");
+    site.replace(
+        "s3://example-bucket",
+        &format!("file://{}", site.path().display()),
+    );
+    site.replace(
+        "# kubeconfig = \"kubeconfig\"",
+        &format!("kubeconfig = {:?}", kubernetes.kubeconfig("admin")),
+    );
+    for image in ["python:3.13", "meson:0.4"] {
+        site.replace(&format!("registry.example/{image}"), IMAGE);
+    }
+    start_secure(&mut site, &kubernetes.host());
+    restart_between_runs(&mut site, HELLO);
+}
