@@ -226,3 +226,37 @@ fn copied_configuration_deletes_nothing_in_the_store() {
     delete();
     site.until(&format!("test ! -e store/logs/{run}"), "");
 }
+
+#[test]
+fn restore_replaces_a_task_from_after_the_backup() {
+    let [restore, _] = commands("backup.md");
+    let mut site = Site::start("one-node.toml");
+    let workflow = r#"
+a = command(run = "echo n=$(cat HERE/value) >> $MESON_OUTPUT", outputs = ["n"])
+b = command(run = "echo $$ > HERE/pid-${{ a.n }}; [ ${{ a.n }} = 2 ] || exec sleep 600")
+workflow(name = "late", flow = a >> b)
+"#;
+    site.run("mkdir late; echo 1 > value");
+    site.write(
+        "late/late.star",
+        &workflow.replace("HERE", site.path().to_str().unwrap()),
+    );
+    let run = site.run("mesonctl run late/late.star --pause-before a");
+    let run = run.trim();
+    site.until(&format!("mesonctl status {run}"), "paused");
+    site.run(&format!(
+        "mesonctl backup backups/2026-12-17; mesonctl resume {run}"
+    ));
+    site.until("ls", "pid-1");
+    site.stop_node(1, SIGKILL);
+
+    site.run("echo 2 > value; mkdir data/new; cp data/one-node/secret data/new");
+    site.replace("data/one-node", "data/new");
+    site.urls = [(4, site.urls[&1].clone())].into();
+    site.run(&restore);
+    site.start_all();
+    site.run(&format!("mesonctl resume {run}"));
+
+    site.until("ls", "pid-2");
+    site.until("test -e /proc/$(cat pid-1) || echo ended", "ended");
+}

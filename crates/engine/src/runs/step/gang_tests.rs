@@ -327,7 +327,8 @@ fn gang_with_an_update_before_its_placement_ends() {
     let mut step = gang(Vec::new());
     step.on(Event::BrokerAvailable);
     let actions = step.on(running(2));
-    assert!(actions.contains(&kill(2)));
+
+    assert!(step.on(Event::Committed).contains(&kill(2)));
     assert!(matches!(ended(&actions), Some((Outcome::Failed(_), _))));
 }
 

@@ -453,6 +453,29 @@ fn attempt_removed_from_the_queue_is_enqueued_again() {
     assert_eq!(step.on(withdrawn), [Action::Enqueue]);
 }
 
+#[test]
+fn task_without_a_placement_is_killed_after_a_commit() {
+    for news in [running(1), finished(1)] {
+        let mut step = step(None);
+        step.on(Event::BrokerAvailable);
+
+        let actions = step.on(news);
+
+        assert_eq!(actions.len(), 1);
+        assert!(
+            matches!(outcome(&actions), Some(Outcome::Failed(it)) if it.class == FailureClass::Infrastructure)
+        );
+        let kill = Action::Kill {
+            rank: 0,
+            agent: Some("a1".to_owned()),
+        };
+        assert!(
+            step.on(Event::Committed)
+                .ends_with(&[kill, ack(1), Action::Stop])
+        );
+    }
+}
+
 fn pool_unreachable() -> Event {
     Event::PoolUnreachable {
         to: "us".to_owned(),

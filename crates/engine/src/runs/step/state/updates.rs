@@ -107,14 +107,33 @@ impl StepState {
     }
 
     /// Returns whether an update belongs to a launched task. Tasks are launched after the commit of
-    /// their placement. If an update arrives earlier, the task is running nevertheless, and the
-    /// state follows it.
+    /// their placement, so an attempt without one never takes the result of a task.
     fn accepts(&mut self, update: &Update, actions: &mut Vec<Action>) -> bool {
         match &mut self.phase {
             Phase::Launched { .. } => true,
             Phase::Placing { seats, .. } => {
                 self.phase = launched(std::mem::take(seats));
                 true
+            }
+            // A restore or a recovery has lost the record of this task. It may have had other inputs.
+            Phase::Waiting { .. } if !self.killed && !is_refusal(update) => {
+                let outcome = infrastructure_failure(
+                    "a task from a lost part of the history has the number of this attempt",
+                );
+                // Only after the commit: for a deposed leader, each task of its successor looks like this.
+                let mut then = vec![
+                    Action::Kill {
+                        rank: 0,
+                        agent: None,
+                    },
+                    Action::Kill {
+                        rank: update.task.rank,
+                        agent: update.agent.clone(),
+                    },
+                ];
+                then.extend(acknowledgement(update));
+                self.end(outcome, None, then, actions);
+                false
             }
             Phase::Waiting { .. } if self.task_count <= 1 => {
                 let agent = update.agent.clone().unwrap_or_default();
@@ -283,4 +302,9 @@ impl StepState {
             self.start_launch_timer(actions);
         }
     }
+}
+
+/// Returns whether an update is a failure that no executor has sent, for example because the pool cannot run the attempt.
+fn is_refusal(update: &Update) -> bool {
+    matches!(update.state, AttemptState::Failed { .. }) && update.agent.is_none()
 }
