@@ -202,6 +202,10 @@ async fn run_child(seed: &StepSeed) -> bool {
                 warn!(%run, %error, "cannot submit a child run, trying again");
                 tokio::time::sleep(RETRY).await;
             }
+            // An accepted child continues, even if a pool or a secret that it names is gone.
+            Err(error) if error.code() != "run_exists" && has_child(seed).await => {
+                break (run, last_step);
+            }
             Err(error) => {
                 let failure = step_failure(error.to_string());
                 report_end(seed, Outcome::Failed(failure)).await;
