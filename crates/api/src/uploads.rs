@@ -223,7 +223,11 @@ pub(crate) async fn output_list(
     body: Payload,
 ) -> Result<HttpResponse, Refusal> {
     let store = area(&state, caller, &sight).await?;
-    receive_list(&sight, &store, &uploads, &path.1, body).await
+    unless_stalled(
+        &sight,
+        receive_list(&sight, &store, &uploads, &path.1, body),
+    )
+    .await
 }
 
 pub(crate) async fn argument_list(
@@ -285,7 +289,11 @@ pub(crate) async fn output(
     let digest = digest(&path.1)?;
     let store = area(&state, caller, &sight).await?;
     let is_detour = store.allows_signed_put(&digest).await.map_err(not_stored)?;
-    let stored = receive(&store, &uploads, &digest, query.bytes, body).await;
+    let stored = unless_stalled(
+        &sight,
+        receive(&store, &uploads, &digest, query.bytes, body),
+    )
+    .await;
     stored.inspect(|_| detours.count(is_detour))
 }
 
@@ -302,6 +310,27 @@ pub(crate) async fn argument(
     let digest = digest(&path)?;
     let store = query.area(&state, &caller, &sight).await?;
     receive(&store, &uploads, &digest, query.bytes, body).await
+}
+
+/// Ends an upload when the disk of this node stalls. The executor then tries another node, without waiting for its time limit.
+async fn unless_stalled(
+    sight: &Sight,
+    upload: impl Future<Output = Result<HttpResponse, Refusal>>,
+) -> Result<HttpResponse, Refusal> {
+    let mut upload = Box::pin(upload);
+    loop {
+        if let Ok(result) = timeout(Duration::from_secs(1), &mut upload).await {
+            return result;
+        }
+        if sight.engine.is_stalled() {
+            return Err(Refusal::new(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "busy",
+                "the disk of this coordinator is stalled",
+                "use another coordinator",
+            ));
+        }
+    }
 }
 
 async fn receive(

@@ -18,6 +18,20 @@ pub struct Health {
 }
 
 impl Engine {
+    /// Returns whether the disk of this node is stalled, while the other nodes can work without it.
+    #[must_use]
+    pub fn is_stalled(&self) -> bool {
+        let members: Vec<_> = self
+            .node
+            .consensus()
+            .members()
+            .borrow()
+            .keys()
+            .copied()
+            .collect();
+        self.node.is_stalled_among(&members)
+    }
+
     #[must_use]
     pub fn health(&self) -> Health {
         let consensus = self.node.consensus();
@@ -39,9 +53,8 @@ impl Engine {
         });
         let mut health = check_leaders(shards, &links);
         if self.node.peer_table().is_stalled() {
-            let members: Vec<_> = consensus.members().borrow().keys().copied().collect();
             // If all disks are slow, a load balancer must keep all nodes.
-            health.ready &= !self.node.is_stalled_among(&members);
+            health.ready &= !self.is_stalled();
             health.problems.push(STALLED.to_owned());
         }
         let failed = status.failure.map(|failure| failure.to_string());
