@@ -96,7 +96,16 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
     } else {
         let replicas = OfflineReplicas::open(&unfinished, &raft, Arc::new(ShardMachine))?;
         let taken = takeover::after_restore(&config, &layout, &manifest, &replicas, options.force);
-        taken.await.context("cannot take over the store")?
+        match taken.await {
+            Err(error) if error.is::<meson_artifacts::Error>() => {
+                eprintln!("warning: cannot take over the store: {error}");
+                eprintln!(
+                    "warning: old nodes can still start, and logs may show lost executions; if the store returns before you start, delete the data folder and restore again"
+                );
+                Notes::default()
+            }
+            taken => taken.context("cannot take over the store")?,
+        }
     };
     if !has_all {
         write(&raft)?;
