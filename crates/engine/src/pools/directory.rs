@@ -91,8 +91,7 @@ impl BrokerDirectory {
     /// reachable.
     pub(crate) fn outages(&self, route: &Route, is_launched: bool) -> Vec<Option<Outage>> {
         // The resource manager reports the agent of a launched attempt. Without a choice, the broker explains the wait.
-        let counts =
-            |it: &Outage| it.cause != Cause::NoAgents || (route.has_choice() && !is_launched);
+        let counts = |it: &Outage| it.cause != Cause::Empty || (route.has_choice() && !is_launched);
         let pools = route.pools().iter();
         pools
             .map(|pool| {

@@ -23,7 +23,7 @@ pub(crate) enum Cause {
     /// The broker has no session with the resource manager.
     NoSession,
     /// Attempts wait, and the broker knows no agent.
-    NoAgents,
+    Empty,
 }
 
 /// The session of a broker with its resource manager.
@@ -46,7 +46,7 @@ impl Session {
         match self {
             Self::Closed => Some(Cause::NoSession),
             Self::Open => None,
-            Self::NoAgents => Some(Cause::NoAgents),
+            Self::NoAgents => Some(Cause::Empty),
         }
     }
 }
@@ -55,7 +55,7 @@ impl Cause {
     pub(super) fn text(self) -> &'static str {
         match self {
             Self::NoBroker => "no coordinator with its broker can be reached",
-            Self::NoAgents => "it has no agents",
+            Self::Empty => "it has no agents",
             Self::NoSession => "its broker has no session with the resource manager",
         }
     }
@@ -78,7 +78,7 @@ impl Reachability {
             (None, _) => Self::Reachable,
             // For launched attempts, a lack of agents was no outage.
             (Some(cause), Self::Unreachable { since, cause: last })
-                if last != Cause::NoAgents || last == cause =>
+                if last != Cause::Empty || last == cause =>
             {
                 Self::Unreachable { since, cause }
             }

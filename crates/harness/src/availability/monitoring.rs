@@ -82,6 +82,19 @@ impl Trial<'_> {
 
     async fn has_metrics(&self, node: u64, expected: &[(&str, usize)]) -> Result<()> {
         let reading = Reading::take(&self.prober.http, [&self.prober.url(node, "")]).await?;
+        // An operator may take only the agents of a pool away.
+        for pool in self
+            .loss
+            .pools
+            .iter()
+            .filter(|_| !self.prober.directory.masters.is_empty())
+        {
+            let connected = reading.sum("meson_broker_connected", &format!("pool={pool:?}"));
+            ensure!(
+                connected < 1.0,
+                "meson_broker_connected is 1 for pool {pool}"
+            );
+        }
         for (name, expected) in expected {
             let found = reading.sum(name, "") as usize;
             ensure!(

@@ -73,6 +73,7 @@ pub(super) fn good() -> History {
     };
     let (id, workflow) = (RUN.to_owned(), "pair".to_owned());
     History {
+        is_untraced: false,
         scenario: "sample".to_owned(),
         seed: 1,
         nodes: (1..=3)
