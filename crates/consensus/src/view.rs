@@ -8,7 +8,7 @@ use bytes::Bytes;
 use crate::{
     errors::ReadError,
     ids::{LogIndex, ShardId},
-    store::{LiveKeys, StateSnapshot},
+    store::{LiveKeys, OfflineReplicas, StateSnapshot},
 };
 
 /// The state of a shard at one moment. Later writes are not visible.
@@ -18,6 +18,19 @@ use crate::{
 pub struct View {
     pub(crate) snapshot: StateSnapshot,
     live: Arc<LiveKeys>,
+}
+
+impl OfflineReplicas {
+    /// Returns the applied state of a shard.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub fn view(&self, shard: ShardId) -> io::Result<View> {
+        let state = self.store.state_snapshot(shard)?;
+        let live = LiveKeys::new(self.machine.short_lived());
+        live.load(&state)?;
+        Ok(View::new(state, Arc::new(live)))
+    }
 }
 
 impl View {

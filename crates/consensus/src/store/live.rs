@@ -17,7 +17,7 @@ pub(crate) struct LiveKeys {
 }
 
 impl LiveKeys {
-    pub(super) fn new(prefixes: &'static [&'static [u8]]) -> Self {
+    pub(crate) fn new(prefixes: &'static [&'static [u8]]) -> Self {
         Self {
             prefixes,
             keys: Mutex::default(),
@@ -25,7 +25,7 @@ impl LiveKeys {
     }
 
     /// Replaces all keys by those of a state. Blocks the thread.
-    pub(super) fn load(&self, state: &StateSnapshot) -> Result<(), StoreError> {
+    pub(crate) fn load(&self, state: &StateSnapshot) -> Result<(), StoreError> {
         let records = self
             .prefixes
             .iter()

@@ -5,7 +5,7 @@ use std::{io, path::Path, sync::Arc};
 use openraft::{EntryPayload, storage::RaftStateMachine};
 
 use super::{
-    LiveKeys, StateMachine, StateStore, Store,
+    StateMachine, StateStore, Store,
     backup::begin_log,
     keys::{self, AppliedMark},
     snapshot::SnapshotSlot,
@@ -17,7 +17,6 @@ use crate::{
     options::Options,
     raft_types::{Entry, Membership, decode},
     status::ReplicaLog,
-    view::View,
 };
 
 /// A recovered log continues this many terms and entries later. So it wins against the log of each other survivor, which
@@ -28,8 +27,8 @@ const ENTRIES_AHEAD: u64 = 1 << 30;
 /// A data directory that is open without Raft. Its functions block the thread.
 pub struct OfflineReplicas {
     node: NodeId,
-    store: Arc<Store>,
-    machine: Arc<dyn StateMachine>,
+    pub(crate) store: Arc<Store>,
+    pub(crate) machine: Arc<dyn StateMachine>,
 }
 
 impl OfflineReplicas {
@@ -49,17 +48,6 @@ impl OfflineReplicas {
             store: Arc::new(Store::open(dir, options)?),
             machine,
         })
-    }
-
-    /// Returns the applied state of a shard.
-    ///
-    /// # Errors
-    /// The database cannot be read.
-    pub fn view(&self, shard: ShardId) -> io::Result<View> {
-        let state = self.store.state_snapshot(shard)?;
-        let live = LiveKeys::new(self.machine.short_lived());
-        live.load(&state)?;
-        Ok(View::new(state, Arc::new(live)))
     }
 
     /// Returns the log of a shard, and its members.
