@@ -340,7 +340,7 @@ pub(crate) enum Command {
     ///
     /// Starts its own cluster on this machine, unless `--faults` is given. Exit codes: 0 all promises were kept, 1 a promise
     /// was broken, 2 the test could not be done, 3 `--scenario all` has skipped a scenario.
-    Chaos(Box<crate::chaos::ChaosArgs>),
+    Chaos(Box<ChaosArgs>),
     /// Show and manage coordinators and shards.
     Cluster {
         #[command(subcommand)]
@@ -946,6 +946,18 @@ fn parameter(text: &str) -> Result<(String, String), String> {
         Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
         _ => Err("write NAME=VALUE".to_owned()),
     }
+}
+
+#[derive(Args)]
+pub(crate) struct ChaosArgs {
+    #[command(flatten)]
+    pub(crate) options: meson_harness::command::Options,
+    /// Test the staging cluster at --url. The file has the commands that begin and end each fault.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["config", "scenario", "bin", "previous", "shipped_timing", "list"])]
+    pub(crate) faults: Option<PathBuf>,
+    /// Run the commands of --faults without a question.
+    #[arg(long, requires = "faults")]
+    pub(crate) yes: bool,
 }
 
 #[cfg(test)]

@@ -1,28 +1,14 @@
 //! `mesonctl chaos`: decides which cluster gets the faults. [`meson_harness`] does the rest.
 
-use std::path::PathBuf;
 use std::process::ExitCode;
 
-use clap::Args;
-use meson_harness::command::{self, Options, Place};
+use meson_harness::command::{self, Place};
 use meson_harness::staging::{Faults, Staging};
 
-use crate::args::Connection;
+use crate::args::{ChaosArgs, Connection};
 use crate::confirm::confirm;
 use crate::failure::Failure;
 use crate::{contexts, target};
-
-#[derive(Args)]
-pub(crate) struct ChaosArgs {
-    #[command(flatten)]
-    options: Options,
-    /// Test the staging cluster at --url. The file has the commands that begin and end each fault.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["config", "scenario", "bin", "previous", "shipped_timing", "list"])]
-    faults: Option<PathBuf>,
-    /// Run the commands of --faults without a question.
-    #[arg(long, requires = "faults")]
-    yes: bool,
-}
 
 pub(crate) fn run(args: &ChaosArgs, flags: &Connection, json: bool) -> Result<ExitCode, Failure> {
     let place = match &args.faults {
