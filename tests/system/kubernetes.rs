@@ -305,11 +305,21 @@ workflow(name = "load", flow = fill)"#
     dev.json(&["cancel", &above]);
     assert_eq!(dev.ended(&above, DEADLINE)["state"], "cancelled");
 
-    cluster.kubectl(&["create", "quota", "limits", "--hard=limits.cpu=100"]);
-    wait_for("a refusal", DEADLINE, || {
-        let ended = dev.ended(&submit(0), DEADLINE).to_string();
-        ended.contains("must specify limits.cpu").then_some(())
+    // A worker would take the next step without a new Pod, and so without a look at the quota.
+    wait_for("the end of the worker", DEADLINE, || {
+        let pods = cluster.kubectl(&["get", "pods", "-o", "name"]);
+        pods.trim().is_empty().then_some(())
     });
+    cluster.kubectl(&["create", "quota", "limits", "--hard=limits.cpu=100"]);
+    // It satisfies the first quota.
+    let pod = r#"--overrides={"spec":{"containers":[{"name":"a","image":"none","resources":{"requests":{"cpu":"1m","memory":"1Mi"}}}]}}"#;
+    let trial = ["run", "trial", "--image=none", "--dry-run=server", pod];
+    wait_for("the quota for limits", DEADLINE, || {
+        let refusal = text(&cluster.try_kubectl(&trial));
+        refusal.contains("limits.cpu").then_some(())
+    });
+    let ended = dev.ended(&submit(0), DEADLINE).to_string();
+    assert!(ended.contains("must specify limits.cpu"), "{ended}");
 }
 
 #[test]
