@@ -20,9 +20,14 @@ fn restart_between_runs(site: &mut Site, example: &str) {
 
 #[test]
 fn files_for_one_region_work() {
-    for file in ["one-node.toml", "three-nodes.toml", "five-nodes.toml"] {
+    for file in ["one-node.toml", "three-nodes.toml"] {
         restart_between_runs(&mut Site::start(file), HELLO);
     }
+}
+
+#[test]
+fn file_for_five_nodes_works() {
+    restart_between_runs(&mut Site::start("five-nodes.toml"), HELLO);
 }
 
 #[test]

@@ -27,6 +27,7 @@ use tokio::{
 
 use super::{
     ReplicaProgress,
+    campaign::Ballots,
     message::{Answer, Chunk, ChunkAnswer, Invitation, Request, append_kind},
     progress::proves_loss,
 };
@@ -60,6 +61,7 @@ pub(super) struct Peers {
     network: Arc<dyn Network>,
     traffic: Arc<Traffic>,
     progress: Arc<ReplicaProgress>,
+    pub(super) ballots: Arc<Ballots>,
 }
 
 impl Peers {
@@ -69,6 +71,7 @@ impl Peers {
             network,
             traffic,
             progress: Arc::default(),
+            ballots: Arc::default(),
         }
     }
 
@@ -95,6 +98,7 @@ impl Peers {
             network: Arc::clone(&self.network),
             traffic: Arc::clone(&self.traffic),
             progress: Arc::clone(&self.progress),
+            ballots: Arc::clone(&self.ballots),
         }
     }
 }
@@ -115,9 +119,21 @@ pub(super) struct Peer {
     network: Arc<dyn Network>,
     traffic: Arc<Traffic>,
     progress: Arc<ReplicaProgress>,
+    ballots: Arc<Ballots>,
 }
 
 impl Peer {
+    async fn ask_for_vote(
+        &self,
+        request: &Request,
+        option: &RPCOption,
+    ) -> Result<VoteResponse<Types>, RPCError<Types>> {
+        let call = self.call(request, option);
+        self.ballots
+            .count(self.target, option.hard_ttl(), call)
+            .await
+    }
+
     /// Sends a request, and converts the answer to openraft's type.
     async fn call<T: Recorded>(
         &self,
@@ -323,7 +339,8 @@ impl RaftNetworkV2<Types> for Peer {
         rpc: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        self.call(&Request::Vote(rpc.record()), &option).await
+        self.ask_for_vote(&Request::Vote(rpc.record()), &option)
+            .await
     }
 
     async fn pre_vote(
@@ -331,7 +348,8 @@ impl RaftNetworkV2<Types> for Peer {
         rpc: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        self.call(&Request::PreVote(rpc.record()), &option).await
+        self.ask_for_vote(&Request::PreVote(rpc.record()), &option)
+            .await
     }
 
     async fn transfer_leader(

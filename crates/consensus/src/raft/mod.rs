@@ -5,12 +5,13 @@
 //! * `membership`: adds and removes voters and learners.
 //! * `client`: sends openraft's messages to other replicas; `server` handles them there; `message`
 //!   is their format.
-//! * `rest`: stops heartbeats and clocks of shards without work.
+//! * `rest`: stops heartbeats and clocks of shards without work. `campaign`: pauses elections on overloaded machines.
 //! * `progress`: how far each replica has acknowledged the log, and whether it has lost
 //!   acknowledged entries.
 //!
 //! This module may import `store` and everything below it. openraft's types do not leave the crate.
 
+mod campaign;
 mod client;
 mod membership;
 mod message;

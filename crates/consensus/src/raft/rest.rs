@@ -38,7 +38,13 @@ use tokio::{
 };
 
 use super::{
-    ReadBarrierError, ShardRaft, client::Peers, is_leader, membership::members, message::Invitation,
+    ReadBarrierError, ShardRaft,
+    campaign::{Backoff, Election},
+    client::Peers,
+    is_leader,
+    membership::members,
+    message::Invitation,
+    term_of,
 };
 use crate::{
     ids::NodeId,
@@ -50,6 +56,8 @@ use crate::{
 
 /// A shard rests after this time without a new entry.
 const QUIET: Duration = Duration::from_secs(1);
+/// Heartbeat intervals within which a replica must agree to rest. Busy machines answer late, and need the rest most.
+const INVITATION_BEATS: u32 = 6;
 
 /// The rest of one replica.
 pub(crate) struct Rest {
@@ -181,7 +189,8 @@ impl Rest {
         let invited = self.others().into_iter().map(|node| {
             let (vote, last) = (vote.record(), last.record());
             let invitation = Invitation { vote, last };
-            self.peers.invite(node, invitation, self.heartbeat)
+            self.peers
+                .invite(node, invitation, INVITATION_BEATS * self.heartbeat)
         });
         if !join_all(invited).await.into_iter().all(|agrees| agrees) {
             self.end();
@@ -225,6 +234,20 @@ impl Rest {
     /// Returns whether all other replicas are on nodes that this one hears.
     fn hears_all(&self, silent: &BTreeSet<NodeId>) -> bool {
         self.others().iter().all(|node| !silent.contains(node))
+    }
+
+    fn pace_elections(&self, backoff: &mut Backoff, silent: &BTreeSet<NodeId>) {
+        let election = {
+            let server = self.raft.server_metrics();
+            let server = server.borrow_watched();
+            let voters = server.membership_config.voter_ids().count();
+            Election {
+                other_voters: u32::try_from(voters).unwrap_or(u32::MAX).saturating_sub(1),
+                leader: server.current_leader.map(|it| (it, term_of(&server))),
+            }
+        };
+        let may = backoff.look(&self.peers.ballots.take(), silent, election);
+        self.raft.runtime_config().elect(may);
     }
 
     /// Ends the rest if a node is silent on which it depends. A leader that hears nothing from most voters stops
@@ -276,6 +299,7 @@ pub(crate) async fn keep(
     let mut looks = interval(pause);
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut last_entries = vec![None; shards.len()];
+    let mut backoffs = Vec::from_iter((0..shards.len()).map(|it| Backoff::new(pause, node, it)));
     let mut distances = BTreeMap::new();
     let mut processes = BTreeMap::new();
     let mut invitations = JoinSet::new();
@@ -304,8 +328,9 @@ pub(crate) async fn keep(
             .into_iter()
             .map(|node| (node, network.received(node)));
         let silent = nodes.look(received);
-        for shard in &shards {
+        for (shard, backoff) in shards.iter().zip(&mut backoffs) {
             shard.observe(&silent);
+            shard.pace_elections(backoff, &silent);
         }
         while invitations.try_join_next().is_some() {}
         if look % looks_in(QUIET) != 0 {
