@@ -41,7 +41,7 @@ pub enum OpenError {
         found: NodeId,
     },
     #[error(
-        "data directory {dir} has {found} shards, not {expected}; the number of shards cannot change after the cluster was created"
+        "data directory {dir} has {found} shards, not {expected}; restore the former number in the configuration; to get more shards, add a group with `mesonctl cluster apply`"
     )]
     OtherShards {
         dir: PathBuf,

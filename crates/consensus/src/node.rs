@@ -4,7 +4,7 @@
 //! code that goes through all shards needs no special case.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
     sync::{Arc, Mutex, PoisonError, atomic::Ordering},
     time::Duration,
@@ -61,6 +61,7 @@ struct NodeInner {
     traffic: Arc<Traffic>,
     failures: FailureReport,
     members: watch::Receiver<Members>,
+    removed: watch::Sender<BTreeSet<NodeId>>,
     closing: watch::Sender<bool>,
     running: Mutex<Option<Running>>,
 }
@@ -186,7 +187,13 @@ impl ConsensusNode {
             .iter()
             .map(|shard| shard.inner.raft.server_metrics())
             .collect();
-        tasks.spawn(raft::follow_members(metrics, closed.clone(), all_members));
+        let removed = watch::Sender::default();
+        tasks.spawn(raft::follow_members(
+            metrics,
+            removed.subscribe(),
+            closed.clone(),
+            all_members,
+        ));
         let rests = shards.iter().map(|shard| Arc::clone(&shard.inner.rest));
         tasks.spawn(raft::keep(
             options.node_id,
@@ -208,6 +215,7 @@ impl ConsensusNode {
                 traffic,
                 failures,
                 members,
+                removed,
                 closing,
                 running: Mutex::new(Some(Running { tasks, writer })),
             }),
@@ -314,6 +322,21 @@ impl ConsensusNode {
     #[must_use]
     pub fn members(&self) -> watch::Receiver<Members> {
         self.inner.members.clone()
+    }
+
+    /// Leaves these nodes out of [`members`](Self::members). A replica that was removed from its shard keeps its last list of
+    /// members, so it still names nodes that have left the cluster since then.
+    pub fn set_removed(&self, nodes: BTreeSet<NodeId>) {
+        self.inner.removed.send_replace(nodes);
+    }
+
+    /// Gives a closed data directory at least `options.shards` shards, and returns their number. The new ones are empty. Blocks
+    /// the thread.
+    ///
+    /// # Errors
+    /// See [`OpenError`].
+    pub fn add_shards(dir: impl AsRef<Path>, options: &Options) -> Result<u16, OpenError> {
+        store::add_shards(dir.as_ref(), options)
     }
 
     /// Returns whether a data directory contains no node yet.

@@ -21,7 +21,7 @@ pub struct Options {
     /// Checked against the data directory.
     pub cluster_id: ClusterId,
     pub node_id: NodeId,
-    /// The number of shards in the cluster, 1 to 1024. It cannot change after the first start.
+    /// The number of shards in the cluster, 1 to 1024. [`ConsensusNode::add_shards`](crate::ConsensusNode::add_shards) raises it.
     pub shards: u16,
     /// The first voters of all shards. Used only when a shard is created. All nodes of a new
     /// cluster need the same value.

@@ -239,6 +239,36 @@ impl Shard {
         raft::members(&self.inner.raft)
     }
 
+    /// Creates a shard that was added to a running cluster. Each of its first `voters` should call this, and all with the
+    /// same ones. Does nothing on another node, or if the replica has a log.
+    ///
+    /// # Errors
+    /// The node has stopped.
+    pub async fn create(&self, voters: &Members) -> Result<(), MembershipError> {
+        if !voters.contains_key(&self.inner.node) {
+            return Ok(());
+        }
+        self.inner.rest.end();
+        if self.inner.log.last().is_some() {
+            return Ok(());
+        }
+        let voters = voters.iter().map(|(node, it)| (node.get(), it.clone()));
+        let created = raft::initialize(&self.inner.raft, voters.collect()).await;
+        created.map_err(|reason| MembershipError::Refused { reason })
+    }
+
+    /// Replaces the addresses, the region and the zone of a member. Does nothing if the node is not a member.
+    ///
+    /// # Errors
+    /// See [`MembershipError`].
+    pub async fn describe(&self, node: NodeId, member: Member) -> Result<(), MembershipError> {
+        if self.members().get(&node).is_none_or(|it| *it == member) {
+            return Ok(());
+        }
+        self.inner.rest.end_for_write().await;
+        raft::change(&self.inner.raft, raft::Change::Describe(node, member)).await
+    }
+
     /// Adds a node as a learner, and makes it a voter when it has most of the log. Does nothing if
     /// it is a voter already. Fails if the node stops receiving data; it may then stay a learner.
     ///

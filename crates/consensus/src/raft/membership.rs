@@ -1,10 +1,13 @@
 //! Voters and learners of a shard.
 
-use std::time::Duration;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use openraft::{
     ChangeMembers,
-    errors::{ChangeMembershipError, ClientWriteError, RaftError},
+    errors::{ChangeMembershipError, ClientWriteError, InitializeError, RaftError},
     type_config::async_runtime::watch::WatchReceiver as _,
 };
 use tokio::sync::watch;
@@ -34,9 +37,10 @@ fn members_of(server: &ServerMetrics) -> Members {
         .collect()
 }
 
-/// Publishes the members of all shards together, whenever they change.
+/// Publishes the members of all shards together, without the `removed` nodes, whenever they change.
 pub(crate) async fn follow_members(
     mut shards: Vec<ServerMetricsWatch>,
+    mut removed: watch::Receiver<BTreeSet<NodeId>>,
     mut closing: watch::Receiver<bool>,
     out: watch::Sender<Members>,
 ) {
@@ -44,6 +48,9 @@ pub(crate) async fn follow_members(
         let mut all = Members::new();
         for shard in &mut shards {
             all.extend(members_of(&shard.borrow_and_update()));
+        }
+        for node in removed.borrow_and_update().iter() {
+            all.remove(node);
         }
         out.send_if_modified(|current| {
             let changed = *current != all;
@@ -53,6 +60,7 @@ pub(crate) async fn follow_members(
         let changes = shards.iter_mut().map(|shard| Box::pin(shard.changed()));
         tokio::select! {
             _ = closing.wait_for(|closing| *closing) => break,
+            Ok(()) = removed.changed() => {}
             (changed, _, _) = futures::future::select_all(changes) => if changed.is_err() { break },
         }
     }
@@ -124,6 +132,8 @@ pub(crate) enum Change {
     Demote(NodeId),
     /// Removes a learner.
     Remove(NodeId),
+    /// Replaces the record of a voter or a learner.
+    Describe(NodeId, Member),
 }
 
 pub(crate) async fn change(raft: &ShardRaft, change: Change) -> Result<(), MembershipError> {
@@ -131,9 +141,22 @@ pub(crate) async fn change(raft: &ShardRaft, change: Change) -> Result<(), Membe
         Change::Promote(node) => ChangeMembers::AddVoterIds([node.get()].into()),
         Change::Demote(node) => ChangeMembers::RemoveVoters([node.get()].into()),
         Change::Remove(node) => ChangeMembers::RemoveNodes([node.get()].into()),
+        Change::Describe(node, member) => ChangeMembers::SetNodes([(node.get(), member)].into()),
     };
     let changed = raft.change_membership(change, true).await;
     changed.map(drop).map_err(membership_error)
+}
+
+/// Begins the log of a shard with its first voters. Does nothing if the replica has a log or a vote.
+pub(crate) async fn initialize(
+    raft: &ShardRaft,
+    voters: BTreeMap<u64, Member>,
+) -> Result<(), String> {
+    match raft.initialize(voters).await {
+        // `NotAllowed`: another first voter was faster, and has already contacted this node.
+        Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
+        Err(error) => Err(error.to_string()),
+    }
 }
 
 fn membership_error(error: RaftError<Types, ClientWriteError<Types>>) -> MembershipError {

@@ -23,16 +23,14 @@ use std::{sync::Arc, time::Duration};
 
 use openraft::{
     Raft, ReadPolicy,
-    errors::{
-        ClientWriteError, Fatal, ForwardReason, InitializeError, LinearizableReadError, RaftError,
-    },
+    errors::{ClientWriteError, Fatal, ForwardReason, LinearizableReadError, RaftError},
     raft::VoteRequest,
     type_config::async_runtime::watch::WatchReceiver as _,
 };
 
 use self::client::Peers;
 pub(crate) use self::{
-    membership::{Change, acknowledges, add_learner, change, follow_members, members},
+    membership::{Change, acknowledges, add_learner, change, follow_members, initialize, members},
     progress::ReplicaProgress,
     rest::{Rest, keep},
     server::{serve, serve_stream},
@@ -162,11 +160,7 @@ pub(crate) async fn start(
                 .map_err(|error| error.to_string())?;
         }
     } else if options.start_mode == StartMode::Bootstrap && first_voters.contains_key(&node) {
-        match raft.initialize(first_voters).await {
-            // `NotAllowed`: another first voter was faster, and has already contacted this node.
-            Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {}
-            Err(error) => return Err(error.to_string()),
-        }
+        initialize(&raft, first_voters).await?;
     }
     let rest = Rest::new(options.node_id, &options.timing, raft.clone(), peers);
     Ok((Arc::new(rest), progress, raft))

@@ -145,6 +145,37 @@ pub(super) fn open(dir: &Path, options: &Options) -> Result<DataDir, OpenError> 
     Ok(opened)
 }
 
+/// Raises the number of shards in the identity to `options.shards`, and returns the resulting number.
+pub(crate) fn add_shards(dir: &Path, options: &Options) -> Result<u16, OpenError> {
+    if is_new(dir) {
+        return Ok(options.shards);
+    }
+    let (_lock, node) = (lock(dir)?, node_folder(dir));
+    let shards = match check(dir, &node, options) {
+        Err(OpenError::OtherShards { found, .. }) => found,
+        checked => checked?.shards,
+    };
+    if shards >= options.shards {
+        return Ok(shards);
+    }
+    let before = Options {
+        shards,
+        ..options.clone()
+    };
+    let identity = Identity {
+        shards: options.shards,
+        ..check(dir, &node, &before)?
+    };
+    let write = || {
+        let text = serde_json::to_string_pretty(&identity)?;
+        write_file(&node, "identity.new", &text)?;
+        fs::rename(node.join("identity.new"), node.join("identity"))?;
+        sync_dir(&node)
+    };
+    write().map_err(|source| OpenError::io(dir, "write the identity", source))?;
+    Ok(options.shards)
+}
+
 /// Marks the node's folder, which contains `snapshots`, as unusable.
 pub(super) fn mark_unfit(snapshots: &Path, reason: &str) -> io::Result<()> {
     write_file(snapshots.parent().unwrap_or(snapshots), UNFIT, reason)

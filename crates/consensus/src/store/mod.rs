@@ -70,6 +70,7 @@ use tokio::{sync::watch, time::Instant};
 
 pub use self::changes::{ChangedKeys, RecentChanges};
 pub use self::convert::{Conversion, Converted};
+pub(crate) use self::dir::add_shards;
 use self::garbage::Garbage;
 pub(crate) use self::live::LiveKeys;
 pub use self::machine::{CannotApply, MAX_KEY_BYTES, StateMachine, Transaction};
