@@ -39,6 +39,7 @@ fn copy_runs_own_workflows_and_contacts_no_real_address() {
         "round 1 of 1",
         "kept    during a fault",
         "interruption, seconds",
+        "model.py during the faults: ",
         "timeline: report/pool-cut-1.html",
     ] {
         assert!(report.contains(part), "{report}");
@@ -57,6 +58,11 @@ fn copy_runs_own_workflows_and_contacts_no_real_address() {
         error.contains("exit status 7") && !error.contains("BROKEN"),
         "{error}"
     );
+
+    let once = format!("mkdir {}/once", site.path().display());
+    let flow = format!("a = command(run = '{once}')\nworkflow(name = 'w', flow = a)");
+    site.write("w.star", &flow);
+    site.refuses(&command.replace("model.py", "w.star"), "succeeds only once");
 }
 
 #[test]

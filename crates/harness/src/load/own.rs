@@ -28,7 +28,7 @@ pub(crate) struct OwnLoad {
 }
 
 impl OwnLoad {
-    /// Runs each workflow once. One that fails now would prove nothing about faults.
+    /// Runs each workflow twice. One that fails now, or that cannot be repeated, would prove nothing about faults.
     pub(crate) async fn rehearse(
         own: &OwnWorkflows,
         submitter: &Submitter,
@@ -73,16 +73,22 @@ impl OwnLoad {
         }
         ensure!(
             unused.is_empty(),
-            "no workflow has a parameter for {unused:?}; correct --param"
+            "no workflow has the parameter of --param {}; correct its name",
+            unused.first().map_or("", |it| it.as_str())
         );
         for (file, command) in own.files.iter().zip(&load.commands) {
             let file = file.display();
             submitter
                 .recorder
-                .progress(&format!("running {file} once without a fault"));
+                .progress(&format!("running {file} twice without a fault"));
             load.succeeds(command, own.limit)
                 .await
                 .with_context(|| format!("{file} does not succeed even without a fault"))?;
+            load.succeeds(command, own.limit).await.with_context(|| {
+                format!(
+                    "{file} succeeds only once, even without a fault; make its steps safe to repeat"
+                )
+            })?;
         }
         Ok(load)
     }
@@ -151,7 +157,7 @@ impl OwnLoad {
         for command in self.commands.clone() {
             let (load, stopped) = (self.clone(), stop.subscribe());
             tasks.spawn(async move {
-                let mut active = None;
+                let (mut active, mut started) = (None, 0);
                 while !*stopped.borrow() {
                     let state = match &active {
                         Some(run) => load.submitter.state(String::as_str(run)).await,
@@ -162,9 +168,12 @@ impl OwnLoad {
                     {
                         // The cluster may refuse it during a fault.
                         active = load.submit(&command).await.ok();
+                        started += u32::from(active.is_some());
                     }
                     sleep(CHECK_INTERVAL).await;
                 }
+                let text = format!("runs of {} during the faults: {started}; the first promise includes that each succeeds", command[1]);
+                load.submitter.recorder.note(What::Measured { text });
             });
         }
         OwnRuns { stop, tasks }
