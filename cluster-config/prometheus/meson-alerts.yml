@@ -44,6 +44,11 @@ groups:
         for: 5m
         annotations:
           summary: "The data disk of {{ $labels.instance }} is nearly full"
+      - alert: MesonTooFewReplicas
+        expr: meson_shards_lacking_replicas > 0
+        for: 10m
+        annotations:
+          summary: "{{ $value }} shards have fewer replicas than their group should have"
       - alert: MesonDiskStalled
         expr: meson_disk_stalled > 0
         annotations:

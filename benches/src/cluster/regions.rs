@@ -31,6 +31,7 @@ pub(super) fn settings() -> Settings {
         home: home.to_owned(),
         replication,
         shards: 2,
+        replicas: None,
         witnesses: match replication {
             Replication::Regional => vec![WITNESS_NODE],
             Replication::Global => Vec::new(),

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures::FutureExt;
 use meson_engine::Engine;
 use tokio::{
     task::spawn_local,
@@ -70,9 +71,23 @@ impl Client {
         &self,
         request: impl Fn(Engine) -> F + Clone + Send + 'static,
     ) {
-        for node in (1..=NODES).cycle() {
-            if self.ask(node, request.clone()).await == Some(true) {
-                return;
+        let is_done = move |engine| request(engine).map(|done| done.then_some(()));
+        self.answer(is_done).await;
+    }
+
+    /// Sends a request to one node after the other, until one returns a value.
+    pub(super) async fn answer<
+        T: Send + 'static,
+        F: Future<Output = Option<T>> + Send + 'static,
+    >(
+        &self,
+        request: impl Fn(Engine) -> F + Clone + Send + 'static,
+    ) -> T {
+        let mut node = 0;
+        loop {
+            node = node % NODES + 1;
+            if let Some(Some(answer)) = self.ask(node, request.clone()).await {
+                return answer;
             }
             sleep(Duration::from_millis(200)).await;
         }

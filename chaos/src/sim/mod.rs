@@ -13,7 +13,7 @@
 //!
 //! * `ledger`: consensus alone. `runs`: whole coordinators. `tasks`: attempts, their broker and Mesos, without a runtime.
 //! * `automation`: whole coordinators with the automation of several owners.
-//! * `client`: requests to coordinators. `operator`: upgrades and changes of members.
+//! * `client`: requests to coordinators. `operator`: upgrades and changes of members and shapes.
 //! * `steps`: the processes of steps. `targets`: the receivers of notifications.
 //! * `wire`: messages between processes, with delays, cuts and broken connections.
 //! * `world`: runs the processes in turn, and injects faults.
@@ -44,6 +44,8 @@ use std::{
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
+use self::node::Task;
+
 thread_local! {
     /// Milliseconds since the start of the simulation on this thread.
     static NOW: Cell<u64> = const { Cell::new(0) };
@@ -67,16 +69,19 @@ pub enum Subject {
     Training,
     /// Three coordinators, of which one lacks the replica of a shard.
     Regions,
+    /// The work of `Cluster` or `Automation`, while nodes, groups and replicas change.
+    Shapes,
 }
 
 impl Subject {
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 7] = [
         Self::Tasks,
         Self::Consensus,
         Self::Cluster,
         Self::Automation,
         Self::Training,
         Self::Regions,
+        Self::Shapes,
     ];
 
     /// Returns the name on the command line.
@@ -89,6 +94,7 @@ impl Subject {
             Self::Automation => "automation",
             Self::Training => "training",
             Self::Regions => "regions",
+            Self::Shapes => "shapes",
         }
     }
 }
@@ -180,8 +186,10 @@ pub fn simulate(subject: Subject, seed: u64) -> Report {
     match subject {
         Subject::Tasks => tasks::run(seed),
         Subject::Consensus => ledger::run(seed),
-        Subject::Cluster => runs::run(seed),
-        Subject::Automation => automation::run(seed),
+        Subject::Cluster => runs::run(seed, Task::Replace),
+        Subject::Automation => automation::run(seed, Task::Replace),
+        Subject::Shapes if seed.is_multiple_of(3) => runs::run(seed, Task::Reshape),
+        Subject::Shapes => automation::run(seed, Task::Reshape),
         Subject::Training => automation::run_trainings(seed),
         Subject::Regions => runs::run_regions(seed),
     }

@@ -47,6 +47,7 @@ pub(super) struct Nodes {
     pub(super) had_data: BTreeMap<u64, bool>,
     /// Whether the second shard has replicas on nodes 1 and 2 only.
     pub(super) is_regional: bool,
+    pub(super) task: Task,
     /// The time of a write on each node.
     pub(super) disks: BTreeMap<u64, watch::Sender<Duration>>,
     /// Requests to the world, each for a node.
@@ -55,6 +56,16 @@ pub(super) struct Nodes {
     pub(super) sent_notifications: u64,
     /// The accepted ones, with their targets.
     pub(super) notifications: Vec<(String, Notification)>,
+}
+
+/// What the operator does after an upgrade.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Task {
+    /// Adds a node, and removes one.
+    #[default]
+    Replace,
+    /// Gives the cluster random shapes.
+    Reshape,
 }
 
 /// A change of a node that the simulated processes decide.
@@ -126,7 +137,7 @@ impl Directory {
 pub(super) fn member(node: u64, region: &str) -> Member {
     Member {
         region: region.to_owned(),
-        ..Member::at(format!("node-{node}"))
+        ..Member::at(format!("node-{node}:7071"))
     }
 }
 

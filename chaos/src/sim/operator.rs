@@ -1,4 +1,4 @@
-//! The operator of a simulated cluster: upgrades its nodes and replaces one, while the faults happen.
+//! The operator of a simulated cluster: upgrades its nodes, and replaces one or changes its shape, while the faults happen.
 //!
 //! A program contains only one release. So the previous release is the present code with two limits: it reports the
 //! previous cluster version, and it stops at a command that needs the present one.
@@ -6,14 +6,15 @@
 use std::time::Duration;
 
 use meson_consensus::{CannotApply, NodeId, ShardId, StateMachine, Transaction};
-use meson_core::version::ClusterVersion;
-use meson_engine::{Engine, ShardMachine};
-use rand::{RngExt, rngs::StdRng};
+use meson_core::{definition::Replication, version::ClusterVersion};
+use meson_engine::{Engine, ErrorKind, ShardMachine};
+use meson_protocol::api::{ClusterShape, Group, ShapeMember, ShapeView};
+use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
 use tokio::time::sleep;
 
 use super::{
     client::{Client, FOUNDERS, NODES},
-    node::{Release, Request, member},
+    node::{Release, Request, Task, member},
 };
 
 impl StateMachine for Release {
@@ -54,14 +55,20 @@ pub(super) struct Operator {
 }
 
 impl Operator {
-    /// Upgrades the cluster if it has the previous release. Then replaces a member.
+    /// Upgrades the cluster if it has the previous release. Then does its [`Task`].
     pub(super) async fn work(mut self, installed: Release) {
         if installed == Release::Previous {
             self.upgrade().await;
         }
-        // A shard with two replicas does not survive the loss of data.
-        if !self.client.directory.lock().is_regional {
-            self.replace_member().await;
+        let (task, is_regional) = {
+            let nodes = self.client.directory.lock();
+            (nodes.task, nodes.is_regional)
+        };
+        match task {
+            Task::Reshape => self.reshape().await,
+            // A shard with two replicas does not survive the loss of data.
+            Task::Replace if is_regional => {}
+            Task::Replace => self.replace_member().await,
         }
     }
 
@@ -108,6 +115,97 @@ impl Operator {
         };
         self.client.insist(remove).await;
         self.request(node, Request::Remove);
+    }
+
+    /// Adds a node, changes the groups, and removes a node. Some changes are cancelled first.
+    async fn reshape(&mut self) {
+        for round in 0..3 {
+            self.wait_up_to(8_000).await;
+            let ShapeView {
+                mut members,
+                mut groups,
+                ..
+            } = self.shape().await;
+            let mut leaving = None;
+            if round == 0 {
+                members.push(ShapeMember {
+                    id: NODES,
+                    addr: member(NODES, "").addr,
+                    ..members[0].clone()
+                });
+            } else if round == 2 {
+                leaving = Some(
+                    members
+                        .remove(self.random.random_range(0..members.len()))
+                        .id,
+                );
+            }
+            if self.random.random_ratio(1, 2) {
+                groups.push(Group::new(
+                    "",
+                    Replication::Global,
+                    self.random.random_range(1..=2),
+                ));
+            }
+            for group in &mut groups {
+                group.replicas = self.random.random_ratio(2, 3).then_some(3);
+                let home = members.choose(&mut self.random).map(|it| it.region.clone());
+                if !members.iter().any(|it| it.region == group.home)
+                    || self.random.random_ratio(1, 4)
+                {
+                    group.home = home.unwrap_or_default();
+                }
+            }
+            let shape = ClusterShape { members, groups };
+            if self.random.random_ratio(1, 4) {
+                self.begin(&shape).await;
+                self.wait_up_to(500).await;
+                let cancel = |engine: Engine| async move { engine.cancel_reshape().await };
+                self.client.ask(round + 1, cancel).await;
+            }
+            self.reach(&shape).await;
+            leaving
+                .into_iter()
+                .for_each(|node| self.request(node, Request::Remove));
+        }
+    }
+
+    async fn shape(&self) -> ShapeView {
+        self.client
+            .answer(|engine| async move { engine.shape().await.ok() })
+            .await
+    }
+
+    /// Returns the id of the change. `None`: the cluster has this shape.
+    async fn begin(&self, shape: &ClusterShape) -> Option<u64> {
+        let shape = shape.clone();
+        let begin = move |engine: Engine| {
+            let shape = shape.clone();
+            async move {
+                match engine.reshape(shape, false).await {
+                    Err(error) if error.kind() == ErrorKind::BadInput => panic!("{error}"),
+                    plan => plan.ok(),
+                }
+            }
+        };
+        self.client.answer(begin).await.change
+    }
+
+    /// Repeats the request until the cluster has the shape, and restarts the nodes that the change names.
+    async fn reach(&mut self, shape: &ClusterShape) {
+        while self.begin(shape).await.is_some() {
+            sleep(Duration::from_millis(1_000)).await;
+            let problem = self.shape().await.change.and_then(|it| it.problem);
+            let late = problem
+                .iter()
+                .filter(|it| it.starts_with("restart these nodes"));
+            let late = late
+                .flat_map(|it| it.split([' ', ',']))
+                .filter_map(|it| it.parse().ok());
+            for node in Vec::from_iter(late) {
+                self.install(node, Release::Present).await;
+            }
+        }
     }
 
     fn request(&self, node: u64, request: Request) {

@@ -10,10 +10,10 @@ use std::{
 use anyhow::{Result, ensure};
 use futures::future::{FutureExt, join, try_join_all};
 use meson_broker::{Brokers, Settings};
-use meson_consensus::{ConsensusNode, NodeId, Options, SnapshotPolicy};
+use meson_consensus::{ConsensusNode, NodeId, Options, ShardId, SnapshotPolicy};
 use meson_core::{clock::Clock, definition::Replication, ids::RunId, units::Timestamp};
 use meson_engine::{
-    Coverage, Engine, EngineError, EngineOptions, ErrorKind, Group, Layout, Submitter,
+    Coverage, Engine, EngineError, EngineOptions, ErrorKind, Group, Layout, Submitter, Topology,
     bootstrap::{BootstrapError, Newcomer, check_data, record_first_data},
     clock::TokioClock,
     cluster_clock,
@@ -30,7 +30,7 @@ use tokio::{task::spawn_local, time::sleep};
 use super::{
     Report,
     client::{Client, FOUNDERS, NODES},
-    node::{Directory, Link, Release, Request, Services, options},
+    node::{Directory, Link, Release, Request, Services, Task, options},
     operator::Operator,
     pool::{Cluster, SimulatedPool},
     wire::Wire,
@@ -113,7 +113,9 @@ async fn serve(start: Start, cluster: Cluster) {
     } else {
         200
     };
-    let options = Options {
+    let stored = started(start.node, Topology::read(&start.data));
+    let mut options = Options {
+        shards: stored.as_ref().map_or(SHARDS, Topology::shards_to_open),
         start_mode,
         incarnation,
         snapshots: SnapshotPolicy {
@@ -123,6 +125,13 @@ async fn serve(start: Start, cluster: Cluster) {
         },
         ..options
     };
+    options.shards = started(
+        start.node,
+        ConsensusNode::add_shards(start.shards(), &options),
+    );
+    options
+        .voters
+        .extend((SHARDS..options.shards).map(|it| (ShardId::new(it), [].into())));
     let opened = ConsensusNode::open(start.shards(), options, Arc::new(start.release)).await;
     let consensus = started(start.node, opened);
     started(start.node, check_data(&consensus, &start.data));
@@ -133,27 +142,20 @@ async fn serve(start: Start, cluster: Cluster) {
     };
     let mut options = EngineOptions::new(clock, start.seed, secret);
     options.region = start.region(start.node).to_owned();
-    if !options.region.is_empty() {
-        let group = |home: &str| Group {
-            home: home.to_owned(),
-            reach: Replication::Global,
-            shards: SHARDS / 2,
-        };
-        options.layout = Layout::new(vec![group("eu"), group("us")]).ok();
-    }
-    if directory.lock().is_regional {
+    let groups = if directory.lock().is_regional {
         // The broker is in the regional group.
-        let group = |reach| Group {
-            home: String::new(),
-            reach,
-            shards: 1,
-        };
-        options.layout = Layout::new(vec![
-            group(Replication::Global),
-            group(Replication::Regional),
-        ])
-        .ok();
-    }
+        [Replication::Global, Replication::Regional]
+            .map(|it| Group::new("", it, 1))
+            .to_vec()
+    } else if options.region.is_empty() {
+        vec![Group::new("", Replication::Global, SHARDS)]
+    } else {
+        ["eu", "us"]
+            .map(|it| Group::new(it, Replication::Global, SHARDS / 2))
+            .to_vec()
+    };
+    options.topology = stored.or_else(|| Layout::new(groups).ok().map(Topology::of));
+    options.data = Some(start.data.clone());
     options.newest_version = start.release.version();
     options.peers = start.link.clone();
     options.notifier = start.link.clone();
@@ -348,8 +350,8 @@ pub(super) async fn read_run(
 }
 
 /// Runs a simulation.
-pub(super) fn run(seed: u64) -> Report {
-    simulate_coordinators(seed, |world, installed| {
+pub(super) fn run(seed: u64, task: Task) -> Report {
+    simulate_coordinators(seed, task, |world, installed| {
         Ok(format!("{} runs", run_and_check(world, installed)?))
     })
 }
@@ -376,6 +378,7 @@ pub(super) fn run_regions(seed: u64) -> Report {
 /// Starts coordinators and Mesos. `work` adds clients and faults, and returns a description of what was done.
 pub(super) fn simulate_coordinators(
     seed: u64,
+    task: Task,
     work: impl FnOnce(&mut World, Release) -> Result<String>,
 ) -> Report {
     let cluster = Cluster::new(EPOCH, AGENTS, StdRng::seed_from_u64(seed));
@@ -386,6 +389,7 @@ pub(super) fn simulate_coordinators(
         _ => Release::Present,
     };
     simulate(seed, FOUNDERS, NODES, installed, program, |world| {
+        world.directory.lock().task = task;
         world.add_mesos(cluster);
         work(world, installed)
     })
@@ -393,16 +397,25 @@ pub(super) fn simulate_coordinators(
 
 /// Reads the present state of all replicas.
 fn replicas(world: &World) -> Result<Vec<Replica>> {
-    let is_regional = world.directory.lock().is_regional;
-    let mut all = Vec::new();
-    for (node, services) in &world.directory.lock().running {
+    let (nodes, mut all) = (world.directory.lock(), Vec::new());
+    for (node, services) in &nodes.running {
         let view = services.engine.as_ref().and_then(|engine| {
             let read = engine.replicas(true).now_or_never();
             read?.ok()
         });
         ensure!(view.is_some(), "node {node} cannot be read");
         let states = view.into_iter().flat_map(|view| view.shards);
-        for state in states.filter(|it| !(is_regional && it.shard == 1 && *node == FOUNDERS)) {
+        let shards = services.engine.iter().flat_map(|it| it.cluster().shards);
+        let own = Vec::from_iter(
+            shards
+                .filter(|it| it.replicas.contains(node))
+                .map(|it| it.id),
+        );
+        let has_replica = |shard| match nodes.task {
+            Task::Reshape => own.contains(&shard),
+            Task::Replace => !(nodes.is_regional && shard == 1 && *node == FOUNDERS),
+        };
+        for state in states.filter(|it| has_replica(it.shard)) {
             all.push(Replica {
                 node: *node,
                 shard: state.shard,
@@ -459,6 +472,10 @@ fn run_and_check(world: &mut World, installed: Release) -> Result<u64> {
     let replicas = settled_replicas(world)?;
     let mut known = clients.lock();
     let mut end = known.end.take().unwrap_or_default();
+    let shards = replicas
+        .iter()
+        .map(|it| it.shard + 1)
+        .fold(SHARDS, u16::max);
     end.replicas = replicas;
     if let Some(cluster) = &world.mesos {
         let cluster = cluster.lock();
@@ -475,7 +492,7 @@ fn run_and_check(world: &mut World, installed: Release) -> Result<u64> {
                 region: String::new(),
             })
             .collect(),
-        shards: SHARDS,
+        shards,
         entries: std::mem::take(&mut known.entries),
         workflows: Workload::compile()?.definitions().clone(),
         end,

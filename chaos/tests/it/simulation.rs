@@ -69,6 +69,11 @@ fn nodes_without_a_replica_keep_their_promises() {
     simulate(&["--subject", "regions", "--first", "1", "--seeds", "3"]);
 }
 
+#[test]
+fn changes_of_the_shape_keep_all_promises() {
+    simulate(&["--subject", "shapes", "--first", "1", "--seeds", "4"]);
+}
+
 /// These seeds have long queues, upgrades and clocks that jump.
 #[test]
 fn automation_keeps_its_promises() {

@@ -4,7 +4,9 @@ use actix_web::HttpResponse;
 use actix_web::http::StatusCode;
 use actix_web::web::{Data, Json, Path, Query};
 use meson_consensus::{Member, NodeId};
-use meson_protocol::api::{DrainNode, HealthView, JoinNode, TransferShard, UpgradedCluster};
+use meson_protocol::api::{
+    ClusterShape, DrainNode, HealthView, JoinNode, TransferShard, UpgradedCluster, is_host_and_port,
+};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -31,6 +33,33 @@ pub(crate) async fn replicas(
     query: Query<ReplicasQuery>,
 ) -> Result<HttpResponse, Refusal> {
     Ok(HttpResponse::Ok().json(state.engine.replicas(query.digest).await?))
+}
+
+pub(crate) async fn shape(state: Data<ApiOptions>) -> Result<HttpResponse, Refusal> {
+    Ok(HttpResponse::Ok().json(state.engine.shape().await?))
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ReshapeQuery {
+    /// Return the moves, and change nothing.
+    #[serde(default)]
+    dry_run: bool,
+}
+
+pub(crate) async fn reshape(
+    state: Data<ApiOptions>,
+    query: Query<ReshapeQuery>,
+    body: Json<ClusterShape>,
+) -> Result<HttpResponse, Refusal> {
+    let plan = state.engine.reshape(body.into_inner(), query.dry_run);
+    Ok(HttpResponse::Ok().json(plan.await?))
+}
+
+pub(crate) async fn cancel_reshape(state: Data<ApiOptions>) -> Result<HttpResponse, Refusal> {
+    state.engine.cancel_reshape().await?;
+    empty()
 }
 
 pub(crate) async fn upgrade(state: Data<ApiOptions>) -> Result<HttpResponse, Refusal> {
@@ -69,8 +98,7 @@ pub(crate) async fn join(
         region,
         zone,
     } = body.into_inner();
-    let port = addr.rsplit_once(':').map(|(_, port)| port.parse::<u16>());
-    if !matches!(port, Some(Ok(1..))) {
+    if !is_host_and_port(&addr) {
         return Err(Refusal::bad_request(
             format!("invalid address {addr:?}"),
             "write host:port, as in `addr` of the node's [[cluster.member]]",

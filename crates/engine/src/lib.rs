@@ -6,6 +6,7 @@
 //! |---|---|
 //! | `service` | [`Engine`], the interface for the HTTP API and for other coordinators |
 //! | `automation` | drives schedules, triggers, signals, limits and notifications |
+//! | `reshape` | changes the nodes, groups and replicas of the cluster |
 //! | `retention` | deletes expired and unused data |
 //! | `runs` | the actors of runs and attempts, and calls to the leader of a shard |
 //! | `pools` | the brokers of all pools, and the choice between pools |
@@ -26,20 +27,23 @@ mod cluster;
 mod foundation;
 pub mod machine;
 mod pools;
+mod reshape;
 mod retention;
 mod runs;
 mod service;
 #[cfg(test)]
 mod stored_tests;
 
-pub use cluster::bootstrap;
 pub use cluster::recovery::{Remedy, Survey};
+pub use cluster::shape::check_replicas;
 pub use cluster::time::cluster_clock;
+pub use cluster::{bootstrap, files};
 pub use foundation::coordinators::{Coordinators, PeerLink, PeerTraffic};
 pub use foundation::error::{EngineError, ErrorKind};
 pub use foundation::layout::{Group, Layout, ShardKey};
 pub use foundation::notifier::Notifier;
 pub use foundation::options::{EngineLimits, EngineOptions, EngineTiming, Retention, Traces};
+pub use foundation::topology::Topology;
 pub use foundation::{clock, error, metrics, options};
 pub use machine::ShardMachine;
 pub use retention::ownership::StoredState;

@@ -668,6 +668,21 @@ pub(crate) enum PoolCommand {
 pub(crate) enum ClusterCommand {
     /// Show coordinators, shards and pools.
     Status,
+    /// Print the nodes and the groups of shards, in the form that `apply` reads.
+    Shape,
+    /// Give the cluster the nodes and the groups of shards in a file, while it works. The change continues without this command.
+    Apply {
+        /// A configuration of mesond, or only its tables `cluster.member` and `cluster.group`.
+        file: PathBuf,
+        /// Print the moves, and change nothing.
+        #[arg(long)]
+        dry_run: bool,
+        /// Return when the change has begun.
+        #[arg(long, conflicts_with = "dry_run")]
+        no_wait: bool,
+    },
+    /// End the change that `apply` has begun. Its finished moves stay.
+    Cancel,
     /// Move the leadership of a shard to another coordinator.
     Transfer {
         /// Shard number.
@@ -697,7 +712,7 @@ pub(crate) enum ClusterCommand {
         /// URL of its HTTP API.
         #[arg(long, value_name = "URL", default_value = "")]
         http: String,
-        /// Region of the coordinator.
+        /// Region of the coordinator. Default: the one in its configuration.
         #[arg(long, default_value = "")]
         region: String,
         /// Zone of the coordinator within its region.

@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::args::ClusterCommand;
 use crate::client::Client;
 use crate::failure::Failure;
-use crate::{pool, show};
+use crate::{pool, shape, show, terminal};
 
 /// Time limit for adding a node, which first receives a copy of all data. The coordinator ends the request
 /// earlier if the copy makes no progress.
@@ -35,8 +35,23 @@ pub(crate) async fn run(
             let mut all = serde_json::to_value(&cluster).unwrap_or_default();
             all["pools"] = serde_json::to_value(&pools).unwrap_or_default();
             return show::print(json, &all, |_| {
-                format!("{}\n\n{}", show::cluster(&cluster), pool::text(&pools))
+                format!(
+                    "{}{}\n\n{}",
+                    show::cluster(&cluster),
+                    remarks(&cluster),
+                    pool::text(&pools)
+                )
             });
+        }
+        ClusterCommand::Shape => return shape::print(client, json).await,
+        ClusterCommand::Apply {
+            file,
+            dry_run,
+            no_wait,
+        } => return shape::apply(client, &file, dry_run, !no_wait, json).await,
+        ClusterCommand::Cancel => {
+            let _: Value = client.delete("/v1/cluster/shape/change").await?;
+            report("no change is in progress any more".to_owned());
         }
         ClusterCommand::Upgrade => {
             let upgraded: UpgradedCluster = client.post("/v1/cluster/upgrade", &()).await?;
@@ -82,13 +97,37 @@ pub(crate) async fn run(
             report(format!("node {node} is a member of all its shards"));
         }
         ClusterCommand::Remove { node } => {
-            let _: Value = client.delete(&node_path(node)).await?;
+            let cluster: ClusterView = client.get("/v1/cluster", &[]).await?;
+            // Other nodes get copies of its replicas first.
+            let copies = cluster.groups.iter().any(|it| it.replicas.is_some());
+            let slow = copies
+                .then(|| client.for_slow_requests(JOIN_TIMEOUT))
+                .transpose()?;
+            let _: Value = slow
+                .as_ref()
+                .unwrap_or(client)
+                .delete(&node_path(node))
+                .await?;
             report(format!(
                 "node {node} is removed: stop it, and do not use its number again"
             ));
         }
     }
     Ok(())
+}
+
+/// Returns the progress of a change, and the problems of the shape.
+fn remarks(cluster: &ClusterView) -> String {
+    let change = cluster.change.iter().map(|change| {
+        let problem = change.problem.iter().map(|it| format!("\nwaiting: {it}"));
+        format!(
+            "the shape is changing: {}{}",
+            shape::step(change),
+            String::from_iter(problem)
+        )
+    });
+    let all = change.chain(cluster.problems.iter().cloned());
+    terminal::wrap(&String::from_iter(all.map(|it| format!("\n\n{it}"))))
 }
 
 async fn wait_until_drained(client: &Client, node: u64) -> Result<(), Failure> {

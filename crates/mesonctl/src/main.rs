@@ -60,6 +60,7 @@ mod registry;
 mod replies;
 mod runs;
 mod secrets;
+mod shape;
 mod shell;
 mod show;
 #[cfg(test)]

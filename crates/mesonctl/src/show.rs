@@ -338,6 +338,9 @@ mod tests {
             commit_index: 9,
         };
         ClusterView {
+            groups: Vec::new(),
+            change: None,
+            problems: Vec::new(),
             shells: None,
             version: None,
             next_version: None,

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use meson_artifacts::{BlobStore, Digest, Marker};
-use meson_consensus::ConsensusNode;
+use meson_consensus::{ConsensusNode, Members, NodeId};
 use meson_engine::Engine;
 use meson_engine::bootstrap::new_incarnation;
 use tokio::sync::watch;
@@ -22,6 +22,7 @@ const CHECK_EVERY: Duration = Duration::from_secs(10);
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// A coordinator starts without the store after this time.
 const START_WITHIN: Duration = Duration::from_secs(3);
+const EMPTIED: &str = "it has lost the file cluster.json, so earlier logs and artifacts may be missing; mount or restore the store, or run `mesond take-store` to continue without them";
 
 /// This node, and the store in its configuration.
 pub(crate) struct Claim {
@@ -100,6 +101,21 @@ impl Claim {
         Ok(())
     }
 
+    /// Returns whether this node has no data, and the store belongs to a cluster of other `members`. Enough such nodes would
+    /// otherwise found a second cluster, because the existing one does not answer them.
+    pub(crate) async fn is_added_to(&self, members: &Members) -> bool {
+        if self.has_data() {
+            return false;
+        }
+        let Ok(Ok(Some(marker))) = timeout(START_WITHIN, self.blobs.marker()).await else {
+            return false;
+        };
+        let is_listed = |node: &u64| members.contains_key(&NodeId::new(*node));
+        self.matches(&marker)
+            && !marker.nodes.contains_key(&self.node)
+            && marker.nodes.keys().any(is_listed)
+    }
+
     /// Returns why this node should not use the store. A node without data begins a new cluster, unless it `joins`.
     pub(crate) async fn problem(&self, joins: bool) -> anyhow::Result<Option<String>> {
         Ok(match self.blobs.marker().await? {
@@ -109,8 +125,22 @@ impl Claim {
                 marker.name
             )),
             Some(marker) => self.retirement(&marker),
-            None => None,
+            None => self.has_marked().then(|| EMPTIED.to_owned()),
         })
+    }
+
+    fn has_marked(&self) -> bool {
+        self.notes.marked.as_ref() == Some(&self.own.store)
+    }
+
+    /// Replaces the notes, if they differ.
+    async fn note(&mut self, notes: Notes) -> anyhow::Result<()> {
+        if notes != self.notes {
+            let data = self.data.clone();
+            self.notes =
+                tokio::task::spawn_blocking(move || notes.write(&data).map(|()| notes)).await??;
+        }
+        Ok(())
     }
 
     /// Adopts a store without an owner, and keeps the marker up to date. Returns the reason when this node must stop.
@@ -129,46 +159,56 @@ impl Claim {
                     continue;
                 }
             };
-            if let Some(reason) = self.retirement(&marker) {
+            if let Some(reason) = marker.as_ref().and_then(|it| self.retirement(it)) {
                 return reason;
             }
-            let problem = (!self.matches(&marker))
-                .then(|| format!("nothing is deleted in the store: {}", foreign(&marker)));
+            let problem = match marker {
+                None => Some(format!("the store may be empty: {EMPTIED}")),
+                Some(marker) if self.matches(&marker) => None,
+                Some(marker) => Some(format!(
+                    "nothing is deleted in the store: {}",
+                    foreign(&marker)
+                )),
+            };
             if warnings
                 .send_replace(Vec::from_iter(problem.clone()))
                 .is_empty()
                 && let Some(problem) = problem
             {
-                tracing::error!(problem, "the store belongs to another cluster");
+                tracing::error!(problem, "the store does not belong to this cluster");
             }
             sleep(CHECK_EVERY).await;
         }
     }
 
-    async fn renew(&mut self, engine: &Engine) -> anyhow::Result<Marker> {
+    /// Returns the marker. `None`: it has disappeared, for example because a folder is not mounted.
+    async fn renew(&mut self, engine: &Engine) -> anyhow::Result<Option<Marker>> {
         let proposed = self.notes.id.clone().unwrap_or_else(new_incarnation);
         let id = Some(engine.cluster_id(proposed).await?);
-        if id != self.notes.id {
-            let (notes, data) = (
-                Notes {
-                    id,
-                    ..self.notes.clone()
-                },
-                self.data.clone(),
-            );
-            self.notes =
-                tokio::task::spawn_blocking(move || notes.write(&data).map(|()| notes)).await??;
-        }
+        self.note(Notes {
+            id,
+            ..self.notes.clone()
+        })
+        .await?;
         let (stored, view) = (self.blobs.marker().await?, engine.cluster());
+        if stored.is_none() && self.has_marked() {
+            return Ok(None);
+        }
         let nodes = view.nodes.into_iter().map(|it| (it.id, it.addr));
         let wanted = self.marker(nodes.collect(), stored.as_ref());
-        let Some(stored) = stored else {
-            anyhow::ensure!(
-                self.blobs.create_marker(&wanted).await?,
-                "another node has just written the marker"
-            );
-            return Ok(wanted);
+        let stored = match stored {
+            Some(stored) => stored,
+            None if self.blobs.create_marker(&wanted).await? => wanted.clone(),
+            None => anyhow::bail!("another node has just written the marker"),
         };
+        if self.matches(&stored) {
+            let marked = Some(self.own.store.clone());
+            self.note(Notes {
+                marked,
+                ..self.notes.clone()
+            })
+            .await?;
+        }
         // Nodes may differ about the members, so only one of them writes those.
         let is_writer = view
             .shards
@@ -178,7 +218,7 @@ impl Claim {
         if is_outdated && self.matches(&stored) && self.retirement(&stored).is_none() {
             self.blobs.replace_marker(&wanted).await?;
         }
-        Ok(stored)
+        Ok(Some(stored))
     }
 }
 

@@ -8,9 +8,9 @@ use std::time::Duration;
 use anyhow::Context;
 use meson_api::{Api, ApiOptions, Starting};
 use meson_artifacts::{BlobStore, LogStore};
-use meson_consensus::{ClusterId, ConsensusNode, NodeId, Options};
+use meson_consensus::{ConsensusNode, NodeId};
 use meson_engine::machine::ShardMachine;
-use meson_engine::options::EngineOptions;
+use meson_engine::options::{DRILL, EngineOptions};
 use meson_engine::{Engine, bootstrap, cluster_clock};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -25,13 +25,12 @@ use crate::notifier::Targets;
 use crate::pools;
 use crate::store;
 use crate::system;
+use crate::topology;
 use crate::traces;
 use crate::watchdog::Watchdog;
 
 /// Time to move shard leadership to other nodes before the coordinator stops.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
-
-const DRILL: &str = "this cluster is a drill: it starts no steps, schedules or notifications";
 
 /// A running coordinator.
 pub(crate) struct Coordinator {
@@ -70,8 +69,8 @@ pub(crate) async fn run(path: PathBuf, node: Option<u64>) -> anyhow::Result<()> 
 impl Coordinator {
     /// Opens the data, resumes active runs and serves the HTTP API. Meanwhile, [`Starting`] answers requests
     /// with the reason for the delay.
-    pub(crate) async fn start(config: Config) -> anyhow::Result<Self> {
-        let data = &config.node.data;
+    pub(crate) async fn start(mut config: Config) -> anyhow::Result<Self> {
+        let data = &config.node.data.clone();
         let file = config.secret_file()?;
         std::fs::create_dir_all(data)
             .with_context(|| format!("cannot create the data folder {}", data.display()))?;
@@ -81,6 +80,9 @@ impl Coordinator {
         let blobs = BlobStore::open(&config.store)?;
         let claim = Claim::new(&config, blobs.clone())?;
         claim.check_start().await?;
+        if let Some(cluster) = config.cluster.as_mut().filter(|it| !it.join) {
+            cluster.join = claim.is_added_to(&cluster.members()).await;
+        }
         let is_drill = claim.notes.is_drill;
 
         let listen: std::net::SocketAddr = config
@@ -131,10 +133,8 @@ impl Coordinator {
             options.brokers = Some(Arc::new(pools::brokers(&config, &blobs).await?));
             options.blobs = Some(blobs.clone());
         }
-        let layout = config.layout().map_err(anyhow::Error::msg)?;
-        options.layout = Some(layout.clone());
-        let cluster_id = ClusterId::new(&config.node.cluster);
-        let single = Options::single(cluster_id, NodeId::new(config.node.id), layout.shards());
+        options.configured_groups = config.stated_groups();
+        let (mut topology, single) = topology::of_node(&config)?;
         convert::if_needed(&config, single.clone()).await?;
         let member = match (&config.cluster, certificates.identity()) {
             (Some(cluster), Some(identity)) => Some(ClusterNode::join_mesh(
@@ -150,7 +150,8 @@ impl Coordinator {
         let mut raft = match (&member, &config.cluster) {
             (Some(member), Some(cluster)) => {
                 options.peers = member.link();
-                let raft = member.prepare(&config, cluster, &layout, &starting).await?;
+                let raft;
+                (topology, raft) = member.prepare(&config, cluster, &starting).await?;
                 let own = NodeId::new(config.node.id);
                 let clock = cluster_clock(system::now, own, &raft.members, &*options.peers).await;
                 options.clock = Arc::new(clock);
@@ -165,6 +166,8 @@ impl Coordinator {
         if member.is_some() {
             bootstrap::check_data(&consensus, data)?;
         }
+        topology::check_data(&topology, &consensus).await?;
+        options.topology = Some(topology);
         let engine = Engine::start(consensus.clone(), options);
         tokio::spawn(store::publish(store_problems, engine.metrics().clone()));
         let (retire, retired) = watch::channel(None);

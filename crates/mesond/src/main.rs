@@ -42,6 +42,7 @@ mod restore;
 mod store;
 mod system;
 mod takeover;
+mod topology;
 mod traces;
 mod watchdog;
 

@@ -9,9 +9,8 @@ use std::time::{Duration, SystemTime};
 use anyhow::Context;
 use clap::Args;
 use meson_artifacts::BlobStore;
-use meson_consensus::{
-    ClusterId, Members, NodeId, OfflineReplicas, OpenError, Options as Raft, ShardId,
-};
+use meson_consensus::{Members, NodeId, OfflineReplicas, OpenError, ShardId};
+use meson_engine::error::listed;
 use meson_engine::{Coordinators, Layout, Remedy, ShardMachine, Survey};
 use tokio::time::{Instant, sleep};
 
@@ -20,7 +19,7 @@ use crate::claim::Claim;
 use crate::cluster::ClusterNode;
 use crate::config::{Config, ConfigError};
 use crate::notes::Notes;
-use crate::{Configuration, takeover};
+use crate::{Configuration, takeover, topology};
 
 /// The lost nodes must be silent for this time.
 const SILENT_FOR: Duration = Duration::from_secs(5);
@@ -49,28 +48,27 @@ fn refused(reason: impl std::fmt::Display) -> anyhow::Error {
     ConfigError::Argument(format!("cannot recover: {reason}")).into()
 }
 
-fn listed(numbers: impl IntoIterator<Item = impl ToString>) -> String {
-    Vec::from_iter(numbers.into_iter().map(|it| it.to_string())).join(", ")
-}
-
 pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
     let config = Config::read(&options.file.config, options.file.node)?;
-    let layout = config.layout().map_err(anyhow::Error::msg)?;
     let (own, data) = (NodeId::new(config.node.id), &config.node.data);
-    let raft = Raft::single(ClusterId::new(&config.node.cluster), own, layout.shards());
-    let replicas = match OfflineReplicas::open(&data.join("shards"), &raft, Arc::new(ShardMachine))
-    {
-        Err(OpenError::Locked { .. }) => {
+    let open = || {
+        let (topology, raft) = topology::of_node(&config)?;
+        let replicas = OfflineReplicas::open(&data.join("shards"), &raft, Arc::new(ShardMachine))?;
+        anyhow::Ok((topology, replicas))
+    };
+    let (topology, replicas) = match open() {
+        Err(error) if matches!(error.downcast_ref(), Some(OpenError::Locked { .. })) => {
             return Err(refused(format!("node {own} is running; stop it first")));
         }
         opened => opened?,
     };
-    let shards = (0..layout.shards()).map(ShardId::new);
+    let shards = (0..topology.created_shards()).map(ShardId::new);
     let (logs, members): (Vec<_>, Vec<_>) = shards
         .clone()
         .map(|it| replicas.log(it))
         .collect::<Result<_, _>>()?;
-    let members: Members = members.into_iter().flatten().collect();
+    let mut members: Members = members.into_iter().flatten().collect();
+    members.retain(|node, _| !topology.removed().contains(node));
     let mut notes = Notes::read(data)?;
     for node in options.lost.iter().copied().map(NodeId::new) {
         if node == own || !(members.contains_key(&node) || notes.lost.contains(&node.get())) {
@@ -119,7 +117,7 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
             recovered.insert(shard);
         }
     }
-    if let Err(error) = update_store(&config, &layout, &replicas, &recovered).await {
+    if let Err(error) = update_store(&config, topology.layout(), &replicas, &recovered).await {
         eprintln!(
             "warning: cannot update the store: {error:#}; a step that runs again may show the log of its lost execution"
         );
@@ -186,7 +184,7 @@ async fn survey(
         }
         if began.elapsed() > ANSWER_WITHIN {
             break Err(refused(format!(
-                "nodes {} do not answer; start them with this release, or add them to --lost",
+                "these nodes do not answer: {}; start them with this release, or add them to --lost",
                 listed(&silent)
             )));
         }

@@ -6,17 +6,18 @@ use std::sync::Arc;
 
 use anyhow::{Context, bail, ensure};
 use clap::Args;
-use meson_consensus::{
-    ClusterId, ConsensusNode, NodeId, OfflineReplicas, Options as Raft, ShardId,
-};
+use meson_consensus::{ConsensusNode, OfflineReplicas, Options as Raft, ShardId};
 use meson_core::version::ClusterVersion;
-use meson_engine::ShardMachine;
 use meson_engine::bootstrap::{new_incarnation, write_restored_record};
+use meson_engine::error::listed;
+use meson_engine::{ShardMachine, StoredState, Topology};
 use meson_protocol::backup::{FORMAT, MANIFEST, Manifest, PARTS, file};
 
-use crate::config::Config;
+use crate::config::{Config, ConfigError};
 use crate::notes::Notes;
-use crate::takeover;
+use crate::{takeover, topology};
+
+const SAME_GROUPS: &str = "use the shards and groups of the old cluster";
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {
@@ -29,7 +30,7 @@ pub(crate) struct Options {
     /// Only try the backup. The cluster starts no steps, schedules or notifications, and the store stays with its owner.
     #[arg(long)]
     drill: bool,
-    /// Take over the store, even if the address of an old node accepts connections.
+    /// Take over the store, even if the address of an old node accepts connections, or the store has another address for a new one.
     #[arg(long, conflicts_with = "drill")]
     force: bool,
     /// Folder that `mesonctl backup` has written.
@@ -41,12 +42,12 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
     let config = Config::read(&options.config, options.node)?;
     let (id, data) = (config.node.id, &config.node.data);
     let manifest = read(&options.backup)?;
-    let layout = config.layout().map_err(anyhow::Error::msg)?;
+    let (configured, mut raft) = topology::configured(&config)?;
     ensure!(
-        manifest.shards == layout.shards(),
-        "the backup has {} shards, but the configuration has {}; use the shards and groups of the old cluster",
+        manifest.shards == raft.shards,
+        "the backup has {} shards, but the configuration has {}; {SAME_GROUPS}",
         manifest.shards,
-        layout.shards()
+        raft.shards
     );
     if manifest.nodes.contains(&id) {
         bail!("node {id} was a member of the old cluster; use node numbers that it never had");
@@ -59,15 +60,8 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
     );
     std::fs::create_dir_all(data)
         .with_context(|| format!("cannot create the data folder {}", data.display()))?;
-    let mut raft = Raft::single(
-        ClusterId::new(&config.node.cluster),
-        NodeId::new(id),
-        layout.shards(),
-    );
-    let with_all_shards = raft.clone();
-    if let Some(cluster) = &config.cluster {
-        raft.members = cluster.members();
-        raft.voters = cluster.voters();
+    let with_all_shards = Raft::single(raft.cluster_id.clone(), raft.node_id, raft.shards);
+    if config.cluster.is_some() {
         raft.incarnation = new_incarnation();
     }
     let backups: BTreeMap<ShardId, Vec<PathBuf>> = (0..manifest.shards)
@@ -88,14 +82,21 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
     // The takeover reads all shards, also those of other regions.
     let has_all = raft.voters.values().all(|it| it.contains(&raft.node_id));
     write(if has_all { &raft } else { &with_all_shards })?;
+    let replicas = OfflineReplicas::open(&unfinished, &raft, Arc::new(ShardMachine))?;
+    let topology = restored_topology(&replicas, configured, &manifest)?;
     let notes = if options.drill {
         Notes {
             is_drill: true,
             ..Notes::default()
         }
     } else {
-        let replicas = OfflineReplicas::open(&unfinished, &raft, Arc::new(ShardMachine))?;
-        let taken = takeover::after_restore(&config, &layout, &manifest, &replicas, options.force);
+        let taken = takeover::after_restore(
+            &config,
+            topology.layout(),
+            &manifest,
+            &replicas,
+            options.force,
+        );
         match taken.await {
             Err(error) if error.is::<meson_artifacts::Error>() => {
                 eprintln!("warning: cannot take over the store: {error}");
@@ -107,10 +108,12 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
             taken => taken.context("cannot take over the store")?,
         }
     };
+    drop(replicas);
     if !has_all {
         write(&raft)?;
     }
     notes.write(data)?;
+    topology.write(data)?;
     remove(&shards)?;
     std::fs::rename(&unfinished, &shards)
         .with_context(|| format!("cannot create {}", shards.display()))?;
@@ -132,6 +135,29 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
         manifest.taken_at
     );
     Ok(())
+}
+
+/// Returns the topology of the new cluster. A backup of release 0.3 has none, so the configuration counts.
+fn restored_topology(
+    replicas: &OfflineReplicas,
+    configured: Topology,
+    manifest: &Manifest,
+) -> anyhow::Result<Topology> {
+    for shard in (0..manifest.shards).map(ShardId::new) {
+        if let Some(stored) = StoredState::new(replicas.view(shard)?).topology()? {
+            let restored = stored.restored(&configured, manifest.taken_at.parse()?);
+            return restored.map_err(|problem| {
+                let (cause, _) = problem.split_once("; ").unwrap_or((&problem, ""));
+                let groups = stored.layout().groups().iter().map(|it| it.shards);
+                let text = format!(
+                    "{cause}; {SAME_GROUPS}, which have these numbers of shards: {}",
+                    listed(groups)
+                );
+                ConfigError::Argument(text).into()
+            });
+        }
+    }
+    Ok(configured)
 }
 
 fn remove(folder: &Path) -> anyhow::Result<()> {

@@ -53,6 +53,16 @@ pub(crate) async fn after_restore(
     nodes.entry(config.node.id).or_default();
     let mut next = claim.marker(nodes, last.as_ref());
     let last = last.unwrap_or_default();
+    // The backup does not know the nodes that joined later. An earlier restore has written the same addresses.
+    let is_reused = |(node, url): &(&u64, &String)| {
+        let wanted = next.nodes.get(node);
+        !url.is_empty() && wanted.is_some_and(|it| !it.is_empty() && it != *url)
+    };
+    if let Some((node, url)) = last.nodes.iter().find(is_reused).filter(|_| !force) {
+        return Err(ConfigError::Argument(format!(
+            "node {node} was a member of the old cluster, at {url}; use node numbers that it never had; if an earlier restore has written that address, use --force"
+        )).into());
+    }
     // The old cluster does not use a copy of its store.
     if last.store == next.store
         && let Some((node, url)) = running(&last).await

@@ -6,7 +6,7 @@ use nix::sys::signal::Signal::{SIGKILL, SIGTERM};
 use super::{shipped::HELLO, site::Site};
 
 /// Returns all `sh` blocks of a page. A further block fails the test, until it runs too.
-fn commands<const N: usize>(page: &str) -> [String; N] {
+pub(super) fn commands<const N: usize>(page: &str) -> [String; N] {
     let page = std::fs::read_to_string(root().join("docs/operations").join(page)).unwrap();
     let blocks = page.split("```").filter_map(|it| it.strip_prefix("sh\n"));
     blocks
@@ -225,6 +225,23 @@ fn copied_configuration_deletes_nothing_in_the_store() {
     staging.until(&format!("mesonctl run {keyed}"), &run);
     delete();
     site.until(&format!("test ! -e store/logs/{run}"), "");
+}
+
+#[test]
+fn store_that_is_not_mounted_is_reported() {
+    let mut site = Site::start("one-node.toml");
+    site.until("cat data/one-node/cluster.json", "store");
+    site.stop_node(1, SIGTERM);
+    site.run("mv store away");
+    site.start_all();
+    let health = format!("curl -s {}/health", site.urls[&1]);
+    site.until(&health, "mount or restore the store");
+    site.refuses(
+        "mesond check --config cluster.toml",
+        "has lost the file cluster.json",
+    );
+    site.run("mesond take-store --config cluster.toml");
+    site.until(&health, r#""problems":[]"#);
 }
 
 #[test]

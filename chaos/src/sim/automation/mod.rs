@@ -28,7 +28,7 @@ use self::users::{Shared, Users};
 use super::{
     Report,
     client::Client,
-    node::Release,
+    node::{Release, Task},
     operator::Operator,
     runs::{FAULTS, RECOVERY, settled_replicas, simulate_coordinators, wait_for_versions},
     world::World,
@@ -70,17 +70,17 @@ const STORIES: Stories = &[
 ];
 
 /// Runs a simulation.
-pub(super) fn run(seed: u64) -> Report {
-    simulate(seed, STORIES)
+pub(super) fn run(seed: u64, task: Task) -> Report {
+    simulate(seed, STORIES, task)
 }
 
 /// Runs a simulation with the stories of trainings.
 pub(super) fn run_trainings(seed: u64) -> Report {
-    simulate(seed, TRAININGS)
+    simulate(seed, TRAININGS, Task::Replace)
 }
 
-fn simulate(seed: u64, all: Stories) -> Report {
-    simulate_coordinators(seed, |world, installed| {
+fn simulate(seed: u64, all: Stories, task: Task) -> Report {
+    simulate_coordinators(seed, task, |world, installed| {
         // Half of the upgrades, and some of the other seeds.
         world.clocks_jump = seed % 8 > 1;
         let done = tell_stories(world, installed, all)?;

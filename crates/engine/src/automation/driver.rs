@@ -71,6 +71,8 @@ struct Driver<'l> {
     ask: Ask,
     ready: VecDeque<(Origin, Input)>,
     agenda: Agenda,
+    /// The number of shards whose news the triggers follow.
+    shards: u16,
     questions: JoinSet<(Subject, Result<Answer, EngineError>)>,
 }
 
@@ -89,6 +91,7 @@ impl<'l> Driver<'l> {
             ask,
             ready: VecDeque::new(),
             agenda: Agenda::default(),
+            shards: leader.node.topology().layout.founding_shards(),
             questions: JoinSet::new(),
         }
     }
@@ -122,6 +125,12 @@ impl<'l> Driver<'l> {
     /// Waits for a request, an answer or a timer, and takes all others that are there.
     async fn gather(&mut self, inbox: &mut Receiver<Request>) {
         let node = &self.leader.node;
+        let topology = node.topology();
+        let shards = topology.layout.shards();
+        for added in std::mem::replace(&mut self.shards, shards)..shards {
+            self.agenda
+                .set(Kind::News.named(&added.to_string()), Timestamp(0));
+        }
         let next = self.agenda.next().map(|at| at.since(node.now()).to_std());
         let sleep = next.unwrap_or(MAX_SLEEP).min(MAX_SLEEP);
         if !sleep.is_zero() {
@@ -129,6 +138,7 @@ impl<'l> Driver<'l> {
                 biased;
                 Some(request) = inbox.recv() => self.receive(request),
                 Some(answered) = self.questions.join_next() => self.answered(answered),
+                () = node.topology_changes(&topology, |it| it.layout.shards()) => {}
                 () = tokio::time::sleep(sleep) => {}
             }
         }
@@ -189,7 +199,7 @@ impl<'l> Driver<'l> {
                 pending: &batch.changes,
                 now: node.now(),
                 version,
-                shards: node.layout().shards(),
+                shards: self.shards,
                 timing: Timing {
                     check_holders: millis(node.timing().check_holders),
                     notify_retry: millis(node.timing().notify_retry),

@@ -56,7 +56,7 @@ pub(super) async fn previous_end(
         run,
         before,
     };
-    let shards = node.consensus().shards().iter();
+    let shards = node.shards().iter();
     let ends = join_all(
         shards.map(|shard| node.call_unless_lost(shard, call.clone(), node.timing().call)),
     )

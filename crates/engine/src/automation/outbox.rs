@@ -7,7 +7,8 @@ use tracing::warn;
 
 use super::schedules::Registered;
 use crate::foundation::error::{EngineError, ErrorKind};
-use crate::runs::submit::{Submission, keyed_run_id, submit};
+use crate::runs::ids::{generation, keyed_run_id};
+use crate::runs::submit::{Submission, submit};
 use crate::runs::{Leader, control};
 
 /// Returns why a run cannot be started, if trying again would not help.
@@ -37,6 +38,7 @@ async fn start_one(
 ) -> Result<Option<String>, EngineError> {
     let (node, definition) = (workflow.node, &*workflow.version.definition);
     let mut submission = Submission {
+        generation: Some(generation(node)),
         bundle: workflow.version.entry.bundle.clone(),
         owner: Some(owner.clone()),
         version: Some(workflow.version.entry.number),
@@ -60,7 +62,7 @@ async fn start_one(
                 }
             }
             submission.scheduled_at = Some(*time);
-            workflow.run_id(*time)?
+            workflow.run_id(*time).await?
         }
         Occasion::Backfill { time } => {
             match workflow.find_former(*time).await {
@@ -74,11 +76,11 @@ async fn start_one(
                     )));
                 }
             }
-            workflow.run_id(*time)?
+            workflow.run_id(*time).await?
         }
         Occasion::Event { key, tags, .. } => {
             submission.tags.clone_from(tags);
-            keyed_run_id(node, definition, key)?
+            keyed_run_id(node, definition, key).await?
         }
     };
     submission.id = Some(id.clone());

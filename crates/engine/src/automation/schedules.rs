@@ -12,7 +12,7 @@ use meson_protocol::api::RunSummary;
 use super::workflows::{Version, read_version};
 use crate::foundation::error::EngineError;
 use crate::machine::Reader;
-use crate::runs::submit::scheduled_run_id;
+use crate::runs::ids::scheduled_run_id;
 use crate::runs::{Leader, Node, control};
 
 /// A version of a workflow, with everything that the ids of its runs depend on.
@@ -47,14 +47,14 @@ impl<'n> Registered<'n> {
         }))
     }
 
-    pub(super) fn run_id(&self, time: Timestamp) -> Result<RunId, EngineError> {
+    pub(super) async fn run_id(&self, time: Timestamp) -> Result<RunId, EngineError> {
         let Definition {
             name,
             region,
             replication,
             ..
         } = &*self.version.definition;
-        scheduled_run_id(self.node, name, (region, *replication), time)
+        scheduled_run_id(self.node, name, (region, *replication), time).await
     }
 
     /// Returns false for a run of a file, whose author may have chosen the id.
@@ -73,9 +73,10 @@ impl<'n> Registered<'n> {
         &self,
         time: Timestamp,
     ) -> Result<Option<RunSummary>, EngineError> {
-        let (name, present) = (&self.version.definition.name, self.run_id(time)?);
+        let (name, present) = (&self.version.definition.name, self.run_id(time).await?);
         for place in self.former_places.iter().filter(|it| time <= it.until) {
-            let id = scheduled_run_id(self.node, name, (&place.region, place.replication), time)?;
+            let id =
+                scheduled_run_id(self.node, name, (&place.region, place.replication), time).await?;
             if id != present
                 && let Some(run) = self.find(&id).await?
             {
@@ -87,7 +88,7 @@ impl<'n> Registered<'n> {
 
     /// Returns the run for a nominal time, if it has not ended.
     pub(super) async fn find_active(&self, time: Timestamp) -> Result<Option<RunId>, EngineError> {
-        let run = match self.find(&self.run_id(time)?).await? {
+        let run = match self.find(&self.run_id(time).await?).await? {
             Some(run) => Some(run),
             // The workflow may have left the region because it is down. Then the schedule must go on.
             None => self.find_former(time).await.ok().flatten(),

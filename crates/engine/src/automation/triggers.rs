@@ -29,7 +29,7 @@ pub(super) async fn positions(leader: &Leader) -> Result<Positions, EngineError>
         return Ok(Positions::new());
     }
     let node = &leader.node;
-    let read = node.consensus().shards().iter().map(|shard| async {
+    let read = node.shards().iter().map(|shard| async {
         let (after, wait) = (None, Duration::ZERO);
         let page = node.call_unless_lost(shard, ReadNews { after, wait }, POSITION_TIMEOUT);
         Some((shard.id().get(), page.await.ok()?.position))

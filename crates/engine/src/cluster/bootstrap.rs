@@ -13,8 +13,6 @@
 //! * Otherwise the node waits.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File};
-use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -22,9 +20,11 @@ use bytes::Bytes;
 use meson_consensus::{ConsensusNode, LogIndex, Members, NetworkError, NodeId, StartMode};
 use serde::{Deserialize, Serialize};
 
-use super::wire::register_through;
+use super::files::{self, FileError};
+use super::wire::{fetch_topology, register_through};
 use crate::foundation::coordinators::Coordinators;
 use crate::foundation::error::EngineError;
+use crate::foundation::topology::Topology;
 
 /// Interval between two rounds of requests.
 const ASK_EVERY: Duration = Duration::from_millis(200);
@@ -124,12 +124,8 @@ fn others_needed(founders: usize) -> usize {
 /// Why a node cannot start with its data folder.
 #[derive(Debug, thiserror::Error)]
 pub enum BootstrapError {
-    #[error("cannot {action} {}: {source}", .path.display())]
-    File {
-        action: &'static str,
-        path: PathBuf,
-        source: io::Error,
-    },
+    #[error(transparent)]
+    File(#[from] FileError),
     #[error(
         "{} is damaged; remove this node from the cluster, and add a new node with another number",
         .0.display()
@@ -187,6 +183,22 @@ impl Newcomer<'_> {
         Ok((mode, record.incarnation))
     }
 
+    /// Keeps the newest topology of these members, so that this node opens the shards of a change at once. Release 0.3 has
+    /// none; then the configuration counts.
+    async fn copy_topology(&self, members: &BTreeSet<NodeId>) -> Result<(), FileError> {
+        let copies = members
+            .iter()
+            .map(|it| fetch_topology(self.peers, *it, ANSWER_TIMEOUT));
+        let copies = futures::future::join_all(copies)
+            .await
+            .into_iter()
+            .flatten();
+        let newest = copies
+            .filter(Topology::is_stored)
+            .max_by_key(|it| it.revision);
+        newest.map_or(Ok(()), |it| it.write(self.data))
+    }
+
     /// Asks the other members until it is clear how the node starts.
     async fn ask(
         &self,
@@ -227,7 +239,10 @@ impl Newcomer<'_> {
                     let registered =
                         register_through(self.peers, via, node, incarnation, REGISTER_TIMEOUT);
                     match registered.await {
-                        Ok(()) => return Ok(StartMode::Join),
+                        Ok(()) => {
+                            self.copy_topology(&others).await?;
+                            return Ok(StartMode::Join);
+                        }
                         Err(error @ EngineError::NodeTaken { .. }) => {
                             let remedy = error.remedy();
                             return Err(BootstrapError::NodeTaken { node, remedy });
@@ -279,7 +294,9 @@ pub async fn record_first_data(consensus: ConsensusNode, data: PathBuf) {
 /// `errors`: why the other members did not answer. A member also refuses a node that has not joined yet.
 fn waiting_reason(node: NodeId, joins: bool, errors: &[String]) -> String {
     let mut text = if joins {
-        format!("it waits to join the cluster; run mesonctl cluster join {node} --addr HOST:PORT")
+        format!(
+            "it waits to join the cluster; run mesonctl cluster apply FILE, or mesonctl cluster join {node} --addr HOST:PORT"
+        )
     } else {
         "it waits for other coordinators before a new cluster begins".to_owned()
     };
@@ -306,13 +323,10 @@ impl NodeRecord {
     /// interrupted start continues with the same incarnation.
     fn read_or_create(data: &Path) -> Result<Self, BootstrapError> {
         let path = data.join(FILE);
-        if path.exists() {
-            let text = fs::read(&path).map_err(|source| BootstrapError::File {
-                action: "read",
-                path: path.clone(),
-                source,
-            })?;
-            return serde_json::from_slice(&text).map_err(|_| BootstrapError::Damaged(path));
+        match files::read(&path) {
+            Ok(Some(record)) => return Ok(record),
+            Err(error) if error.is_damaged() => return Err(BootstrapError::Damaged(path)),
+            other => drop(other?),
         }
         let record = Self {
             incarnation: new_incarnation(),
@@ -341,21 +355,7 @@ impl NodeRecord {
     }
 
     fn write(&self, data: &Path) -> Result<(), BootstrapError> {
-        let path = data.join(FILE);
-        let new = path.with_extension("new");
-        let text = serde_json::to_vec_pretty(self).map_err(io::Error::from);
-        text.and_then(|text| {
-            let mut file = File::create(&new)?;
-            file.write_all(&text)?;
-            file.sync_all()?;
-            fs::rename(&new, &path)?;
-            File::open(data)?.sync_all()
-        })
-        .map_err(|source| BootstrapError::File {
-            action: "write",
-            path,
-            source,
-        })
+        Ok(files::write(&data.join(FILE), self)?)
     }
 }
 
@@ -476,7 +476,7 @@ mod tests {
         assert!(record.check(false, data).is_ok());
         let error = record.check(true, data).unwrap_err();
         assert!(error.to_string().contains("holds nothing"), "{error}");
-        fs::write(data.join(FILE), b"{").unwrap();
+        std::fs::write(data.join(FILE), b"{").unwrap();
         let error = NodeRecord::read_or_create(data).unwrap_err();
         assert!(error.to_string().contains("damaged"), "{error}");
     }

@@ -14,6 +14,7 @@ use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 
 use super::leaders::Leaders;
+use super::topology::{Known, lacking_replicas};
 use crate::foundation::coordinators::Coordinators;
 use crate::foundation::disk::Disk;
 
@@ -23,6 +24,7 @@ pub(super) struct NodeCollector {
     pub(super) peers: Arc<dyn Coordinators>,
     pub(super) disk: Disk,
     pub(super) leaders: Arc<Leaders>,
+    pub(super) topology: Arc<Known>,
 }
 
 impl fmt::Debug for NodeCollector {
@@ -162,9 +164,17 @@ impl NodeCollector {
             "1 if this coordinator leads the shard",
             leads,
         )?;
+        let topology = self.topology.get();
+        let lacking = lacking_replicas(&self.consensus, &self.leaders, &topology);
+        gauge(
+            encoder,
+            "shards_lacking_replicas",
+            "Shards with fewer replicas than their group should have",
+            lacking.iter().map(|(_, shards)| *shards as u64).sum(),
+        )?;
         let without = self
             .leaders
-            .working(self.consensus.shards())
+            .working(topology.in_use(&self.consensus))
             .into_iter()
             .filter(Option::is_none);
         gauge(

@@ -48,8 +48,17 @@ impl Leaders {
     pub(crate) fn lead(&self, shard: &Shard) -> Lead {
         let local = Lead::of(shard);
         let reported = self.table.leader_of(shard.id()).map(|(_, lead)| lead);
-        let is_stale = |it: &Lead| it.term > local.term || !local.voters.contains(&self.own);
+        let is_stale = |it: &Lead| {
+            // The replica of a node that was down has not seen its removal.
+            let is_removed = it.term == local.term && !it.voters.contains(&self.own);
+            it.term > local.term || is_removed || !local.voters.contains(&self.own)
+        };
         reported.filter(is_stale).unwrap_or(local)
+    }
+
+    /// Returns whether this node is a voter of a shard. A removed replica keeps its data, but gets no further changes.
+    pub(crate) fn has_replica(&self, shard: &Shard) -> bool {
+        self.lead(shard).voters.contains(&self.own)
     }
 
     /// Returns the leader of each shard, if this node has a connection to it and it has a majority.

@@ -15,6 +15,7 @@
 //! * [`placement`]: selects the leader of a shard; [`upgrade`]: checks before the cluster version
 //!   is raised.
 //! * [`leaders`]: the leader of each shard; [`stall`]: watches the disk of this node.
+//! * [`topology`]: the groups of shards, as this node knows them; [`shape`]: plans their changes; [`files`]: small files.
 //! * [`recovery`]: decides how shards continue after the loss of their majority.
 //! * [`collector`]: metrics of the log, the disk and the network.
 //!
@@ -22,13 +23,16 @@
 
 pub mod bootstrap;
 mod collector;
+pub mod files;
 mod leaders;
 pub(crate) mod monitor;
 mod peer_table;
 mod placement;
 pub(crate) mod recovery;
+pub(crate) mod shape;
 pub(crate) mod stall;
 pub(crate) mod time;
+mod topology;
 pub(crate) mod upgrade;
 pub(crate) mod wire;
 
@@ -44,11 +48,13 @@ use self::leaders::{Leaders, has_majority};
 use self::peer_table::Lead;
 pub(crate) use self::peer_table::{NodeState, PeerTable};
 use self::stall::DiskState;
+use self::topology::Known;
 use crate::foundation::coordinators::Coordinators;
 use crate::foundation::disk::Disk;
 use crate::foundation::layout::{Layout, ShardKey};
 use crate::foundation::metrics::Metrics;
 use crate::foundation::options::{EngineLimits, EngineOptions, EngineTiming};
+use crate::foundation::topology::Topology;
 use crate::machine;
 
 /// This coordinator as a member of the cluster. Cheap to clone.
@@ -59,7 +65,7 @@ pub(crate) struct Cluster {
 
 struct Inner {
     consensus: ConsensusNode,
-    layout: Layout,
+    topology: Arc<Known>,
     options: EngineOptions,
     metrics: Metrics,
     leaders: Arc<Leaders>,
@@ -100,7 +106,10 @@ impl Cluster {
 
     pub(crate) fn new(consensus: ConsensusNode, options: EngineOptions) -> Self {
         let shards = u16::try_from(consensus.shards().len()).unwrap_or(u16::MAX);
-        let layout = options.layout.clone();
+        let topology = options.topology.clone();
+        let topology = topology.unwrap_or_else(|| Topology::of(Layout::single(shards)));
+        consensus.set_removed(topology.removed.clone());
+        let topology = Arc::new(Known::new(topology));
         let metrics = Metrics::new();
         let leaders = Arc::new(Leaders::new(
             consensus.node_id(),
@@ -108,6 +117,7 @@ impl Cluster {
         ));
         let collector = NodeCollector {
             leaders: Arc::clone(&leaders),
+            topology: Arc::clone(&topology),
             consensus: consensus.clone(),
             peers: Arc::clone(&options.peers),
             disk: Disk(options.data.clone()),
@@ -115,7 +125,7 @@ impl Cluster {
         metrics.register(|registry| registry.register_collector(Box::new(collector)));
         Self {
             inner: Arc::new(Inner {
-                layout: layout.unwrap_or_else(|| Layout::single(shards)),
+                topology,
                 consensus,
                 options,
                 metrics,
@@ -165,19 +175,39 @@ impl Cluster {
         &self.inner.leaders
     }
 
-    pub(crate) fn layout(&self) -> &Layout {
-        &self.inner.layout
+    /// Returns the shards of the groups that take runs. A change may have opened further ones, which have no leader yet.
+    pub(crate) fn shards(&self) -> &[Shard] {
+        self.topology().in_use(self.consensus())
     }
 
-    /// Returns the shard that stores `key`.
+    /// Returns the number of the shard that stores `key`.
+    pub(crate) fn shard_of(&self, key: &ShardKey) -> ShardId {
+        self.topology().shard_of(key)
+    }
+
+    /// Returns the shard that stores `key`. `None`: this node must restart to open it.
     pub(crate) fn shard_at(&self, key: &ShardKey) -> Option<Shard> {
-        self.inner.consensus.shard(self.layout().shard_of(key))
+        self.inner.consensus.shard(self.shard_of(key))
     }
 
     /// Returns the region that should lead a shard. `None`: any region may.
-    pub(crate) fn home_of(&self, shard: ShardId) -> Option<&str> {
-        let home = self.layout().group(shard)?.home.as_str();
+    pub(crate) fn home_of(&self, shard: ShardId) -> Option<String> {
+        let home = self.topology().group(shard)?.home.clone();
         (!home.is_empty()).then_some(home)
+    }
+
+    /// Returns the state of a node. `None`: it is down or has failed.
+    pub(crate) fn reported_state(&self, node: NodeId) -> Option<NodeState> {
+        let consensus = self.consensus();
+        if node == consensus.node_id() {
+            (consensus.status().failure.is_none()).then(|| self.own_state())
+        } else {
+            self.peer_table().get(node).map(|peer| peer.state)
+        }
+    }
+
+    pub(crate) fn is_up(&self, node: NodeId) -> bool {
+        node == self.consensus().node_id() || self.peer_table().works(node)
     }
 
     /// Returns the key of a pool. The leader of its shard runs the pool's broker.
@@ -222,6 +252,9 @@ impl Cluster {
             without_majority: alone.map(|(shard, _)| *shard).collect(),
             details,
             disk: *self.peer_table().disk().borrow(),
+            region: self.options().region.clone(),
+            topology: self.topology().revision,
+            shards: u16::try_from(self.consensus().shards().len()).unwrap_or(u16::MAX),
             version: machine::RELEASE.to_owned(),
             knows: self.options().newest_version,
             clock: self.now(),
@@ -246,7 +279,8 @@ impl Cluster {
 
     /// Returns the shards of the first group. They have all data except runs and pools.
     pub(crate) fn shared_shards(&self) -> &[Shard] {
-        let (all, first) = (self.consensus().shards(), self.layout().groups().first());
+        let (all, topology) = (self.consensus().shards(), self.topology());
+        let first = topology.layout.groups().first();
         all.get(..first.map_or(0, |it| it.shards.into()))
             .unwrap_or(all)
     }

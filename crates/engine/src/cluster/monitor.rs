@@ -11,8 +11,9 @@ use tokio::time::{Instant, MissedTickBehavior};
 
 use super::Cluster;
 use super::peer_table::NodeState;
-use super::placement::{Voter, successor};
+use super::placement::{Voter, position_of, successor};
 use super::stall::{self, DiskState};
+use super::topology::{self, LOOK_DURING_CHANGE};
 use super::wire::fetch_state;
 use crate::machine;
 
@@ -34,6 +35,7 @@ pub(crate) async fn run(cluster: Cluster) {
         biased;
         () = follow_peers(cluster.clone()) => {}
         () = stall::watch(&cluster) => {}
+        () = topology::follow(&cluster) => {}
     }
 }
 
@@ -48,10 +50,12 @@ async fn follow_peers(cluster: Cluster) {
             () = cluster.closed() => return,
             _ = fetch.tick() => {
                 fetch_states(&cluster).await;
-                cluster.leaders().observe(cluster.consensus().shards());
+                cluster.leaders().observe(cluster.shards());
                 update_versions(&cluster).await;
                 if cluster.peer_table().version().is_none() && other_nodes(&cluster).is_empty() {
                     fetch.reset_after(FIRST_VERSION_INTERVAL);
+                } else if cluster.topology().change.is_some() {
+                    fetch.reset_after(LOOK_DURING_CHANGE);
                 }
             }
             Ok(()) = draining.changed() => balance_at = Instant::now(),
@@ -68,13 +72,30 @@ async fn follow_peers(cluster: Cluster) {
 
 /// Returns this node and all other nodes that reply now.
 pub(crate) async fn reachable_nodes(cluster: &Cluster) -> BTreeSet<NodeId> {
-    let others = current_states(cluster).await.into_keys();
-    others.chain([cluster.consensus().node_id()]).collect()
+    reachable_among(cluster, other_nodes(cluster)).await
+}
+
+/// Returns this node, and those of the `nodes` that reply now.
+pub(crate) async fn reachable_among(cluster: &Cluster, mut nodes: Vec<NodeId>) -> BTreeSet<NodeId> {
+    let own = cluster.consensus().node_id();
+    nodes.retain(|it| *it != own);
+    states_of(cluster, nodes)
+        .await
+        .into_keys()
+        .chain([own])
+        .collect()
 }
 
 /// Returns the states of all other nodes that reply now.
 pub(super) async fn current_states(cluster: &Cluster) -> BTreeMap<NodeId, NodeState> {
-    let replies = other_nodes(cluster).into_iter().map(|node| async move {
+    states_of(cluster, other_nodes(cluster)).await
+}
+
+pub(crate) async fn states_of(
+    cluster: &Cluster,
+    nodes: Vec<NodeId>,
+) -> BTreeMap<NodeId, NodeState> {
+    let replies = nodes.into_iter().map(|node| async move {
         let state = fetch_state(cluster.peers(), node, FETCH_INTERVAL).await;
         state.ok().map(|state| (node, state))
     });
@@ -113,8 +134,10 @@ async fn update_versions(cluster: &Cluster) {
         let leadership = *shard.leadership().borrow();
         let version = if leadership.local {
             machine::begin(shard, leadership.term, newest, is_alone).await
-        } else {
+        } else if cluster.leaders().has_replica(shard) {
             machine::stored_version(shard).await
+        } else {
+            Ok(None)
         };
         match version {
             Ok(Some(version)) => {
@@ -152,7 +175,10 @@ async fn balance_shard(cluster: &Cluster, shard: &Shard, drains: bool) {
     let drains = drains || yields;
     let own = cluster.consensus().node_id();
     let home = cluster.home_of(shard.id());
-    let Some(next) = successor(shard.id().get(), home, own, drains, &voters) else {
+    let (number, home) = (shard.id().get(), home.as_deref());
+    let planned = cluster.topology().leaders.get(&number).copied();
+    let position = planned.and_then(|it| position_of(it, home, &voters));
+    let Some(next) = successor(position.unwrap_or(number), home, own, drains, &voters) else {
         return;
     };
     // If the next leader is down, the shard has no leader until the next election. So check it

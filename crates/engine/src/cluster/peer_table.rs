@@ -39,6 +39,15 @@ pub(crate) struct NodeState {
     pub(crate) without_majority: Vec<u16>,
     #[serde(default)]
     pub(crate) disk: DiskState,
+    /// The region in its configuration.
+    #[serde(default)]
+    pub(crate) region: String,
+    /// The revision of its copy of the topology.
+    #[serde(default)]
+    pub(crate) topology: u64,
+    /// The number of shards that it has opened.
+    #[serde(default)]
+    pub(crate) shards: u16,
 }
 
 /// The term and the voters of a shard.

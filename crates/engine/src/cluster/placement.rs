@@ -3,6 +3,8 @@
 //! The voters of a shard, sorted by number, form a ring. Voter *n* of the ring is the preferred
 //! leader of shard *n*, so the leaders are spread evenly. A node that is down keeps its place. So
 //! only its own shards move, and they move back when it returns.
+//!
+//! In a group with `replicas`, the shards have different voters. The topology then names the preferred leader of each.
 
 use meson_consensus::NodeId;
 
@@ -15,24 +17,35 @@ pub(crate) struct Voter {
     pub(crate) can_lead: bool,
 }
 
-/// Returns the node to which the leader of a shard should transfer leadership. `None`: the leader
-/// stays.
-///
-/// `home` is the region that should lead the shard. If `draining` is set, the leader gives up
-/// leadership to any node that can lead.
-pub(crate) fn successor(
-    shard: u16,
-    home: Option<&str>,
-    leader: NodeId,
-    draining: bool,
-    voters: &[Voter],
-) -> Option<NodeId> {
+fn ring<'v>(home: Option<&str>, voters: &'v [Voter]) -> Vec<&'v Voter> {
     let mut ring: Vec<&Voter> = voters
         .iter()
         .filter(|voter| home.is_none_or(|home| voter.region == home))
         .collect();
     ring.sort_by_key(|voter| voter.node);
-    let preferred = (!ring.is_empty()).then(|| ring[usize::from(shard) % ring.len()]);
+    ring
+}
+
+/// Returns the position of a node in the ring. `None`: it is not a voter in the home region.
+pub(crate) fn position_of(node: NodeId, home: Option<&str>, voters: &[Voter]) -> Option<u16> {
+    let mut positions = (0..).zip(ring(home, voters));
+    positions.find_map(|(position, voter)| (voter.node == node).then_some(position))
+}
+
+/// Returns the node to which the leader of a shard should transfer leadership. `None`: the leader
+/// stays.
+///
+/// `position` selects the preferred leader in the ring. `home` is the region that should lead the shard. If `draining` is set, the leader gives up
+/// leadership to any node that can lead.
+pub(crate) fn successor(
+    position: u16,
+    home: Option<&str>,
+    leader: NodeId,
+    draining: bool,
+    voters: &[Voter],
+) -> Option<NodeId> {
+    let ring = ring(home, voters);
+    let preferred = (!ring.is_empty()).then(|| ring[usize::from(position) % ring.len()]);
     let can_take_over = |voter: &&&Voter| voter.can_lead && voter.node != leader;
     match preferred {
         Some(preferred) if preferred.node == leader && !draining => return None,
@@ -44,7 +57,7 @@ pub(crate) fn successor(
     if at_home && !draining {
         return None;
     }
-    let start = usize::from(shard);
+    let start = usize::from(position);
     let next = |ring: &[&Voter]| {
         (0..ring.len())
             .map(|step| ring[(start + step) % ring.len()])

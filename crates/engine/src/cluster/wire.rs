@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use super::peer_table::NodeState;
 use crate::foundation::coordinators::Coordinators;
 use crate::foundation::error::{EngineError, ErrorKind};
+use crate::foundation::topology::Topology;
 
 /// The longest message in bytes: the largest bundle and some room for the fields around it.
 const MAX_BYTES: usize = 20 << 20;
@@ -34,6 +35,8 @@ pub(crate) enum PeerCall<C> {
     Drain { on: bool },
     /// Asks what the coordinator has of each shard.
     Logs,
+    /// Asks for the coordinator's copy of the topology.
+    Topology,
 }
 
 /// A [`PeerCall::Shard`]. With this type, the other variants are not compiled again for each call.
@@ -50,6 +53,7 @@ pub(crate) enum PeerAnswer {
     Shard(IgnoredAny),
     State(NodeState),
     Logs(Vec<ReplicaLog>),
+    Topology(Box<Topology>),
     Done,
     /// This coordinator does not lead the shard.
     NotLeader {
@@ -86,10 +90,12 @@ impl PeerAnswer {
                 action,
                 reason: format!("coordinator {from} does not lead the shard"),
             },
-            Self::Shard(_) | Self::State(_) | Self::Logs(_) | Self::Done => EngineError::Internal {
-                action,
-                reason: format!("unexpected reply from coordinator {from}"),
-            },
+            Self::Shard(_) | Self::State(_) | Self::Logs(_) | Self::Topology(_) | Self::Done => {
+                EngineError::Internal {
+                    action,
+                    reason: format!("unexpected reply from coordinator {from}"),
+                }
+            }
         }
     }
 }
@@ -148,6 +154,18 @@ pub(super) async fn fetch_logs(
     let action = "compare the replicas";
     match ask(peers, node, &PeerCall::Logs, action, limit).await? {
         PeerAnswer::Logs(logs) => Ok(logs),
+        other => Err(other.unexpected(action, node)),
+    }
+}
+
+pub(super) async fn fetch_topology(
+    peers: &dyn Coordinators,
+    node: NodeId,
+    limit: Duration,
+) -> Result<Topology, EngineError> {
+    let action = "fetch the topology";
+    match ask(peers, node, &PeerCall::Topology, action, limit).await? {
+        PeerAnswer::Topology(topology) => Ok(*topology),
         other => Err(other.unexpected(action, node)),
     }
 }

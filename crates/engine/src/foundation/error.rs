@@ -353,6 +353,11 @@ pub(crate) fn similar<'a>(text: &str, names: impl Iterator<Item = &'a str>) -> V
         .collect()
 }
 
+/// Returns the items with commas between them.
+pub fn listed(items: impl IntoIterator<Item = impl ToString>) -> String {
+    Vec::from_iter(items.into_iter().map(|it| it.to_string())).join(", ")
+}
+
 /// Returns the Levenshtein distance, ignoring case.
 fn distance(a: &str, b: &str) -> usize {
     let (a, b) = (a.to_ascii_lowercase(), b.to_ascii_lowercase());

@@ -7,35 +7,43 @@
 //!
 //! | object | group |
 //! |---|---|
-//! | run | selected by the last character of its id, which is chosen when the id is created |
+//! | run | selected by the end of its id, which is chosen when the id is created |
 //! | broker of a pool | a group of the pool's region |
 //! | everything else | the first group |
 //!
 //! Within the group, the hash of the object's key selects the shard. So the id of a run is enough
 //! to find it. For this reason the order and the sizes of the groups never change.
+//!
+//! The last character of an id selects one of the groups with which the cluster was founded. A group that is added later
+//! has a random *tag*, like `_q7xk2m`, and the ids of its runs end with that. So existing ids stay where they are.
 
 use meson_consensus::{ShardId, shard_of};
 use meson_core::definition::Replication;
 use meson_core::ids::RunId;
+use meson_core::units::Timestamp;
+pub use meson_protocol::api::Group;
+use serde::{Deserialize, Serialize};
 
 /// The characters of the random part of a run id.
 pub(crate) const ID_ALPHABET: &[u8; 32] = b"0123456789abcdefghjkmnpqrstvwxyz";
-
-/// Shards with the same home region and replication.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Group {
-    /// Nodes of this region lead the shards. Empty: any region.
-    pub home: String,
-    /// Whether the shards survive the loss of a node or of a whole region.
-    pub reach: Replication,
-    /// Number of shards, at least one.
-    pub shards: u16,
-}
+/// Length of a tag, with its `_`. Users can choose ids, and none of those may end with a future tag by chance.
+pub(crate) const TAG_BYTES: usize = 7;
 
 /// All groups of a cluster, in their permanent order.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Layout {
     groups: Vec<Group>,
+    /// The tags of the last groups.
+    tags: Vec<String>,
+    /// Earlier layouts that chose other groups for new runs, the oldest first.
+    former: Vec<Former>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+struct Former {
+    groups: Vec<Group>,
+    /// When it was replaced.
+    until: Timestamp,
 }
 
 /// Identifies a stored object. Its hash selects the shard.
@@ -47,8 +55,7 @@ pub struct ShardKey {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Kind {
-    /// The last byte of a run id.
-    Run(u8),
+    Run,
     /// The region of a pool.
     Pool(String),
     /// An object that all regions share.
@@ -58,8 +65,7 @@ enum Kind {
 impl ShardKey {
     #[must_use]
     pub fn run(run: &RunId) -> Self {
-        let last = run.as_str().as_bytes().last().copied().unwrap_or_default();
-        Self::new(Kind::Run(last), "run/", run.as_str())
+        Self::new(Kind::Run, "run/", run.as_str())
     }
 
     /// The registry entry of an artifact.
@@ -109,6 +115,10 @@ impl ShardKey {
         Self::new(Kind::Shared, "cluster", "")
     }
 
+    pub(crate) fn is_run(&self) -> bool {
+        self.kind == Kind::Run
+    }
+
     fn new(kind: Kind, prefix: &str, name: &str) -> Self {
         Self {
             kind,
@@ -121,12 +131,14 @@ impl Layout {
     /// Returns a layout with one group, for a cluster in one region.
     #[must_use]
     pub fn single(shards: u16) -> Self {
+        Self::founded(vec![Group::new("", Replication::Global, shards)])
+    }
+
+    fn founded(groups: Vec<Group>) -> Self {
         Self {
-            groups: vec![Group {
-                home: String::new(),
-                reach: Replication::Global,
-                shards,
-            }],
+            groups,
+            tags: Vec::new(),
+            former: Vec::new(),
         }
     }
 
@@ -149,7 +161,101 @@ impl Layout {
         if all > 1024 {
             return Err(format!("{all} shards are configured; the limit is 1024"));
         }
-        Ok(Self { groups })
+        Ok(Self::founded(groups))
+    }
+
+    /// Returns the layout that follows this one. `random` has the bits for the tags of new groups.
+    ///
+    /// # Errors
+    /// The groups are invalid, or the existing ones do not keep their sizes.
+    pub fn next(
+        &self,
+        groups: Vec<Group>,
+        now: Timestamp,
+        mut random: impl FnMut() -> u32,
+    ) -> Result<Self, String> {
+        let mut next = Self {
+            groups: Self::new(groups)?.groups,
+            ..self.clone()
+        };
+        if next.groups.len() < self.groups.len() {
+            return Err(format!(
+                "the cluster has {} groups, not {}, and none can be removed, because runs never move; give a group another `home` instead",
+                self.groups.len(),
+                next.groups.len()
+            ));
+        }
+        self.check_sizes(&next.groups)?;
+        while next.founding() > self.founding() {
+            let bits = random() as usize;
+            let character = |n| char::from(ID_ALPHABET[(bits >> (5 * n)) & 31]);
+            let tag = std::iter::once('_').chain((0..TAG_BYTES - 1).map(character));
+            let tag = String::from_iter(tag);
+            if !next.tags.contains(&tag) {
+                next.tags.push(tag);
+            }
+        }
+        let place = |it: &Group| (it.home.clone(), it.replication);
+        if !self
+            .groups
+            .iter()
+            .map(place)
+            .eq(next.groups.iter().map(place))
+        {
+            next.former.push(Former {
+                groups: self.groups.clone(),
+                until: now,
+            });
+        }
+        Ok(next)
+    }
+
+    /// Fails if one of these groups has another size than the group at its position.
+    ///
+    /// # Errors
+    /// The problem and its remedy.
+    pub fn check_sizes(&self, groups: &[Group]) -> Result<(), String> {
+        let mut pairs = (1..).zip(self.groups.iter().zip(groups));
+        match pairs.find(|(_, (has, wanted))| has.shards != wanted.shards) {
+            None => Ok(()),
+            Some((number, (has, wanted))) => Err(format!(
+                "group {number} of the cluster has {} shards, not {}, and the ids of its runs depend on that; to get more shards, add a [[cluster.group]] at the end, and run `mesonctl cluster apply`",
+                has.shards, wanted.shards
+            )),
+        }
+    }
+
+    /// Returns how often the groups for new runs have changed.
+    pub(crate) fn generation(&self) -> usize {
+        self.former.len()
+    }
+
+    /// Records when this layout replaces the one of `generation`.
+    pub(crate) fn begin(&mut self, generation: usize, now: Timestamp) {
+        if let Some(former) = self.former.get_mut(generation) {
+            former.until = now;
+        }
+    }
+
+    /// Returns the earlier layouts that were replaced at `since` or later, the newest first.
+    pub(crate) fn former(&self, since: Timestamp) -> impl Iterator<Item = Self> {
+        let later = self.former.iter().rev().filter(move |it| it.until >= since);
+        later.map(|it| Self {
+            tags: self.tags[..it.groups.len() - self.founding()].to_vec(),
+            ..Self::founded(it.groups.clone())
+        })
+    }
+
+    /// Returns the number of groups without a tag.
+    fn founding(&self) -> usize {
+        self.groups.len() - self.tags.len()
+    }
+
+    /// Returns the number of shards with which the cluster was founded.
+    #[must_use]
+    pub fn founding_shards(&self) -> u16 {
+        let founding = &self.groups[..self.founding()];
+        founding.iter().map(|group| group.shards).sum()
     }
 
     #[must_use]
@@ -167,7 +273,7 @@ impl Layout {
     #[must_use]
     pub fn shard_of(&self, key: &ShardKey) -> ShardId {
         let group = match &key.kind {
-            Kind::Run(last) => self.group_of(*last),
+            Kind::Run => self.group_of(&key.key),
             Kind::Pool(region) => self.group_for(region, Replication::Regional),
             Kind::Shared => 0,
         };
@@ -179,36 +285,46 @@ impl Layout {
     /// Returns the group of a shard. `None`: the shard does not exist.
     #[must_use]
     pub fn group(&self, shard: ShardId) -> Option<&Group> {
-        let mut first = 0;
-        self.groups.iter().find(|group| {
-            first += group.shards;
-            shard.get() < first
-        })
+        let mut groups = Group::numbered(&self.groups);
+        groups.find_map(|(group, shards)| shards.contains(&shard.get()).then_some(group))
     }
 
-    fn group_of(&self, last: u8) -> usize {
+    /// Returns the group of a run id, or of its end.
+    fn group_of(&self, id: &[u8]) -> usize {
+        if let Some(added) = self.tags.iter().position(|it| id.ends_with(it.as_bytes())) {
+            return self.founding() + added;
+        }
+        let last = id.last().copied().unwrap_or_default();
         let value = ID_ALPHABET.iter().position(|it| *it == last);
-        value.unwrap_or(usize::from(last)) % self.groups.len()
+        value.unwrap_or(usize::from(last)) % self.founding()
     }
 
     /// Returns the best group for a region and a replication. A run that must survive the loss of a
     /// region never gets a regional group. Apart from that the home region is more important than
     /// the replication, because each step waits for several commits, and commits across regions are
     /// slow.
-    fn group_for(&self, home: &str, reach: Replication) -> usize {
-        let fits = |group: &Group| reach == Replication::Regional || group.reach == reach;
-        let rank = |group: &Group| {
+    ///
+    /// An added group takes no runs from other regions. It replaces the earlier groups with its home and replication.
+    fn group_for(&self, home: &str, replication: Replication) -> usize {
+        let rank = |(_, group): &(usize, &Group)| {
             (
-                fits(group),
+                replication == Replication::Regional || group.replication == replication,
                 !home.is_empty() && group.home == home,
-                group.reach == reach,
+                group.replication == replication,
             )
         };
+        let is_open = |(index, group): &(usize, &Group)| {
+            *index < self.founding() || group.home.is_empty() || group.home == home
+        };
         // Reversed, so that the first of the best groups wins.
-        (0..self.groups.len())
-            .rev()
-            .max_by_key(|index| rank(&self.groups[*index]))
-            .unwrap_or_default()
+        let groups = self.groups.iter().enumerate().rev();
+        let Some((first, best)) = groups.clone().filter(is_open).max_by_key(rank) else {
+            return 0;
+        };
+        let mut added = groups.take(self.tags.len());
+        let newest =
+            added.find(|(_, it)| it.home == best.home && it.replication == best.replication);
+        newest.map_or(first, |(index, _)| index)
     }
 
     /// Returns the home of the group for runs with this region and replication. Empty: it has none.
@@ -216,11 +332,23 @@ impl Layout {
         &self.groups[self.group_for(region, replication)].home
     }
 
-    /// Returns the characters that the id of a run with this region and replication may end with.
-    pub(crate) fn last_characters(&self, region: &str, replication: Replication) -> Vec<u8> {
+    /// Returns the texts that the id of a run with this region and replication may end with: a tag, or single characters.
+    pub(crate) fn endings(&self, region: &str, replication: Replication) -> Vec<String> {
         let group = self.group_for(region, replication);
-        let fits = |last: &u8| self.group_of(*last) == group;
-        ID_ALPHABET.iter().copied().filter(fits).collect()
+        if let Some(added) = group.checked_sub(self.founding()) {
+            return vec![self.tags[added].clone()];
+        }
+        let last = ID_ALPHABET
+            .iter()
+            .filter(|it| self.group_of(&[**it]) == group);
+        last.map(|it| char::from(*it).to_string()).collect()
+    }
+
+    /// Returns the end of an id that selects its group: a tag, or else the last character.
+    pub(crate) fn ending_of<'r>(&self, run: &'r RunId) -> &'r str {
+        let id = run.as_str();
+        let has_tag = self.tags.iter().any(|it| id.ends_with(it));
+        &id[id.len() - if has_tag { TAG_BYTES } else { 1 }..]
     }
 }
 
@@ -229,11 +357,20 @@ mod tests {
     use super::*;
 
     fn group(home: &str, reach: Replication, shards: u16) -> Group {
-        Group {
-            home: home.to_owned(),
-            reach,
-            shards,
-        }
+        Group::new(home, reach, shards)
+    }
+
+    fn with(layout: &Layout, added: &[Group]) -> Layout {
+        let mut bits = 1_000 * layout.tags.len() as u32..;
+        let groups = [layout.groups(), added].concat();
+        let next = layout.next(groups, Timestamp(5), || bits.next().unwrap());
+        next.unwrap()
+    }
+
+    /// Returns the shard of a new run.
+    fn shard_for(layout: &Layout, home: &str, reach: Replication) -> u16 {
+        let id = format!("w-1{}", layout.endings(home, reach)[0]);
+        layout.shard_of(&run(&id)).get()
     }
 
     fn three_regions() -> Layout {
@@ -272,11 +409,11 @@ mod tests {
             // No global group has this home. Surviving the loss of a region is more important.
             ("us", Replication::Global, 0..2),
         ] {
-            let last_characters = layout.last_characters(home, reach);
+            let last_characters = layout.endings(home, reach);
             assert!(!last_characters.is_empty());
             for last in last_characters {
                 for n in 0..20 {
-                    let id = format!("w-{n}{}", char::from(last));
+                    let id = format!("w-{n}{last}");
                     let shard = layout.shard_of(&run(&id)).get();
                     assert!(
                         shards.contains(&shard),
@@ -299,6 +436,49 @@ mod tests {
         ] {
             assert!(layout.shard_of(&key).get() < 2, "{key:?}");
         }
+    }
+
+    #[test]
+    fn added_groups_leave_existing_objects_in_their_shards() {
+        let before = three_regions();
+        let after = with(&before, &[group("asia", Replication::Regional, 3)]);
+        let ids =
+            (0..500).flat_map(|n| [format!("w-{n:x}"), format!("job_{n}"), format!("a_{n:06}1")]);
+        let keys = ids.flat_map(|id| [run(&id), ShardKey::workflow(&id)]);
+        for key in keys {
+            assert_eq!(before.shard_of(&key), after.shard_of(&key), "{key:?}");
+        }
+        assert_eq!(Vec::from_iter(after.former(Timestamp(5))), [before]);
+        assert_eq!(after.former(Timestamp(6)).count(), 0);
+    }
+
+    #[test]
+    fn added_group_takes_only_the_runs_of_its_region() {
+        use Replication::{Global, Regional};
+        let layout = with(&Layout::single(2), &[group("us", Regional, 2)]);
+        assert!((2..4).contains(&shard_for(&layout, "us", Regional)));
+        for (home, reach) in [("", Regional), ("eu", Regional), ("us", Global)] {
+            assert!(shard_for(&layout, home, reach) < 2, "{home} {reach:?}");
+        }
+        // More shards, for any region and for one.
+        let layout = with(&layout, &[group("", Global, 2), group("us", Regional, 2)]);
+        assert!((4..6).contains(&shard_for(&layout, "eu", Regional)));
+        assert!((6..8).contains(&shard_for(&layout, "us", Regional)));
+    }
+
+    #[test]
+    fn existing_groups_keep_their_number_and_sizes() {
+        let layout = three_regions();
+        let next = |groups: &[Group]| layout.next(groups.to_vec(), Timestamp(0), || 0);
+        assert!(
+            next(&layout.groups()[..3])
+                .unwrap_err()
+                .contains("none can be removed")
+        );
+        let mut swapped = layout.groups().to_vec();
+        swapped.swap(0, 1);
+        assert!(next(&swapped).unwrap_err().contains("has 2 shards, not 4"));
+        assert_eq!(next(layout.groups()).unwrap(), layout);
     }
 
     #[test]

@@ -4,7 +4,7 @@
 //! * [`error`]: errors with a code, a message and a remedy.
 //! * [`options`]: the settings of an engine; [`coordinators`]: the trait through which the binary
 //!   passes the network; [`notifier`]: the same for the targets of notifications.
-//! * [`layout`]: assigns runs, artifacts, bundles and pools to shards.
+//! * [`layout`]: assigns runs, artifacts, bundles and pools to shards. [`topology`]: the layout as replicated state.
 //! * [`clock`]: wall time without jumps; [`metrics`]: counters in Prometheus's format; [`disk`]:
 //!   free disk space.
 //!
@@ -18,3 +18,4 @@ pub(crate) mod layout;
 pub mod metrics;
 pub(crate) mod notifier;
 pub mod options;
+pub(crate) mod topology;

@@ -18,8 +18,9 @@ use opentelemetry_proto::tonic::trace::v1::Span;
 use tokio::sync::{mpsc, watch};
 
 use super::coordinators::{Coordinators, NoPeers};
-use super::layout::Layout;
+use super::layout::Group;
 use super::notifier::{LogNotifier, Notifier};
+use super::topology::Topology;
 
 /// Settings and dependencies of an engine.
 #[derive(Clone)]
@@ -42,7 +43,7 @@ pub struct EngineOptions {
     /// Problems from outside the engine, such as a certificate that expires soon. The node's health
     /// lists them, but the node stays ready.
     pub warnings: Vec<watch::Receiver<Vec<String>>>,
-    /// The data folder, to watch its free disk space. `None`: the space is not watched.
+    /// The data folder, to watch its free disk space and to keep the topology. `None`: neither is done.
     pub data: Option<PathBuf>,
     /// The store of artifacts and logs, to delete unused ones. `None`: nothing is deleted there.
     pub blobs: Option<BlobStore>,
@@ -52,9 +53,10 @@ pub struct EngineOptions {
     pub retention: Retention,
     /// By pool.
     pub prices: BTreeMap<String, Prices>,
-    /// Assigns objects to shards, with as many shards as the node was opened with. `None`: all
-    /// shards form one group.
-    pub layout: Option<Layout>,
+    /// The topology with which this node starts. `None`: all shards form one group.
+    pub topology: Option<Topology>,
+    /// The groups in the configuration, to report a difference from the topology. `None`: it has none.
+    pub configured_groups: Option<Vec<Group>>,
     /// Connections to other coordinators.
     pub peers: Arc<dyn Coordinators>,
     /// Sends notifications about runs.
@@ -79,6 +81,9 @@ pub struct EngineOptions {
 
     pub timing: EngineTiming,
 }
+
+/// The warning of a cluster with [`EngineOptions::is_drill`].
+pub const DRILL: &str = "this cluster is a drill: it starts no steps, schedules or notifications";
 
 /// Limits on requests and memory. An error about a limit contains its value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -240,7 +245,8 @@ impl EngineOptions {
             blobs: None,
             is_drill: false,
             retention: Retention::default(),
-            layout: None,
+            topology: None,
+            configured_groups: None,
             peers: Arc::new(NoPeers),
             notifier: Arc::new(LogNotifier),
             traces: None,

@@ -149,6 +149,9 @@ pub enum Command {
         /// Whether to add the run to the index of its workflow. Release 0.1 has no such index.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         indexed: bool,
+        /// The generation of the layout from which the id was derived; see [`Generation`](super::Generation).
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        generation: Option<usize>,
     },
     /// Appends events to the history of a run.
     RunEvents {
@@ -230,6 +233,7 @@ impl Command {
     /// a command.
     pub(crate) fn needs(&self) -> ClusterVersion {
         match self {
+            Self::CreateRun { generation: Some(_), .. } => ClusterVersion::V4,
             Self::CreateRun { header, .. } if header.dates_children || !header.signals_before.is_empty() => ClusterVersion::V3,
             Self::PutArtifact(entry) if entry.owner.is_some() => ClusterVersion::V3,
             Self::AssignArtifacts { .. } => ClusterVersion::V3,
@@ -266,6 +270,8 @@ pub enum Response {
     /// Another run or token with this name exists, or an entry has another revision.
     Conflict,
     NoSuchRun,
+    /// The id of the run was derived from an earlier layout.
+    FormerLayout,
     /// The events do not follow the last stored event. Nothing was stored.
     OutOfSequence {
         /// The number of the next event.

@@ -186,12 +186,14 @@ async fn idle_definition_is_deleted_unless_a_run_uses_it() {
             mut header,
             definition,
             indexed,
+            generation,
         } => {
             header.definition.clone_from(&digest);
             Command::CreateRun {
                 header,
                 definition,
                 indexed,
+                generation,
             }
         }
         _ => unreachable!(),

@@ -88,7 +88,7 @@ pub use self::positional::Positional;
 #[cfg(test)]
 pub(crate) use self::read::LOADED;
 pub(crate) use self::read::{EndedRun, HistoryEntry, Reader};
-pub(crate) use self::runs::codec;
+pub(crate) use self::runs::{Generation, codec};
 pub use self::tables::Change;
 pub(crate) use self::tables::Stored;
 pub use self::tokens::TokenRecord;
@@ -181,7 +181,8 @@ fn apply(command: Command, tx: &mut Transaction<'_>) -> Result<Response, Fault> 
             header,
             definition,
             indexed,
-        } => runs::create(tx, *header, definition, indexed),
+            generation,
+        } => runs::create(tx, *header, definition, indexed, generation),
         Command::RunEvents {
             run,
             first_seq,

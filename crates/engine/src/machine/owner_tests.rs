@@ -28,6 +28,7 @@ async fn run(shard: &Shard, term: Term, id: &str, owner: &str, mib: u64, day: u6
         header,
         definition: "{}".into(),
         indexed: true,
+        generation: None,
     };
     commit(shard, term, create).await;
     commit(shard, term, measure).await;

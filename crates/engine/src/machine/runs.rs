@@ -12,12 +12,37 @@ use meson_core::run::{
     apply,
 };
 use meson_core::units::{Duration, Timestamp};
+use serde::{Deserialize, Serialize};
 
 use super::Fault;
 use super::command::{Response, Stuck, encode};
 use super::keys::{self, RunKeys};
-use super::{news, profiles};
+use super::{Entry, news, profiles, tables};
 use crate::foundation::error::EngineError;
+
+/// The oldest generation of the layout from which this shard accepts derived ids of runs.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(transparent)]
+pub(crate) struct Generation(pub(crate) usize);
+
+impl Entry for Generation {
+    const TABLE: &'static str = "cluster/";
+}
+
+impl Generation {
+    /// The name of the entry.
+    pub(crate) const NAME: &str = "generation";
+
+    fn stored(tx: &Transaction<'_>) -> Result<usize, Fault> {
+        let key = keys::entry(&[Self::TABLE, Self::NAME].concat());
+        let stored = tx
+            .get(&key)
+            .map(|it| tables::read::<Self>(&key, &it))
+            .transpose();
+        let stored = stored.map_err(|error| Fault::Unreadable(error.to_string()))?;
+        Ok(stored.map_or(0, |it| it.value.0))
+    }
+}
 
 /// Creates a run. Does nothing if the same run exists.
 pub(super) fn create(
@@ -25,6 +50,7 @@ pub(super) fn create(
     header: RunHeader,
     definition: Bytes,
     indexed: bool,
+    generation: Option<usize>,
 ) -> Result<Response, Fault> {
     let run = RunKeys::new(&header.id);
     if let Some(stored) = tx.get(&run.header()) {
@@ -41,6 +67,11 @@ pub(super) fn create(
     // Records of a deleted run with this id may be left.
     if tx.get(&keys::deleted(&header.id)).is_some() {
         return Ok(Response::Conflict);
+    }
+    if let Some(generation) = generation
+        && generation < Generation::stored(tx)?
+    {
+        return Ok(Response::FormerLayout);
     }
     let (id, created_at) = (header.id.clone(), header.created_at);
     let by_workflow = indexed.then(|| keys::run_of(&header.workflow, created_at, &id));

@@ -59,6 +59,7 @@ pub(super) fn create(id: &str, at: u64) -> Command {
         header: header(id, at),
         definition: Bytes::from_static(b"{}"),
         indexed: true,
+        generation: None,
     }
 }
 
@@ -73,6 +74,28 @@ pub(super) fn events(run: &RunId, first_seq: u64, events: &[RunEvent]) -> Comman
         at: Timestamp(9),
         events,
     }
+}
+
+#[tokio::test]
+async fn closed_shard_refuses_new_ids_of_former_layouts() {
+    let dir = tempfile::tempdir().unwrap();
+    let (node, shard, term) = open(dir.path()).await;
+    let send = async |command: &Command| propose(&shard, term, command).await.unwrap();
+    let derived = |id: &str, generation| Command::CreateRun {
+        header: header(id, 5),
+        definition: Bytes::from_static(b"{}"),
+        indexed: true,
+        generation: Some(generation),
+    };
+    assert_eq!(send(&derived("w-1", 0)).await, Response::Done);
+    let changes = vec![Change::put(Generation::NAME, 0, &Generation(1)).unwrap()];
+    assert_eq!(send(&Command::Write { changes }).await, Response::Done);
+
+    assert_eq!(send(&derived("w-1", 0)).await, Response::Exists);
+    assert_eq!(send(&derived("w-2", 0)).await, Response::FormerLayout);
+    assert_eq!(send(&derived("w-2", 1)).await, Response::Done);
+    assert_eq!(send(&create("w-3", 5)).await, Response::Done);
+    node.shutdown().await;
 }
 
 #[tokio::test]
@@ -95,6 +118,7 @@ async fn repeated_commands_of_a_run_have_no_effect() {
         header: other,
         definition: Bytes::new(),
         indexed: true,
+        generation: None,
     };
     assert_eq!(send(&other).await, Response::Conflict);
 

@@ -84,17 +84,26 @@ impl Actor for RemoteBroker {
 /// Keeps a connection to the leader of the pool's shard while that is another coordinator.
 async fn keep_connected(cluster: Cluster, pool: String, client: Addr<RemoteBroker>) {
     let own = cluster.consensus().node_id();
-    let Some(shard) = cluster.shard_at(&cluster.pool_key(&pool)) else {
-        return;
-    };
+    let key = cluster.pool_key(&pool);
     loop {
-        let leader = cluster.leaders().wait_for(&shard, |it| it != own).await;
-        let moved = cluster.leaders().wait_for(&shard, |it| it != leader);
-        let reason = tokio::select! {
-            reason = connect(&cluster, &pool, leader, &client) => reason,
-            _ = moved => "another coordinator leads the pool's shard".to_owned(),
+        let topology = cluster.topology();
+        let serve = async {
+            let Some(shard) = cluster.consensus().shard(topology.shard_of(&key)) else {
+                return std::future::pending().await;
+            };
+            let leader = cluster.leaders().wait_for(&shard, |it| it != own).await;
+            let moved = cluster.leaders().wait_for(&shard, |it| it != leader);
+            tokio::select! {
+                reason = connect(&cluster, &pool, leader, &client) => reason,
+                _ = moved => "another coordinator leads the pool's shard".to_owned(),
+            }
         };
-        tracing::debug!(pool, %leader, reason, "connection to the remote broker closed");
+        let reason = tokio::select! {
+            biased;
+            reason = serve => reason,
+            () = cluster.topology_changes(&topology, |it| it.shard_of(&key)) => "the pool has another shard".to_owned(),
+        };
+        tracing::debug!(pool, reason, "connection to the remote broker closed");
         if client.send(Disconnected).await.is_err() {
             return;
         }

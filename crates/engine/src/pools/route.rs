@@ -65,9 +65,10 @@ impl Cluster {
         if !pool.is_empty() {
             return Route::new(vec![option(pool.to_owned())]);
         }
-        let shard = self.layout().shard_of(&ShardKey::run(run));
+        let shard = self.shard_of(&ShardKey::run(run));
+        let home = self.home_of(shard);
         let regions: Vec<&str> = match regions {
-            [] => self.home_of(shard).into_iter().collect(),
+            [] => home.as_deref().into_iter().collect(),
             regions => regions.iter().map(String::as_str).collect(),
         };
         let pools: Vec<PoolOption> = match factory {

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
+use crate::foundation::topology::Topology;
 use crate::machine::{Change, Definitions, Entry, Reader};
 use crate::runs::{Leader, Node, ShardCall, shard_call};
 
@@ -101,6 +102,14 @@ impl StoredState {
     /// The state cannot be read.
     pub fn cluster_id(&self) -> Result<Option<String>, EngineError> {
         stored_id(&self.0)
+    }
+
+    /// Returns the topology, if this shard has it.
+    ///
+    /// # Errors
+    /// The state cannot be read.
+    pub fn topology(&self) -> Result<Option<Topology>, EngineError> {
+        Ok(Topology::stored(&self.0)?.map(|(_, topology)| topology))
     }
 
     /// Returns step, iteration and number of each attempt that a run has launched. A missing run has none.

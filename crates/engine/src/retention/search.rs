@@ -225,7 +225,7 @@ impl Found {
             idle: BTreeMap::new(),
             now: earliest_now(node),
         };
-        for shard in node.consensus().shards() {
+        for shard in node.shards() {
             let mut from = None;
             loop {
                 let page = node.call_shard(shard, ReadDigests { from }).await?;
@@ -267,7 +267,7 @@ impl Found {
         let Some(retention) = node.options().retention.artifacts else {
             return Ok(());
         };
-        for shard in node.consensus().shards() {
+        for shard in node.shards() {
             let mut changes = Changes::new(node, shard);
             let mut after = None;
             loop {
@@ -309,7 +309,7 @@ impl Found {
     /// Marks and deletes definitions and bundles.
     async fn delete_state(&self, node: &Node) -> Result<(), EngineError> {
         let keep = node.options().retention.idle_state;
-        for shard in node.consensus().shards() {
+        for shard in node.shards() {
             let mut changes = Changes::new(node, shard);
             for (id, digest) in &self.held {
                 if *id != shard.id() || !self.in_use.covers(digest) {
@@ -335,7 +335,6 @@ impl Found {
     async fn delete_blobs(&self, node: &Node, blobs: &BlobStore) -> Result<(), EngineError> {
         let keep = node.options().retention.idle_blobs;
         let mut changes: BTreeMap<ShardId, Changes<'_>> = node
-            .consensus()
             .shards()
             .iter()
             .map(|shard| (shard.id(), Changes::new(node, shard)))
@@ -353,7 +352,7 @@ impl Found {
                 continue;
             }
             let name = blob.digest.to_string();
-            let home = node.layout().shard_of(&ShardKey::bundle(&name));
+            let home = node.shard_of(&ShardKey::bundle(&name));
             let mark = marks.remove(&(home, blob.digest));
             let Some(changes) = changes.get_mut(&home) else {
                 continue;

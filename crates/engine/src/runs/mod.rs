@@ -16,6 +16,7 @@
 //! * [`run`]: the actor of a run. [`step`]: the actors of its attempts.
 //! * [`submit`]: creates runs. [`control`]: cancels and resumes runs, and waits for them. [`retry`]:
 //!   repeats iterations.
+//! * [`ids`]: generates and derives the ids of runs.
 //! * [`results`]: results of steps that later runs reuse.
 //! * [`attempts`], [`artifacts`], [`bundles`], [`owners`], [`profiles`], [`secrets`]: calls about these objects.
 //! * [`aliases`]: movable names of artifacts. [`training`]: commits checkpoints and scores.
@@ -36,6 +37,7 @@ pub(crate) mod call;
 pub(crate) mod cleanup;
 pub(crate) mod control;
 pub(crate) mod guardian;
+pub(crate) mod ids;
 pub(crate) mod inbox;
 pub(crate) mod limits;
 pub(crate) mod news;

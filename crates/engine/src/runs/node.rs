@@ -8,9 +8,9 @@ use std::time::Duration;
 use dashmap::{DashMap, DashSet};
 use meson_actors::ChildRef;
 use meson_consensus::{ConsensusNode, ShardId};
-use meson_core::definition::Replication;
 use meson_core::ids::RunId;
 use meson_protocol::token::ClusterSecret;
+use rand::distr::{Distribution, StandardUniform};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tokio::sync::{broadcast, watch};
@@ -22,7 +22,6 @@ use super::limits::Lines;
 use super::progress::ProgressTable;
 use super::updates::{RunUpdates, Updates};
 use crate::cluster::Cluster;
-use crate::foundation::layout::ID_ALPHABET;
 use crate::foundation::options::EngineOptions;
 use crate::machine::Definitions;
 use crate::pools::BrokerDirectory;
@@ -194,31 +193,11 @@ impl Node {
         self.inner.failed.subscribe()
     }
 
-    /// Returns twelve random characters for the id of a new run. The last one selects a group of shards
-    /// for this region and replication (see [`layout`](crate::foundation::layout)).
-    pub(super) fn random_run_suffix(&self, region: &str, replication: Replication) -> String {
-        let region = if region.is_empty() {
-            &self.options().region
-        } else {
-            region
-        };
-        let last = self.layout().last_characters(region, replication);
-        let bits: u64 = self
-            .inner
-            .random
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .random();
-        (0..12)
-            .map(|n| {
-                let bits = (bits >> (5 * n)) as usize & 31;
-                let character = if n < 11 {
-                    ID_ALPHABET[bits]
-                } else {
-                    last[bits % last.len()]
-                };
-                char::from(character)
-            })
-            .collect()
+    pub(crate) fn random<T>(&self) -> T
+    where
+        StandardUniform: Distribution<T>,
+    {
+        let random = self.inner.random.lock();
+        random.unwrap_or_else(PoisonError::into_inner).random()
     }
 }

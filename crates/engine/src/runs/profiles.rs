@@ -55,7 +55,7 @@ pub(crate) async fn read(
         owner: owner.cloned(),
     };
     let (parts, missing) = node
-        .call_reachable(node.consensus().shards(), &call, node.timing().call)
+        .call_reachable(node.shards(), &call, node.timing().call)
         .await?;
     let mut owners: BTreeMap<Owner, Vec<_>> = BTreeMap::new();
     for (step, profile) in parts.into_iter().flatten() {
@@ -92,7 +92,7 @@ pub(super) async fn learned(
         workflow: definition.name.clone(),
         owner: Some(owner.clone()),
     };
-    let shards = node.consensus().shards();
+    let shards = node.shards();
     let (parts, _) = node
         .call_reachable(shards, &call, WAIT)
         .await

@@ -5,22 +5,22 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use meson_core::automation::schedules::BY_SCHEDULE;
-use meson_core::definition::{Automation, Definition, Replication, StepKind};
-use meson_core::ids::{IdError, NodeId, RunId, TaskId};
+use meson_core::definition::{Automation, Definition, StepKind};
+use meson_core::ids::{NodeId, RunId, TaskId};
 use meson_core::owner::Owner;
 use meson_core::params::{ParamError, bind};
 use meson_core::run::{Plan, RunHeader};
 use meson_core::units::Timestamp;
 use meson_core::version::ClusterVersion;
 use serde_json::Value;
-use sha2::{Digest, Sha256};
 
 use super::call::{Leader, ShardCall, shard_call};
 use super::guardian::ActorMissing;
+use super::ids::generate_id;
 use super::node::Node;
-use super::{bundles, control, profiles, secrets, signals};
+use super::{bundles, profiles, secrets, signals};
 use crate::foundation::error::{EngineError, similar};
-use crate::foundation::layout::{ID_ALPHABET, ShardKey};
+use crate::foundation::layout::ShardKey;
 use crate::machine::{Command, Response, digest_of, require, to_bytes, version_of};
 
 /// Attempts to create a run with a generated id. Two collisions of 60 random bits do not happen.
@@ -30,6 +30,8 @@ const ID_ATTEMPTS: usize = 3;
 pub(crate) struct Submission {
     /// `None`: an id is generated.
     pub(crate) id: Option<RunId>,
+    /// For the id of a key or a nominal time: the [`generation`](super::ids::generation) before it was derived.
+    pub(crate) generation: Option<usize>,
     pub(crate) definition: Definition,
     pub(crate) params: BTreeMap<String, Value>,
     /// Digest of the bundle.
@@ -56,6 +58,7 @@ impl Submission {
     pub(crate) fn new(definition: Definition) -> Self {
         Self {
             id: None,
+            generation: None,
             definition,
             params: BTreeMap::new(),
             bundle: None,
@@ -90,6 +93,7 @@ pub(crate) async fn submit(node: &Node, submission: Submission) -> Result<RunId,
 async fn create(node: &Node, submission: Submission) -> Result<RunId, EngineError> {
     let Submission {
         id,
+        generation,
         definition,
         params,
         bundle,
@@ -165,6 +169,7 @@ async fn create(node: &Node, submission: Submission) -> Result<RunId, EngineErro
         let call = CreateRun {
             header: Box::new(header),
             definition: bytes.clone(),
+            generation,
         };
         match node.call(&ShardKey::run(&id), call).await {
             Ok(()) => return Ok(id),
@@ -269,138 +274,14 @@ fn validate(
     Ok((bytes, digest, plan))
 }
 
-/// Generates the id of a new run. It selects a shard that fits the region and the replication.
-pub(crate) fn generate_id(
-    node: &Node,
-    workflow: &str,
-    region: &str,
-    replication: Replication,
-) -> Result<RunId, EngineError> {
-    let suffix = node.random_run_suffix(region, replication);
-    RunId::new(workflow, &suffix).map_err(|error| invalid_id(workflow, &error))
-}
-
-/// Returns the id of the run for a nominal time of a schedule, like `report-20261223t060000z`. The
-/// last character selects the group of shards.
-pub(crate) fn scheduled_run_id(
-    node: &Node,
-    workflow: &str,
-    place: (&str, Replication),
-    time: Timestamp,
-) -> Result<RunId, EngineError> {
-    let digits = |character: char| character.is_ascii_digit() || character == 'T';
-    let time: String = time.to_rfc3339().chars().filter(|it| digits(*it)).collect();
-    let time = time[..15].to_ascii_lowercase();
-    derived_id(node, workflow, place, &time, |last| {
-        if last.contains(&b'z') { b'z' } else { last[0] }
-    })
-}
-
-/// Returns 125 bits of a hash as characters of a run id.
-fn id_characters(hash: &[u8]) -> String {
-    hash.iter()
-        .take(25)
-        .map(|byte| char::from(ID_ALPHABET[usize::from(byte & 31)]))
-        .collect()
-}
-
-/// Returns an id that is derived from a text: 125 bits of its hash.
-pub(crate) fn keyed_run_id(
-    node: &Node,
-    definition: &Definition,
-    key: &str,
-) -> Result<RunId, EngineError> {
-    let hash = Sha256::digest(key);
-    let place = (definition.region.as_str(), definition.replication);
-    derived_id(
-        node,
-        &definition.name,
-        place,
-        &id_characters(&hash),
-        |last| last[usize::from(hash[25]) % last.len()],
-    )
-}
-
-/// Returns the id of the run that an owner starts with a key. Each owner has its own keys.
-///
-/// Before cluster version 3, the id did not depend on the owner. Such a run keeps its key.
-pub(crate) async fn run_id_for_key(
-    node: &Node,
-    definition: &Definition,
-    owner: &Owner,
-    key: &str,
-) -> Result<RunId, EngineError> {
-    let shared = keyed_run_id(node, definition, key)?;
-    if owner.is_default() {
-        return Ok(shared);
-    }
-    let found = control::find(node, &shared).await?;
-    if found.is_some_and(|run| run.owner == *owner) {
-        return Ok(shared);
-    }
-    let own = keyed_run_id(node, definition, &format!("{owner}\0{key}"))?;
-    let version = match node.shard_at(&ShardKey::cluster()) {
-        Some(shard) => version_of(&shard).await?,
-        None => ClusterVersion::NEWEST,
-    };
-    // Another coordinator may have seen version 3 earlier than this one.
-    let is_own = version >= ClusterVersion::V3 || control::find(node, &own).await?.is_some();
-    Ok(if is_own { own } else { shared })
-}
-
-/// Returns the workflow whose schedule, triggers or keys can derive this id.
-pub(crate) fn deriving_workflow(run: &RunId) -> Option<&str> {
-    let (workflow, suffix) = run.as_str().rsplit_once('-')?;
-    let is_derived = match suffix.as_bytes() {
-        [day @ .., b't', a, b, c, d, e, f, _] if day.len() == 8 => {
-            day.iter().chain([a, b, c, d, e, f]).all(u8::is_ascii_digit)
-        }
-        hash => hash.len() == 26 && hash.iter().all(|it| ID_ALPHABET.contains(it)),
-    };
-    is_derived.then_some(workflow)
-}
-
-/// Returns the id of the run that an attempt starts: 125 bits of the hash of its task id and
-/// [`RunHeader::date_of_children`]. The last character is that of the parent's id, so both runs are
-/// in the same group of shards (see [`layout`](crate::foundation::layout)).
-pub(super) fn child_run_id(
-    workflow: &str,
-    task: &TaskId,
-    date: Option<Timestamp>,
-) -> Result<RunId, IdError> {
-    let text = date.map_or_else(|| task.to_string(), |date| format!("{task}@{}", date.0));
-    let mut suffix = id_characters(&Sha256::digest(text));
-    suffix.extend(task.run.as_str().chars().last());
-    RunId::new(workflow, &suffix)
-}
-
-/// Returns an id that is the same on every coordinator. So the region of this coordinator must not
-/// matter.
-fn derived_id(
-    node: &Node,
-    workflow: &str,
-    (region, replication): (&str, Replication),
-    suffix: &str,
-    choose: impl Fn(&[u8]) -> u8,
-) -> Result<RunId, EngineError> {
-    let last = node.layout().last_characters(region, replication);
-    let suffix = format!("{suffix}{}", char::from(choose(&last)));
-    RunId::new(workflow, &suffix).map_err(|error| invalid_id(workflow, &error))
-}
-
-fn invalid_id(workflow: &str, error: &IdError) -> EngineError {
-    EngineError::Rejected {
-        workflow: workflow.to_owned(),
-        problems: vec![error.to_string()],
-    }
-}
-
 shard_call! {
     /// Stores a new run and starts its actor.
     pub(crate) struct CreateRun {
         pub(crate) header: Box<RunHeader>,
         /// The definition as JSON.
         pub(crate) definition: Bytes,
+        #[serde(default)]
+        pub(crate) generation: Option<usize>,
     };
 }
 
@@ -422,6 +303,7 @@ impl ShardCall for CreateRun {
             header: self.header,
             definition: self.definition,
             indexed: version >= ClusterVersion::V2,
+            generation: self.generation.filter(|_| version >= ClusterVersion::V4),
         };
         let created = leader.propose(&command).await;
         if created.is_err()
@@ -441,25 +323,11 @@ impl ShardCall for CreateRun {
                 Ok(())
             }
             Response::Conflict => Err(EngineError::RunExists { run }),
+            Response::FormerLayout => Err(EngineError::Unavailable {
+                action: Self::ACTION,
+                reason: "the groups of shards have just changed".to_owned(),
+            }),
             other => Err(other.unexpected(Self::ACTION)),
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn child_run_id_depends_on_the_attempt_and_the_date() {
-        let task: TaskId = "parent-1.sub.3.1".parse().unwrap();
-        let run = child_run_id("child", &task, None).unwrap();
-        assert_eq!(run, child_run_id("child", &task, None).unwrap());
-        let next: TaskId = "parent-1.sub.3.2".parse().unwrap();
-        assert_ne!(run, child_run_id("child", &next, None).unwrap());
-        let dated = |ms| child_run_id("child", &task, Some(Timestamp(ms))).unwrap();
-        assert!(dated(1) != run && dated(1) != dated(2));
-        let longest = "w".repeat(meson_core::ids::MAX_NAME_BYTES);
-        assert!(child_run_id(&longest, &task, None).is_ok());
     }
 }

@@ -369,6 +369,7 @@ async fn unreadable_run_gets_stuck_and_can_be_cancelled() {
         Timestamp(1),
     );
     let call = CreateRun {
+        generation: None,
         header: Box::new(header),
         definition: bytes::Bytes::from_static(b"{}"),
     };

@@ -8,6 +8,7 @@ use serde::de::IgnoredAny;
 use super::Engine;
 use crate::cluster::wire::{self, PeerAnswer, PeerCall};
 use crate::foundation::error::EngineError;
+use crate::foundation::topology::Topology;
 use crate::pools::broker_connection;
 use crate::pools::messages::Opening;
 use crate::runs::Leader;
@@ -46,6 +47,10 @@ impl Engine {
                 }
             }
             Ok(PeerCall::Logs) => encode(&PeerAnswer::Logs(self.replica_logs())),
+            Ok(PeerCall::Topology) => {
+                let topology = Topology::clone(&self.node.topology());
+                encode(&PeerAnswer::Topology(Box::new(topology)))
+            }
             Ok(PeerCall::Drain { on }) => {
                 self.node.drain(on);
                 encode(&PeerAnswer::Done)

@@ -98,7 +98,7 @@ impl Engine {
         let own = self.node.consensus().node_id();
         let source = if unconfirmed {
             self.best_replica(&shard).await?
-        } else if shard.status().replicas.contains(&own) && !self.node.peer_table().is_stalled() {
+        } else if self.node.leaders().has_replica(&shard) && !self.node.peer_table().is_stalled() {
             own
         } else {
             self.node.call_shard(&shard, ReadApplied {}).await?;

@@ -2,15 +2,17 @@
 
 use std::time::Duration;
 
-use meson_consensus::{MembershipError, NodeId, Shard, ShardId};
+use meson_consensus::{NodeId, Shard, ShardId};
 use meson_core::version::ClusterVersion;
 use meson_protocol::api::{ClusterView, NodeView, ShardView};
 
 use super::Engine;
 use crate::cluster::stall::{DiskState, STALLED};
-use crate::cluster::{NodeState, upgrade, wire};
+use crate::cluster::{upgrade, wire};
 use crate::foundation::error::EngineError;
+use crate::foundation::options::DRILL;
 use crate::machine::Command;
+use crate::reshape::members::membership_result;
 use crate::runs::{Leader, ShardCall, shard_call};
 
 /// Time limit for a transfer of leadership.
@@ -20,11 +22,10 @@ impl Engine {
     /// Returns the nodes and shards that this coordinator knows.
     #[must_use]
     pub fn cluster(&self) -> ClusterView {
-        let (shards, leaders) = (self.node.consensus().shards(), self.node.leaders());
+        let (shards, leaders) = (self.node.shards(), self.node.leaders());
         let view = |(shard, leader): (&Shard, Option<NodeId>)| {
             let (status, lead) = (shard.status(), leaders.lead(shard));
-            let has_replica = status.replicas.contains(&self.node.consensus().node_id());
-            let replicas = if has_replica {
+            let replicas = if leaders.has_replica(shard) {
                 status.replicas
             } else {
                 lead.voters
@@ -37,7 +38,17 @@ impl Engine {
                 commit_index: status.commit_index.map_or(0, |index| index.get()),
             }
         };
+        let topology = self.node.topology();
+        let drill = self.node.options().is_drill.then(|| DRILL.to_owned());
         ClusterView {
+            groups: topology.layout.groups().to_vec(),
+            change: topology.change.as_ref().map(|it| it.progress.clone()),
+            problems: self
+                .node
+                .shape_problems()
+                .into_iter()
+                .chain(drill)
+                .collect(),
             shells: None,
             nodes: self.node_views(),
             version: self.node.peer_table().version().map(|version| version.0),
@@ -71,6 +82,7 @@ impl Engine {
                 let link = links.iter().find(|link| link.node == node);
                 let round_trip = link.and_then(|link| link.round_trip);
                 let stalled = self
+                    .node
                     .reported_state(node)
                     .filter(|it| it.disk == DiskState::Stalled);
                 NodeView {
@@ -79,7 +91,7 @@ impl Engine {
                     zone: member.zone,
                     addr: member.http,
                     state: self.state_of(node).to_owned(),
-                    version: self.reported_state(node).map(|state| state.version),
+                    version: self.node.reported_state(node).map(|state| state.version),
                     clock_ahead_ms: (node != own)
                         .then(|| self.node.peer_table().get(node))
                         .flatten()
@@ -101,7 +113,7 @@ impl Engine {
     pub async fn upgrade(&self) -> Result<ClusterVersion, EngineError> {
         let to = self.node.options().newest_version;
         upgrade::check(&self.node, to).await?;
-        for shard in self.node.consensus().shards() {
+        for shard in self.node.shards() {
             self.node.call_shard(shard, RaiseVersion { to }).await?;
         }
         tracing::info!(version = %to, "cluster version raised");
@@ -109,18 +121,8 @@ impl Engine {
         Ok(to)
     }
 
-    /// Returns the state of a node. `None`: it is down or has failed.
-    fn reported_state(&self, node: NodeId) -> Option<NodeState> {
-        let consensus = self.node.consensus();
-        if node == consensus.node_id() {
-            (consensus.status().failure.is_none()).then(|| self.node.own_state())
-        } else {
-            self.node.peer_table().get(node).map(|peer| peer.state)
-        }
-    }
-
     pub(super) fn state_of(&self, node: NodeId) -> &'static str {
-        match self.reported_state(node) {
+        match self.node.reported_state(node) {
             Some(state) if state.draining => "draining",
             Some(_) => "up",
             None => "down",
@@ -245,23 +247,4 @@ impl ShardCall for RaiseVersion {
         leader.node.cleanup().report_work();
         Ok(())
     }
-}
-
-/// Converts the result of a change of a shard's leader or voters.
-pub(super) fn membership_result(
-    result: Result<(), MembershipError>,
-    action: &'static str,
-) -> Result<(), EngineError> {
-    result.map_err(|error| match error {
-        MembershipError::Refused { reason } => EngineError::BadInput {
-            action,
-            reason,
-            remedy: "see `mesonctl cluster status`".to_owned(),
-        },
-        // The current or the next leader can do it.
-        error => EngineError::Unavailable {
-            action,
-            reason: error.to_string(),
-        },
-    })
 }

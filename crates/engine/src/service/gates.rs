@@ -150,7 +150,7 @@ impl ShardCall for ListApprovals {
         let runs: Vec<RunId> = node.approvals().iter().map(|run| run.clone()).collect();
         let mut found = Vec::new();
         for run in runs {
-            if node.layout().shard_of(&ShardKey::run(&run)) != shard {
+            if node.shard_of(&ShardKey::run(&run)) != shard {
                 continue;
             }
             // The run may have been deleted.

@@ -42,10 +42,8 @@ impl Engine {
                 .iter()
                 .any(|it| it.node == *node && it.problem.is_some())
         };
-        let shards = consensus
-            .shards()
-            .iter()
-            .zip(leaders.working(consensus.shards()));
+        let shards = self.node.shards();
+        let shards = shards.iter().zip(leaders.working(shards));
         let shards = shards.map(|(shard, working)| ShardLeader {
             id: shard.id(),
             leader: working.or_else(|| leaders.of(shard).filter(is_lost)),
@@ -57,6 +55,10 @@ impl Engine {
             health.ready &= !self.is_stalled();
             health.problems.push(STALLED.to_owned());
         }
+        // Its lists would lack the runs of the new shards.
+        health.ready &=
+            usize::from(self.node.topology().layout.shards()) <= consensus.shards().len();
+        health.problems.extend(self.node.shape_problems());
         let failed = status.failure.map(|failure| failure.to_string());
         let crashed = self.node.failures().borrow().as_deref().map(str::to_owned);
         for problem in failed.into_iter().chain(crashed) {

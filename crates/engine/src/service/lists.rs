@@ -78,7 +78,7 @@ impl Engine {
         if filter.condition.is_some() {
             filter.clone().parse(ListRuns::ACTION)?;
             // Release 0.1 would ignore the condition and return all runs.
-            if let Some(shard) = self.node.consensus().shards().first() {
+            if let Some(shard) = self.node.shards().first() {
                 machine::require(shard, ClusterVersion::V2).await?;
             }
         }
@@ -175,8 +175,7 @@ impl Engine {
         call: &C,
         coverage: Coverage,
     ) -> Result<(Vec<C::Reply>, Vec<MissingShard>), EngineError> {
-        self.call_shards(self.node.consensus().shards(), call, coverage)
-            .await
+        self.call_shards(self.node.shards(), call, coverage).await
     }
 
     /// Does the same for the shards with the data that all regions share.

@@ -1,23 +1,20 @@
 //! Adds nodes to the cluster and removes them. A node number belongs to one data folder.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::collections::BTreeMap;
 
-use meson_consensus::{Member, NodeId};
+use meson_consensus::{Member, NodeId, Shard};
 use meson_core::definition::Replication;
 
-use super::cluster::{TRANSFER_TIMEOUT, membership_result};
+use super::cluster::TRANSFER_TIMEOUT;
 use super::{Coverage, Engine};
 use crate::cluster::monitor;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::{Command, Response};
+use crate::reshape::members::{CATCH_UP_TIMEOUT, blocking_nodes, membership_result};
+use crate::reshape::requests::{Forget, in_progress};
 use crate::retention::ownership;
 use crate::runs::{Leader, ShardCall, shard_call};
-
-/// Time limit for copying the state of one shard to a new replica. The shard's leader fails earlier
-/// if there is no progress.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
 
 impl Engine {
     /// Returns the URLs at which executors and clients reach the coordinators.
@@ -35,32 +32,48 @@ impl Engine {
             .map(Option::unwrap_or_default)
     }
 
-    /// Adds a node as a voter to every shard. The node must be running and have a certificate of
-    /// the cluster. A repeated call continues where the last one stopped.
+    /// Adds a node as a voter to each shard that should have a replica there. The node must be running and have a certificate
+    /// of the cluster. A repeated call continues where the last one stopped.
+    ///
+    /// Without a region, the node gets that of its configuration. It becomes a witness if the configuration of this
+    /// coordinator names it as one.
     ///
     /// # Errors
     /// The node is unreachable, or a shard has no leader. The node may have been added to some shards.
     pub async fn join(&self, node: NodeId, mut member: Member) -> Result<(), EngineError> {
-        if member.region.is_empty() {
-            member.region.clone_from(&self.node.options().region);
-        }
-        if let Some(known) = self.node.consensus().members().borrow().get(&node)
-            && known.addr != member.addr
+        let topology = self.node.topology();
+        let mut members = self.node.consensus().members().borrow().clone();
+        if let Some(change) = topology
+            .change
+            .as_ref()
+            .filter(|it| !it.members.contains_key(&node))
         {
+            return Err(in_progress(AddVoter::ACTION, change));
+        }
+        if let Some(known) = members.get(&node).filter(|it| it.addr != member.addr) {
             return Err(EngineError::BadInput {
                 action: AddVoter::ACTION,
                 reason: format!("node {node} is already a member, at {}", known.addr),
                 remedy: "give the new node a number that was never used".to_owned(),
             });
         }
-
-        let layout = self.node.layout();
-        for shard in self.node.consensus().shards() {
-            // Regional shards of other regions get no replica on this node.
-            let is_foreign = layout.group(shard.id()).is_some_and(|group| {
-                group.reach == Replication::Regional && group.home != member.region
+        if topology.removed.contains(&node) {
+            return Err(EngineError::NodeTaken { node: node.get() });
+        }
+        let has_region = !member.region.is_empty();
+        if !has_region {
+            member.region.clone_from(&self.node.options().region);
+        }
+        let mut added = member.clone();
+        let everywhere = self.node.shard_of(&ShardKey::cluster());
+        for shard in self.cluster_shard_first() {
+            // Regional shards of other regions get no replica on this node. The planner selects those of a group with `replicas`.
+            let is_left_out = topology.group(shard.id()).is_some_and(|group| {
+                let is_foreign =
+                    group.replication == Replication::Regional && group.home != member.region;
+                is_foreign || (group.replicas.is_some() && shard.id() != everywhere)
             });
-            if is_foreign {
+            if is_left_out {
                 continue;
             }
             // `AddVoter` may take long. This call fails early if the shard has no leader.
@@ -72,8 +85,57 @@ impl Engine {
             self.node
                 .call_shard_within(shard, call, CATCH_UP_TIMEOUT)
                 .await?;
+            if shard.id() == everywhere && !has_region {
+                added = member.clone();
+                member.region = self.region_of_node(node).await.unwrap_or(member.region);
+            }
+        }
+        members.insert(node, member.clone());
+        let mut groups = topology.layout.groups().to_vec();
+        let configured = self.node.options().configured_groups.iter().flatten();
+        for (group, _) in groups
+            .iter_mut()
+            .zip(configured)
+            .filter(|(_, it)| it.witnesses.contains(&node.get()))
+        {
+            group
+                .witnesses
+                .retain(|it| members.contains_key(&NodeId::new(*it)));
+            group.witnesses.insert(node.get());
+        }
+        if added != member || groups != topology.layout.groups() || self.limits_replicas() {
+            self.reshape_and_wait(members, groups).await?;
         }
         Ok(())
+    }
+
+    /// Returns the region in the configuration of a new member. `None`: it does not answer, or has release 0.3.
+    async fn region_of_node(&self, node: NodeId) -> Option<String> {
+        // This coordinator connects to the node when its own replica has the new member.
+        let mut members = self.node.consensus().members();
+        let known = async { drop(members.wait_for(|it| it.contains_key(&node)).await) };
+        tokio::time::timeout(TRANSFER_TIMEOUT, known).await.ok()?;
+        let state = monitor::states_of(&self.node, vec![node])
+            .await
+            .remove(&node)?;
+        Some(state.region).filter(|it| !it.is_empty() && it != "local")
+    }
+
+    fn limits_replicas(&self) -> bool {
+        let topology = self.node.topology();
+        topology
+            .layout
+            .groups()
+            .iter()
+            .any(|it| it.replicas.is_some())
+    }
+
+    /// Returns all shards. A node joins the shard of the cluster first, and leaves it last, because it checks tokens there.
+    fn cluster_shard_first(&self) -> Vec<&Shard> {
+        let first = self.node.shard_of(&ShardKey::cluster());
+        let mut shards = Vec::from_iter(self.node.shards());
+        shards.sort_by_key(|it| it.id() != first);
+        shards
     }
 
     /// Removes a node from all shards. No other data folder can use its number.
@@ -83,6 +145,25 @@ impl Engine {
     /// without it, or a shard has no leader.
     pub async fn remove(&self, node: NodeId) -> Result<(), EngineError> {
         self.check_member(node, RemoveMember::ACTION)?;
+        let topology = self.node.topology();
+        if let Some(change) = topology
+            .change
+            .as_ref()
+            .filter(|it| !it.leaving.contains(&node))
+        {
+            return Err(in_progress(RemoveMember::ACTION, change));
+        }
+        if topology.change.is_some() || self.limits_replicas() {
+            let mut members = self.node.consensus().members().borrow().clone();
+            members.remove(&node);
+            let mut groups = topology.layout.groups().to_vec();
+            for group in &mut groups {
+                group
+                    .witnesses
+                    .retain(|it| members.contains_key(&NodeId::new(*it)));
+            }
+            return self.reshape_and_wait(members, groups).await;
+        }
         self.check_removal(node).await?;
         // A reachable node first gives up leadership. An unreachable one loses it soon.
         let state = self.state_of(node);
@@ -91,6 +172,10 @@ impl Engine {
             self.wait_until_follower(node).await;
         }
         let removed = self.remove_from_shards(node).await;
+        // After a change, other nodes may have removed replicas that still name this node.
+        if removed.is_ok() && topology.has_changed() {
+            return self.node.call(&ShardKey::cluster(), Forget { node }).await;
+        }
         // The node stays a member, so it must be able to lead shards again. If an operator had drained it before,
         // it stays drained.
         if removed.is_err()
@@ -103,7 +188,7 @@ impl Engine {
     }
 
     async fn remove_from_shards(&self, node: NodeId) -> Result<(), EngineError> {
-        for shard in self.node.consensus().shards() {
+        for shard in self.cluster_shard_first().into_iter().rev() {
             let limit = self.node.timing().call * 3;
             let call = RemoveMember { node };
             self.node.call_shard_within(shard, call, limit).await?;
@@ -114,7 +199,7 @@ impl Engine {
     /// Fails if a shard would lose its last voter or its majority. A lost majority could not be
     /// restored, because without it a shard cannot commit a change of its members.
     async fn check_removal(&self, node: NodeId) -> Result<(), EngineError> {
-        let (shards, leaders) = (self.node.consensus().shards(), self.node.leaders());
+        let (shards, leaders) = (self.node.shards(), self.node.leaders());
         if let Some(shard) = shards
             .iter()
             .find(|shard| leaders.lead(shard).voters == [node])
@@ -127,7 +212,7 @@ impl Engine {
         }
         let reachable = monitor::reachable_nodes(&self.node).await;
         let mut blocked: BTreeMap<Vec<NodeId>, Vec<String>> = BTreeMap::new();
-        for shard in self.node.consensus().shards() {
+        for shard in self.node.shards() {
             let voters = leaders.lead(shard).voters;
             if let Some(down) = blocking_nodes(&voters, node, &reachable) {
                 let shards = blocked.entry(down).or_default();
@@ -157,7 +242,7 @@ impl Engine {
     /// removal continues, and the shards elect new leaders.
     async fn wait_until_follower(&self, node: NodeId) {
         let done = async {
-            for shard in self.node.consensus().shards() {
+            for shard in self.node.shards() {
                 self.node.leaders().wait_for(shard, |it| it != node).await;
             }
         };
@@ -259,23 +344,9 @@ impl ShardCall for RemoveMember {
     }
 }
 
-/// Returns the unreachable voters that would prevent a majority without the removed node. `None`:
-/// there would be a majority.
-fn blocking_nodes(
-    voters: &[NodeId],
-    removed: NodeId,
-    reachable: &BTreeSet<NodeId>,
-) -> Option<Vec<NodeId>> {
-    if !voters.contains(&removed) {
-        return None;
-    }
-    let left = voters.iter().copied().filter(|voter| *voter != removed);
-    let (up, down): (Vec<_>, Vec<_>) = left.partition(|voter| reachable.contains(voter));
-    (up.len() <= down.len() && !down.is_empty()).then_some(down)
-}
-
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
     use std::sync::Arc;
 
     use meson_consensus::{ClusterId, ConsensusNode, Options};

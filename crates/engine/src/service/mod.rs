@@ -54,6 +54,7 @@ mod run_detail;
 mod run_filter;
 mod runs;
 mod secrets;
+mod shape;
 mod sign_on;
 mod slots;
 mod stream;
@@ -126,6 +127,7 @@ impl Engine {
                 failing.fail(format!("the monitor of the cluster crashed: {error}").into());
             }
         });
+        crate::reshape::start(&node);
         retention::start(&node);
         news::start(&node);
         traces::start(&node);

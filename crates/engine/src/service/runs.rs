@@ -21,6 +21,7 @@ use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::retention::{self, DeleteRun};
 use crate::runs::control::{self, ChangeRun, ReadSummary, ResumeRun};
+use crate::runs::ids;
 use crate::runs::submit::{self, CreateRun, Submission};
 use crate::runs::{Json, Leader, ShardCall, shard_call, stuck};
 
@@ -84,6 +85,7 @@ impl Engine {
         } = request;
         check_tags(&tags)?;
         let owner = submitter.owner.as_ref().unwrap_or(&definition.owner);
+        let generation = key.as_ref().map(|_| ids::generation(&self.node));
         let id = match (id, key) {
             (Some(_), Some(_)) => {
                 return Err(EngineError::BadInput {
@@ -93,13 +95,14 @@ impl Engine {
                 });
             }
             (None, Some(key)) => {
-                Some(submit::run_id_for_key(&self.node, &definition, owner, &key).await?)
+                Some(ids::run_id_for_key(&self.node, &definition, owner, &key).await?)
             }
             (Some(id), None) => Some(self.check_chosen_id(id, owner).await?),
             (None, None) => None,
         };
         let submission = Submission {
             id,
+            generation,
             params,
             bundle,
             force,
@@ -115,7 +118,7 @@ impl Engine {
 
     /// Refuses an id that a registered workflow of another owner may need.
     async fn check_chosen_id(&self, id: RunId, owner: &Owner) -> Result<RunId, EngineError> {
-        let Some(workflow) = submit::deriving_workflow(&id) else {
+        let Some(workflow) = ids::deriving_workflow(&id) else {
             return Ok(id);
         };
         match self.owner_if_registered(workflow).await? {
@@ -141,7 +144,7 @@ impl Engine {
         region: &str,
         replication: Replication,
     ) -> Result<RunId, EngineError> {
-        submit::generate_id(&self.node, workflow, region, replication)
+        ids::generate_id(&self.node, workflow, region, replication)
     }
 
     /// Cancels a run and stops its tasks. Does nothing if the run is already cancelled.

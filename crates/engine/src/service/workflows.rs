@@ -24,6 +24,7 @@ use crate::foundation::error::{EngineError, similar};
 use crate::foundation::layout::ShardKey;
 use crate::machine::{Reader, Stored, require};
 use crate::runs::control::summary;
+use crate::runs::ids;
 use crate::runs::submit::{self, Submission};
 use crate::runs::{Json, Leader, ShardCall, secrets, shard_call};
 
@@ -97,7 +98,8 @@ impl Engine {
     /// Gives a workflow without `region` that of its last version, or else that of this coordinator. The ids of its runs
     /// must not depend on the coordinator that starts them. Returns a warning that names the region.
     async fn give_home(&self, definition: &mut Definition) -> Result<Option<String>, EngineError> {
-        let (layout, own) = (self.node.layout(), &self.node.options().region);
+        let topology = self.node.topology();
+        let (layout, own) = (&topology.layout, &self.node.options().region);
         if !definition.region.is_empty() || layout.groups().len() == 1 {
             return Ok(None);
         }
@@ -342,12 +344,14 @@ impl Engine {
             version,
             definition,
         } = detail;
+        let generation = key.as_ref().map(|_| ids::generation(&self.node));
         let id = match key {
-            Some(key) => Some(submit::run_id_for_key(&self.node, &definition, &owner, &key).await?),
+            Some(key) => Some(ids::run_id_for_key(&self.node, &definition, &owner, &key).await?),
             None => None,
         };
         let submission = Submission {
             id,
+            generation,
             params,
             bundle: version.bundle,
             force,

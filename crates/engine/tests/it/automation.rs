@@ -11,7 +11,7 @@ use meson_core::ids::RunId;
 use meson_core::schedule::{Overlap, Schedule, Times};
 use meson_core::trigger::{EndState, Trigger};
 use meson_core::units::{self, Bytes, Timestamp};
-use meson_engine::{Coverage, EngineError, Group, Layout, OwnerChange, Submitter};
+use meson_engine::{Coverage, EngineError, Group, Layout, OwnerChange, Submitter, Topology};
 use meson_protocol::api::{
     DeployWorkflow, RunSummary, SendSignal, StartBackfill, StartRun, SubmitRun,
 };
@@ -66,12 +66,9 @@ impl Site {
         let clock = Arc::clone(&time);
         let world = World::open_with(dir.path(), &cluster, 2, |options| {
             options.clock = Arc::new(move || Timestamp(clock.fetch_add(1, Ordering::SeqCst)));
-            let group = |home: &str| Group {
-                home: home.to_owned(),
-                reach: Replication::Regional,
-                shards: 1,
-            };
-            options.layout = regions.then(|| Layout::new(vec![group("eu"), group("us")]).unwrap());
+            let group = |home: &str| Group::new(home, Replication::Regional, 1);
+            let layout = Layout::new(vec![group("eu"), group("us")]).unwrap();
+            options.topology = regions.then(|| Topology::of(layout));
         });
         Self {
             world: world.await,

@@ -332,6 +332,9 @@ impl Layout {
                 group.shards,
                 Vec::from_iter(group.witnesses.iter().map(|it| self.id(*it))),
             )?;
+            if let Some(replicas) = group.replicas {
+                writeln!(toml, "replicas = {replicas}")?;
+            }
         }
         let first = mesh.range(..=self.settings.founders());
         for (member, address) in first.filter(|_| !joins) {
@@ -370,6 +373,7 @@ mod tests {
                 home: "eu".to_owned(),
                 replication: Replication::Regional,
                 shards: 3,
+                replicas: None,
                 witnesses: vec![3],
             }],
             ..Settings::default()

@@ -136,6 +136,9 @@ mod tests {
 
     fn view(shards: &[(u16, u64, u64)]) -> ClusterView {
         ClusterView {
+            groups: Vec::new(),
+            change: None,
+            problems: Vec::new(),
             shells: None,
             version: None,
             next_version: None,

@@ -553,6 +553,7 @@ fn groups(regions: &[String]) -> Vec<Group> {
         home: home.to_owned(),
         replication,
         shards: 1,
+        replicas: None,
         witnesses: Vec::new(),
     };
     let mut groups = vec![group("", Replication::Global)];

@@ -162,6 +162,8 @@ pub struct Group {
     pub replication: Replication,
     /// Number of shards.
     pub shards: u16,
+    /// Number of replicas of each shard. `None`: each node that may have one.
+    pub replicas: Option<u16>,
     /// Nodes in other regions that vote in a regional group.
     #[serde(default)]
     pub witnesses: Vec<u64>,

@@ -11,7 +11,7 @@
 //!   bootstrap ──┘                                      └──► bootstrap
 //! ```
 //!
-//! Imports: `config`, `system` and the libraries.
+//! Imports: `config`, `system`, `topology` and the libraries.
 
 mod link;
 mod router;
@@ -25,16 +25,16 @@ use std::time::Duration;
 use anyhow::Context;
 use meson_api::Starting;
 use meson_certs::{Identity, PeerId};
-use meson_consensus::{ClusterId, ConsensusNode, Members, NodeId, Options};
+use meson_consensus::{ConsensusNode, Members, NodeId, Options};
 use meson_engine::bootstrap::{self, Newcomer};
 use meson_engine::error::EngineError;
-use meson_engine::{Engine, Layout};
+use meson_engine::{Engine, Topology};
 use meson_transport::{Mesh, MeshOptions};
 
 use self::link::Link;
 use self::router::Router;
 use crate::config::{Cluster, Config};
-use crate::system;
+use crate::{system, topology};
 
 /// Maximum size of a message: a bundle of 16 MiB, and its envelope.
 const MAX_CALL_BYTES: usize = 24 << 20;
@@ -103,15 +103,14 @@ impl ClusterNode {
         Arc::clone(&self.link)
     }
 
-    /// Returns the options for opening the data of this node. A node without data first waits until
+    /// Returns the topology, and the options for opening the data of this node. A node without data first waits until
     /// [`bootstrap`] has decided how it starts, and reports the reason through `starting`.
     pub(crate) async fn prepare(
         &self,
         config: &Config,
         cluster: &Cluster,
-        layout: &Layout,
         starting: &Starting,
-    ) -> anyhow::Result<Options> {
+    ) -> anyhow::Result<(Topology, Options)> {
         let own = NodeId::new(config.node.id);
         let newcomer = Newcomer {
             node: own,
@@ -123,16 +122,17 @@ impl ClusterNode {
         let report = |reason: String| starting.set_reason(reason);
         let (start_mode, incarnation) = newcomer.decide(report).await?;
         starting.set_reason("it is opening its data");
-        let cluster_id = ClusterId::new(&config.node.cluster);
-        Ok(Options {
+        // A new member has just received the topology.
+        let (topology, options) = topology::of_node(config)?;
+        let options = Options {
             members: self.founders.clone(),
             start_mode,
             incarnation,
             timing: cluster.timing(),
             network: self.link(),
-            voters: cluster.voters(),
-            ..Options::single(cluster_id, own, layout.shards())
-        })
+            ..options
+        };
+        Ok((topology, options))
     }
 
     /// Starts to answer all requests of other coordinators.

@@ -5,9 +5,10 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use meson_consensus::{Member, Members, NodeId, ShardId, Timing};
+use meson_consensus::{Member, Members, NodeId, Timing};
 use meson_core::definition::Replication;
-use meson_engine::Group;
+use meson_engine::{Group, check_replicas};
+use meson_protocol::api::is_host_and_port;
 use serde::Deserialize;
 
 /// The cluster. Without this section, the coordinator is a cluster with one node.
@@ -21,7 +22,8 @@ pub(crate) struct Cluster {
     pub(crate) listen: String,
     /// Folder with the certificates: a copy of the folder `coordinators` that `mesonctl certs init` creates.
     pub(crate) certificates: PathBuf,
-    /// `true` for a node that joins an existing cluster. The node then waits for `mesonctl cluster join`.
+    /// `true`: a node without data never begins a new cluster, but waits for `mesonctl cluster apply` or `join`. It has
+    /// no effect on a node with data.
     #[serde(default)]
     pub(crate) join: bool,
     #[serde(default)]
@@ -31,7 +33,7 @@ pub(crate) struct Cluster {
     #[serde(default)]
     pub(crate) routes: BTreeMap<String, String>,
     /// Groups of shards, for clusters in several regions. Without groups, all nodes have a replica of every
-    /// shard. Must be the same on all coordinators, and cannot be changed later.
+    /// shard. They found a cluster. Later, only `mesonctl cluster apply` changes them.
     #[serde(default, rename = "group")]
     pub(crate) groups: Vec<GroupEntry>,
     /// The first members of the cluster. Must be the same on all of them. A node that joins needs none.
@@ -71,6 +73,9 @@ pub(crate) struct GroupEntry {
     replication: Replication,
     /// Number of shards.
     shards: u16,
+    /// Number of replicas of each shard, with those on witnesses. They are spread over regions, zones and nodes. Default:
+    /// one on each of these nodes.
+    replicas: Option<u16>,
     /// Node numbers of witnesses: nodes in other regions that also have replicas of a `regional` group. With
     /// a witness, a region with two nodes survives the loss of one.
     #[serde(default)]
@@ -177,24 +182,13 @@ impl Cluster {
                 ));
             }
         }
-        match (seen.contains_key(&own), self.join) {
-            (false, false) => {
-                return Err((
-                    "cluster.member",
-                    format!(
-                        "this node ({own}) is not among them: add it, or write `join = true` to join an existing cluster"
-                    ),
-                ));
-            }
-            (true, true) => {
-                return Err((
-                    "cluster.join",
-                    format!(
-                        "this node ({own}) is one of the first members, so it cannot join: remove `join`, or remove the node from [[cluster.member]]"
-                    ),
-                ));
-            }
-            _ => {}
+        if !seen.contains_key(&own) && !self.join {
+            return Err((
+                "cluster.member",
+                format!(
+                    "this node ({own}) is not among them: add it, or write `join = true` to join an existing cluster"
+                ),
+            ));
         }
         if self.listen.parse::<SocketAddr>().is_err() {
             return Err((
@@ -207,6 +201,10 @@ impl Cluster {
         }
         for group in &self.groups {
             self.check_group(group, &seen)?;
+        }
+        for group in self.groups().iter().filter(|_| !self.join) {
+            check_replicas(group, &self.members())
+                .map_err(|problem| ("cluster.group.replicas", problem))?;
         }
         for (node, addr) in &self.routes {
             if node.parse::<u64>().is_err() {
@@ -283,31 +281,12 @@ impl Cluster {
             .iter()
             .map(|entry| Group {
                 home: entry.home.clone(),
-                reach: entry.replication,
+                replication: entry.replication,
                 shards: entry.shards,
+                replicas: entry.replicas,
+                witnesses: entry.witnesses.clone(),
             })
             .collect()
-    }
-
-    /// Returns the first voters of each shard in a regional group. In other shards, all members vote.
-    pub(crate) fn voters(&self) -> BTreeMap<ShardId, BTreeSet<NodeId>> {
-        let mut voters = BTreeMap::new();
-        let mut first = 0;
-        for group in &self.groups {
-            if group.replication == Replication::Regional {
-                let at_home = self.members.iter().filter(|it| it.region == group.home);
-                let nodes: BTreeSet<NodeId> = at_home
-                    .map(|member| member.id)
-                    .chain(group.witnesses.iter().copied())
-                    .map(NodeId::new)
-                    .collect();
-                for shard in first..first + group.shards {
-                    voters.insert(ShardId::new(shard), nodes.clone());
-                }
-            }
-            first += group.shards;
-        }
-        voters
     }
 
     pub(crate) fn members(&self) -> Members {
@@ -340,10 +319,4 @@ impl Cluster {
             .filter_map(|(node, addr)| Some((node.parse().ok()?, addr.clone())))
             .collect()
     }
-}
-
-fn is_host_and_port(text: &str) -> bool {
-    text.rsplit_once(':').is_some_and(|(host, port)| {
-        !host.is_empty() && port.parse::<u16>().is_ok_and(|port| port > 0)
-    })
 }

@@ -156,8 +156,8 @@ pub(crate) struct Node {
     /// File with the cluster's secret, which is the same on all coordinators and has at least 16 bytes. Without
     /// `[cluster]`, the coordinator creates it. Default: `secret` in the data folder.
     pub(crate) secret: Option<PathBuf>,
-    /// Number of shards (Raft groups). Cannot be changed later. Not allowed together with
-    /// `[[cluster.group]]`. Default: 8.
+    /// Number of shards (Raft groups) of a new cluster. Not allowed together with `[[cluster.group]]`, which
+    /// also adds shards later. Default: 8.
     pub(crate) shards: Option<u16>,
 }
 
@@ -309,26 +309,24 @@ impl Config {
         Ok(())
     }
 
-    /// Returns the groups of shards.
+    /// Returns the groups of shards. `None`: the file has neither groups nor a number of shards.
+    pub(crate) fn stated_groups(&self) -> Option<Vec<Group>> {
+        let groups = self.cluster.as_ref().map(Cluster::groups);
+        let single = |shards| vec![Group::new("", Replication::Global, shards)];
+        groups
+            .filter(|it| !it.is_empty())
+            .or(self.node.shards.map(single))
+    }
+
+    /// Returns the layout of a new cluster.
     pub(crate) fn layout(&self) -> Result<Layout, String> {
-        let groups = self
-            .cluster
-            .iter()
-            .flat_map(Cluster::groups)
-            .collect::<Vec<_>>();
-        if groups.is_empty() {
-            return Layout::new(vec![Group {
-                home: String::new(),
-                reach: Replication::Global,
-                shards: self.node.shards.unwrap_or(SHARDS),
-            }]);
-        }
-        if self.node.shards.is_some() {
+        if self.node.shards.is_some() && self.cluster.iter().any(|it| !it.groups.is_empty()) {
             return Err(
                 "[[cluster.group]] sets the number of shards already: remove this key".to_owned(),
             );
         }
-        Layout::new(groups)
+        self.stated_groups()
+            .map_or(Ok(Layout::single(SHARDS)), Layout::new)
     }
 
     /// Checks that the node's region is the same in `[node]` and in its `[[cluster.member]]`, which other

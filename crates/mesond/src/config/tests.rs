@@ -248,7 +248,11 @@ fn errors_in_the_cluster_section_name_the_key() {
         ),
         ("heartbeat_ms = 50", "heartbeat_ms = 100", "heartbeat_ms"),
         ("2 = \"127", "two = \"127", "cluster.routes"),
-        ("certificates", "join = true\ncertificates", "cluster.join"),
+        (
+            "[[cluster.member]]",
+            "[[cluster.group]]\nreplication = 'global'\nshards = 1\nreplicas = 9\n[[cluster.member]]",
+            "cluster.group.replicas",
+        ),
     ] {
         assert!(good.contains(from), "{from}");
         let error = read(&good.replacen(from, to, 1)).unwrap_err();

@@ -6,7 +6,7 @@ use utoipa::ToSchema;
 /// The header of a response with the URLs of the present coordinators, separated by commas.
 pub const COORDINATORS_HEADER: &str = "meson-coordinators";
 
-use super::ErrorDetail;
+use super::{ErrorDetail, Group, ShapeProgress};
 
 /// `GET /v1/cluster`
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -15,6 +15,15 @@ pub struct ClusterView {
     pub nodes: Vec<NodeView>,
     /// The Raft groups.
     pub shards: Vec<ShardView>,
+    /// The groups of shards, in the order of their shards.
+    #[serde(default)]
+    pub groups: Vec<Group>,
+    /// The change of the cluster's shape that is in progress.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub change: Option<ShapeProgress>,
+    /// Shards with too few replicas, a configuration that differs from the cluster, and a drill.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub problems: Vec<String>,
     /// The cluster version. It decides what coordinators may write. `None`: not known yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<u32>,

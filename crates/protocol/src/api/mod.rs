@@ -15,6 +15,7 @@ mod pools;
 mod profile;
 mod runs;
 mod secrets;
+mod shape;
 mod sign_on;
 mod stream;
 mod training;
@@ -51,6 +52,9 @@ pub use self::runs::{
     RunDetail, RunRetried, RunSummary, SkipStep, SubmitRun, UndeliveredNotification,
 };
 pub use self::secrets::{SecretView, SetSecret};
+pub use self::shape::{
+    ClusterShape, Group, ShapeMember, ShapePlan, ShapeProgress, ShapeView, is_host_and_port,
+};
 pub use self::sign_on::{
     FinishSignOn, ProviderView, SignOnJob, SignOnStarted, SignedOn, StartSignOn,
 };

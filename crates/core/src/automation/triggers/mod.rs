@@ -95,10 +95,10 @@ pub(super) fn replace(
     Ok(())
 }
 
-/// Begins to follow the news of a shard at the stored position.
+/// Begins to follow the news of a shard at the stored position. A shard that was added after the last trigger has none.
 pub(super) fn follow(d: &mut Draft<'_>, name: &str) -> Result<(), Error> {
-    match (name.parse(), d.get::<Position>(name)?) {
-        (Ok(shard), Some(Position(after))) if shard < d.state.shards => read_on(d, shard, after),
+    match (name.parse(), d.get(name)?.unwrap_or_default()) {
+        (Ok(shard), Position(after)) if shard < d.state.shards => read_on(d, shard, after),
         _ => Ok(()),
     }
 }

@@ -68,6 +68,7 @@ pub(super) fn samples() -> Vec<Command> {
         header: header(id),
         definition: Bytes::from_static(b"{}"),
         indexed: false,
+        generation: None,
     };
     let append = |id: &str, first_seq: u64, events: &[RunEvent]| Command::RunEvents {
         run: id.parse().unwrap(),
@@ -123,6 +124,7 @@ pub(super) fn samples() -> Vec<Command> {
         }),
         definition: Bytes::from_static(b"{}"),
         indexed: true,
+        generation: None,
     };
     let run_ended = [RunEvent::RunEnded {
         state: RunState::Succeeded,

@@ -152,9 +152,9 @@ impl Node {
         key: &ShardKey,
         call: C,
     ) -> Result<C::Reply, EngineError> {
-        let shard = self.shard_at(key).ok_or_else(|| EngineError::Internal {
+        let shard = self.shard_at(key).ok_or_else(|| EngineError::Unavailable {
             action: C::ACTION,
-            reason: "this coordinator has no shards".to_owned(),
+            reason: "this coordinator has not opened the new shards; restart it".to_owned(),
         })?;
         self.call_shard(&shard, call).await
     }

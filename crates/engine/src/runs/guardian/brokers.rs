@@ -7,27 +7,56 @@ use meson_actors::BoxError;
 use meson_broker::{BrokerContext, BrokerHost, BrokerLink};
 use meson_consensus::{Shard, Term};
 use meson_core::ids::TaskId;
+use meson_core::units::Timestamp;
 use meson_core::version::ClusterVersion;
 use tracing::error;
 
-use super::Guardian;
+use super::{Guardian, step_down};
+use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
+use crate::foundation::topology::Topology;
 use crate::machine::{self, Command, Reader, Response};
 use crate::runs::attempts::IsWanted;
+use crate::runs::call::{Leader, ShardCall, shard_call};
 use crate::runs::node::Node;
 
 /// The pause between two attempts to start a broker doubles this many times: from 50 ms to 100 s.
 const PAUSE_DOUBLINGS: u32 = 11;
 
 impl Guardian {
-    /// Starts the brokers of all pools that belong to this shard.
+    /// Starts the brokers of all pools that belong to this shard. If a change of the groups gives the shard other pools, the
+    /// leader steps down, and the next term begins with those.
     pub(super) fn start_brokers(&self, term: Term, ctx: &mut Context<Self>) {
-        let factory = self.node.options().brokers.as_ref();
-        for pool in factory.map(|factory| factory.pools()).unwrap_or_default() {
-            if self.node.layout().shard_of(&self.node.pool_key(&pool)) == self.shard.id() {
-                self.start_broker(pool, term, 0, ctx);
-            }
+        let (node, shard) = (self.node.clone(), self.shard.clone());
+        let all = node.options().brokers.iter().flat_map(|it| it.pools());
+        let (keys, id) = (
+            Vec::from_iter(all.map(|it| (node.pool_key(&it), it))),
+            shard.id(),
+        );
+        let pools = move |topology: &Topology| {
+            let here = keys.iter().filter(|(key, _)| topology.shard_of(key) == id);
+            Vec::from_iter(here.map(|(_, pool)| pool.clone()))
+        };
+        let topology = node.topology();
+        for pool in pools(&topology) {
+            self.start_broker(pool, term, 0, ctx);
         }
+        let renewal = async move {
+            let mut leadership = shard.leadership();
+            let renew = async {
+                node.topology_changes(&topology, pools).await;
+                loop {
+                    step_down(&shard).await;
+                    tokio::task::yield_now().await;
+                }
+            };
+            tokio::select! {
+                biased;
+                _ = leadership.wait_for(|now| now.term != term || !now.local) => {}
+                () = renew => {}
+            }
+        };
+        ctx.spawn(renewal.into_actor(self));
     }
 
     /// Starts the broker of a pool. If that fails, tries again after a pause that grows with each
@@ -71,9 +100,28 @@ struct Host {
 #[async_trait::async_trait]
 impl BrokerHost for Host {
     async fn framework_id(&self) -> Result<Option<String>, BoxError> {
-        Ok(Reader::latest(&self.shard)
+        let own = Reader::latest(&self.shard)
             .await?
-            .framework_id(&self.pool)?)
+            .framework_id(&self.pool)?;
+        if own.is_some() {
+            return Ok(own);
+        }
+        // A broker that has moved to another shard continues its session, and so keeps its tasks.
+        let (topology, key) = (self.node.topology(), self.node.pool_key(&self.pool));
+        let former = topology
+            .layout
+            .former(Timestamp(0))
+            .map(|it| it.shard_of(&key));
+        let former = former.filter(|it| *it != self.shard.id());
+        for shard in Vec::from_iter(former.filter_map(|it| self.node.consensus().shard(it))) {
+            let call = ReadFrameworkId {
+                pool: self.pool.clone(),
+            };
+            if let Some(id) = self.node.call_shard(&shard, call).await? {
+                return self.set_framework_id(&id, false).await.map(Some);
+            }
+        }
+        Ok(None)
     }
 
     async fn set_framework_id(&self, id: &str, replace: bool) -> Result<String, BoxError> {
@@ -110,5 +158,19 @@ impl BrokerHost for Host {
 
     fn restarted(&self) {
         self.node.metrics().restarted("broker");
+    }
+}
+
+shard_call! {
+    struct ReadFrameworkId {
+        pool: String,
+    } -> Option<String>;
+}
+
+impl ShardCall for ReadFrameworkId {
+    const ACTION: &'static str = "read the pool's framework id";
+
+    async fn serve(self, leader: Leader) -> Result<Option<String>, EngineError> {
+        leader.read().await?.framework_id(&self.pool)
     }
 }

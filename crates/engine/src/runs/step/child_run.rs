@@ -16,9 +16,10 @@ use super::actor::{KillStep, StepSeed};
 use crate::foundation::error::ErrorKind;
 use crate::foundation::layout::ShardKey;
 use crate::runs::control::{self, AwaitEnd, RunEnd};
+use crate::runs::ids::child_run_id;
 use crate::runs::limits::{Claim, Hold};
 use crate::runs::run::{DescribeAttempt, Report, ReportError};
-use crate::runs::submit::{Submission, child_run_id, submit};
+use crate::runs::submit::{Submission, submit};
 
 /// Pause before a failed call is repeated.
 const RETRY: Duration = Duration::from_millis(100);
@@ -134,7 +135,13 @@ async fn submission(seed: &StepSeed) -> Option<(RunId, Submission)> {
         report_end(seed, Outcome::Failed(failure)).await;
         return None;
     };
-    match child_run_id(&definition.name, &seed.task, details.date_of_children) {
+    let ending = seed.node.topology().ending_of(&seed.task.run);
+    match child_run_id(
+        &definition.name,
+        &seed.task,
+        ending,
+        details.date_of_children,
+    ) {
         Ok(run) => {
             let submission = Submission {
                 id: Some(run.clone()),

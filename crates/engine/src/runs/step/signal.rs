@@ -92,7 +92,7 @@ async fn wait(seed: StepSeed, mut signal: AwaitedSignal, restarted: bool) {
     };
     report(&seed, running).await;
     let key = ShardKey::signal(&signal.name);
-    let shard = seed.node.layout().shard_of(&key).get();
+    let shard = seed.node.shard_of(&key).get();
     signal.after = *signal.after_by_shard.get(&shard).unwrap_or(&signal.after);
     // Subscribes before the first read, so that no signal is missed.
     let mut updates = seed.node.signals().subscribe(&signal.name);

@@ -140,7 +140,8 @@ impl Follower<'_> {
                     // The run was deleted.
                     return Ok(());
                 };
-                let trace = RunTrace::new(&self.traces.cluster, header, since);
+                let ending = self.leader.node.topology().ending_of(run);
+                let trace = RunTrace::new(&self.traces.cluster, header, ending, since);
                 new.insert(Followed { trace, seq: 0 })
             }
         };

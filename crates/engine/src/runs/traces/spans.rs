@@ -21,7 +21,7 @@ use opentelemetry_proto::tonic::trace::v1::{Span, Status};
 use serde_json::Value;
 
 use super::ids::{Ids, is_traced};
-use crate::runs::submit::child_run_id;
+use crate::runs::ids::child_run_id;
 
 /// Maximum length of a loop variable's value, in bytes. Longer ones are left out.
 const MAX_VALUE: usize = 100;
@@ -38,6 +38,8 @@ pub(super) struct RunTrace<'c> {
     ids: Ids<'c>,
     /// Without the large fields.
     run: RunHeader,
+    /// The end of the run's id, which the ids of its children share.
+    ending: String,
     /// Earlier events complete no spans, because an earlier leader has reported them.
     since: Timestamp,
     /// Number of retries of the run.
@@ -72,8 +74,9 @@ struct End<'e> {
 }
 
 impl<'c> RunTrace<'c> {
-    pub(super) fn new(cluster: &'c str, header: RunHeader, since: Timestamp) -> Self {
+    pub(super) fn new(cluster: &'c str, header: RunHeader, ending: &str, since: Timestamp) -> Self {
         Self {
+            ending: ending.to_owned(),
             ids: Ids(cluster),
             since,
             retry: 0,
@@ -286,7 +289,7 @@ impl<'c> RunTrace<'c> {
             span_id: ids.attempt(&task),
             parent_span_id: ids.step(&self.run.id, self.retry, instance),
             events: attempt.changes,
-            links: child_link(ids, &self.run, step, &task)
+            links: child_link(ids, &self.ending, &self.run, step, &task)
                 .into_iter()
                 .collect(),
             ..own
@@ -406,11 +409,17 @@ fn exit_code(message: &str) -> Option<KeyValue> {
 }
 
 /// Returns a link to the trace of a child run. `None`: the step runs no other workflow.
-fn child_link(ids: Ids<'_>, run: &RunHeader, step: &Step, task: &TaskId) -> Option<Link> {
+fn child_link(
+    ids: Ids<'_>,
+    ending: &str,
+    run: &RunHeader,
+    step: &Step,
+    task: &TaskId,
+) -> Option<Link> {
     let StepKind::Workflow { definition, .. } = &step.kind else {
         return None;
     };
-    let child = child_run_id(&definition.name, task, run.date_of_children()).ok()?;
+    let child = child_run_id(&definition.name, task, ending, run.date_of_children()).ok()?;
     Some(link(ids.trace(&child), ids.run(&child, 0)))
 }
 
@@ -493,7 +502,7 @@ mod tests {
         let run = "w-1".parse().unwrap();
         let header = RunHeader::new(run, &definition, "", BTreeMap::new(), Timestamp(500));
         let plan = Plan::new(Arc::new(definition)).unwrap();
-        let mut trace = RunTrace::new("test", header, Timestamp(since));
+        let mut trace = RunTrace::new("test", header, "1", Timestamp(since));
         let items = |_: &Instance| BTreeMap::new();
         let spans = events
             .iter()

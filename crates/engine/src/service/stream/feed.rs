@@ -155,11 +155,14 @@ impl Feed {
     /// Must be called in a tokio runtime.
     pub(super) fn follow(&self, node: &Node) -> Arc<Following> {
         let mut current = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(following) = current.upgrade() {
+        if let Some(following) = current
+            .upgrade()
+            .filter(|it| it.pages.len() == node.shards().len())
+        {
             return following;
         }
         let mut tasks = JoinSet::new();
-        let pages = node.consensus().shards().iter().map(|shard| {
+        let pages = node.shards().iter().map(|shard| {
             let (sender, pages) = watch::channel(Arc::default());
             tasks.spawn(follow(node.clone(), shard.clone(), sender));
             (shard.id(), pages)

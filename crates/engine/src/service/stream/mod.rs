@@ -23,6 +23,7 @@ use futures::StreamExt;
 use futures::stream::{self, BoxStream};
 use meson_consensus::Shard;
 use meson_core::ids::RunId;
+use meson_core::units::Timestamp;
 use meson_protocol::api::{RunSummary, StepEvent, WorkflowView};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -97,6 +98,7 @@ impl Engine {
         after: Option<&str>,
     ) -> Result<BoxStream<'static, EventBatch>, EngineError> {
         check(&watched)?;
+        let (node, topology) = (self.node.clone(), self.node.topology());
         // Must begin before the position is read. Otherwise changes could be missed.
         let following = self.feed.follow(&self.node);
         let mut start = match after {
@@ -116,7 +118,7 @@ impl Engine {
         }
         let watched = Arc::new(watched);
         let mut sources: Vec<BoxStream<'static, (Part, Vec<StreamEvent>)>> = Vec::new();
-        for (index, shard) in self.node.consensus().shards().iter().enumerate() {
+        for (index, shard) in self.node.shards().iter().enumerate() {
             let Some(pages) = following.pages(shard) else {
                 continue;
             };
@@ -151,7 +153,11 @@ impl Engine {
         let mut position = start;
         let rest = stream::select_all(sources).map(move |(part, events)| {
             match part {
-                Part::Shard(index, at) => position.shards[index] = at,
+                Part::Shard(index, at) => position
+                    .shards
+                    .get_mut(index)
+                    .into_iter()
+                    .for_each(|it| *it = at),
                 Part::Run(run, seq) => {
                     position.runs.insert(run, seq);
                 }
@@ -161,20 +167,38 @@ impl Engine {
                 position: position.to_string(),
             }
         });
-        Ok(stream::once(async { first }).chain(rest).boxed())
+        // The client connects again, and then follows the new shards too.
+        let grown = async move {
+            node.topology_changes(&topology, |it| it.layout.shards())
+                .await
+        };
+        Ok(stream::once(async { first })
+            .chain(rest.take_until(grown))
+            .boxed())
     }
 
     /// Returns whether the shard can have changes for a client.
     fn is_needed(&self, watched: &Watched, shard: &Shard) -> bool {
-        let has_run = |run: &RunId| self.node.layout().shard_of(&ShardKey::run(run)) == shard.id();
+        let has_run = |run: &RunId| self.node.shard_of(&ShardKey::run(run)) == shard.id();
         watched.all || !watched.workflows.is_empty() || watched.runs.iter().any(has_run)
     }
 
     fn read_position(&self, text: &str) -> Result<Position, EngineError> {
-        let shards = self.node.consensus().shards().len();
+        let topology = self.node.topology();
+        // The client may come from an earlier layout, or from a node that has seen the next one.
+        let former = topology.layout.former(Timestamp(0)).map(|it| it.shards());
+        let sizes = Vec::from_iter(
+            former
+                .chain([topology.layout.shards(), topology.shards_to_open()])
+                .map(usize::from),
+        );
         let position = text.parse::<Position>().ok();
         position
-            .filter(|position| position.shards.len() == shards)
+            .filter(|position| sizes.contains(&position.shards.len()))
+            .map(|mut position| {
+                position.shards.resize(self.node.shards().len(), 0);
+                position
+            })
             .ok_or_else(|| {
                 let shown: String = text.chars().take(100).collect();
                 refused(
@@ -193,7 +217,7 @@ impl Engine {
         };
         let (found, _) = self.call_all_shards(&call, Coverage::Reachable).await?;
         let mut position = Position {
-            shards: vec![0; self.node.consensus().shards().len()],
+            shards: vec![0; self.node.shards().len()],
             ..Position::default()
         };
         for Changes {

@@ -1,0 +1,60 @@
+//! Small JSON files in the data folder, with what a node must know before it opens its shards.
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+#[derive(Debug, thiserror::Error)]
+#[error("cannot {action} {}: {source}", .path.display())]
+pub struct FileError {
+    action: &'static str,
+    path: PathBuf,
+    source: io::Error,
+}
+
+impl FileError {
+    /// Returns whether the file was read, and has invalid content.
+    pub(super) fn is_damaged(&self) -> bool {
+        let cause = self.source.get_ref();
+        cause.is_some_and(|it| it.is::<serde_json::Error>())
+    }
+}
+
+/// Reads a file. `None`: it does not exist.
+///
+/// # Errors
+/// It cannot be read, or is damaged.
+pub fn read<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, FileError> {
+    if !path.exists() {
+        return Ok(None);
+    }
+    let read = fs::read(path).and_then(|text| Ok(serde_json::from_slice(&text)?));
+    read.map(Some).map_err(|source| FileError {
+        action: "read",
+        path: path.to_owned(),
+        source,
+    })
+}
+
+/// Replaces a file. After a crash, it has the old or the new content.
+///
+/// # Errors
+/// It cannot be written.
+pub fn write(path: &Path, value: &impl Serialize) -> Result<(), FileError> {
+    let write = || {
+        let new = path.with_extension("new");
+        let mut file = File::create(&new)?;
+        file.write_all(&serde_json::to_vec_pretty(value)?)?;
+        file.sync_all()?;
+        fs::rename(&new, path)?;
+        File::open(path.parent().unwrap_or(path))?.sync_all()
+    };
+    write().map_err(|source| FileError {
+        action: "write",
+        path: path.to_owned(),
+        source,
+    })
+}

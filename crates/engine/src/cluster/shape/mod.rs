@@ -1,0 +1,135 @@
+//! Plans a change of the cluster's shape. Everything here is pure.
+//!
+//! ```text
+//!   wanted nodes and groups ──► check ──► replicas ──► Change ──► moves ──► reshape, which carries them out
+//!                                            ▲                      ▲
+//!                                            └── present replicas ──┘
+//! ```
+//!
+//! * [`check`]: refuses a shape that the cluster cannot have, and warns about a weak one.
+//! * [`replicas`]: selects the voters and the leader of each shard.
+//! * [`moves`]: lists what is left to do.
+
+mod check;
+mod moves;
+mod replicas;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use meson_consensus::{Members, NodeId, ShardId};
+use meson_core::units::Timestamp;
+use meson_protocol::api::ShapeProgress;
+use serde::{Deserialize, Serialize};
+
+pub use self::check::check_replicas;
+pub(crate) use self::check::{lacking, warnings};
+pub(crate) use self::moves::{Move, moves};
+use crate::foundation::layout::{Group, Layout, ShardKey};
+use crate::foundation::topology::{Change, Topology, Voters};
+
+/// The present membership of a shard.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Replicas {
+    pub(crate) voters: Voters,
+    /// Voters and learners.
+    pub(crate) members: Members,
+}
+
+/// The present state of a cluster.
+#[derive(Clone, Copy)]
+pub(crate) struct Present<'a> {
+    pub(crate) topology: &'a Topology,
+    /// By shard, for the groups that take runs.
+    pub(crate) shards: &'a [Replicas],
+}
+
+impl Present<'_> {
+    /// Returns the members of all shards. The shard of the cluster has the newest records.
+    pub(crate) fn members(self) -> Members {
+        let own = self.shards.get(usize::from(self.cluster_shard()));
+        let all = self.shards.iter().chain(own);
+        all.flat_map(|it| it.members.clone()).collect()
+    }
+
+    fn cluster_shard(self) -> u16 {
+        self.topology.shard_of(&ShardKey::cluster()).get()
+    }
+
+    /// Returns the change that leads to these nodes and groups, or the reason against them, with a remedy.
+    pub(crate) fn plan(
+        self,
+        members: Members,
+        groups: Vec<Group>,
+        now: Timestamp,
+        random: impl FnMut() -> u32,
+    ) -> Result<Change, String> {
+        let layout = self.topology.layout.next(groups, now, random)?;
+        let before = self.members();
+        check::members(&members, &before, &self.topology.removed)?;
+        check::groups(layout.groups(), &members)?;
+        let present = self.shards.iter().map(|it| it.voters.clone());
+        let voters = replicas::place(&layout, &members, present.collect());
+        let leaving = before.into_keys().filter(|it| !members.contains_key(it));
+        Ok(Change {
+            leaving: leaving.collect(),
+            leaders: replicas::leaders(&layout, &members, &voters),
+            members,
+            layout,
+            voters,
+            is_creating: false,
+            progress: ShapeProgress {
+                id: self.topology.revision + 1,
+                ..ShapeProgress::default()
+            },
+        })
+    }
+}
+
+impl Topology {
+    /// Returns the topology of a new cluster with these nodes, and the first voters of its shards.
+    #[must_use]
+    pub fn found(layout: Layout, members: &Members) -> (Self, BTreeMap<ShardId, BTreeSet<NodeId>>) {
+        let voters = replicas::place(&layout, members, Vec::new());
+        let topology = Self {
+            leaders: replicas::leaders(&layout, members, &voters),
+            ..Self::of(layout)
+        };
+        (topology, (0..).map(ShardId::new).zip(voters).collect())
+    }
+
+    /// Returns the topology of a cluster that continues from a backup with this one. `configured` comes from the configuration
+    /// of the new cluster. All its nodes get the same result.
+    ///
+    /// # Errors
+    /// The configuration has other numbers of groups or shards.
+    pub fn restored(&self, configured: &Self, taken_at: Timestamp) -> Result<Self, String> {
+        let (groups, has) = (configured.layout.groups(), self.layout.groups().len());
+        if groups.len() != has {
+            return Err(format!(
+                "the backup has {has} groups of shards, but the configuration has {}",
+                groups.len()
+            ));
+        }
+        Ok(Self {
+            revision: self.revision + 1,
+            layout: self.layout.next(groups.to_vec(), taken_at, || 0)?,
+            ..configured.clone()
+        })
+    }
+
+    /// Returns the topology after its change is finished.
+    pub(crate) fn after(&self, change: &Change, now: Timestamp) -> Self {
+        let mut layout = change.layout.clone();
+        layout.begin(self.layout.generation(), now);
+        Self {
+            revision: self.revision,
+            layout,
+            leaders: change.leaders.clone(),
+            removed: &self.removed | &change.leaving,
+            change: None,
+            finished: change.progress.id,
+        }
+    }
+}

@@ -1,0 +1,226 @@
+//! Begins, shows and cancels a change of the shape.
+
+use meson_consensus::{Member, Members, NodeId};
+use meson_core::version::ClusterVersion;
+use meson_protocol::api::{ClusterShape, ShapeMember, ShapePlan, ShapeView};
+
+use super::{Committed, members};
+use crate::cluster::shape::{Present, moves, warnings};
+use crate::foundation::error::EngineError;
+use crate::foundation::topology::{Change, Topology};
+use crate::machine::require;
+use crate::runs::{Leader, ShardCall, shard_call};
+
+/// Splits a text like `cause; remedy`.
+fn refusal(action: &'static str, text: &str) -> EngineError {
+    let (reason, remedy) = text.split_once("; ").unwrap_or((text, "correct the shape"));
+    EngineError::BadInput {
+        action,
+        reason: reason.to_owned(),
+        remedy: remedy.to_owned(),
+    }
+}
+
+/// Returns the error for a request that must wait for a change.
+pub(crate) fn in_progress(action: &'static str, change: &Change) -> EngineError {
+    EngineError::BadInput {
+        action,
+        reason: format!(
+            "another change is in progress ({})",
+            change.progress.current
+        ),
+        remedy: "wait for its end, or run `mesonctl cluster cancel`".to_owned(),
+    }
+}
+
+fn from_shape(listed: Vec<ShapeMember>) -> Result<Members, String> {
+    let mut members = Members::new();
+    for ShapeMember {
+        id,
+        addr,
+        http,
+        region,
+        zone,
+    } in listed
+    {
+        if !(http.is_empty() || http.starts_with("http://") || http.starts_with("https://")) {
+            return Err(format!(
+                "invalid URL {http:?} of node {id}; write it like \"https://10.0.0.1:7070\""
+            ));
+        }
+        if members
+            .insert(
+                NodeId::new(id),
+                Member {
+                    addr,
+                    http,
+                    region,
+                    zone,
+                },
+            )
+            .is_some()
+        {
+            return Err(format!(
+                "there are two members with number {id}; correct one of them"
+            ));
+        }
+    }
+    Ok(members)
+}
+
+pub(crate) fn to_shape(members: Members) -> Vec<ShapeMember> {
+    let listed = |(
+        node,
+        Member {
+            addr,
+            http,
+            region,
+            zone,
+        },
+    ): (NodeId, Member)| ShapeMember {
+        id: node.get(),
+        addr,
+        http,
+        region,
+        zone,
+    };
+    members.into_iter().map(listed).collect()
+}
+
+shard_call! {
+    /// Plans a change, and begins it. A repetition returns the moves that are left.
+    pub(crate) struct Reshape {
+        pub(crate) shape: ClusterShape,
+        pub(crate) dry_run: bool,
+    } -> ShapePlan;
+}
+
+impl ShardCall for Reshape {
+    const ACTION: &'static str = "change the shape of the cluster";
+
+    async fn serve(self, leader: Leader) -> Result<ShapePlan, EngineError> {
+        let (node, refuse) = (&leader.node, |text: String| refusal(Self::ACTION, &text));
+        // New shards begin with the newest version.
+        require(
+            &leader.shard,
+            ClusterVersion::V4.max(node.options().newest_version),
+        )
+        .await?;
+        let committed = Committed::read(&leader).await?;
+        let (topology, shards) = (&committed.topology, &members::of_all_shards(node).await?);
+        let present = Present { topology, shards };
+        let ClusterShape {
+            members,
+            mut groups,
+        } = self.shape;
+        let mut members = from_shape(members).map_err(refuse)?;
+        if members.is_empty() {
+            members = topology
+                .change
+                .as_ref()
+                .map_or_else(|| present.members(), |it| it.members.clone());
+        }
+        if groups.is_empty() {
+            groups = topology
+                .change
+                .as_ref()
+                .map_or(&topology.layout, |it| &it.layout)
+                .groups()
+                .to_vec();
+        }
+        let mut change = match &topology.change {
+            Some(same) if same.members == members && same.layout.groups() == groups => same.clone(),
+            Some(other) => return Err(in_progress(Self::ACTION, other)),
+            None => present
+                .plan(members, groups, node.now(), || node.random())
+                .map_err(refuse)?,
+        };
+        let left = moves(present, &change, |it| node.is_up(it));
+        let plan = ShapePlan {
+            change: (!self.dry_run && !left.is_empty()).then_some(change.progress.id),
+            moves: left.iter().map(ToString::to_string).collect(),
+            warnings: warnings(&change),
+        };
+        if plan.change.is_some() && topology.change.is_none() {
+            change.progress.moves = left.len();
+            change.progress.current.clone_from(&plan.moves[0]);
+            let next = Topology {
+                change: Some(change),
+                ..topology.clone()
+            };
+            committed.replace(next).await?;
+        }
+        Ok(plan)
+    }
+}
+
+shard_call! {
+    pub(crate) struct ReadShape {} -> ShapeView;
+}
+
+impl ShardCall for ReadShape {
+    const ACTION: &'static str = "read the shape of the cluster";
+
+    async fn serve(self, leader: Leader) -> Result<ShapeView, EngineError> {
+        let stored = Topology::stored(&leader.read().await?)?;
+        let own = Topology::clone(&leader.node.topology());
+        let topology = stored
+            .map(|it| it.1)
+            .filter(|it| it.revision > own.revision)
+            .unwrap_or(own);
+        let mut members = leader.node.consensus().members().borrow().clone();
+        members.extend(leader.shard.members());
+        Ok(ShapeView {
+            members: to_shape(members),
+            groups: topology.layout.groups().to_vec(),
+            change: topology.change.map(|it| it.progress),
+            finished: topology.finished,
+        })
+    }
+}
+
+shard_call! {
+    /// Ends a change. Its finished moves stay.
+    pub(crate) struct CancelReshape {};
+}
+
+impl ShardCall for CancelReshape {
+    const ACTION: &'static str = "cancel the change";
+
+    async fn serve(self, leader: Leader) -> Result<(), EngineError> {
+        let committed = Committed::read(&leader).await?;
+        let mut next = committed.topology.clone();
+        match next.change.take() {
+            None => Ok(()),
+            Some(change) if change.is_creating => Err(refusal(
+                Self::ACTION,
+                "the nodes are creating new shards; start the nodes that are down, and the change ends by itself",
+            )),
+            Some(change) => {
+                // Those that have left the shard of the cluster have left all shards.
+                let members = leader.shard.members();
+                next.removed
+                    .extend(change.leaving.iter().filter(|it| !members.contains_key(it)));
+                committed.replace(next).await.map(drop)
+            }
+        }
+    }
+}
+
+shard_call! {
+    /// Records that a node has left all shards.
+    pub(crate) struct Forget {
+        pub(crate) node: NodeId,
+    };
+}
+
+impl ShardCall for Forget {
+    const ACTION: &'static str = "record the removal of the node";
+
+    async fn serve(self, leader: Leader) -> Result<(), EngineError> {
+        let committed = Committed::read(&leader).await?;
+        let mut next = committed.topology.clone();
+        next.removed.insert(self.node);
+        committed.replace(next).await.map(drop)
+    }
+}

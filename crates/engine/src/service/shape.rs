@@ -1,0 +1,79 @@
+//! Shows and changes the shape of the cluster.
+
+use std::time::Duration;
+
+use meson_consensus::Members;
+use meson_protocol::api::{ClusterShape, Group, ShapePlan, ShapeView};
+
+use super::Engine;
+use crate::foundation::error::EngineError;
+use crate::foundation::layout::ShardKey;
+use crate::reshape::requests::{CancelReshape, ReadShape, Reshape, to_shape};
+use crate::runs::ShardCall;
+
+const POLL: Duration = Duration::from_millis(200);
+
+impl Engine {
+    /// Returns the nodes and groups of the cluster, and the progress of a change.
+    ///
+    /// # Errors
+    /// The shard of the cluster is unavailable.
+    pub async fn shape(&self) -> Result<ShapeView, EngineError> {
+        self.node.call(&ShardKey::cluster(), ReadShape {}).await
+    }
+
+    /// Begins a change to this shape, and returns its moves. The change continues without the caller.
+    ///
+    /// # Errors
+    /// The cluster cannot have this shape, another change is in progress, or a shard has no leader. Nothing was changed.
+    pub async fn reshape(
+        &self,
+        shape: ClusterShape,
+        dry_run: bool,
+    ) -> Result<ShapePlan, EngineError> {
+        self.node
+            .call(&ShardKey::cluster(), Reshape { shape, dry_run })
+            .await
+    }
+
+    /// Ends the change that is in progress, if there is one. Its finished moves stay.
+    ///
+    /// # Errors
+    /// The change is creating shards, or the shard of the cluster is unavailable.
+    pub async fn cancel_reshape(&self) -> Result<(), EngineError> {
+        self.node.call(&ShardKey::cluster(), CancelReshape {}).await
+    }
+
+    /// Changes the shape, and waits until that is done or cannot go on.
+    pub(super) async fn reshape_and_wait(
+        &self,
+        members: Members,
+        groups: Vec<Group>,
+    ) -> Result<(), EngineError> {
+        let members = to_shape(members);
+        let Some(id) = self
+            .reshape(ClusterShape { members, groups }, false)
+            .await?
+            .change
+        else {
+            return Ok(());
+        };
+        loop {
+            tokio::time::sleep(POLL).await;
+            let view = self.shape().await?;
+            let reason = match view.change.filter(|it| it.id == id) {
+                None if view.finished >= id => return Ok(()),
+                None => "the change was cancelled".to_owned(),
+                Some(change) => match change.problem {
+                    Some(problem) => format!("{problem}; the change goes on when it can"),
+                    None => continue,
+                },
+            };
+            return Err(EngineError::BadInput {
+                action: Reshape::ACTION,
+                reason,
+                remedy: "see `mesonctl cluster status`".to_owned(),
+            });
+        }
+    }
+}

@@ -1,0 +1,67 @@
+//! Decides with which groups and shards a node opens its data. The configuration counts only until the cluster has a topology.
+
+use std::collections::BTreeSet;
+
+use anyhow::Context;
+use meson_consensus::{ClusterId, ConsensusNode, NodeId, Options, ShardId};
+use meson_engine::Topology;
+
+use crate::config::{Config, ConfigError};
+
+/// Returns the topology of a new cluster with this configuration, and the options that create its shards.
+pub(crate) fn configured(config: &Config) -> anyhow::Result<(Topology, Options)> {
+    let layout = config.layout().map_err(anyhow::Error::msg)?;
+    let (cluster, own) = (
+        ClusterId::new(&config.node.cluster),
+        NodeId::new(config.node.id),
+    );
+    let mut options = Options::single(cluster, own, layout.shards());
+    if let Some(cluster) = &config.cluster {
+        options.members = cluster.members();
+    }
+    let topology;
+    (topology, options.voters) = Topology::found(layout, &options.members);
+    Ok((topology, options))
+}
+
+/// Returns the topology of a stopped node, and the options that open its shards. Adds new shards to its data folder.
+pub(crate) fn of_node(config: &Config) -> anyhow::Result<(Topology, Options)> {
+    let (configured, mut options) = configured(config)?;
+    let data = &config.node.data;
+    let Some(stored) = Topology::read(data)?.filter(Topology::is_stored) else {
+        return Ok((configured, options));
+    };
+    let sizes = stored
+        .layout()
+        .check_sizes(&config.stated_groups().unwrap_or_default());
+    sizes.map_err(|problem| {
+        ConfigError::Argument(format!("cannot use the configuration: {problem}"))
+    })?;
+    options.shards = stored.shards_to_open();
+    if !ConsensusNode::is_new(data.join("shards")) {
+        let opened = ConsensusNode::add_shards(data.join("shards"), &options);
+        options.shards = opened.with_context(|| format!("cannot open {}", data.display()))?;
+    }
+    // The change that adds a shard names its first voters.
+    for shard in stored.layout().founding_shards()..options.shards {
+        options.voters.insert(ShardId::new(shard), BTreeSet::new());
+    }
+    Ok((stored, options))
+}
+
+/// Fails if a topology that comes from the configuration would hide data of this node.
+pub(crate) async fn check_data(
+    topology: &Topology,
+    consensus: &ConsensusNode,
+) -> anyhow::Result<()> {
+    if !topology.is_stored()
+        && let Some(hidden) = topology.layout().hidden_in(consensus).await?
+    {
+        consensus.shutdown().await;
+        return Err(ConfigError::Argument(format!(
+            "cannot use the configuration: with its groups of shards, {hidden} could not be found; restore the former groups, and change them with `mesonctl cluster apply`"
+        ))
+        .into());
+    }
+    Ok(())
+}

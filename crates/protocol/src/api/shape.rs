@@ -1,0 +1,132 @@
+//! The shape of a cluster: its nodes, and its groups of shards.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use meson_core::definition::Replication;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// The body of `PUT /v1/cluster/shape`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ClusterShape {
+    /// All nodes. Empty: they stay as they are.
+    #[serde(default)]
+    pub members: Vec<ShapeMember>,
+    /// All groups, with the existing ones first and in their order. Empty: they stay as they are.
+    #[serde(default)]
+    pub groups: Vec<Group>,
+}
+
+/// A node, with the keys of `[[cluster.member]]`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ShapeMember {
+    pub id: u64,
+    /// The address for other nodes, as `host:port` (QUIC over UDP).
+    pub addr: String,
+    /// The URL of the HTTP API.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub http: String,
+    #[serde(default = "local")]
+    pub region: String,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub zone: String,
+}
+
+fn local() -> String {
+    "local".to_owned()
+}
+
+/// Shards with the same home region and replication, with the keys of `[[cluster.group]]`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(as = ShardGroup)]
+pub struct Group {
+    /// Nodes of this region lead the shards. Empty: any region.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub home: String,
+    /// Whether the shards survive the loss of a node or of a whole region.
+    pub replication: Replication,
+    /// Number of shards, at least one.
+    pub shards: u16,
+    /// Number of replicas of each shard, with those on witnesses. `None`: each node that may have a replica has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replicas: Option<u16>,
+    /// Nodes outside the home region that have a replica of each shard of a regional group.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub witnesses: BTreeSet<u64>,
+}
+
+impl Group {
+    /// Returns a group without witnesses, and without a limit on its replicas.
+    #[must_use]
+    pub fn new(home: &str, replication: Replication, shards: u16) -> Self {
+        Self {
+            home: home.to_owned(),
+            replication,
+            shards,
+            replicas: None,
+            witnesses: BTreeSet::new(),
+        }
+    }
+
+    /// Returns each group with the numbers of its shards.
+    pub fn numbered(groups: &[Self]) -> impl Iterator<Item = (&Self, Range<u16>)> {
+        groups.iter().scan(0_u16, |next, group| {
+            let first = *next;
+            *next = first.saturating_add(group.shards);
+            Some((group, first..*next))
+        })
+    }
+}
+
+/// `GET /v1/cluster/shape`
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ShapeView {
+    pub members: Vec<ShapeMember>,
+    /// The groups that take runs.
+    pub groups: Vec<Group>,
+    /// `None`: no change is in progress.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub change: Option<ShapeProgress>,
+    /// The id of the last change that was finished. 0: there was none.
+    pub finished: u64,
+}
+
+/// How far a change of the shape has come.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ShapeProgress {
+    /// Later changes have higher ids.
+    pub id: u64,
+    /// Number of finished moves.
+    pub done: usize,
+    /// Number of all moves.
+    pub moves: usize,
+    /// The present move.
+    pub current: String,
+    /// Why the present move cannot finish. It is repeated until it does.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub problem: Option<String>,
+}
+
+/// The response to `PUT /v1/cluster/shape`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ShapePlan {
+    /// The id of the change. `None`: there is nothing to do, or the request was a dry run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub change: Option<u64>,
+    /// The moves that are left, in their order.
+    pub moves: Vec<String>,
+    /// Failures that the wanted shape does not survive.
+    pub warnings: Vec<String>,
+}
+
+/// Returns whether a text is an address like `10.0.0.1:7071`.
+#[must_use]
+pub fn is_host_and_port(text: &str) -> bool {
+    text.rsplit_once(':').is_some_and(|(host, port)| {
+        !host.is_empty() && port.parse::<u16>().is_ok_and(|port| port > 0)
+    })
+}

@@ -1,0 +1,316 @@
+//! Changes the shape of a cluster under load, with the commands of `docs/operations/shape.md`.
+
+use nix::sys::signal::Signal::{SIGKILL, SIGTERM};
+use serde_json::Value;
+
+use super::{disasters::commands, shipped::HELLO, site::Site};
+
+const FIRST: &str = "replication = 'global'\nshards = 2";
+
+/// The parts of `three-regions.toml`, from which a test writes the file for each stage.
+struct Stages {
+    head: String,
+    members: Vec<String>,
+    tail: String,
+}
+
+impl Stages {
+    fn of(site: &Site) -> Self {
+        let (head, rest) = site.config.split_once("# The first group").unwrap();
+        let (rest, tail) = rest.split_once("[store]").unwrap();
+        let members = rest.split("[[cluster.member]]").skip(1);
+        Self {
+            head: head.replace("[cluster]\n", "[cluster]\njoin = true\n"),
+            members: members
+                .map(|it| format!("[[cluster.member]]{it}"))
+                .collect(),
+            tail: format!("[store]{tail}"),
+        }
+    }
+
+    /// Writes the file for node 1 without a cluster.
+    fn alone(&self, site: &Site) {
+        let (node, _) = self.head.split_once("[http]").unwrap();
+        let listen = site.urls[&1].replace("http://", "");
+        let text = format!(
+            "{node}region = 'eu'\nshards = 2\n[http]\nlisten = '{listen}'\n{}",
+            self.tail
+        );
+        site.write("cluster.toml", &text);
+    }
+
+    fn write(&self, site: &Site, nodes: &[usize], groups: &[&str]) {
+        let groups =
+            String::from_iter(groups.iter().map(|it| format!("[[cluster.group]]\n{it}\n")));
+        let members = String::from_iter(nodes.iter().map(|it| self.members[it - 1].as_str()));
+        site.write(
+            "cluster.toml",
+            &[&self.head, &groups, &members, &self.tail]
+                .map(String::as_str)
+                .concat(),
+        );
+    }
+}
+
+fn restart(site: &mut Site, node: u64) {
+    site.stop_node(node, SIGTERM);
+    site.start_node(node);
+    site.wait_ready(node);
+}
+
+fn replicas(site: &Site) -> Vec<Vec<u64>> {
+    let shards = site.json("cluster status")["shards"].take();
+    let shards = shards.as_array().unwrap().iter();
+    shards
+        .map(|it| serde_json::from_value(it["replicas"].clone()).unwrap())
+        .collect()
+}
+
+fn shard_of(site: &Site, run: &str) -> u64 {
+    site.json(&format!("status {run}"))["shard"]
+        .as_u64()
+        .unwrap()
+}
+
+/// Writes workflows for `us`, whose runs get another group when that region is added.
+fn write_workflows(site: &Site) {
+    let gate = site.path().join("gate").display().to_string();
+    for (name, step, more) in [
+        ("tick", "noop()".to_owned(), "schedule = every('2s', overlap = 'allow', catchup = '1h')"),
+        ("once", "noop()".to_owned(), ""),
+        ("follower", "noop()".to_owned(), "triggers = [after('once')]"),
+        ("model", "command(run = 'echo weights > $MESON_ARTIFACT_M', produces = artifact('m', id = 'first'))".to_owned(), ""),
+        ("long", format!("command(run = 'echo began >> {gate}.log; until [ -e {gate} ]; do sleep 0.2; done')"), ""),
+    ] {
+        let text = format!("a = {step}\nw = workflow(name = '{name}', flow = a, region = 'us', {more})");
+        site.write(&format!("{name}.star"), &text);
+    }
+    site.write("caller.star", "load('model.star', 'w')\na = run_workflow(w)\nworkflow(name = 'caller', flow = a, region = 'us')");
+}
+
+#[test]
+fn one_node_grows_to_two_regions_and_retires_the_first() {
+    let [print, dry_run, apply, cancel] = commands("shape.md");
+    let mut site = Site::prepare("three-regions.toml");
+    let stages = Stages::of(&site);
+    stages.alone(&site);
+    site.start_node(1);
+    site.wait_ready(1);
+    write_workflows(&site);
+    site.run("for it in tick once follower; do mesonctl deploy $it.star; done");
+    let keyed = site.succeeds("once --key monday");
+    site.succeeds("model.star");
+    let long = site.run("mesonctl run long.star 2> /dev/null");
+    site.until("cat gate.log", "began");
+
+    // Three nodes. The change waits for the one that does not run yet.
+    stages.write(&site, &[1, 2, 7], &[FIRST]);
+    restart(&mut site, 1);
+    site.start_node(2);
+    assert!(
+        site.run(&dry_run)
+            .contains("shard 1: add a replica on node 7")
+    );
+    assert_eq!(replicas(&site), [[1], [1]]);
+    site.run(&format!("{} --no-wait", apply.trim()));
+    site.until("mesonctl cluster status", "waiting: ");
+    site.refuses("mesonctl cluster remove 1", "another change is in progress");
+    stages.write(&site, &[1, 2], &[FIRST]);
+    site.refuses(&apply, "another change is in progress");
+    site.run(&cancel);
+    stages.write(&site, &[1, 2, 7], &[FIRST]);
+    site.start_node(7);
+    site.run(&apply);
+    assert_eq!(site.json("cluster shape")["members"][0]["region"], "eu");
+
+    // A second region.
+    let us = "home = 'us'\nreplication = 'regional'\nshards = 1\nwitnesses = [7]";
+    for (groups, reason) in [
+        (
+            [FIRST, &us.replace("'us'", "'su'")],
+            "set `home` to one of: eu, eu-west, us",
+        ),
+        (
+            [FIRST, &format!("{us}\nreplicas = 4")],
+            "the group can use only 3",
+        ),
+        ([&FIRST.replace('2', "4"), us], "has 2 shards, not 4"),
+    ] {
+        stages.write(&site, &[1, 2, 3, 4, 7], &groups);
+        site.refuses(&apply, reason);
+    }
+    stages.write(&site, &[1, 2, 3, 4, 7], &[FIRST, us]);
+    [3, 4].into_iter().for_each(|node| site.start_node(node));
+    let mut change = site.spawn("change", apply.trim());
+    site.until(
+        "cat change.log",
+        "restart these nodes, one after the other: 1, 2, 7\n",
+    );
+    for node in [1, 2, 7] {
+        site.stop_node(node, SIGKILL);
+        site.start_node(node);
+        site.wait_ready(node);
+    }
+    assert!(
+        change.wait().unwrap().success(),
+        "{}",
+        site.read("change.log")
+    );
+    for url in [1, 2, 3, 4, 7].map(|node| &site.urls[&node]) {
+        site.until(
+            &format!("mesonctl --url {url} --json cluster status"),
+            "witnesses",
+        );
+    }
+    assert_eq!(site.succeeds("once --key monday"), keyed);
+    let later = site.succeeds("once --key tuesday");
+    assert_eq!(
+        (shard_of(&site, &keyed) < 2, shard_of(&site, &later)),
+        (true, 2)
+    );
+    assert_eq!(shard_of(&site, &site.succeeds("caller.star")), 2);
+    site.until("mesonctl runs --workflow follower | grep -c succeeded", "2");
+
+    // The first region is retired.
+    stages.write(&site, &[3, 4, 7], &[FIRST, us]);
+    site.run(&apply);
+    [1, 2]
+        .into_iter()
+        .for_each(|node| site.stop_node(node, SIGKILL));
+    site.until("mesonctl --json cluster status | grep -c '\"zone\"'", "3");
+    assert_eq!(replicas(&site), [[3, 4, 7]; 3]);
+    site.write("printed.toml", &site.run(&print));
+    assert!(
+        site.run("mesonctl cluster apply printed.toml")
+            .contains("already")
+    );
+
+    // Nothing is lost or doubled. The step has stayed with its broker, which has moved to the new shard.
+    assert_eq!(
+        site.json("pool")
+            .as_array()
+            .unwrap()
+            .iter()
+            .find(|it| it["name"] == "us")
+            .unwrap()["shard"],
+        2
+    );
+    site.run(&format!(
+        "touch gate; mesonctl status {} --watch",
+        long.trim()
+    ));
+    assert_eq!(site.read("gate.log"), "began\n");
+    assert_eq!(site.succeeds("once --key tuesday"), later);
+    assert_eq!(
+        site.run("mesonctl artifacts fetch m first --to weights > /dev/null 2>&1; cat weights"),
+        "weights\n"
+    );
+    site.run("mesonctl schedule pause tick");
+    each_time_has_one_run(&site.json("runs --workflow tick --limit 1000"));
+
+    // A backup has the topology.
+    site.run("mesonctl backup copy");
+    [3, 4, 7]
+        .into_iter()
+        .for_each(|node| site.stop_node(node, SIGKILL));
+    let restore = "mesond restore --config cluster.toml --node 5 --drill copy";
+    stages.write(&site, &[5], &["replication = 'global'\nshards = 3"]);
+    site.refuses(restore, "numbers of shards: 2, 1");
+    stages.write(&site, &[5], &[FIRST, "replication = 'global'\nshards = 1"]);
+    site.run(restore);
+    site.start_node(5);
+    site.wait_ready(5);
+    assert_eq!(shard_of(&site, &later), 2);
+}
+
+fn each_time_has_one_run(runs: &Value) {
+    let runs = runs["items"].as_array().unwrap();
+    let time = |run: &Value| {
+        run["scheduled_at"]
+            .as_str()
+            .unwrap()
+            .parse::<meson_core::units::Timestamp>()
+            .unwrap()
+            .0
+    };
+    let mut times = Vec::from_iter(runs.iter().map(time));
+    times.sort_unstable();
+    assert!(
+        times.windows(2).all(|it| it[1] - it[0] == 2_000),
+        "{times:?}"
+    );
+    assert!(runs.iter().any(|it| it["shard"] == 2) && runs.iter().any(|it| it["shard"] != 2));
+}
+
+#[test]
+fn replicas_follow_nodes_that_join_and_leave() {
+    let mut site = Site::prepare("three-regions.toml");
+    let mut stages = Stages::of(&site);
+    let (joins, groups) = (
+        stages.head.clone(),
+        ["replication = 'global'\nshards = 4\nreplicas = 3"],
+    );
+    stages.head = joins.replace("join = true\n", "");
+    stages.write(&site, &[1, 3, 5], &groups);
+    [1, 3, 5].into_iter().for_each(|node| site.start_node(node));
+    site.wait_ready(1);
+    let run = site.succeeds(HELLO);
+
+    // The node has its region only in its configuration, and that has no groups.
+    stages.head = joins;
+    stages.write(&site, &[1, 3, 4, 5], &[]);
+    site.start_node(4);
+    let addr = stages.members[3].split('"').nth(1).unwrap();
+    site.run(&format!(
+        "mesonctl cluster join 4 --addr {addr} --http {}",
+        site.urls[&4]
+    ));
+    assert_eq!(site.json("cluster shape")["members"][2]["region"], "us");
+    let count = |site: &Site, node| {
+        replicas(site)
+            .iter()
+            .filter(|it| it.contains(&node))
+            .count()
+    };
+    meson_tests::wait_for("five replicas in us", meson_tests::DEADLINE, || {
+        let counts = [1, 3, 4, 5].map(|node| count(&site, node));
+        (counts == [4, 3, 2, 4]).then_some(())
+    });
+
+    site.stop_node(3, SIGKILL);
+    site.run("mesonctl cluster remove 3");
+    site.refuses("mesonctl cluster remove 4", "3 replicas need 3 nodes");
+    site.until("mesonctl --json cluster status | grep -c '\"zone\"'", "3");
+    assert_eq!(site.json(&format!("status {run}"))["state"], "succeeded");
+    site.succeeds(HELLO);
+}
+
+#[test]
+fn changed_groups_in_a_file_hide_no_runs() {
+    let mut site = Site::prepare("three-regions.toml");
+    let mut stages = Stages::of(&site);
+    stages.head = stages.head.replace("join = true\n", "");
+    let regional = "home = 'eu'\nreplication = 'regional'\nshards = 2";
+    stages.write(&site, &[1], &[FIRST, regional]);
+    site.start_node(1);
+    site.wait_ready(1);
+    site.write("w.star", "a = noop()\nworkflow(name = 'w', flow = a)");
+    let runs = [(); 6].map(|()| site.succeeds("w.star"));
+
+    stages.write(&site, &[1], &[FIRST, FIRST, regional]);
+    restart(&mut site, 1);
+    site.until(
+        &format!("curl -s {}/health", site.urls[&1]),
+        "have no effect",
+    );
+    runs.iter()
+        .for_each(|run| assert!(shard_of(&site, run) >= 2));
+    site.stop_node(1, SIGTERM);
+
+    let start = "timeout 60 mesond start --config cluster.toml --node 1";
+    stages.write(&site, &[1], &["replication = 'global'\nshards = 1"; 4]);
+    site.refuses(start, "has 2 shards, not 1");
+    // Like the data of release 0.3.
+    site.run("rm data/1/topology.json");
+    site.refuses(start, "could not be found; restore the former groups");
+}
