@@ -5,6 +5,7 @@ import { Page } from "../../parts/Page";
 import { Problem } from "../../parts/Problem";
 import { formatPlural } from "../../parts/amounts";
 import { Nodes } from "./Nodes";
+import { Regions, ShapeChange } from "./Regions";
 import { Secrets } from "./Secrets";
 import { Shards } from "./Shards";
 import { Upgrade } from "./Upgrade";
@@ -23,6 +24,8 @@ export default function Cluster() {
         {data && (
           <>
             <Upgrade cluster={data} />
+            <ShapeChange cluster={data} />
+            {data.nodes.length > 1 && <Regions cluster={data} />}
             <Nodes cluster={data} />
             <Shards cluster={data} />
             <Secrets />

@@ -1,0 +1,89 @@
+import type { ReactNode } from "react";
+import { api } from "../../api/client";
+import type { ClusterView, NodeView, ShardView } from "../../api/schema";
+import { Card } from "../../parts/Card";
+import { StateChip } from "../../parts/StateChip";
+import { whatStops } from "./loss";
+
+const REFRESH_MS = 5000;
+/** A node with more replicas shows only their number. */
+const MOST_REPLICAS = 64;
+
+/** Draws the regions with their nodes, replicas and leaders, and what stops without each region. */
+export function Regions({ cluster }: { cluster: ClusterView }): ReactNode {
+  const { data: pools = [] } = api.useQuery("get", "/v1/pools", {}, { refetchInterval: REFRESH_MS });
+  const regions = [...new Set(cluster.nodes.map(({ region }) => region))].sort();
+  return (
+    <Card title="Regions" actions={<span className="muted">Each number is a replica. Leaders are filled.</span>}>
+      <div className="content regions">
+        {regions.map((region) => (
+          <section key={region} aria-label={`Region ${region}`}>
+            <h3>{region}</h3>
+            {cluster.nodes
+              .filter((node) => node.region === region)
+              .map((node) => (
+                <Node key={node.id} node={node} shards={cluster.shards} />
+              ))}
+            {regions.length > 1 && <Loss region={region} stops={whatStops(cluster, pools, region)} />}
+          </section>
+        ))}
+      </div>
+    </Card>
+  );
+}
+
+function Node({ node, shards }: { node: NodeView; shards: ShardView[] }): ReactNode {
+  const own = shards.filter(({ replicas }) => replicas.includes(node.id));
+  return (
+    <div className="member">
+      <p>
+        <b>Coordinator {node.id}</b> {node.zone && <span className="muted">zone {node.zone}</span>}
+        <span className="grow" />
+        <StateChip state={node.state} />
+      </p>
+      {own.length > MOST_REPLICAS ? (
+        <p className="soft num">
+          {own.length} replicas, {own.filter(({ leader }) => leader === node.id).length} leaders
+        </p>
+      ) : (
+        <ul className="replicas num" aria-label={`Replicas on coordinator ${node.id}`}>
+          {own.map(({ id, leader }) => (
+            <li key={id} className={leader === node.id ? "leads" : undefined}>
+              {id}
+              {leader === node.id && <span className="hidden"> leads</span>}
+            </li>
+          ))}
+        </ul>
+      )}
+    </div>
+  );
+}
+
+function Loss({ region, stops }: { region: string; stops: string[] }): ReactNode {
+  return (
+    <div className="loss">
+      <h4>If {region} is lost</h4>
+      {stops.length === 0 && <p>All shards keep their majority.</p>}
+      {stops.map((text) => (
+        <p key={text} className="error">
+          {text}
+        </p>
+      ))}
+      <p className="muted">Steps that need a pool or a store there wait.</p>
+    </div>
+  );
+}
+
+/** Shows how far a change of the cluster's shape has come. */
+export function ShapeChange({ cluster: { change } }: { cluster: ClusterView }): ReactNode {
+  if (!change) return null;
+  return (
+    <div className="note waiting change" role="status">
+      <p>
+        <b>The shape of the cluster is changing.</b> Move {change.done + 1} of {change.moves}: {change.current}.
+      </p>
+      <progress value={change.done} max={change.moves} aria-label="Finished moves" />
+      {change.problem && <p>It waits: {change.problem}</p>}
+    </div>
+  );
+}
