@@ -10,7 +10,7 @@ use crate::certificates::Certificates;
 use crate::claim::Claim;
 use crate::config::{Config, ConfigError};
 use crate::notifier::Targets;
-use crate::{pools, store};
+use crate::{pools, store, topology};
 
 /// Prints one line for each part.
 ///
@@ -32,7 +32,11 @@ pub(crate) async fn run(path: &Path, node: Option<u64>) -> anyhow::Result<()> {
         |outcome: anyhow::Result<()>| Vec::from_iter(outcome.err().map(|it| format!("{it:#}")));
     report(
         "configuration",
-        one(config.access().map(drop).map_err(Into::into)),
+        [
+            one(config.access().map(drop).map_err(Into::into)),
+            one(topology::check(&config)),
+        ]
+        .concat(),
     );
     report("data folder", one(data_folder(&config.node.data)));
     report(

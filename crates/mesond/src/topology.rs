@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::Context;
 use meson_consensus::{ClusterId, ConsensusNode, NodeId, Options, ShardId};
-use meson_engine::Topology;
+use meson_engine::{ShardKey, Topology};
 
 use crate::config::{Config, ConfigError};
 
@@ -24,19 +24,41 @@ pub(crate) fn configured(config: &Config) -> anyhow::Result<(Topology, Options)>
     Ok((topology, options))
 }
 
+/// Returns the topology in the data folder. Fails if the configuration gives one of its groups another size.
+fn stored(config: &Config) -> anyhow::Result<Option<Topology>> {
+    let stored = Topology::read(&config.node.data)?.filter(Topology::is_stored);
+    if let (Some(stored), Some(groups)) = (&stored, config.stated_groups()) {
+        let sizes = stored.layout().check_sizes(&groups);
+        sizes.map_err(|problem| {
+            ConfigError::Argument(format!("cannot use the configuration: {problem}"))
+        })?;
+    }
+    Ok(stored)
+}
+
+/// Checks the groups with which a node would start, and changes nothing.
+pub(crate) fn check(config: &Config) -> anyhow::Result<()> {
+    if stored(config)?.is_some() {
+        return Ok(());
+    }
+    let (topology, options) = configured(config)?;
+    let shared = options
+        .voters
+        .get(&topology.layout().shard_of(&ShardKey::cluster()));
+    anyhow::ensure!(
+        shared.is_none_or(|it| it.len() == options.members.len()),
+        "the first group has the data that all nodes need, but some have no replica of it; set its `replication` to \"global\""
+    );
+    Ok(())
+}
+
 /// Returns the topology of a stopped node, and the options that open its shards. Adds new shards to its data folder.
 pub(crate) fn of_node(config: &Config) -> anyhow::Result<(Topology, Options)> {
     let (configured, mut options) = configured(config)?;
     let data = &config.node.data;
-    let Some(stored) = Topology::read(data)?.filter(Topology::is_stored) else {
+    let Some(stored) = stored(config)? else {
         return Ok((configured, options));
     };
-    let sizes = stored
-        .layout()
-        .check_sizes(&config.stated_groups().unwrap_or_default());
-    sizes.map_err(|problem| {
-        ConfigError::Argument(format!("cannot use the configuration: {problem}"))
-    })?;
     options.shards = stored.shards_to_open();
     if !ConsensusNode::is_new(data.join("shards")) {
         let opened = ConsensusNode::add_shards(data.join("shards"), &options);

@@ -310,6 +310,10 @@ fn changed_groups_in_a_file_hide_no_runs() {
     let start = "timeout 60 mesond start --config cluster.toml --node 1";
     stages.write(&site, &[1], &["replication = 'global'\nshards = 1"; 4]);
     site.refuses(start, "has 2 shards, not 1");
+    site.refuses(
+        "mesond check --config cluster.toml --node 1",
+        "has 2 shards, not 1",
+    );
     // Like the data of release 0.3.
     site.run("rm data/1/topology.json");
     site.refuses(start, "could not be found; restore the former groups");

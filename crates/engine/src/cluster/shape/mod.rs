@@ -8,7 +8,7 @@
 //!
 //! * [`check`]: refuses a shape that the cluster cannot have, and warns about a weak one.
 //! * [`replicas`]: selects the voters and the leader of each shard.
-//! * [`moves`]: lists what is left to do.
+//! * [`mod@moves`]: lists what is left to do.
 
 mod check;
 mod moves;
