@@ -3,6 +3,7 @@
 //! * [`rig`]: a running cluster.
 //! * [`phases`]: the measured loads.
 //! * [`growth`]: one, three and five nodes.
+//! * [`capacity`]: three and nine nodes with three replicas.
 //! * [`memory`]: three nodes, idle and under load.
 //! * [`regions`]: three distant regions.
 //! * [`failover`]: how long a stalled disk and a lost region interrupt runs.
@@ -11,6 +12,7 @@
 //!
 //! All nodes and the load share the processors of one machine. More nodes therefore show only their cost.
 
+mod capacity;
 mod failover;
 mod growth;
 mod interface;
@@ -65,6 +67,10 @@ impl Plan {
 
 pub(crate) fn measure_growth(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
     block_on(growth::measure(table, plan))
+}
+
+pub(crate) fn measure_capacity(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
+    block_on(capacity::measure(table, plan))
 }
 
 pub(crate) fn measure_regions(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
