@@ -6,7 +6,7 @@ use std::path::Path;
 
 use futures::StreamExt;
 use meson_protocol::api::ClusterView;
-use meson_protocol::backup::{FORMAT, MANIFEST, Manifest, NO_REPLICA, PARTS, file};
+use meson_protocol::backup::{FORMAT, MANIFEST, Manifest, NO_REPLICA, PARTS, digests, file};
 
 use crate::client::Client;
 use crate::clock;
@@ -57,6 +57,13 @@ pub(crate) async fn run(
             }
         }
     }
+    // The copies of the shards would not agree about the groups of runs.
+    let now: ClusterView = client.get("/v1/cluster", &[]).await?;
+    if !cluster.groups.is_empty() && !now.groups.is_empty() && now.groups != cluster.groups {
+        return Err(Failure::unreachable(
+            "cannot back up: the groups of shards have changed meanwhile; repeat the command",
+        ));
+    }
     missing.sort_unstable();
     missing.dedup();
     unconfirmed.retain(|shard| partial && !missing.contains(shard));
@@ -66,6 +73,8 @@ pub(crate) async fn run(
         shards,
         nodes: cluster.nodes.iter().map(|node| node.id).collect(),
         version: cluster.version,
+        digests: digests(&unfinished, (0..shards).filter(|it| !missing.contains(it)))
+            .map_err(failed)?,
         unconfirmed,
         missing,
     };

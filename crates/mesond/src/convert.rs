@@ -4,6 +4,7 @@
 //! have ended at different log entries, so they must not convert themselves one by one. A member
 //! writes a backup instead, from which a new cluster continues.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
@@ -74,6 +75,7 @@ fn write_backup(
     let text = serde_json::to_vec_pretty(&Manifest {
         unconfirmed: Vec::new(),
         missing: Vec::new(),
+        digests: BTreeMap::new(),
         format: FORMAT,
         taken_at: system::now().to_rfc3339(),
         shards,

@@ -11,7 +11,7 @@ use meson_core::version::ClusterVersion;
 use meson_engine::bootstrap::{new_incarnation, write_restored_record};
 use meson_engine::error::listed;
 use meson_engine::{ShardMachine, StoredState, Topology};
-use meson_protocol::backup::{FORMAT, MANIFEST, Manifest, PARTS, file};
+use meson_protocol::backup::{FORMAT, MANIFEST, Manifest, PARTS, digests, file};
 
 use crate::config::{Config, ConfigError};
 use crate::notes::Notes;
@@ -82,6 +82,7 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
     // The takeover reads all shards, also those of other regions.
     let has_all = raft.voters.values().all(|it| it.contains(&raft.node_id));
     write(if has_all { &raft } else { &with_all_shards })?;
+    check_digests(&options.backup, &manifest)?;
     let replicas = OfflineReplicas::open(&unfinished, &raft, Arc::new(ShardMachine))?;
     let topology = restored_topology(&replicas, configured, &manifest)?;
     let notes = if options.drill {
@@ -135,6 +136,21 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
         manifest.taken_at
     );
     Ok(())
+}
+
+/// Fails if a file is whole, but from another backup.
+fn check_digests(folder: &Path, manifest: &Manifest) -> anyhow::Result<()> {
+    let shards = (0..manifest.shards)
+        .filter(|it| !manifest.digests.is_empty() && !manifest.missing.contains(it));
+    let found =
+        digests(folder, shards).with_context(|| format!("cannot read {}", folder.display()))?;
+    match manifest.digests.iter().find(|(name, it)| found.get(*name) != Some(it)) {
+        Some((name, _)) => Err(ConfigError::Argument(format!(
+            "cannot restore: {name} belongs to another backup than {MANIFEST}; copy the whole folder again"
+        ))
+        .into()),
+        None => Ok(()),
+    }
 }
 
 /// Returns the topology of the new cluster. A backup of release 0.3 has none, so the configuration counts.

@@ -6,9 +6,13 @@
 //! shard-0.shared …      the bundles and artifact entries of each shard
 //! ```
 
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, BufRead, BufReader};
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
 
 /// The parts of a shard's state, in the order of reading. Runs come first, because they refer to
 /// the other part.
@@ -43,6 +47,9 @@ pub struct Manifest {
     /// Shards of a partial backup that had no reachable replica. They have no files, and are restored empty.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missing: Vec<u16>,
+    /// The [`digests`] of the files. Empty: the backup is from release 0.3 or earlier.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub digests: BTreeMap<String, String>,
 }
 
 impl Manifest {
@@ -69,4 +76,26 @@ impl Manifest {
 #[must_use]
 pub fn file(folder: &Path, shard: u16, part: &str) -> PathBuf {
     folder.join(format!("shard-{shard}.{part}"))
+}
+
+/// Returns the SHA-256 of each file of these shards, by the name of the file. They show that the files belong together.
+///
+/// # Errors
+/// A file cannot be read.
+pub fn digests(
+    folder: &Path,
+    shards: impl Iterator<Item = u16>,
+) -> io::Result<BTreeMap<String, String>> {
+    let names = shards.flat_map(|shard| PARTS.map(|part| file(Path::new(""), shard, part)));
+    let digest = |name: PathBuf| {
+        let mut reader = BufReader::with_capacity(1 << 20, File::open(folder.join(&name))?);
+        let mut hasher = Sha256::new();
+        while let chunk @ [_, ..] = reader.fill_buf()? {
+            hasher.update(chunk);
+            let read = chunk.len();
+            reader.consume(read);
+        }
+        Ok((name.display().to_string(), hex::encode(hasher.finalize())))
+    };
+    names.map(digest).collect()
 }

@@ -165,6 +165,12 @@ fn only_a_restore_takes_the_store_from_its_cluster() {
     );
 
     let mut trial = copy_of(&site, 4);
+    site.run("cp -r backups/2026-12-17 mixed; cp copy/shard-*.runs mixed");
+    let mixed = format!(
+        "mesond restore --config cluster.toml --node 4 --drill {}/mixed",
+        site.path().display()
+    );
+    trial.refuses(&mixed, "belongs to another backup");
     trial.run(&format!("{link}; cp cluster.toml drill.toml; {drill}"));
     trial.start_all();
     assert!(
