@@ -397,8 +397,13 @@ pub(super) fn simulate_coordinators(
 
 /// Reads the present state of all replicas.
 fn replicas(world: &World) -> Result<Vec<Replica>> {
-    let (nodes, mut all) = (world.directory.lock(), Vec::new());
-    for (node, services) in &nodes.running {
+    // An engine locks the directory to find its connections.
+    let (running, task, is_regional) = {
+        let nodes = world.directory.lock();
+        (nodes.running.clone(), nodes.task, nodes.is_regional)
+    };
+    let mut all = Vec::new();
+    for (node, services) in &running {
         let view = services.engine.as_ref().and_then(|engine| {
             let read = engine.replicas(true).now_or_never();
             read?.ok()
@@ -411,9 +416,9 @@ fn replicas(world: &World) -> Result<Vec<Replica>> {
                 .filter(|it| it.replicas.contains(node))
                 .map(|it| it.id),
         );
-        let has_replica = |shard| match nodes.task {
+        let has_replica = |shard| match task {
             Task::Reshape => own.contains(&shard),
-            Task::Replace => !(nodes.is_regional && shard == 1 && *node == FOUNDERS),
+            Task::Replace => !(is_regional && shard == 1 && *node == FOUNDERS),
         };
         for state in states.filter(|it| has_replica(it.shard)) {
             all.push(Replica {

@@ -78,6 +78,10 @@ impl Topology {
         self.revision > 0
     }
 
+    pub(crate) fn limits_replicas(&self) -> bool {
+        self.layout.groups().iter().any(|it| it.replicas.is_some())
+    }
+
     /// Returns whether it was replaced since the founding of the cluster.
     pub(crate) fn has_changed(&self) -> bool {
         self.revision > 1

@@ -2,7 +2,7 @@
 
 use meson_consensus::{Member, Members, NodeId};
 use meson_core::version::ClusterVersion;
-use meson_protocol::api::{ClusterShape, ShapeMember, ShapePlan, ShapeView};
+use meson_protocol::api::{ClusterShape, ShapeMember, ShapePlan};
 
 use super::{Committed, members};
 use crate::cluster::shape::{Present, moves, warnings};
@@ -155,13 +155,14 @@ impl ShardCall for Reshape {
 }
 
 shard_call! {
-    pub(crate) struct ReadShape {} -> ShapeView;
+    /// Returns the topology and the members, with each change that was committed before.
+    pub(crate) struct ReadShape {} -> (Topology, Members);
 }
 
 impl ShardCall for ReadShape {
     const ACTION: &'static str = "read the shape of the cluster";
 
-    async fn serve(self, leader: Leader) -> Result<ShapeView, EngineError> {
+    async fn serve(self, leader: Leader) -> Result<Self::Reply, EngineError> {
         let stored = Topology::stored(&leader.read().await?)?;
         let own = Topology::clone(&leader.node.topology());
         let topology = stored
@@ -170,12 +171,8 @@ impl ShardCall for ReadShape {
             .unwrap_or(own);
         let mut members = leader.node.consensus().members().borrow().clone();
         members.extend(leader.shard.members());
-        Ok(ShapeView {
-            members: to_shape(members),
-            groups: topology.layout.groups().to_vec(),
-            change: topology.change.map(|it| it.progress),
-            finished: topology.finished,
-        })
+        members.retain(|node, _| !topology.removed.contains(node));
+        Ok((topology, members))
     }
 }
 

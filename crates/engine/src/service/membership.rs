@@ -41,8 +41,8 @@ impl Engine {
     /// # Errors
     /// The node is unreachable, or a shard has no leader. The node may have been added to some shards.
     pub async fn join(&self, node: NodeId, mut member: Member) -> Result<(), EngineError> {
-        let topology = self.node.topology();
-        let mut members = self.node.consensus().members().borrow().clone();
+        let topology = self.newest_topology().await;
+        let members = self.node.consensus().members().borrow().clone();
         if let Some(change) = topology
             .change
             .as_ref()
@@ -90,23 +90,20 @@ impl Engine {
                 member.region = self.region_of_node(node).await.unwrap_or(member.region);
             }
         }
-        members.insert(node, member.clone());
-        let mut groups = topology.layout.groups().to_vec();
         let configured = self.node.options().configured_groups.iter().flatten();
-        for (group, _) in groups
-            .iter_mut()
-            .zip(configured)
-            .filter(|(_, it)| it.witnesses.contains(&node.get()))
-        {
-            group
-                .witnesses
-                .retain(|it| members.contains_key(&NodeId::new(*it)));
-            group.witnesses.insert(node.get());
+        let is_witness = Vec::from_iter(configured.map(|it| it.witnesses.contains(&node.get())));
+        let becomes_witness = (topology.layout.groups().iter().zip(&is_witness))
+            .any(|(group, is)| *is && !group.witnesses.contains(&node.get()));
+        if added == member && !becomes_witness && !topology.limits_replicas() {
+            return Ok(());
         }
-        if added != member || groups != topology.layout.groups() || self.limits_replicas() {
-            self.reshape_and_wait(members, groups).await?;
-        }
-        Ok(())
+        self.reshape_and_wait(|members, groups| {
+            members.insert(node, member);
+            for (group, _) in groups.iter_mut().zip(is_witness).filter(|(_, is)| *is) {
+                group.witnesses.insert(node.get());
+            }
+        })
+        .await
     }
 
     /// Returns the region in the configuration of a new member. `None`: it does not answer, or has release 0.3.
@@ -119,15 +116,6 @@ impl Engine {
             .await
             .remove(&node)?;
         Some(state.region).filter(|it| !it.is_empty() && it != "local")
-    }
-
-    fn limits_replicas(&self) -> bool {
-        let topology = self.node.topology();
-        topology
-            .layout
-            .groups()
-            .iter()
-            .any(|it| it.replicas.is_some())
     }
 
     /// Returns all shards. A node joins the shard of the cluster first, and leaves it last, because it checks tokens there.
@@ -145,7 +133,7 @@ impl Engine {
     /// without it, or a shard has no leader.
     pub async fn remove(&self, node: NodeId) -> Result<(), EngineError> {
         self.check_member(node, RemoveMember::ACTION)?;
-        let topology = self.node.topology();
+        let topology = self.newest_topology().await;
         if let Some(change) = topology
             .change
             .as_ref()
@@ -153,16 +141,10 @@ impl Engine {
         {
             return Err(in_progress(RemoveMember::ACTION, change));
         }
-        if topology.change.is_some() || self.limits_replicas() {
-            let mut members = self.node.consensus().members().borrow().clone();
-            members.remove(&node);
-            let mut groups = topology.layout.groups().to_vec();
-            for group in &mut groups {
-                group
-                    .witnesses
-                    .retain(|it| members.contains_key(&NodeId::new(*it)));
-            }
-            return self.reshape_and_wait(members, groups).await;
+        if topology.change.is_some() || topology.limits_replicas() {
+            return self
+                .reshape_and_wait(|members, _| drop(members.remove(&node)))
+                .await;
         }
         self.check_removal(node).await?;
         // A reachable node first gives up leadership. An unreachable one loses it soon.

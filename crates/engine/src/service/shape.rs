@@ -1,17 +1,20 @@
 //! Shows and changes the shape of the cluster.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use meson_consensus::Members;
+use meson_consensus::{Members, NodeId};
 use meson_protocol::api::{ClusterShape, Group, ShapePlan, ShapeView};
 
 use super::Engine;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
+use crate::foundation::topology::Topology;
 use crate::reshape::requests::{CancelReshape, ReadShape, Reshape, to_shape};
 use crate::runs::ShardCall;
 
 const POLL: Duration = Duration::from_millis(200);
+const ASK_WITHIN: Duration = Duration::from_secs(3);
 
 impl Engine {
     /// Returns the nodes and groups of the cluster, and the progress of a change.
@@ -19,7 +22,27 @@ impl Engine {
     /// # Errors
     /// The shard of the cluster is unavailable.
     pub async fn shape(&self) -> Result<ShapeView, EngineError> {
-        self.node.call(&ShardKey::cluster(), ReadShape {}).await
+        let (topology, members) = self.present_shape().await?;
+        Ok(ShapeView {
+            members: to_shape(members),
+            groups: topology.layout.groups().to_vec(),
+            change: topology.change.map(|it| it.progress),
+            finished: topology.finished,
+        })
+    }
+
+    /// Asks the leader for the topology and the members. Updates the copy of this node, which may be a second behind.
+    async fn present_shape(&self) -> Result<(Topology, Members), EngineError> {
+        let (topology, members) = self.node.call(&ShardKey::cluster(), ReadShape {}).await?;
+        self.node.adopt(topology.clone()).await?;
+        Ok((topology, members))
+    }
+
+    /// Returns the newest topology that this node can get. A leader with release 0.3 has none, and a missing leader gets a
+    /// better error from the work that follows.
+    pub(super) async fn newest_topology(&self) -> Arc<Topology> {
+        let _ = tokio::time::timeout(ASK_WITHIN, self.present_shape()).await;
+        self.node.topology()
     }
 
     /// Begins a change to this shape, and returns its moves. The change continues without the caller.
@@ -44,12 +67,23 @@ impl Engine {
         self.node.call(&ShardKey::cluster(), CancelReshape {}).await
     }
 
-    /// Changes the shape, and waits until that is done or cannot go on.
+    /// Applies an edit of the wanted shape, and waits until that is done or cannot go on.
     pub(super) async fn reshape_and_wait(
         &self,
-        members: Members,
-        groups: Vec<Group>,
+        edit: impl FnOnce(&mut Members, &mut [Group]),
     ) -> Result<(), EngineError> {
+        let (topology, members) = self.present_shape().await?;
+        let (mut members, layout) = match topology.change {
+            Some(change) => (change.members, change.layout),
+            None => (members, topology.layout),
+        };
+        let mut groups = layout.groups().to_vec();
+        edit(&mut members, &mut groups);
+        for group in &mut groups {
+            group
+                .witnesses
+                .retain(|it| members.contains_key(&NodeId::new(*it)));
+        }
         let members = to_shape(members);
         let Some(id) = self
             .reshape(ClusterShape { members, groups }, false)

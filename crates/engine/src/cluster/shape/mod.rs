@@ -46,11 +46,20 @@ pub(crate) struct Present<'a> {
 }
 
 impl Present<'_> {
-    /// Returns the members of all shards. The shard of the cluster has the newest records.
+    /// Returns the voters of all shards. The shard of the cluster has the newest records.
+    ///
+    /// A cancelled change can leave a learner, perhaps with a wrong address. It never was a member, so its number stays free.
     pub(crate) fn members(self) -> Members {
         let own = self.shards.get(usize::from(self.cluster_shard()));
         let all = self.shards.iter().chain(own);
-        all.flat_map(|it| it.members.clone()).collect()
+        let voters = all.flat_map(|it| {
+            it.members
+                .iter()
+                .filter(|(node, _)| it.voters.contains(node))
+        });
+        voters
+            .map(|(node, member)| (*node, member.clone()))
+            .collect()
     }
 
     fn cluster_shard(self) -> u16 {

@@ -240,6 +240,23 @@ fn node_that_is_down_leaves_first() {
 }
 
 #[test]
+fn learner_with_a_wrong_address_can_still_join() {
+    let groups = [Group::new("", Global, 1)];
+    let mut model = Model::found(&one_region(1..=3), &groups);
+    model.shards[0]
+        .members
+        .insert(NodeId::new(4), Member::at("typo:7071"));
+    assert!(
+        model
+            .plan(&one_region(1..=3), &groups)
+            .unwrap()
+            .leaving
+            .is_empty()
+    );
+    assert_eq!(model.apply(&one_region(1..=4), &groups), 1);
+}
+
+#[test]
 fn impossible_shapes_are_refused_with_a_remedy() {
     let (members, first) = (one_region(1..=3), Group::new("", Global, 2));
     let mut model = Model::found(&one_region(1..=4), std::slice::from_ref(&first));
