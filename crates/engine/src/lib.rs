@@ -35,7 +35,7 @@ mod service;
 mod stored_tests;
 
 pub use cluster::recovery::{Remedy, Survey};
-pub use cluster::shape::check_replicas;
+pub use cluster::shape::{check_groups, check_members};
 pub use cluster::time::cluster_clock;
 pub use cluster::{bootstrap, files};
 pub use foundation::coordinators::{Coordinators, PeerLink, PeerTraffic};
@@ -43,6 +43,7 @@ pub use foundation::error::{EngineError, ErrorKind};
 pub use foundation::layout::{Group, Layout, ShardKey};
 pub use foundation::notifier::Notifier;
 pub use foundation::options::{EngineLimits, EngineOptions, EngineTiming, Retention, Traces};
+pub use foundation::shape_error::ShapeError;
 pub use foundation::topology::Topology;
 pub use foundation::{clock, error, metrics, options};
 pub use machine::ShardMachine;

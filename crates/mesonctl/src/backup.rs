@@ -12,6 +12,16 @@ use crate::client::Client;
 use crate::clock;
 use crate::failure::Failure;
 
+/// Deletes the folder of a backup that has failed.
+struct Unfinished<'p>(&'p Path);
+
+impl Drop for Unfinished<'_> {
+    fn drop(&mut self) {
+        // After a success, the folder has another name.
+        let _ = fs::remove_dir_all(self.0);
+    }
+}
+
 /// Writes into `FOLDER.unfinished` and renames it at the end, so that `folder` is always complete.
 pub(crate) async fn run(
     client: &Client,
@@ -38,6 +48,7 @@ pub(crate) async fn run(
         fs::remove_dir_all(&unfinished).map_err(failed)?;
     }
     fs::create_dir_all(&unfinished).map_err(failed)?;
+    let _unfinished = Unfinished(&unfinished);
     let leaderless = cluster.shards.iter().filter(|it| it.leader.is_none());
     let mut unconfirmed: Vec<u16> = leaderless.map(|it| it.id).collect();
     let (mut bytes, mut missing) = (0, Vec::new());

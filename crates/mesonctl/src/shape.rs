@@ -131,16 +131,28 @@ pub(crate) async fn apply(
     })
 }
 
+/// Returns the progress of a change. `None`: the cluster has its shape.
+fn progress(view: ShapeView, id: u64) -> Result<Option<ShapeProgress>, Failure> {
+    let reason = match view.change.filter(|it| it.id == id) {
+        Some(change) => return Ok(Some(change)),
+        None if view.finished == id => return Ok(None),
+        None if view.finished > id => "a later change has replaced this one",
+        None => "the change was cancelled",
+    };
+    Err(Failure::RunFailed(format!(
+        "{reason}; see `mesonctl cluster shape`"
+    )))
+}
+
 /// Prints the progress of a change until it ends.
 async fn follow(client: &Client, id: u64) -> Result<(), Failure> {
     let (mut last, mut answered) = (ShapeProgress::default(), Instant::now());
     loop {
         match client.get::<ShapeView>(PATH, &[]).await {
-            Ok(view) if view.finished >= id => return Ok(()),
             Ok(view) => {
-                let change = view.change.filter(|it| it.id == id);
-                let change = change
-                    .ok_or_else(|| Failure::RunFailed("the change was cancelled".to_owned()))?;
+                let Some(change) = progress(view, id)? else {
+                    return Ok(());
+                };
                 if change.current != last.current {
                     eprintln!("{}", step(&change));
                 }
@@ -168,6 +180,18 @@ async fn follow(client: &Client, id: u64) -> Result<(), Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn end_of_a_later_change_is_not_a_success() {
+        let view = |finished| ShapeView {
+            members: Vec::new(),
+            groups: Vec::new(),
+            change: None,
+            finished,
+        };
+        let succeeds = [3, 5, 8].map(|it| progress(view(it), 5).is_ok());
+        assert_eq!(succeeds, [false, true, false]);
+    }
 
     #[test]
     fn shipped_files_are_shapes() {

@@ -163,7 +163,7 @@ fn restored_topology(
         if let Some(stored) = StoredState::new(replicas.view(shard)?).topology()? {
             let restored = stored.restored(&configured, manifest.taken_at.parse()?);
             return restored.map_err(|problem| {
-                let (cause, _) = problem.split_once("; ").unwrap_or((&problem, ""));
+                let cause = problem.cause;
                 let groups = stored.layout().groups().iter().map(|it| it.shards);
                 let text = format!(
                     "{cause}; {SAME_GROUPS}, which have these numbers of shards: {}",

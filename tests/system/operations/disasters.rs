@@ -180,6 +180,7 @@ fn only_a_restore_takes_the_store_from_its_cluster() {
             ))
             .contains("hello")
     );
+    trial.until(&format!("mesonctl explain {waiting}"), "is a drill");
     assert_eq!(trial.json("pool"), serde_json::json!([]));
     assert_eq!(site.read("store/cluster.json"), marker);
 

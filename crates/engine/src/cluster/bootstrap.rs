@@ -224,10 +224,10 @@ impl Newcomer<'_> {
             for (other, answer) in futures::future::join_all(requests).await {
                 match answer {
                     Ok(bytes) => answers.push((other, History::decode(&bytes))),
-                    Err(
-                        NetworkError::Unreachable { reason, .. }
-                        | NetworkError::Interrupted { reason, .. },
-                    ) => errors.push(reason),
+                    Err(NetworkError::Unreachable { reason, .. }) => {
+                        errors.push(format!("cannot reach node {other}: {reason}"));
+                    }
+                    Err(NetworkError::Interrupted { reason, .. }) => errors.push(reason),
                 }
             }
             let reason = match next_step(&answers, founders) {

@@ -24,10 +24,13 @@ use meson_core::units::Timestamp;
 pub use meson_protocol::api::Group;
 use serde::{Deserialize, Serialize};
 
+use super::shape_error::ShapeError;
+
 /// The characters of the random part of a run id.
 pub(crate) const ID_ALPHABET: &[u8; 32] = b"0123456789abcdefghjkmnpqrstvwxyz";
 /// Length of a tag, with its `_`. Users can choose ids, and none of those may end with a future tag by chance.
 pub(crate) const TAG_BYTES: usize = 7;
+const SHARDS_KEY: &str = "cluster.group.shards";
 
 /// All groups of a cluster, in their permanent order.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -146,20 +149,28 @@ impl Layout {
     ///
     /// # Errors
     /// The number of groups or shards is invalid.
-    pub fn new(groups: Vec<Group>) -> Result<Self, String> {
+    pub fn new(groups: Vec<Group>) -> Result<Self, ShapeError> {
         if groups.is_empty() || groups.len() > ID_ALPHABET.len() {
-            return Err(format!(
-                "{} groups of shards are configured; a cluster has 1 to {}",
-                groups.len(),
-                ID_ALPHABET.len()
+            return Err(ShapeError::new(
+                "cluster.group",
+                format!("{} groups of shards are configured", groups.len()),
+                format!("a cluster has 1 to {}", ID_ALPHABET.len()),
             ));
         }
         if groups.iter().any(|group| group.shards == 0) {
-            return Err("a group needs at least one shard".to_owned());
+            return Err(ShapeError::new(
+                SHARDS_KEY,
+                "a group needs at least one shard",
+                "raise `shards`",
+            ));
         }
         let all: u32 = groups.iter().map(|group| u32::from(group.shards)).sum();
         if all > 1024 {
-            return Err(format!("{all} shards are configured; the limit is 1024"));
+            return Err(ShapeError::new(
+                SHARDS_KEY,
+                format!("{all} shards are configured"),
+                "the limit is 1024",
+            ));
         }
         Ok(Self::founded(groups))
     }
@@ -173,16 +184,21 @@ impl Layout {
         groups: Vec<Group>,
         now: Timestamp,
         mut random: impl FnMut() -> u32,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, ShapeError> {
         let mut next = Self {
             groups: Self::new(groups)?.groups,
             ..self.clone()
         };
         if next.groups.len() < self.groups.len() {
-            return Err(format!(
-                "the cluster has {} groups, not {}, and none can be removed, because runs never move; give a group another `home` instead",
+            let cause = format!(
+                "the cluster has {} groups, not {}, and none can be removed, because runs never move",
                 self.groups.len(),
                 next.groups.len()
+            );
+            return Err(ShapeError::new(
+                "cluster.group",
+                cause,
+                "give a group another `home` instead",
             ));
         }
         self.check_sizes(&next.groups)?;
@@ -214,13 +230,17 @@ impl Layout {
     ///
     /// # Errors
     /// The problem and its remedy.
-    pub fn check_sizes(&self, groups: &[Group]) -> Result<(), String> {
+    pub fn check_sizes(&self, groups: &[Group]) -> Result<(), ShapeError> {
         let mut pairs = (1..).zip(self.groups.iter().zip(groups));
         match pairs.find(|(_, (has, wanted))| has.shards != wanted.shards) {
             None => Ok(()),
-            Some((number, (has, wanted))) => Err(format!(
-                "group {number} of the cluster has {} shards, not {}, and the ids of its runs depend on that; to get more shards, add a [[cluster.group]] at the end, and run `mesonctl cluster apply`",
-                has.shards, wanted.shards
+            Some((number, (has, wanted))) => Err(ShapeError::new(
+                SHARDS_KEY,
+                format!(
+                    "group {number} of the cluster has {} shards, not {}, and the ids of its runs depend on that",
+                    has.shards, wanted.shards
+                ),
+                "to get more shards, add a [[cluster.group]] at the end, and run `mesonctl cluster apply`",
             )),
         }
     }
@@ -473,11 +493,17 @@ mod tests {
         assert!(
             next(&layout.groups()[..3])
                 .unwrap_err()
+                .cause
                 .contains("none can be removed")
         );
         let mut swapped = layout.groups().to_vec();
         swapped.swap(0, 1);
-        assert!(next(&swapped).unwrap_err().contains("has 2 shards, not 4"));
+        assert!(
+            next(&swapped)
+                .unwrap_err()
+                .cause
+                .contains("has 2 shards, not 4")
+        );
         assert_eq!(next(layout.groups()).unwrap(), layout);
     }
 

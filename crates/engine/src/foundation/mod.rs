@@ -1,7 +1,7 @@
 //! Types that all other layers use: errors, options, limits, the clock, metrics and the layout of
 //! shards.
 //!
-//! * [`error`]: errors with a code, a message and a remedy.
+//! * [`error`]: errors with a code, a message and a remedy. [`shape_error`]: the reason against nodes or groups.
 //! * [`options`]: the settings of an engine; [`coordinators`]: the trait through which the binary
 //!   passes the network; [`notifier`]: the same for the targets of notifications.
 //! * [`layout`]: assigns runs, artifacts, bundles and pools to shards. [`topology`]: the layout as replicated state.
@@ -18,4 +18,5 @@ pub(crate) mod layout;
 pub mod metrics;
 pub(crate) mod notifier;
 pub mod options;
+pub(crate) mod shape_error;
 pub(crate) mod topology;

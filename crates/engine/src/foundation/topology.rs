@@ -93,7 +93,7 @@ impl Topology {
     }
 
     /// Returns the layout with the groups that a change adds. Another node may use them before this one knows that.
-    fn widest(&self) -> &Layout {
+    pub(crate) fn widest(&self) -> &Layout {
         self.change.as_ref().map_or(&self.layout, |it| &it.layout)
     }
 

@@ -5,21 +5,12 @@ use meson_core::version::ClusterVersion;
 use meson_protocol::api::{ClusterShape, ShapeMember, ShapePlan};
 
 use super::{Committed, members};
-use crate::cluster::shape::{Present, moves, warnings};
+use crate::cluster::monitor;
+use crate::cluster::shape::{Present, check_members, moves, warnings};
 use crate::foundation::error::EngineError;
 use crate::foundation::topology::{Change, Topology};
 use crate::machine::require;
 use crate::runs::{Leader, ShardCall, shard_call};
-
-/// Splits a text like `cause; remedy`.
-fn refusal(action: &'static str, text: &str) -> EngineError {
-    let (reason, remedy) = text.split_once("; ").unwrap_or((text, "correct the shape"));
-    EngineError::BadInput {
-        action,
-        reason: reason.to_owned(),
-        remedy: remedy.to_owned(),
-    }
-}
 
 /// Returns the error for a request that must wait for a change.
 pub(crate) fn in_progress(action: &'static str, change: &Change) -> EngineError {
@@ -33,39 +24,14 @@ pub(crate) fn in_progress(action: &'static str, change: &Change) -> EngineError 
     }
 }
 
-fn from_shape(listed: Vec<ShapeMember>) -> Result<Members, String> {
-    let mut members = Members::new();
-    for ShapeMember {
-        id,
-        addr,
-        http,
-        region,
-        zone,
-    } in listed
-    {
-        if !(http.is_empty() || http.starts_with("http://") || http.starts_with("https://")) {
-            return Err(format!(
-                "invalid URL {http:?} of node {id}; write it like \"https://10.0.0.1:7070\""
-            ));
-        }
-        if members
-            .insert(
-                NodeId::new(id),
-                Member {
-                    addr,
-                    http,
-                    region,
-                    zone,
-                },
-            )
-            .is_some()
-        {
-            return Err(format!(
-                "there are two members with number {id}; correct one of them"
-            ));
-        }
-    }
-    Ok(members)
+fn from_shape(listed: ShapeMember) -> (NodeId, Member) {
+    let member = Member {
+        addr: listed.addr,
+        http: listed.http,
+        region: listed.region,
+        zone: listed.zone,
+    };
+    (NodeId::new(listed.id), member)
 }
 
 pub(crate) fn to_shape(members: Members) -> Vec<ShapeMember> {
@@ -99,7 +65,7 @@ impl ShardCall for Reshape {
     const ACTION: &'static str = "change the shape of the cluster";
 
     async fn serve(self, leader: Leader) -> Result<ShapePlan, EngineError> {
-        let (node, refuse) = (&leader.node, |text: String| refusal(Self::ACTION, &text));
+        let node = &leader.node;
         // New shards begin with the newest version.
         require(
             &leader.shard,
@@ -113,27 +79,23 @@ impl ShardCall for Reshape {
             members,
             mut groups,
         } = self.shape;
-        let mut members = from_shape(members).map_err(refuse)?;
-        if members.is_empty() {
-            members = topology
-                .change
-                .as_ref()
-                .map_or_else(|| present.members(), |it| it.members.clone());
-        }
+        let members = match &topology.change {
+            Some(change) if members.is_empty() => change.members.clone(),
+            // The only node of a cluster may have no address.
+            _ if members.is_empty() || members == to_shape(present.members()) => present.members(),
+            _ => check_members(members.into_iter().map(from_shape))?,
+        };
         if groups.is_empty() {
-            groups = topology
-                .change
-                .as_ref()
-                .map_or(&topology.layout, |it| &it.layout)
-                .groups()
-                .to_vec();
+            groups = topology.widest().groups().to_vec();
         }
         let mut change = match &topology.change {
             Some(same) if same.members == members && same.layout.groups() == groups => same.clone(),
             Some(other) => return Err(in_progress(Self::ACTION, other)),
-            None => present
-                .plan(members, groups, node.now(), || node.random())
-                .map_err(refuse)?,
+            None => {
+                let up = monitor::reachable_nodes(node).await;
+                let is_up = |it| up.contains(&it) || node.is_up(it);
+                present.plan(members, groups, is_up, node.now(), || node.random())?
+            }
         };
         let left = moves(present, &change, |it| node.is_up(it));
         let plan = ShapePlan {
@@ -189,10 +151,11 @@ impl ShardCall for CancelReshape {
         let mut next = committed.topology.clone();
         match next.change.take() {
             None => Ok(()),
-            Some(change) if change.is_creating => Err(refusal(
-                Self::ACTION,
-                "the nodes are creating new shards; start the nodes that are down, and the change ends by itself",
-            )),
+            Some(change) if change.is_creating => Err(EngineError::BadInput {
+                action: Self::ACTION,
+                reason: "the nodes are creating new shards".to_owned(),
+                remedy: "start the nodes that are down, and the change ends by itself".to_owned(),
+            }),
             Some(change) => {
                 // Those that have left the shard of the cluster have left all shards.
                 let members = leader.shard.members();

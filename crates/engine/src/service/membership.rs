@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 
 use meson_consensus::{Member, NodeId, Shard};
-use meson_core::definition::Replication;
 
 use super::cluster::TRANSFER_TIMEOUT;
 use super::{Coverage, Engine};
-use crate::cluster::monitor;
+use crate::cluster::{monitor, shape::is_eligible};
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::{Command, Response};
@@ -69,9 +68,8 @@ impl Engine {
         for shard in self.cluster_shard_first() {
             // Regional shards of other regions get no replica on this node. The planner selects those of a group with `replicas`.
             let is_left_out = topology.group(shard.id()).is_some_and(|group| {
-                let is_foreign =
-                    group.replication == Replication::Regional && group.home != member.region;
-                is_foreign || (group.replicas.is_some() && shard.id() != everywhere)
+                !is_eligible(group, node, &member)
+                    || (group.replicas.is_some() && shard.id() != everywhere)
             });
             if is_left_out {
                 continue;

@@ -96,7 +96,8 @@ impl Engine {
             tokio::time::sleep(POLL).await;
             let view = self.shape().await?;
             let reason = match view.change.filter(|it| it.id == id) {
-                None if view.finished >= id => return Ok(()),
+                None if view.finished == id => return Ok(()),
+                None if view.finished > id => "a later change has replaced this one".to_owned(),
                 None => "the change was cancelled".to_owned(),
                 Some(change) => match change.problem {
                     Some(problem) => format!("{problem}; the change goes on when it can"),

@@ -56,12 +56,16 @@ fn peer(node: NodeId) -> PeerId {
 }
 
 pub(super) fn network_error(target: NodeId, error: CallError) -> NetworkError {
-    let reason = error.to_string();
     match error {
-        CallError::Interrupted { .. } | CallError::Timeout { .. } => {
-            NetworkError::Interrupted { target, reason }
-        }
-        _ => NetworkError::Unreachable { target, reason },
+        CallError::Unreachable { reason, .. } => NetworkError::Unreachable { target, reason },
+        CallError::Interrupted { .. } | CallError::Timeout { .. } => NetworkError::Interrupted {
+            target,
+            reason: error.to_string(),
+        },
+        _ => NetworkError::Unreachable {
+            target,
+            reason: error.to_string(),
+        },
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use meson_consensus::{Member, Members, NodeId, Timing};
 use meson_core::definition::Replication;
-use meson_engine::{Group, check_replicas};
+use meson_engine::{Group, ShapeError, check_groups, check_members};
 use meson_protocol::api::is_host_and_port;
 use serde::Deserialize;
 
@@ -132,57 +132,9 @@ impl Cluster {
 
     /// Returns the key and the problem of an invalid value. `own`: number of this node.
     pub(super) fn check(&self, own: u64) -> Result<(), Problem> {
-        let mut seen = BTreeMap::new();
-        let mut addresses = BTreeMap::new();
-        for member in &self.members {
-            if member.id == 0 {
-                return Err((
-                    "cluster.member.id",
-                    "invalid node number 0: node numbers start at 1".to_owned(),
-                ));
-            }
-            if !is_host_and_port(&member.addr) {
-                return Err((
-                    "cluster.member.addr",
-                    format!(
-                        "invalid address {:?}: write host:port, like \"10.0.0.{}:7071\"",
-                        member.addr, member.id
-                    ),
-                ));
-            }
-            let is_url = |text: &str| {
-                let rest = text.strip_prefix("http://");
-                let rest = rest.or_else(|| text.strip_prefix("https://"));
-                rest.is_some_and(|host| !host.is_empty())
-            };
-            if !member.http.is_empty() && !is_url(&member.http) {
-                return Err((
-                    "cluster.member.http",
-                    format!(
-                        "invalid URL {:?}: write it like \"http://10.0.0.{}:7070\"",
-                        member.http, member.id
-                    ),
-                ));
-            }
-            if let Some(other) = addresses.insert(member.addr.as_str(), member.id)
-                && other != member.id
-            {
-                return Err((
-                    "cluster.member.addr",
-                    format!(
-                        "members {other} and {} have the same address {:?}",
-                        member.id, member.addr
-                    ),
-                ));
-            }
-            if seen.insert(member.id, ()).is_some() {
-                return Err((
-                    "cluster.member.id",
-                    format!("there are two members with number {}", member.id),
-                ));
-            }
-        }
-        if !seen.contains_key(&own) && !self.join {
+        let problem = |error: ShapeError| (error.key, error.to_string());
+        let members = check_members(self.listed()).map_err(problem)?;
+        if !members.contains_key(&NodeId::new(own)) && !self.join {
             return Err((
                 "cluster.member",
                 format!(
@@ -199,13 +151,7 @@ impl Cluster {
                 ),
             ));
         }
-        for group in &self.groups {
-            self.check_group(group, &seen)?;
-        }
-        for group in self.groups().iter().filter(|_| !self.join) {
-            check_replicas(group, &self.members())
-                .map_err(|problem| ("cluster.group.replicas", problem))?;
-        }
+        check_groups(&self.groups(), (!self.join).then_some(&members)).map_err(problem)?;
         for (node, addr) in &self.routes {
             if node.parse::<u64>().is_err() {
                 return Err(("cluster.routes", format!("invalid node number {node:?}")));
@@ -241,40 +187,6 @@ impl Cluster {
         Ok(())
     }
 
-    fn check_group(&self, group: &GroupEntry, members: &BTreeMap<u64, ()>) -> Result<(), Problem> {
-        let regional = group.replication == Replication::Regional;
-        if regional && group.home.is_empty() {
-            return Err((
-                "cluster.group.home",
-                "it is missing: a regional group needs a home region".to_owned(),
-            ));
-        }
-        let is_at_home = |member: &MemberEntry| member.region == group.home;
-        if !group.home.is_empty() && !self.join && !self.members.iter().any(is_at_home) {
-            return Err((
-                "cluster.group.home",
-                format!("region {:?} has no members", group.home),
-            ));
-        }
-        if !regional && !group.witnesses.is_empty() {
-            return Err((
-                "cluster.group.witnesses",
-                "a global group has no witnesses, because all nodes have replicas".to_owned(),
-            ));
-        }
-        match group
-            .witnesses
-            .iter()
-            .find(|node| !members.contains_key(node))
-        {
-            Some(unknown) if !self.join => Err((
-                "cluster.group.witnesses",
-                format!("node {unknown} is not a member"),
-            )),
-            _ => Ok(()),
-        }
-    }
-
     /// Returns the groups in the order of their shards.
     pub(crate) fn groups(&self) -> Vec<Group> {
         self.groups
@@ -290,18 +202,19 @@ impl Cluster {
     }
 
     pub(crate) fn members(&self) -> Members {
-        self.members
-            .iter()
-            .map(|entry| {
-                let member = Member {
-                    addr: entry.addr.clone(),
-                    http: entry.http.clone(),
-                    region: entry.region.clone(),
-                    zone: entry.zone.clone(),
-                };
-                (NodeId::new(entry.id), member)
-            })
-            .collect()
+        self.listed().collect()
+    }
+
+    fn listed(&self) -> impl Iterator<Item = (NodeId, Member)> {
+        self.members.iter().map(|entry| {
+            let member = Member {
+                addr: entry.addr.clone(),
+                http: entry.http.clone(),
+                region: entry.region.clone(),
+                zone: entry.zone.clone(),
+            };
+            (NodeId::new(entry.id), member)
+        })
     }
 
     pub(crate) fn timing(&self) -> Timing {

@@ -327,6 +327,7 @@ impl Config {
         }
         self.stated_groups()
             .map_or(Ok(Layout::single(SHARDS)), Layout::new)
+            .map_err(|error| error.to_string())
     }
 
     /// Checks that the node's region is the same in `[node]` and in its `[[cluster.member]]`, which other

@@ -1,100 +1,174 @@
 //! Refuses a shape that the cluster cannot have, and names the weaknesses of one that it can have.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use meson_consensus::{Members, NodeId};
+use meson_consensus::{Member, Members, NodeId};
 use meson_core::definition::Replication;
 use meson_protocol::api::is_host_and_port;
 
 use super::replicas::eligible;
 use crate::foundation::error::listed;
 use crate::foundation::layout::{Group, Layout};
+use crate::foundation::shape_error::ShapeError;
 use crate::foundation::topology::Change;
 
-/// Checks the wanted nodes against the present ones.
-pub(super) fn members(
+const ID: &str = "cluster.member.id";
+const ADDR: &str = "cluster.member.addr";
+const HOME: &str = "cluster.group.home";
+const WITNESSES: &str = "cluster.group.witnesses";
+const REPLICAS: &str = "cluster.group.replicas";
+
+/// Checks a list of nodes, and returns them by their numbers.
+///
+/// # Errors
+/// A number, an address or a URL is invalid, or two nodes share a number or an address.
+pub fn check_members(
+    listed: impl IntoIterator<Item = (NodeId, Member)>,
+) -> Result<Members, ShapeError> {
+    let mut members = Members::new();
+    for (node, member) in listed {
+        check_member(node, &member)?;
+        if members.contains_key(&node) {
+            let cause = format!("there are two members with number {node}");
+            return Err(ShapeError::new(ID, cause, "correct one of them"));
+        }
+        let addr = &member.addr;
+        if let Some((other, _)) = members.iter().find(|(_, it)| it.addr == *addr) {
+            let cause = format!("nodes {other} and {node} have the same address {addr}");
+            return Err(ShapeError::new(ADDR, cause, "correct one of them"));
+        }
+        members.insert(node, member);
+    }
+    Ok(members)
+}
+
+fn check_member(node: NodeId, Member { addr, http, .. }: &Member) -> Result<(), ShapeError> {
+    if node.get() == 0 {
+        return Err(ShapeError::new(
+            ID,
+            "invalid node number 0",
+            "node numbers start at 1",
+        ));
+    }
+    if !is_host_and_port(addr) {
+        let cause = format!("invalid address {addr:?} of node {node}");
+        return Err(ShapeError::new(
+            ADDR,
+            cause,
+            "write host:port, like \"10.0.0.1:7071\"",
+        ));
+    }
+    let is_url =
+        matches!(http.split_once("://"), Some(("http" | "https", host)) if !host.is_empty());
+    if !(http.is_empty() || is_url) {
+        let cause = format!("invalid URL {http:?} of node {node}");
+        return Err(ShapeError::new(
+            "cluster.member.http",
+            cause,
+            "write it like \"https://10.0.0.1:7070\"",
+        ));
+    }
+    Ok(())
+}
+
+/// Checks the wanted nodes against the present ones, and against those that have left.
+pub(super) fn succession(
     wanted: &Members,
     present: &Members,
     removed: &BTreeSet<NodeId>,
-) -> Result<(), String> {
-    let mut addresses = BTreeMap::new();
-    for (node, member) in wanted {
-        let (addr, before) = (&member.addr, present.get(node).map(|it| &it.addr));
-        if node.get() == 0 || removed.contains(node) {
-            return Err(format!(
-                "the node number {node} cannot be used; give the node a number from 1 that the cluster never had"
+) -> Result<(), ShapeError> {
+    for (node, Member { addr, .. }) in wanted {
+        if removed.contains(node) {
+            let cause = format!("the node number {node} cannot be used");
+            return Err(ShapeError::new(
+                ID,
+                cause,
+                "give the node a number from 1 that the cluster never had",
             ));
         }
-        // A cluster of one node has no address.
-        if !is_host_and_port(addr) && (before != Some(addr) || wanted.len() > 1) {
-            return Err(format!(
-                "invalid address {addr:?} of node {node}; write host:port"
-            ));
-        }
+        let before = present.get(node).map(|it| &it.addr);
         if let Some(before) = before.filter(|it| !it.is_empty() && *it != addr) {
-            return Err(format!(
-                "node {node} has the address {before}, which cannot change to {addr}; add a node with a new number instead"
-            ));
-        }
-        if let Some(other) = addresses.insert(addr, node) {
-            return Err(format!(
-                "nodes {other} and {node} have the same address {addr}; correct one of them"
+            let cause =
+                format!("node {node} has the address {before}, which cannot change to {addr}");
+            return Err(ShapeError::new(
+                ADDR,
+                cause,
+                "add a node with a new number instead",
             ));
         }
     }
     Ok(())
 }
 
-/// Checks the wanted groups against the wanted nodes.
-pub(super) fn groups(groups: &[Group], members: &Members) -> Result<(), String> {
-    if groups
-        .first()
-        .is_some_and(|it| it.replication != Replication::Global)
-    {
-        return Err(
-            "the first group has the data that all nodes need; set its `replication` to \"global\""
-                .to_owned(),
-        );
+pub(super) fn first_group(groups: &[Group]) -> Result<(), ShapeError> {
+    match groups.first().map(|it| it.replication) {
+        Some(Replication::Regional) => Err(ShapeError::new(
+            "cluster.group.replication",
+            "the first group has the data that all nodes need",
+            "set its `replication` to \"global\"",
+        )),
+        _ => Ok(()),
     }
-    let regions: BTreeSet<&str> = members.values().map(|it| it.region.as_str()).collect();
-    for (number, group) in (1..).zip(groups) {
-        let is_regional = group.replication == Replication::Regional;
-        let mut unknown = group.witnesses.iter().copied().map(NodeId::new);
-        let problem = if is_regional && group.home.is_empty() {
-            Err("a regional group needs a `home`; name its region".to_owned())
-        } else if !group.home.is_empty() && !regions.contains(group.home.as_str()) {
-            Err(format!(
-                "no node is in its home region {:?}; set `home` to one of: {}",
-                group.home,
-                listed(&regions)
-            ))
-        } else if !is_regional && !group.witnesses.is_empty() {
-            Err("a global group has no witnesses; remove them".to_owned())
-        } else if let Some(node) = unknown.find(|it| !members.contains_key(it)) {
-            Err(format!(
-                "its witness {node} is not a member; name another node in `witnesses`"
-            ))
-        } else {
-            check_replicas(group, members)
-        };
-        problem.map_err(|problem| format!("group {number}: {problem}"))?;
-    }
-    Ok(())
 }
 
-/// Checks that these nodes can have the replicas of a group.
+/// Checks groups, and that these nodes can have their replicas. `None`: the nodes are not known.
 ///
 /// # Errors
-/// The problem and its remedy.
-pub fn check_replicas(group: &Group, members: &Members) -> Result<(), String> {
+/// The first problem, with the number of its group.
+pub fn check_groups(groups: &[Group], members: Option<&Members>) -> Result<(), ShapeError> {
+    (1..).zip(groups).try_for_each(|(number, group)| {
+        let checked = match group.replication {
+            Replication::Regional if group.home.is_empty() => Err(ShapeError::new(
+                HOME,
+                "a regional group needs a `home`",
+                "name its region",
+            )),
+            Replication::Global if !group.witnesses.is_empty() => Err(ShapeError::new(
+                WITNESSES,
+                "a global group has no witnesses",
+                "remove them",
+            )),
+            _ => members.map_or(Ok(()), |it| check_nodes_of(group, it)),
+        };
+        checked.map_err(|error| ShapeError {
+            cause: format!("group {number}: {}", error.cause),
+            ..error
+        })
+    })
+}
+
+fn check_nodes_of(group: &Group, members: &Members) -> Result<(), ShapeError> {
+    let regions: BTreeSet<&str> = members.values().map(|it| it.region.as_str()).collect();
+    if !group.home.is_empty() && !regions.contains(group.home.as_str()) {
+        let cause = format!("no node is in its home region {:?}", group.home);
+        return Err(ShapeError::new(
+            HOME,
+            cause,
+            format!("set `home` to one of: {}", listed(&regions)),
+        ));
+    }
+    let mut witnesses = group.witnesses.iter().copied().map(NodeId::new);
+    if let Some(node) = witnesses.find(|it| !members.contains_key(it)) {
+        let cause = format!("its witness {node} is not a member");
+        return Err(ShapeError::new(
+            WITNESSES,
+            cause,
+            "name another node in `witnesses`",
+        ));
+    }
     let (nodes, witnesses) = (eligible(group, members).len(), group.witnesses.len());
     match group.replicas.map(usize::from) {
-        Some(replicas) if replicas > nodes => Err(format!(
-            "{replicas} replicas need {replicas} nodes, but the group can use only {nodes}; add nodes, or lower `replicas`"
+        Some(replicas) if replicas > nodes => Err(ShapeError::new(
+            REPLICAS,
+            format!(
+                "{replicas} replicas need {replicas} nodes, but the group can use only {nodes}"
+            ),
+            "add nodes, or lower `replicas`",
         )),
-        Some(replicas) if replicas <= witnesses => Err(format!(
-            "{replicas} replicas leave none for its own nodes; set `replicas` to at least {}",
-            witnesses + 1
+        Some(replicas) if replicas <= witnesses => Err(ShapeError::new(
+            REPLICAS,
+            format!("{replicas} replicas leave none for its own nodes"),
+            format!("set `replicas` to at least {}", witnesses + 1),
         )),
         _ => Ok(()),
     }

@@ -23,10 +23,12 @@ use meson_core::units::Timestamp;
 use meson_protocol::api::ShapeProgress;
 use serde::{Deserialize, Serialize};
 
-pub use self::check::check_replicas;
+pub use self::check::{check_groups, check_members};
 pub(crate) use self::check::{lacking, warnings};
 pub(crate) use self::moves::{Move, moves};
+pub(crate) use self::replicas::is_eligible;
 use crate::foundation::layout::{Group, Layout, ShardKey};
+use crate::foundation::shape_error::ShapeError;
 use crate::foundation::topology::{Change, Topology, Voters};
 
 /// The present membership of a shard.
@@ -66,20 +68,24 @@ impl Present<'_> {
         self.topology.shard_of(&ShardKey::cluster()).get()
     }
 
-    /// Returns the change that leads to these nodes and groups, or the reason against them, with a remedy.
+    /// Returns the change that leads to these nodes and groups. The nodes must have passed [`check_members`].
     pub(crate) fn plan(
         self,
         members: Members,
         groups: Vec<Group>,
+        is_up: impl Fn(NodeId) -> bool,
         now: Timestamp,
         random: impl FnMut() -> u32,
-    ) -> Result<Change, String> {
+    ) -> Result<Change, ShapeError> {
         let layout = self.topology.layout.next(groups, now, random)?;
         let before = self.members();
-        check::members(&members, &before, &self.topology.removed)?;
-        check::groups(layout.groups(), &members)?;
+        check::succession(&members, &before, &self.topology.removed)?;
+        check::first_group(layout.groups())?;
+        check_groups(layout.groups(), Some(&members))?;
+        // A new node answers only after it was added.
+        let down = before.keys().copied().filter(|it| !is_up(*it)).collect();
         let present = self.shards.iter().map(|it| it.voters.clone());
-        let voters = replicas::place(&layout, &members, present.collect());
+        let voters = replicas::place(&layout, &members, present.collect(), &down);
         let leaving = before.into_keys().filter(|it| !members.contains_key(it));
         Ok(Change {
             leaving: leaving.collect(),
@@ -100,7 +106,7 @@ impl Topology {
     /// Returns the topology of a new cluster with these nodes, and the first voters of its shards.
     #[must_use]
     pub fn found(layout: Layout, members: &Members) -> (Self, BTreeMap<ShardId, BTreeSet<NodeId>>) {
-        let voters = replicas::place(&layout, members, Vec::new());
+        let voters = replicas::place(&layout, members, Vec::new(), &Voters::new());
         let topology = Self {
             leaders: replicas::leaders(&layout, members, &voters),
             ..Self::of(layout)
@@ -113,12 +119,17 @@ impl Topology {
     ///
     /// # Errors
     /// The configuration has other numbers of groups or shards.
-    pub fn restored(&self, configured: &Self, taken_at: Timestamp) -> Result<Self, String> {
+    pub fn restored(&self, configured: &Self, taken_at: Timestamp) -> Result<Self, ShapeError> {
         let (groups, has) = (configured.layout.groups(), self.layout.groups().len());
         if groups.len() != has {
-            return Err(format!(
+            let cause = format!(
                 "the backup has {has} groups of shards, but the configuration has {}",
                 groups.len()
+            );
+            return Err(ShapeError::new(
+                "cluster.group",
+                cause,
+                "use the groups of the backup",
             ));
         }
         Ok(Self {

@@ -2,6 +2,8 @@
 //!
 //! In a group with `replicas`, these goals count in this order: a replica in the home region, different regions, different
 //! zones, and an equal number of replicas on each node. A replica moves only if that serves one of them.
+//!
+//! A node that is down keeps its replicas. It gets another one only if no other node can, because the copy would wait for it.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -12,13 +14,15 @@ use meson_core::definition::Replication;
 use crate::foundation::layout::{Group, Layout, ShardKey};
 use crate::foundation::topology::Voters;
 
-/// Returns the nodes that may have replicas of a group.
+/// Returns whether a node may have replicas of a group.
+pub(crate) fn is_eligible(group: &Group, node: NodeId, member: &Member) -> bool {
+    group.replication == Replication::Global
+        || member.region == group.home
+        || group.witnesses.contains(&node.get())
+}
+
 pub(super) fn eligible(group: &Group, members: &Members) -> Voters {
-    let may = |(node, member): &(&NodeId, &Member)| {
-        group.replication == Replication::Global
-            || member.region == group.home
-            || group.witnesses.contains(&node.get())
-    };
+    let may = |(node, member): &(&NodeId, &Member)| is_eligible(group, **node, member);
     members.iter().filter(may).map(|(node, _)| *node).collect()
 }
 
@@ -30,6 +34,8 @@ struct Choice<'a> {
     replicas: usize,
     /// The eligible nodes, without the witnesses.
     free: Vec<NodeId>,
+    /// The nodes that are down, and have no replica of this shard.
+    avoided: Voters,
 }
 
 /// The number of replicas, or of led shards, on each node.
@@ -57,11 +63,12 @@ impl Choice<'_> {
         voters: &Voters,
         leaves: Option<NodeId>,
         joins: Option<NodeId>,
-    ) -> (bool, usize, usize) {
+    ) -> (bool, usize, usize, usize) {
         let nodes = voters
             .iter()
             .filter(|it| Some(**it) != leaves)
             .chain(&joins);
+        let waiting = nodes.clone().filter(|it| self.avoided.contains(it)).count();
         let members = Vec::from_iter(nodes.filter_map(|it| self.members.get(it)));
         let (mut regions, mut zones) = (0, 0);
         for (index, one) in members.iter().enumerate() {
@@ -72,7 +79,7 @@ impl Choice<'_> {
         }
         let home = &self.group.home;
         let is_away = !home.is_empty() && members.iter().all(|it| it.region != *home);
-        (is_away, regions, zones)
+        (is_away, waiting, regions, zones)
     }
 
     /// Returns the free nodes with a replica, and those without one.
@@ -120,7 +127,12 @@ impl Choice<'_> {
 /// Returns the voters of each shard. `voters` has the present ones, and lacks new shards.
 ///
 /// Each eligible node has a replica of the shard of [`ShardKey::cluster`], because it checks tokens and permissions there.
-pub(super) fn place(layout: &Layout, members: &Members, mut voters: Vec<Voters>) -> Vec<Voters> {
+pub(super) fn place(
+    layout: &Layout,
+    members: &Members,
+    mut voters: Vec<Voters>,
+    down: &Voters,
+) -> Vec<Voters> {
     let everywhere = layout.shard_of(&ShardKey::cluster()).get();
     voters.resize(layout.shards().into(), Voters::new());
     let (mut choices, mut load) = (Vec::new(), Load::default());
@@ -133,6 +145,12 @@ pub(super) fn place(layout: &Layout, members: &Members, mut voters: Vec<Voters>)
             match group.replicas.filter(|_| shard != everywhere) {
                 None => voters.clone_from(&eligible),
                 Some(replicas) => {
+                    // A new shard waits for all nodes anyway.
+                    let avoided = if voters.is_empty() {
+                        Voters::new()
+                    } else {
+                        down - voters
+                    };
                     voters.retain(|it| eligible.contains(it));
                     voters.extend(&witnesses);
                     choices.push(Choice {
@@ -141,6 +159,7 @@ pub(super) fn place(layout: &Layout, members: &Members, mut voters: Vec<Voters>)
                         members,
                         replicas: replicas.into(),
                         free: free.clone(),
+                        avoided,
                     });
                 }
             }

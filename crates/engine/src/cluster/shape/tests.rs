@@ -11,6 +11,7 @@ use super::*;
 struct Model {
     topology: Topology,
     shards: Vec<Replicas>,
+    down: Voters,
 }
 
 /// Returns nodes from their numbers, regions and zones.
@@ -55,7 +56,11 @@ impl Model {
         let shard =
             |voters: Voters| replicas(voters.iter().map(|it| (*it, members[it].clone())).collect());
         let shards = voters.into_values().map(shard).collect();
-        Self { topology, shards }
+        Self {
+            topology,
+            shards,
+            down: Voters::new(),
+        }
     }
 
     fn present(&self) -> Present<'_> {
@@ -67,9 +72,14 @@ impl Model {
 
     fn plan(&self, members: &Members, groups: &[Group]) -> Result<Change, String> {
         let mut random = StdRng::seed_from_u64(self.shards.len() as u64);
-        let (members, groups) = (members.clone(), groups.to_vec());
-        self.present()
-            .plan(members, groups, Timestamp(1), || random.random())
+        let is_up = |node| !self.down.contains(&node);
+        let change = check_members(members.clone()).and_then(|members| {
+            self.present()
+                .plan(members, groups.to_vec(), is_up, Timestamp(1), || {
+                    random.random()
+                })
+        });
+        change.map_err(|error| error.to_string())
     }
 
     /// Carries out a change, and returns the number of replicas that it copies.
@@ -240,6 +250,38 @@ fn node_that_is_down_leaves_first() {
 }
 
 #[test]
+fn node_that_is_down_gets_no_further_replica() {
+    let groups = [limited(Group::new("", Global, 13), 3)];
+    let mut model = Model::found(&one_region(1..=6), &groups);
+    // Only node 3 is left in the zone of node 6.
+    model.down = [3, 6].map(NodeId::new).into();
+    let on_3 = |model: &Model| {
+        Vec::from_iter(
+            model
+                .shards
+                .iter()
+                .map(|it| it.voters.contains(&NodeId::new(3))),
+        )
+    };
+    let before = on_3(&model);
+    model.apply(&one_region(1..=5), &groups);
+    assert_eq!(on_3(&model), before);
+    model.down.clear();
+    model.apply(&one_region(1..=5), &groups);
+    assert_eq!(model.most_in(|it| it.zone.clone()), 1);
+}
+
+#[test]
+fn url_without_a_host_is_refused() {
+    let member = Member {
+        http: "http://".to_owned(),
+        ..Member::at("node-1:7071")
+    };
+    let error = check_members([(NodeId::new(1), member)]).unwrap_err();
+    assert_eq!(error.key, "cluster.member.http");
+}
+
+#[test]
 fn learner_with_a_wrong_address_can_still_join() {
     let groups = [Group::new("", Global, 1)];
     let mut model = Model::found(&one_region(1..=3), &groups);
@@ -261,6 +303,8 @@ fn impossible_shapes_are_refused_with_a_remedy() {
     let (members, first) = (one_region(1..=3), Group::new("", Global, 2));
     let mut model = Model::found(&one_region(1..=4), std::slice::from_ref(&first));
     model.apply(&members, std::slice::from_ref(&first));
+    let refusal = model.plan(&members, &[Group::new("eu", Regional, 2)]);
+    assert!(refusal.unwrap_err().contains("the first group"));
     for (group, reason) in [
         (
             Group::new("ue", Regional, 1),

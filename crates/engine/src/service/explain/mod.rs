@@ -20,6 +20,7 @@ use super::Engine;
 use super::runs::parse_iteration;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
+use crate::foundation::options::DRILL;
 use crate::runs::{Leader, Node, ShardCall, shard_call, stuck};
 
 /// Steps of a run that are explained together.
@@ -159,6 +160,11 @@ impl Engine {
         else {
             return explanation;
         };
+        if self.node.options().is_drill {
+            explanation.reasons = vec![Reason::new("drill", DRILL)];
+            DRILL.clone_into(&mut explanation.summary);
+            return explanation;
+        }
         if let Some(unknown) = self.unknown_pool(&pool) {
             explanation.reasons = vec![Reason::new("no_pool", &unknown)];
             explanation.summary = unknown;
