@@ -1,9 +1,6 @@
 //! Publishes which node leads a shard, for the actors that run on the leader.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicU64, Ordering},
-};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use openraft::type_config::async_runtime::watch::WatchReceiver as _;
 use tokio::sync::watch;
@@ -38,8 +35,8 @@ pub(crate) async fn follow(
     mut applied_term: watch::Receiver<u64>,
     mut closing: watch::Receiver<bool>,
     failures: FailureReport,
-    out: watch::Sender<Leadership>,
-    changes: Arc<AtomicU64>,
+    out: &watch::Sender<Leadership>,
+    changes: &AtomicU64,
 ) {
     let mut last = None;
     loop {

@@ -55,6 +55,7 @@
 //! |---|---|
 //! | `node` | [`ConsensusNode`]: opens a data directory and starts its shards |
 //! | `shard` | [`Shard`]: proposals, reads, leadership, membership |
+//! | `replica` | starts the replica of a shard, and erases it |
 //! | `proposer` | group commit |
 //! | `leadership`, `compaction` | tasks per shard: publish the leader; request snapshots |
 //! | `view` | [`View`]: reads a shard's state |
@@ -87,6 +88,7 @@ mod options;
 mod proposer;
 mod raft;
 mod raft_types;
+mod replica;
 mod shard;
 mod status;
 mod store;

@@ -20,19 +20,18 @@ use tracing::{info, warn};
 
 use crate::{
     blocking::blocking,
-    compaction::Compaction,
     errors::OpenError,
     failure::{Failure, FailureReport},
     ids::{NodeId, ShardId, shard_of},
-    leadership::{self, Leadership},
+    leadership::Leadership,
     members::{Members, StartMode},
     network::{FrameStream, PeerRequest},
     options::Options,
-    proposer::{EntryWriter, Proposer},
     raft,
+    replica::{self, Host},
     shard::{Shard, ShardInner},
     status::{IoStats, NodeStatus},
-    store::{self, LogStore, LogWriter, SnapshotInbox, StateMachine, StateStore, Store, StoreRef},
+    store::{self, LogWriter, StateMachine, Store, StoreRef},
     traffic::Traffic,
 };
 
@@ -56,7 +55,6 @@ struct NodeInner {
     incarnation: String,
     opened_empty: bool,
     shards: Vec<Shard>,
-    inboxes: Vec<SnapshotInbox>,
     store: StoreRef,
     traffic: Arc<Traffic>,
     failures: FailureReport,
@@ -144,14 +142,13 @@ impl ConsensusNode {
         let (closing, closed) = watch::channel(false);
         let writer = LogWriter::start(Arc::clone(&store));
         let mut node = NodeBuilder {
-            options: &options,
+            options: Arc::new(options.clone()),
             store: &store,
             writer: &writer,
             store_ref: StoreRef::new(Arc::clone(&store)),
             closed,
             tasks: JoinSet::new(),
             shards: Vec::new(),
-            inboxes: Vec::new(),
             traffic: Arc::default(),
             empty: true,
         };
@@ -160,7 +157,7 @@ impl ConsensusNode {
             if let Err(reason) = node.start(shard, Arc::clone(&machine)).await {
                 closing.send_replace(true);
                 for shard in &node.shards {
-                    let _ = shard.inner.raft.shutdown().await;
+                    let _ = shard.replica().raft.shutdown().await;
                 }
                 return Err(OpenError::Start {
                     dir,
@@ -171,7 +168,6 @@ impl ConsensusNode {
         let NodeBuilder {
             mut tasks,
             shards,
-            inboxes,
             store_ref,
             closed,
             traffic,
@@ -181,23 +177,19 @@ impl ConsensusNode {
         // The caller may read the members before their task has run.
         let known = shards
             .iter()
-            .flat_map(|shard| raft::members(&shard.inner.raft));
+            .flat_map(|shard| raft::members(&shard.replica().raft));
         let (all_members, members) = watch::channel(known.collect::<Members>());
-        let metrics = shards
-            .iter()
-            .map(|shard| shard.inner.raft.server_metrics())
-            .collect();
+        let replicas = Vec::from_iter(shards.iter().map(|it| it.inner.replica.clone()));
         let removed = watch::Sender::default();
-        tasks.spawn(raft::follow_members(
-            metrics,
+        tasks.spawn(replica::follow_members(
+            replicas.clone(),
             removed.subscribe(),
-            closed.clone(),
             all_members,
         ));
-        let rests = shards.iter().map(|shard| Arc::clone(&shard.inner.rest));
+        let rests = move || Vec::from_iter(replicas.iter().map(|it| Arc::clone(&it.borrow().rest)));
         tasks.spawn(raft::keep(
             options.node_id,
-            rests.collect(),
+            rests,
             options.network,
             options.timing,
             members.clone(),
@@ -210,7 +202,6 @@ impl ConsensusNode {
                 incarnation: store.incarnation.clone(),
                 opened_empty: empty,
                 shards,
-                inboxes,
                 store: store_ref,
                 traffic,
                 failures,
@@ -348,22 +339,28 @@ impl ConsensusNode {
     /// Serves a stream that another node opened through its [`crate::Network`], until it ends.
     pub async fn serve(&self, shard: ShardId, stream: FrameStream) {
         if let Some(shard) = self.shard(shard) {
-            raft::serve_stream(shard.id(), &shard.inner.rest, stream, &self.inner.traffic).await;
+            raft::serve_stream(
+                shard.id(),
+                &shard.replica().rest,
+                stream,
+                &self.inner.traffic,
+            )
+            .await;
         }
     }
 
     /// Answers a request that another node sent through its [`crate::Network`].
     pub async fn handle(&self, request: PeerRequest) -> Bytes {
         let index = usize::from(request.shard.get());
-        match (self.inner.shards.get(index), self.inner.inboxes.get(index)) {
-            (Some(shard), Some(inbox)) => {
+        match self.inner.shards.get(index).map(Shard::replica) {
+            Some(replica) => {
                 let lost_data =
                     |acknowledged| self.inner.stop_after_data_loss(request.shard, acknowledged);
-                let (rest, traffic) = (&shard.inner.rest, &self.inner.traffic);
-                raft::serve(rest, inbox, &request.body, traffic, lost_data).await
+                let (rest, traffic) = (&replica.rest, &self.inner.traffic);
+                raft::serve(rest, &replica.inbox, &request.body, traffic, lost_data).await
             }
             // An empty answer cannot be decoded, so the caller treats this replica as unreachable.
-            _ => Bytes::new(),
+            None => Bytes::new(),
         }
     }
 
@@ -382,7 +379,7 @@ impl ConsensusNode {
         };
         while tasks.join_next().await.is_some() {}
         for shard in &self.inner.shards {
-            if let Err(error) = shard.inner.raft.shutdown().await {
+            if let Err(error) = shard.replica().raft.shutdown().await {
                 warn!(shard = %shard.id(), %error, "the shard's consensus task had failed");
             }
         }
@@ -426,14 +423,13 @@ fn check(options: &Options) -> Result<(), OpenError> {
 
 /// Starts the shards of a node.
 struct NodeBuilder<'a> {
-    options: &'a Options,
+    options: Arc<Options>,
     store: &'a Arc<Store>,
     writer: &'a LogWriter,
     store_ref: StoreRef,
     closed: watch::Receiver<bool>,
     tasks: JoinSet<()>,
     shards: Vec<Shard>,
-    inboxes: Vec<SnapshotInbox>,
     traffic: Arc<Traffic>,
     /// Whether no shard so far had a log.
     empty: bool,
@@ -445,76 +441,37 @@ impl NodeBuilder<'_> {
         shard: ShardId,
         machine: Arc<dyn StateMachine>,
     ) -> Result<(), String> {
-        let options = self.options;
-        let log = LogStore::open(
+        let host = Host {
             shard,
-            self.store,
-            self.writer,
-            options.limits.log_cache_bytes,
-        )
-        .map_err(|error| error.to_string())?;
-        self.empty &= log.info().last().is_none();
-        let state = StateStore::open(shard, self.store, machine, Some(log.durable()))
-            .map_err(|error| error.to_string())?;
-        let (info, inbox, applied_term) = (log.info(), state.inbox(), state.applied_term());
-        let (appended, snapshots, changes) = (log.durable(), state.snapshots(), state.changes());
-        let live = state.live();
-        let (rest, progress, raft) = raft::start(shard, options, &self.traffic, log, state).await?;
-
-        let (leadership, leads) = watch::channel(Leadership::default());
-        let failures = self.store.failures.clone();
-        let leader_changes = Arc::default();
-        self.tasks.spawn(leadership::follow(
-            shard,
-            raft.server_metrics(),
-            applied_term,
-            self.closed.clone(),
-            failures.clone(),
-            leadership,
-            Arc::clone(&leader_changes),
-        ));
-        let (queue, proposals) = mpsc::channel(options.limits.queue);
-        let proposer = Proposer {
-            writer: EntryWriter {
-                shard,
-                raft: raft.clone(),
-                rest: Arc::clone(&rest),
-                quorum_timeout: 2 * options.timing.election_max,
-                closing: self.closed.clone(),
-            },
-            limits: options.limits,
-            queue: proposals,
+            options: Arc::clone(&self.options),
+            machine,
+            store: Arc::clone(self.store),
+            writer: self.writer.handle(),
+            traffic: Arc::clone(&self.traffic),
+            leader_changes: Arc::default(),
             closing: self.closed.clone(),
         };
-        self.tasks.spawn(proposer.run());
-        let compaction = Compaction {
-            raft: raft.clone(),
-            log: info.clone(),
-            appended,
-            snapshots,
-            policy: options.snapshots,
-        };
-        self.tasks.spawn(compaction.run(self.closed.clone()));
-        self.inboxes.push(inbox);
+        let started = host.start().await?;
+        self.empty &= !started.had_log;
+        let (present, replica) = watch::channel(Arc::clone(&started.replica));
+        let (leads, leadership) = watch::channel(Leadership::default());
+        let (erasures, requests) = mpsc::channel(1);
         self.shards.push(Shard {
             inner: Arc::new(ShardInner {
                 id: shard,
-                node: options.node_id,
-                command_limit: options.limits.command_bytes,
-                raft,
-                rest,
-                progress,
-                log: info,
+                node: self.options.node_id,
+                command_limit: self.options.limits.command_bytes,
+                replica,
+                erasures,
                 store: self.store_ref.clone(),
-                changes,
-                live,
-                queue,
-                leadership: leads,
-                leader_changes,
-                failures,
+                leadership,
+                leader_changes: Arc::clone(&host.leader_changes),
+                failures: self.store.failures.clone(),
                 closing: self.closed.clone(),
             }),
         });
+        self.tasks
+            .spawn(host.run(started, present, leads, requests));
         Ok(())
     }
 }

@@ -18,9 +18,10 @@ use crate::{
     leadership::Leadership,
     members::{Member, Members, MembershipError},
     proposer::{Committed, Proposal},
-    raft::{self, ReadBarrierError, ReplicaProgress, Rest, ShardRaft},
+    raft::{self, ReadBarrierError},
+    replica::{Erasure, Replica},
     status::{ReplicaLog, ShardStatus},
-    store::{LogInfo, RecentChanges, StoreRef},
+    store::{RecentChanges, StoreRef},
     view::View,
 };
 
@@ -50,14 +51,9 @@ pub(crate) struct ShardInner {
     pub(crate) id: ShardId,
     pub(crate) node: NodeId,
     pub(crate) command_limit: usize,
-    pub(crate) raft: ShardRaft,
-    pub(crate) rest: Arc<Rest>,
-    pub(crate) progress: Arc<ReplicaProgress>,
-    pub(crate) log: LogInfo,
+    pub(crate) replica: watch::Receiver<Arc<Replica>>,
+    pub(crate) erasures: mpsc::Sender<Erasure>,
     pub(crate) store: StoreRef,
-    pub(crate) changes: Arc<RecentChanges>,
-    pub(crate) live: Arc<crate::store::LiveKeys>,
-    pub(crate) queue: mpsc::Sender<Proposal>,
     pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) leader_changes: Arc<AtomicU64>,
     pub(crate) failures: FailureReport,
@@ -68,6 +64,10 @@ impl Shard {
     #[must_use]
     pub fn id(&self) -> ShardId {
         self.inner.id
+    }
+
+    pub(crate) fn replica(&self) -> Arc<Replica> {
+        Arc::clone(&self.inner.replica.borrow())
     }
 
     /// Commits and applies a command, and returns the response of the state machine. Commands that
@@ -101,7 +101,8 @@ impl Shard {
             });
         }
         let (reply, answer) = oneshot::channel();
-        if inner
+        if self
+            .replica()
             .queue
             .send(Proposal {
                 fence,
@@ -165,7 +166,7 @@ impl Shard {
             return Err(ReadError::Closed);
         }
         if consistency == Consistency::Linearizable {
-            inner
+            self.replica()
                 .rest
                 .read_barrier()
                 .await
@@ -180,14 +181,14 @@ impl Shard {
         let store = inner.store.get().ok_or(ReadError::Closed)?;
         Ok(View::new(
             store.state_snapshot(inner.id)?,
-            Arc::clone(&inner.live),
+            Arc::clone(&self.replica().live),
         ))
     }
 
     /// Returns the last changes of the state, as this replica has applied them.
     #[must_use]
-    pub fn changes(&self) -> &RecentChanges {
-        &self.inner.changes
+    pub fn changes(&self) -> Arc<RecentChanges> {
+        Arc::clone(&self.replica().changes)
     }
 
     /// Gives up leadership. Another voter takes over. If this node is the only voter, it leads
@@ -199,11 +200,11 @@ impl Shard {
             return;
         }
         tracing::info!(shard = %self.inner.id, term = %leadership.term, "stepping down");
-        self.inner.rest.end();
+        self.replica().rest.end();
         raft::step_down(
-            &self.inner.raft,
+            &self.replica().raft,
             self.inner.node.get(),
-            self.inner.log.last(),
+            self.replica().log.last(),
         )
         .await;
     }
@@ -229,14 +230,14 @@ impl Shard {
             });
         }
         // Without a recent heartbeat, any voter that learns of the transfer would become a candidate at once.
-        self.inner.rest.end_for_transfer().await;
-        raft::transfer(&self.inner.raft, to).await
+        self.replica().rest.end_for_transfer().await;
+        raft::transfer(&self.replica().raft, to).await
     }
 
     /// Returns the members of the shard, as this node knows them.
     #[must_use]
     pub fn members(&self) -> Members {
-        raft::members(&self.inner.raft)
+        raft::members(&self.replica().raft)
     }
 
     /// Creates a shard that was added to a running cluster. Each of its first `voters` should call this, and all with the
@@ -248,12 +249,12 @@ impl Shard {
         if !voters.contains_key(&self.inner.node) {
             return Ok(());
         }
-        self.inner.rest.end();
-        if self.inner.log.last().is_some() {
+        self.replica().rest.end();
+        if self.replica().log.last().is_some() {
             return Ok(());
         }
         let voters = voters.iter().map(|(node, it)| (node.get(), it.clone()));
-        let created = raft::initialize(&self.inner.raft, voters.collect()).await;
+        let created = raft::initialize(&self.replica().raft, voters.collect()).await;
         created.map_err(|reason| MembershipError::Refused { reason })
     }
 
@@ -265,8 +266,8 @@ impl Shard {
         if self.members().get(&node).is_none_or(|it| *it == member) {
             return Ok(());
         }
-        self.inner.rest.end_for_write().await;
-        raft::change(&self.inner.raft, raft::Change::Describe(node, member)).await
+        self.replica().rest.end_for_write().await;
+        raft::change(&self.replica().raft, raft::Change::Describe(node, member)).await
     }
 
     /// Adds a node as a learner, and makes it a voter when it has most of the log. Does nothing if
@@ -279,9 +280,15 @@ impl Shard {
         if status.voters.contains(&node) {
             return Ok(());
         }
-        self.inner.rest.end_for_write().await;
-        let (raft, addr) = (&self.inner.raft, member.addr.clone());
-        Box::pin(raft::add_learner(raft, &self.inner.progress, node, member)).await?;
+        self.replica().rest.end_for_write().await;
+        let (raft, addr) = (&self.replica().raft, member.addr.clone());
+        Box::pin(raft::add_learner(
+            raft,
+            &self.replica().progress,
+            node,
+            member,
+        ))
+        .await?;
         // openraft regards a replica as up to date if the log is short, even before it has
         // answered. An unreachable voter would reduce the number of failures that the shard
         // tolerates.
@@ -309,20 +316,34 @@ impl Shard {
                     reason: format!("node {node} is the last voter of shard {}", self.inner.id),
                 });
             }
-            self.inner.rest.end_for_write().await;
-            raft::change(&self.inner.raft, raft::Change::Demote(node)).await?;
+            self.replica().rest.end_for_write().await;
+            raft::change(&self.replica().raft, raft::Change::Demote(node)).await?;
         }
         if self.status().replicas.contains(&node) {
-            self.inner.rest.end_for_write().await;
-            raft::change(&self.inner.raft, raft::Change::Remove(node)).await?;
+            self.replica().rest.end_for_write().await;
+            raft::change(&self.replica().raft, raft::Change::Remove(node)).await?;
         }
         Ok(())
+    }
+
+    /// Deletes the log, the state and the snapshots of this node's replica, if it `is_removed`. Returns whether it did. The
+    /// node can be added to the shard again.
+    ///
+    /// `is_removed` must ask the leader for the members, after a linearizable read. The replica is stopped while that runs,
+    /// so a leader that adds it again gets no acknowledgement of the old log.
+    pub async fn erase_if(&self, is_removed: impl Future<Output = bool> + Send + 'static) -> bool {
+        let (erased, answer) = oneshot::channel();
+        let erasure = Erasure {
+            is_removed: Box::pin(is_removed),
+            erased,
+        };
+        self.inner.erasures.send(erasure).await.is_ok() && answer.await.unwrap_or(false)
     }
 
     /// Returns the voters and the end of the log on this node.
     #[must_use]
     pub fn replica_log(&self) -> ReplicaLog {
-        let last = self.inner.log.last();
+        let last = self.replica().log.last();
         ReplicaLog {
             voters: self.status().voters,
             last: last.map(|last| (last.leader_id.term, last.index)),
@@ -332,8 +353,8 @@ impl Shard {
     /// Returns this node's view of the shard.
     #[must_use]
     pub fn status(&self) -> ShardStatus {
-        let mut status = raft::status(&self.inner.raft, self.inner.id);
-        status.log_bytes = self.inner.log.bytes();
+        let mut status = raft::status(&self.replica().raft, self.inner.id);
+        status.log_bytes = self.replica().log.bytes();
         status.leader_changes = self.inner.leader_changes.load(Ordering::Relaxed);
         if status.commit_index < status.applied_index {
             status.commit_index = status.applied_index;

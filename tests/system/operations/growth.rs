@@ -246,20 +246,22 @@ fn each_time_has_one_run(runs: &Value) {
 fn replicas_follow_nodes_that_join_and_leave() {
     let mut site = Site::prepare("three-regions.toml");
     let mut stages = Stages::of(&site);
-    let (joins, groups) = (
-        stages.head.clone(),
-        ["replication = 'global'\nshards = 4\nreplicas = 3"],
-    );
-    stages.head = joins.replace("join = true\n", "");
+    let groups = ["replication = 'global'\nshards = 4\nreplicas = 3"];
+    stages.head = stages.head.replace("join = true\n", "");
     stages.write(&site, &[1, 3, 5], &groups);
     [1, 3, 5].into_iter().for_each(|node| site.start_node(node));
     site.wait_ready(1);
     let run = site.succeeds(HELLO);
 
     // The node has its region only in its configuration, and that has no groups.
-    stages.head = joins;
+    // It lacks `join = true`, but the store shows that the cluster exists.
+    site.until("cat store/cluster.json", "\"5\"");
     stages.write(&site, &[1, 3, 4, 5], &[]);
     site.start_node(4);
+    site.until(
+        &format!("curl -s {}/health", site.urls[&4]),
+        "it waits to join",
+    );
     let addr = stages.members[3].split('"').nth(1).unwrap();
     site.run(&format!(
         "mesonctl cluster join 4 --addr {addr} --http {}",
@@ -277,6 +279,15 @@ fn replicas_follow_nodes_that_join_and_leave() {
         (counts == [4, 3, 2, 4]).then_some(())
     });
 
+    // Node 3 erases the replica that node 4 has got.
+    site.until(
+        &format!(
+            "curl -s {}/v1/cluster/replicas | grep -o '\"applied_index\":0' | wc -l",
+            site.urls[&3]
+        ),
+        "1",
+    );
+
     site.stop_node(3, SIGKILL);
     site.run("mesonctl cluster remove 3");
     site.refuses("mesonctl cluster remove 4", "3 replicas need 3 nodes");
@@ -291,6 +302,11 @@ fn changed_groups_in_a_file_hide_no_runs() {
     let mut stages = Stages::of(&site);
     stages.head = stages.head.replace("join = true\n", "");
     let regional = "home = 'eu'\nreplication = 'regional'\nshards = 2";
+    stages.write(&site, &[1, 3], &[regional]);
+    site.refuses(
+        "mesond check --config cluster.toml --node 1",
+        "the first group has the data",
+    );
     stages.write(&site, &[1], &[FIRST, regional]);
     site.start_node(1);
     site.wait_ready(1);

@@ -37,12 +37,12 @@ fn members_of(server: &ServerMetrics) -> Members {
         .collect()
 }
 
-/// Publishes the members of all shards together, without the `removed` nodes, whenever they change.
+/// Publishes the members of all shards together, without the `removed` nodes, whenever they change. Ends when a
+/// shard stops.
 pub(crate) async fn follow_members(
     mut shards: Vec<ServerMetricsWatch>,
     mut removed: watch::Receiver<BTreeSet<NodeId>>,
-    mut closing: watch::Receiver<bool>,
-    out: watch::Sender<Members>,
+    out: &watch::Sender<Members>,
 ) {
     loop {
         let mut all = Members::new();
@@ -59,7 +59,6 @@ pub(crate) async fn follow_members(
         });
         let changes = shards.iter_mut().map(|shard| Box::pin(shard.changed()));
         tokio::select! {
-            _ = closing.wait_for(|closing| *closing) => break,
             Ok(()) = removed.changed() => {}
             (changed, _, _) = futures::future::select_all(changes) => if changed.is_err() { break },
         }

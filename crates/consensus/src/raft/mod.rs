@@ -138,7 +138,9 @@ pub(crate) async fn start(
     state: StateStore,
 ) -> Result<(Arc<Rest>, Arc<ReplicaProgress>, ShardRaft), String> {
     let node = options.node_id.get();
-    let config = config(options, shard)?;
+    let erased = log.erased();
+    let may_campaign = log.info().last() >= erased;
+    let config = config(options, shard, may_campaign)?;
     let peers = Peers::new(shard, Arc::clone(&options.network), Arc::clone(traffic));
     let progress = peers.progress();
     let raft = Raft::new(node, config, peers.clone(), log, state)
@@ -152,7 +154,7 @@ pub(crate) async fn start(
         .map_err(|error| error.to_string())?
     {
         let mut voters = raft.voter_ids();
-        if voters.next() == Some(node) && voters.next().is_none() {
+        if may_campaign && voters.next() == Some(node) && voters.next().is_none() {
             // The only voter always wins, so it need not wait for an election timeout.
             raft.trigger()
                 .elect(false)
@@ -162,11 +164,21 @@ pub(crate) async fn start(
     } else if options.start_mode == StartMode::Bootstrap && first_voters.contains_key(&node) {
         initialize(&raft, first_voters).await?;
     }
-    let rest = Rest::new(options.node_id, &options.timing, raft.clone(), peers);
+    let rest = Rest::new(
+        options.node_id,
+        &options.timing,
+        raft.clone(),
+        peers,
+        erased,
+    );
     Ok((Arc::new(rest), progress, raft))
 }
 
-fn config(options: &Options, shard: ShardId) -> Result<Arc<openraft::Config>, String> {
+fn config(
+    options: &Options,
+    shard: ShardId,
+    may_campaign: bool,
+) -> Result<Arc<openraft::Config>, String> {
     let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     let timing = options.timing;
     // openraft waits for the end of the leader's lease, which lasts as long as its longest election
@@ -187,6 +199,7 @@ fn config(options: &Options, shard: ShardId) -> Result<Arc<openraft::Config>, St
         snapshot_policy: openraft::SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: options.snapshots.keep_entries,
         install_snapshot_timeout: millis(SNAPSHOT_PART_TIMEOUT),
+        enable_elect: may_campaign,
         enable_pre_vote: Some(true),
         // A restarted leader needs a new election. If its old term were restored, two processes of
         // a node could share a term, and the term is the fence of proposals.

@@ -13,7 +13,7 @@
 //!
 //! The same observation shows how far away the nodes are ([`Rest::distance`]).
 //!
-//! Nothing here is needed for safety: a replica that ends its rest too late or without need is only a slow or an
+//! Resting is not needed for safety: a replica that ends its rest too late or without need is only a slow or an
 //! impatient follower.
 //!
 //! The first write after a rest takes one more round trip. If two nodes cannot reach each other but both reach the
@@ -70,10 +70,19 @@ pub(crate) struct Rest {
     cut_off: AtomicBool,
     /// See [`distance`](Self::distance), in microseconds.
     distance: AtomicU64,
+    /// The last entry of an earlier replica on this node that was erased. No candidate with an older log gets a vote, and that
+    /// includes this node. Otherwise the voters of an old membership could elect a second leader.
+    pub(super) erased: Option<LogId>,
 }
 
 impl Rest {
-    pub(super) fn new(node: NodeId, timing: &Timing, raft: ShardRaft, peers: Peers) -> Self {
+    pub(super) fn new(
+        node: NodeId,
+        timing: &Timing,
+        raft: ShardRaft,
+        peers: Peers,
+        erased: Option<LogId>,
+    ) -> Self {
         Self {
             node,
             raft,
@@ -82,6 +91,7 @@ impl Rest {
             resting: AtomicBool::new(false),
             cut_off: AtomicBool::new(false),
             distance: AtomicU64::new(0),
+            erased,
         }
     }
 
@@ -247,7 +257,8 @@ impl Rest {
             }
         };
         let may = backoff.look(&self.peers.ballots.take(), silent, election);
-        self.raft.runtime_config().elect(may);
+        let last = self.raft.data_metrics().borrow_watched().last_log;
+        self.raft.runtime_config().elect(may && last >= self.erased);
     }
 
     /// Ends the rest if a node is silent on which it depends. A leader that hears nothing from most voters stops
@@ -287,7 +298,7 @@ impl Rest {
 /// Observes the other nodes, and lets the shards of this node rest, until the node closes.
 pub(crate) async fn keep(
     node: NodeId,
-    shards: Vec<Arc<Rest>>,
+    shards: impl Fn() -> Vec<Arc<Rest>>,
     network: Arc<dyn Network>,
     timing: Timing,
     members: watch::Receiver<Members>,
@@ -298,8 +309,8 @@ pub(crate) async fn keep(
     let mut nodes = Silence::new(looks_in(timing.election_max));
     let mut looks = interval(pause);
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut last_entries = vec![None; shards.len()];
-    let mut backoffs = Vec::from_iter((0..shards.len()).map(|it| Backoff::new(pause, node, it)));
+    let mut last_entries = vec![None; shards().len()];
+    let mut backoffs = Vec::from_iter((0..shards().len()).map(|it| Backoff::new(pause, node, it)));
     let mut distances = BTreeMap::new();
     let mut processes = BTreeMap::new();
     let mut invitations = JoinSet::new();
@@ -308,6 +319,7 @@ pub(crate) async fn keep(
             _ = closing.wait_for(|closing| *closing) => break,
             _ = looks.tick() => {}
         }
+        let shards = shards();
         let mut others: Vec<NodeId> = members.borrow().keys().copied().collect();
         others.retain(|other| *other != node);
         distances.retain(|node, _| others.contains(node));

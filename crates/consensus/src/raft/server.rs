@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::StreamExt;
-use openraft::{alias::SnapshotOf, raft::AppendEntriesRequest};
+use openraft::{
+    alias::SnapshotOf,
+    raft::{AppendEntriesRequest, VoteRequest},
+};
 
 use super::{
     Rest, ShardRaft,
@@ -133,11 +136,17 @@ async fn answer(
             reply(raft.append_entries(rpc).await)
         }
         Request::Vote(rpc) => {
-            let rpc = restore(rpc)?;
+            let rpc: VoteRequest<Types> = restore(rpc)?;
+            if rpc.last_log_id < rest.erased {
+                return refuse_candidate();
+            }
             reply(raft.vote(rpc).await)
         }
         Request::PreVote(rpc) => {
-            let rpc = restore(rpc)?;
+            let rpc: VoteRequest<Types> = restore(rpc)?;
+            if rpc.last_log_id < rest.erased {
+                return refuse_candidate();
+            }
             rest.end_for_candidate().await;
             reply(raft.pre_vote(rpc).await)
         }
@@ -148,13 +157,19 @@ async fn answer(
         Request::Snapshot(chunk) => encode_plain(&take_chunk(raft, inbox, chunk).await),
         Request::Lost(acknowledged) => {
             let acknowledged = restore(acknowledged)?;
-            if lacks(raft, acknowledged) {
+            // A deposed leader may not know that the replica was removed.
+            if Some(acknowledged) > rest.erased && lacks(raft, acknowledged) {
                 lost_data(acknowledged.index);
             }
             encode_plain(&Answer::Ok(()))
         }
         Request::Rest(invitation) => encode_plain(&rest.accept(invitation)),
     }
+}
+
+fn refuse_candidate() -> Result<Vec<u8>, CodecError> {
+    let reason = "the log of the candidate is older than the erased one of this node";
+    encode_plain(&Answer::<()>::Err(reason.to_owned()))
 }
 
 fn restore<T: Recorded>(record: T::Record) -> Result<T, CodecError> {

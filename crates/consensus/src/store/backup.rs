@@ -137,5 +137,6 @@ pub(super) fn begin_log(
     ] {
         batch.insert(&store.meta, keys::meta(shard, kind), value);
     }
+    batch.remove(&store.meta, keys::meta(shard, keys::Meta::Erased));
     store.commit_now(batch, action)
 }

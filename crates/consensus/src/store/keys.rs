@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! log    shard:u16 index:u64             → entry
-//! meta   shard:u16 kind:u8               → vote | purge mark | applied mark | membership
+//! meta   shard:u16 kind:u8               → vote | purge mark | applied mark | membership | erase mark
 //! state  shard:u16 generation:u32 key…   → the state machine's value
 //! ```
 //!
@@ -26,6 +26,8 @@ pub(super) enum Meta {
     Purged = 2,
     Applied = 3,
     Membership = 4,
+    /// The last entry of a log that was erased.
+    Erased = 5,
 }
 
 pub(super) fn log(shard: ShardId, index: u64) -> [u8; 10] {

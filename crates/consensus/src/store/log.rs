@@ -19,9 +19,11 @@ use openraft::{
 use tokio::sync::{oneshot, watch};
 
 use super::{
-    Store, StoreError, keys, lock,
+    Store, StoreError, blocking,
+    erase::erase,
+    keys, lock,
     tail::Tail,
-    writer::{Column, LogWriter, Operation, WriterHandle},
+    writer::{Column, Operation, WriterHandle},
 };
 use crate::{
     ids::ShardId,
@@ -50,6 +52,7 @@ struct Shared {
     /// Publishes [`Tail::durable_next`].
     durable: watch::Sender<u64>,
     vote: Mutex<Option<Vote>>,
+    erased: Option<LogId>,
 }
 
 /// Size and last entry of a shard's log. It does not keep the store open.
@@ -71,7 +74,7 @@ impl LogStore {
     pub(crate) fn open(
         shard: ShardId,
         store: &Arc<Store>,
-        writer: &LogWriter,
+        writer: WriterHandle,
         cache_bytes: usize,
     ) -> Result<Self, StoreError> {
         let read = |kind| store.get_meta(&keys::meta(shard, kind));
@@ -86,6 +89,10 @@ impl LogStore {
             .map(|bytes| decode(&bytes))
             .transpose()
             .map_err(damaged("purge mark"))?;
+        let erased = read(keys::Meta::Erased)?
+            .map(|bytes| decode(&bytes))
+            .transpose()
+            .map_err(damaged("erase mark"))?;
         let tail = scan(shard, store, purged)?;
         Ok(Self {
             shared: Arc::new(Shared {
@@ -95,8 +102,9 @@ impl LogStore {
                 durable: watch::Sender::new(tail.durable_next),
                 tail: Arc::new(Mutex::new(tail)),
                 vote: Mutex::new(vote),
+                erased,
             }),
-            writer: writer.handle(),
+            writer,
         })
     }
 
@@ -107,6 +115,28 @@ impl LogStore {
 
     pub(crate) fn info(&self) -> LogInfo {
         LogInfo(Arc::clone(&self.shared.tail))
+    }
+
+    /// Returns the last entry of an earlier log of this shard that was erased.
+    pub(crate) fn erased(&self) -> Option<LogId> {
+        self.shared.erased
+    }
+
+    /// Waits until all earlier writes are on disk.
+    pub(crate) async fn flush(&self) -> io::Result<()> {
+        self.write_durably(Vec::new()).await
+    }
+
+    /// Deletes the whole replica, which must be stopped and flushed.
+    pub(crate) async fn erase(self) -> Result<(), StoreError> {
+        let Some(last) = self.info().last().max(self.erased()) else {
+            return Ok(());
+        };
+        let shared = self.shared;
+        blocking("erase a replica", move || {
+            erase(&shared.store, shared.shard, last)
+        })
+        .await
     }
 
     /// Writes a batch, and waits until it is on disk.

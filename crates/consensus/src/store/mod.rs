@@ -14,7 +14,7 @@
 //! `changes` has the last changes of a shard. `install` replaces a state by a received snapshot, and `backup` creates new data directories. `dir`
 //! locks and checks the data directory. `journal` repairs the journal after a crash. `garbage` removes the marks of deleted keys.
 //! `convert` translates a directory of an earlier format. `live` has the keys of some indexes in memory.
-//! `offline` reads and changes the replicas of a stopped node.
+//! `offline` reads and changes the replicas of a stopped node. `erase` deletes one replica.
 //!
 //! # Crash safety
 //!
@@ -37,6 +37,7 @@ mod backup;
 mod changes;
 mod convert;
 mod dir;
+mod erase;
 mod garbage;
 mod install;
 mod journal;
@@ -81,7 +82,7 @@ pub(crate) use self::{
     log::{LogInfo, LogStore},
     snapshot::{SnapshotFile, SnapshotInbox, SnapshotInfo},
     state::StateStore,
-    writer::LogWriter,
+    writer::{LogWriter, WriterHandle},
 };
 use crate::{
     errors::{OpenError, ReadError},

@@ -202,11 +202,17 @@ impl SnapshotSlot {
 }
 
 /// Index and size of a shard's newest snapshot.
+#[derive(Clone)]
 pub(crate) struct SnapshotInfo(Arc<SnapshotSlot>);
 
 impl SnapshotInfo {
     pub(super) fn new(slot: &Arc<SnapshotSlot>) -> Self {
         Self(Arc::clone(slot))
+    }
+
+    /// Returns whether something else can still write the snapshot: the state of the replica, or a builder.
+    pub(crate) fn is_shared(&self) -> bool {
+        Arc::strong_count(&self.0) > 1
     }
 
     /// Returns the last entry in the snapshot, or 0 without a snapshot.

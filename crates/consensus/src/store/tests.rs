@@ -66,7 +66,7 @@ impl TestStore {
         let store = Arc::new(Store::open(dir.path(), &options).unwrap());
         let writer = LogWriter::start(Arc::clone(&store));
         Self {
-            log: LogStore::open(SHARD, &store, &writer, cache_bytes).unwrap(),
+            log: LogStore::open(SHARD, &store, writer.handle(), cache_bytes).unwrap(),
             state: StateStore::open(SHARD, &store, Arc::new(KeyValueMachine), None).unwrap(),
             store,
             writer,
@@ -243,7 +243,7 @@ async fn a_log_with_a_gap_is_not_opened() {
     let mut opened = TestStore::new();
     opened.append(1, 0..5, "a=1").await;
     opened.store.log.remove(keys::log(SHARD, 2)).unwrap();
-    let error = LogStore::open(SHARD, &opened.store, &opened.writer, 0)
+    let error = LogStore::open(SHARD, &opened.store, opened.writer.handle(), 0)
         .map(drop)
         .unwrap_err();
     assert!(error.to_string().contains("entry 2 is missing"), "{error}");

@@ -54,7 +54,7 @@ enum Message {
 
 /// Sends operations to the log writer, which keeps their order.
 #[derive(Clone)]
-pub(super) struct WriterHandle(mpsc::Sender<Message>);
+pub(crate) struct WriterHandle(mpsc::Sender<Message>);
 
 impl WriterHandle {
     /// Queues an operation. Waits while the queue is full. If the writer has ended, the operation
@@ -85,7 +85,7 @@ impl LogWriter {
         }
     }
 
-    pub(super) fn handle(&self) -> WriterHandle {
+    pub(crate) fn handle(&self) -> WriterHandle {
         WriterHandle(self.sender.clone())
     }
 

@@ -530,3 +530,79 @@ async fn leader_that_hears_nobody_is_replaced() {
         node.shutdown().await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_erased_replica_is_empty_and_can_be_added_again() {
+    let dir = TempDir::new().unwrap();
+    let snapshots = SnapshotPolicy {
+        every_entries: 5,
+        ..SnapshotPolicy::default()
+    };
+    let (_network, nodes) = cluster(dir.path(), snapshots).await;
+    let (first, term) = leader(&nodes, |_| true).await;
+    let (id, node) = nodes.iter().find(|it| *it.0 != first.node_id()).unwrap();
+    let (shard, lost) = (&first.shards()[0], &node.shards()[0]);
+    let snapshot = dir
+        .path()
+        .join(format!("{id}/node/snapshots/shard-0.snapshot"));
+    let written = async {
+        while !snapshot.exists() {
+            propose(shard, term, "set key 1").await;
+        }
+    };
+    tokio::time::timeout(DEADLINE, written).await.unwrap();
+    let has_key = async || {
+        lost.read(Consistency::Stale)
+            .await
+            .unwrap()
+            .iter(b"", None)
+            .count()
+            > 0
+    };
+
+    shard.remove(*id).await.unwrap();
+    assert!(!lost.erase_if(async { false }).await);
+    assert!(has_key().await);
+    assert!(lost.erase_if(async { true }).await);
+    assert!(!has_key().await && !snapshot.exists());
+    assert_eq!(lost.replica_log().last, None);
+
+    shard.add_voter(*id, Member::at("back")).await.unwrap();
+    caught_up(node, &first).await;
+    shard.transfer(*id).await.unwrap();
+    leader(&nodes, |it| it == *id).await;
+    assert_eq!(get(lost, "key").await.as_deref(), Some("1"));
+    for node in nodes.values() {
+        node.shutdown().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_erased_replica_elects_no_former_voter() {
+    let dir = TempDir::new().unwrap();
+    let (network, nodes) = cluster(dir.path(), SnapshotPolicy::default()).await;
+    let (first, _) = leader(&nodes, |_| true).await;
+    let mut others = nodes.values().filter(|it| it.node_id() != first.node_id());
+    let (erased, absent) = (others.next().unwrap(), others.next().unwrap());
+    caught_up(absent, &first).await;
+    *network.cut_off.lock().unwrap() = [absent.node_id()].into();
+    for node in [absent, erased] {
+        first.shards()[0].remove(node.node_id()).await.unwrap();
+    }
+    assert!(erased.shards()[0].erase_if(async { true }).await);
+
+    // For the absent node, these two are still a majority.
+    let requests = || erased.status().traffic.received(MessageKind::Vote).messages;
+    let before = requests();
+    *network.cut_off.lock().unwrap() = [first.node_id()].into();
+    let refused = async {
+        while requests() < before + 4 {
+            assert_ne!(absent.shards()[0].status().leader, Some(absent.node_id()));
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    tokio::time::timeout(DEADLINE, refused).await.unwrap();
+    for node in nodes.values() {
+        node.shutdown().await;
+    }
+}

@@ -56,7 +56,7 @@ impl Leaders {
         reported.filter(is_stale).unwrap_or(local)
     }
 
-    /// Returns whether this node is a voter of a shard. A removed replica keeps its data, but gets no further changes.
+    /// Returns whether this node is a voter of a shard. A removed replica has old data until it is erased.
     pub(crate) fn has_replica(&self, shard: &Shard) -> bool {
         self.lead(shard).voters.contains(&self.own)
     }

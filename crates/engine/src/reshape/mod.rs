@@ -11,10 +11,12 @@
 //!
 //! * [`requests`]: begins, shows and cancels a change.
 //! * [`driver`]: carries it out. [`members`]: the calls to the leaders of shards.
+//! * [`erasure`]: deletes the data of the replicas that this node has lost.
 //!
 //! May import [`runs`](crate::runs) and the layers below it.
 
 mod driver;
+mod erasure;
 pub(crate) mod members;
 pub(crate) mod requests;
 
@@ -24,8 +26,9 @@ use crate::foundation::topology::Topology;
 use crate::machine::Change;
 use crate::runs::{Leader, Node};
 
-/// Starts the driver. It runs until the engine shuts down.
+/// Starts the driver and the erasure. They run until the engine shuts down.
 pub(crate) fn start(node: &Node) {
+    node.supervise("erase removed replicas", erasure::run);
     if let Some(shard) = node.shard_at(&ShardKey::cluster()) {
         node.supervise("change the shape of the cluster", move |node| {
             let shard = shard.clone();

@@ -74,7 +74,8 @@ impl ShardCall for ReadChanges {
             if self.after.is_none() || self.wait.is_zero() || is_news {
                 return Ok(found);
             }
-            let change = leader.shard.changes().after(found.position.into());
+            let changes = leader.shard.changes();
+            let change = changes.after(found.position.into());
             if !leader.wait_for(change, until).await? {
                 return Ok(found);
             }
