@@ -22,7 +22,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        command: [test, demo]
+        command: [test, demo, docs]
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:

@@ -3,6 +3,7 @@
 //! * [`tools`]: the programs that the demo and the tests use. [`setup`]: installs packages.
 //! * [`demo`], [`mod@test`], [`soak`], [`verify`], [`mod@bench`], [`chaos`], [`sim`]: one module per command.
 //! * [`web`]: builds the web interface. [`wheel`]: builds the Python wheels. [`image`]: builds the container image.
+//! * [`docs`]: builds the manual as a site.
 //! * [`checks`]: checks of language and structure, for `verify`. [`linters`]: checks of Python and TypeScript.
 //! * [`phases`]: measures the time of each phase of a command.
 //! * [`releases`], [`revision`]: build programs of earlier releases and of other revisions.
@@ -12,6 +13,7 @@ mod bench;
 mod chaos;
 mod checks;
 mod demo;
+mod docs;
 mod image;
 mod linters;
 mod phases;
@@ -53,6 +55,8 @@ enum Command {
     Web,
     /// Build the Python wheels, with and without the programs, in `target/wheels`.
     Wheel,
+    /// Build the manual as a site with search, in `.meson/docs/site`. A broken link fails it.
+    Docs(docs::Options),
     /// Build a container image with all programs, for Kubernetes.
     Image(image::Options),
     /// Check language, structure, formatting, lints, dependencies and documentation. Changes nothing.
@@ -86,6 +90,7 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::Soak(options) => soak::run(&options),
         Command::Web => web::build(),
         Command::Wheel => wheel::build(),
+        Command::Docs(options) => docs::build(&options),
         Command::Image(options) => image::build(&options),
         Command::Verify => verify::verify(),
         Command::Fix => verify::fix(),
