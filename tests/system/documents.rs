@@ -7,6 +7,8 @@
 //!   the expected output: each of them must be printed, in this order. `…` stands for any text.
 //! * A command must succeed, unless the page shows its output.
 //! * `<!-- not tested: REASON -->` on the line above excludes a block.
+//!
+//! To run only some pages, name them: `PAGES=tutorial.md,guides/limits.md`.
 
 #![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
@@ -197,8 +199,13 @@ fn commands_in_documents_run_as_written() {
     if !(needs::python_packages() && needs::program("Rscript")) {
         return;
     }
+    let mut pages = pages();
+    if let Ok(names) = std::env::var("PAGES") {
+        pages.retain(|page| names.split(',').any(|name| page.ends_with(name)));
+        assert!(!pages.is_empty(), "no page matches PAGES={names}");
+    }
     let dev = Dev::start(&[]);
-    let failures: Vec<String> = pages().iter().flat_map(|page| run(page, &dev)).collect();
+    let failures: Vec<String> = pages.iter().flat_map(|page| run(page, &dev)).collect();
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
@@ -218,6 +225,21 @@ fn links_in_documents_lead_to_existing_files() {
         }
     }
     assert!(broken.is_empty(), "{}", broken.join("\n"));
+}
+
+#[test]
+fn guarantees_name_tests_that_exist() {
+    let page = root().join("docs/guarantees.md");
+    let text = std::fs::read_to_string(&page).unwrap();
+    for guarantee in text.split("\n### ").skip(1) {
+        let (_, tests) = guarantee.split_once("Tests: ").expect(guarantee);
+        for link in tests.lines().take_while(|line| !line.is_empty()) {
+            let (name, file) = link.trim_start_matches("[`").split_once("`](").expect(link);
+            let file = page.with_file_name(file.trim_end_matches([')', ',', '.']));
+            let source = std::fs::read_to_string(file).expect(link);
+            assert!(source.contains(&format!("fn {name}(")), "{link}");
+        }
+    }
 }
 
 #[test]
