@@ -39,7 +39,7 @@ async fn run(table: &mut Table, data: Option<&Path>, runs: usize) -> anyhow::Res
     let url = format!("file://{}", store.path().display());
     let blobs = BlobStore::open(&StoreConfig::new(url))?;
     let bench = Bench::open(data, |options| {
-        options.blobs = Some(blobs);
+        options.stores = Some(blobs.into());
         options.retention.runs = Some(RETENTION);
         options.retention.every = Duration::from_secs(1);
     })

@@ -53,6 +53,7 @@ fn definition(name: &str, nodes: Vec<Node>) -> Definition {
         owner: "".into(),
         region: String::new(),
         replication: Replication::Regional,
+        residency: Default::default(),
         retention: None,
         automation: Automation::default(),
         nodes,

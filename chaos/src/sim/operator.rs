@@ -182,7 +182,7 @@ impl Operator {
         let begin = move |engine: Engine| {
             let shape = shape.clone();
             async move {
-                match engine.reshape(shape, false).await {
+                match engine.reshape(shape, Default::default()).await {
                     Err(error) if error.kind() == ErrorKind::BadInput => panic!("{error}"),
                     plan => plan.ok(),
                 }

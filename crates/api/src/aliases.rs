@@ -8,7 +8,6 @@ use crate::access::{Caller, Sight};
 use crate::error::Refusal;
 use crate::options::ApiOptions;
 use crate::runs::empty;
-use crate::uploads::chosen_owner;
 use crate::whose::OwnerQuery;
 
 type Response = Result<HttpResponse, Refusal>;
@@ -23,7 +22,7 @@ pub(crate) async fn set(
     alias: Path<String>,
     body: Json<SetAlias>,
 ) -> Response {
-    let owner = chosen_owner(&caller, body.owner.as_ref())?;
+    let owner = caller.chosen_owner(body.owner.as_ref())?;
     let by = caller.token_name().unwrap_or_default();
     state
         .engine
@@ -38,7 +37,7 @@ pub(crate) async fn delete(
     alias: Path<String>,
     query: Query<OwnerQuery>,
 ) -> Response {
-    let owner = chosen_owner(&caller, query.owner.as_ref())?;
+    let owner = caller.chosen_owner(query.owner.as_ref())?;
     state.engine.set_alias(&alias, owner, None, "").await?;
     empty()
 }

@@ -4,7 +4,7 @@ use actix_web::http::StatusCode;
 use actix_web::http::header::{HeaderName, HeaderValue};
 use actix_web::web::{Data, Json, Path, Query};
 use actix_web::{HttpRequest, HttpResponse};
-use meson_artifacts::Digest;
+use meson_artifacts::{Digest, Located};
 use meson_core::expression::ArtifactRef;
 use meson_core::owner::Owner;
 use meson_core::units::Bytes;
@@ -13,12 +13,12 @@ use meson_protocol::api::{ArtifactView, RegisterArtifact};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use crate::access::{Caller, Sight};
+use crate::access::{Caller, Place, Sight};
 use crate::content::to_user;
 use crate::error::Refusal;
 use crate::options::ApiOptions;
 use crate::runs::coverage;
-use crate::uploads::{chosen_owner, digest as parse_digest};
+use crate::uploads::digest as parse_digest;
 use crate::whose::OwnerQuery;
 
 #[derive(Deserialize, IntoParams)]
@@ -101,12 +101,12 @@ pub(crate) async fn register(
     body: Json<RegisterArtifact>,
 ) -> Result<HttpResponse, Refusal> {
     let ((name, id), digest) = (path.into_inner(), parse_digest(&body.digest)?);
-    let owner = chosen_owner(&caller, body.owner.as_ref())?;
-    let found = sight.locate(&state.blobs, &digest, &owner).await?;
+    let owner = caller.chosen_owner(body.owner.as_ref())?;
+    let found = locate(&state, &sight, &digest, &owner).await?;
     let blob = ArtifactRef {
         name,
         digest: digest.to_string(),
-        bytes: Bytes(found.ok_or_else(|| no_such_file(&digest))?.bytes),
+        bytes: Bytes(found.bytes),
         directory: body.directory,
     };
     Ok(HttpResponse::Ok().json(sight.engine.register_artifact(blob, &id, owner).await?))
@@ -143,8 +143,7 @@ pub(crate) async fn content(
             Refusal::store("read an artifact", &error)
         })?;
     // A step can name any digest as its artifact.
-    let found = sight.locate(&state.blobs, &digest, &artifact.owner).await?;
-    let found = found.ok_or_else(|| no_such_file(&digest))?;
+    let found = locate(&state, &sight, &digest, &artifact.owner).await?;
     let mut response = to_user(&found, query.path.as_deref(), &request).await?;
     let kind = if artifact.directory {
         "directory"
@@ -172,10 +171,20 @@ pub(crate) async fn file(
     request: HttpRequest,
 ) -> Result<HttpResponse, Refusal> {
     let digest = parse_digest(&digest)?;
+    let found = locate(&state, &sight, &digest, &Owner::default()).await?;
+    to_user(&found, None, &request).await
+}
+
+async fn locate(
+    state: &ApiOptions,
+    sight: &Sight,
+    digest: &Digest,
+    likely: &Owner,
+) -> Result<Located, Refusal> {
     let found = sight
-        .locate(&state.blobs, &digest, &Owner::default())
+        .locate(&state.stores, &Place::nearest(state), digest, likely)
         .await?;
-    to_user(&found.ok_or_else(|| no_such_file(&digest))?, None, &request).await
+    Ok(found.ok_or_else(|| no_such_file(digest))?.blob)
 }
 
 /// The error is the same for the file of a private owner, so it does not show that this owner has some content.

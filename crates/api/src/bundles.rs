@@ -9,10 +9,11 @@ use actix_web::http::StatusCode;
 use actix_web::web::{Data, Path, Payload, Query};
 use bytes::Bytes;
 use meson_artifacts::Digest;
+use meson_core::owner::Owner;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use crate::access::{Access, Caller, Sight};
+use crate::access::{Access, Caller, Place, Sight};
 use crate::error::Refusal;
 use crate::limits::{self, MAX_BUNDLE_BYTES};
 use crate::options::ApiOptions;
@@ -24,17 +25,49 @@ pub(crate) struct BundleQuery {
     workflow: Option<String>,
 }
 
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct WorkflowQuery {
+    /// The owner of the workflow. Default: the first owner of the token.
+    #[param(value_type = Option<String>)]
+    owner: Option<Owner>,
+    /// The home region of the workflow.
+    #[serde(default)]
+    region: String,
+    /// The regions in which the files must stay, like `eu,eu-west`. Those of the owner apply too.
+    #[serde(default)]
+    residency: String,
+}
+
+/// Stores a bundle in the shards, or a confined one in the store of its region.
 pub(crate) async fn put(
     state: Data<ApiOptions>,
     caller: Caller,
     sight: Sight,
     digest: Path<String>,
+    query: Query<WorkflowQuery>,
     body: Payload,
 ) -> Result<HttpResponse, Refusal> {
     let bytes = read(body, MAX_BUNDLE_BYTES, "a bundle").await?;
-    state.engine.put_bundle(&digest, bytes).await?;
+    let owner = caller.chosen_owner(query.owner.as_ref())?;
+    let place =
+        state
+            .engine
+            .upload_place(&owner, &query.region, &query.residency.as_str().into())?;
+    let place = Place::open(&state, place)?;
+    if place.residency.is_anywhere() {
+        state.engine.put_bundle(&digest, bytes).await?;
+    } else if Digest::of(&bytes).to_string() == *digest {
+        let stored = place.files(&state, &owner).await?.put_bytes(bytes).await;
+        stored.map_err(|error| Refusal::store("store a bundle", &error))?;
+    } else {
+        return Err(Refusal::bad_request(
+            format!("the bundle does not have the digest {digest}"),
+            "send it again",
+        ));
+    }
     if let Some(receipt) = receipt(&caller, &sight, &digest) {
-        let stored = state.blobs.put_bytes(receipt).await;
+        let stored = place.store.blobs.put_bytes(receipt).await;
         stored.map_err(|error| Refusal::store("record the upload of a bundle", &error))?;
     }
     Ok(HttpResponse::NoContent().finish())
@@ -75,7 +108,12 @@ pub(crate) async fn check(
     let Some(receipt) = receipt(caller, sight, digest) else {
         return Ok(());
     };
-    let stored = state.blobs.size(&Digest::of(&receipt)).await;
+    let (stores, receipt) = (&state.stores, Digest::of(&receipt));
+    let stored = stores
+        .search(stores.nearest(), |it| async move {
+            it.blobs.size(&receipt).await
+        })
+        .await;
     let stored = stored.map_err(|error| Refusal::store("check the upload of a bundle", &error))?;
     if stored.is_some() {
         return Ok(());

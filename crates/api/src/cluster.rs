@@ -5,7 +5,8 @@ use actix_web::http::StatusCode;
 use actix_web::web::{Data, Json, Path, Query};
 use meson_consensus::{Member, NodeId};
 use meson_protocol::api::{
-    ClusterShape, DrainNode, HealthView, JoinNode, TransferShard, UpgradedCluster, is_host_and_port,
+    ClusterShape, DrainNode, HealthView, JoinNode, ReshapeOptions, TransferShard, UpgradedCluster,
+    is_host_and_port,
 };
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -39,21 +40,12 @@ pub(crate) async fn shape(state: Data<ApiOptions>) -> Result<HttpResponse, Refus
     Ok(HttpResponse::Ok().json(state.engine.shape().await?))
 }
 
-#[derive(Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct ReshapeQuery {
-    /// Return the moves, and change nothing.
-    #[serde(default)]
-    dry_run: bool,
-}
-
 pub(crate) async fn reshape(
     state: Data<ApiOptions>,
-    query: Query<ReshapeQuery>,
+    query: Query<ReshapeOptions>,
     body: Json<ClusterShape>,
 ) -> Result<HttpResponse, Refusal> {
-    let plan = state.engine.reshape(body.into_inner(), query.dry_run);
+    let plan = state.engine.reshape(body.into_inner(), *query);
     Ok(HttpResponse::Ok().json(plan.await?))
 }
 

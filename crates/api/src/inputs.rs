@@ -7,12 +7,12 @@ use actix_web::http::StatusCode;
 use actix_web::http::header::LOCATION;
 use actix_web::web::{Data, Path, Query};
 use actix_web::{HttpRequest, HttpResponse};
-use meson_artifacts::Located;
+use meson_artifacts::{Found, Piece};
 use meson_protocol::task::InputPieces;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use crate::access::{Caller, Sight};
+use crate::access::{Caller, Place, Sight};
 use crate::content::{partial, requested_range, send, unreadable};
 use crate::error::Refusal;
 use crate::logs::task_id;
@@ -45,11 +45,11 @@ fn yes() -> bool {
 
 async fn locate(
     state: &ApiOptions,
-    caller: Caller,
+    (caller, place): (Caller, &Place),
     sight: &Sight,
     path: &(String, String),
     grant: &str,
-) -> Result<Located, Refusal> {
+) -> Result<Found, Refusal> {
     let task = task_id(&path.0)?;
     let digest = digest(&path.1)?;
     if !state.engine.verify_input(&task, &digest.to_string(), grant) {
@@ -62,8 +62,20 @@ async fn locate(
     }
     // The grant only shows that the run names the digest, for example in a parameter.
     let found = sight
-        .locate(&state.blobs, &digest, &owner_of(caller))
+        .locate(&state.stores, place, &digest, &owner_of(caller))
         .await?;
+    if let Some(area) = found
+        .as_ref()
+        .map(Found::area)
+        .filter(|it| !it.allows(&place.store.region))
+    {
+        return Err(Refusal::new(
+            StatusCode::CONFLICT,
+            "confined_file",
+            format!("the file is confined to {}", area.regions().join(",")),
+            "run the step there",
+        ));
+    }
     found.ok_or_else(|| {
         Refusal::new(
             StatusCode::GONE,
@@ -74,50 +86,59 @@ async fn locate(
     })
 }
 
-/// Returns a range of an input, or redirects to a signed URL for it.
+/// Returns a range of an input, or redirects to a signed URL for it. An input from another region is copied first.
 pub(crate) async fn read(
     state: Data<ApiOptions>,
-    caller: Caller,
+    (caller, place): (Caller, Place),
     sight: Sight,
     detours: Data<Detours>,
     request: HttpRequest,
     path: Path<(String, String)>,
     query: Query<InputQuery>,
 ) -> Result<HttpResponse, Refusal> {
-    let found = locate(&state, caller, &sight, &path, &query.grant).await?;
-    let range = requested_range(&request, found.bytes)?.unwrap_or(0..found.bytes);
-    let object = match (&found.list, query.piece) {
-        (None, false) => Some(found.digest),
+    let found = locate(&state, (caller, &place), &sight, &path, &query.grant).await?;
+    let mut blob = found.blob.clone();
+    let range = requested_range(&request, blob.bytes)?.unwrap_or(0..blob.bytes);
+    let object = match (&blob.list, query.piece) {
+        (None, false) => Some(Piece {
+            digest: blob.digest,
+            bytes: blob.bytes,
+        }),
         (Some(list), true) => list
             .covering(range.clone())
             .next()
-            .map(|(_, piece, _)| piece.digest),
+            .map(|(_, piece, _)| piece),
         _ => None,
     };
+    if let Some(object) = object {
+        blob.store = state.stores.bring(&found, object, &place.store).await;
+    }
     if let Some(object) = object.filter(|_| query.direct)
-        && let Some(signed) = found.store.signed_get(&object).await
+        && let Some(signed) = blob.store.signed_get(&object.digest).await
     {
         return Ok(HttpResponse::TemporaryRedirect()
             .insert_header((LOCATION, signed.url))
             .finish());
     }
-    detours.count(found.store.signs_requests());
+    detours.count(blob.store.signs_requests());
     send(
-        partial(&range, found.bytes),
+        partial(&range, blob.bytes),
         range.end - range.start,
-        found.stream(range),
+        blob.stream(range),
     )
     .await
 }
 
 pub(crate) async fn pieces(
     state: Data<ApiOptions>,
-    caller: Caller,
+    (caller, place): (Caller, Place),
     sight: Sight,
     path: Path<(String, String)>,
     query: Query<GrantQuery>,
 ) -> Result<HttpResponse, Refusal> {
-    let found = locate(&state, caller, &sight, &path, &query.grant).await?;
+    let found = locate(&state, (caller, &place), &sight, &path, &query.grant)
+        .await?
+        .blob;
     let pieces = found.list.iter().flat_map(|list| &list.content);
     Ok(HttpResponse::Ok().json(InputPieces {
         pieces: pieces.map(|piece| piece.bytes).collect(),
@@ -128,12 +149,16 @@ pub(crate) async fn pieces(
 /// Reads all pieces of an input whose content had a wrong digest.
 pub(crate) async fn check(
     state: Data<ApiOptions>,
-    caller: Caller,
+    (caller, place): (Caller, Place),
     sight: Sight,
     path: Path<(String, String)>,
     query: Query<GrantQuery>,
 ) -> Result<HttpResponse, Refusal> {
-    let found = locate(&state, caller, &sight, &path, &query.grant).await?;
-    found.check().await.map_err(|error| unreadable(&error))?;
+    let found = locate(&state, (caller, &place), &sight, &path, &query.grant).await?;
+    found
+        .blob
+        .check()
+        .await
+        .map_err(|error| unreadable(&error))?;
     Ok(HttpResponse::NoContent().finish())
 }

@@ -12,7 +12,7 @@ use utoipa::IntoParams;
 
 use crate::error::Refusal;
 use crate::limits::MAX_LOG_BYTES;
-use crate::logs::key;
+use crate::logs::{chunk, key};
 use crate::options::ApiOptions;
 use crate::runs::DEFAULT_LIMIT;
 
@@ -114,8 +114,7 @@ pub(crate) async fn search(
     };
     let mut at = query.offset;
     let ended = loop {
-        let chunk = state.logs.read(&key, at, MAX_LOG_BYTES).await;
-        let chunk = chunk.map_err(|error| Refusal::store("read a log", &error))?;
+        let chunk = chunk(&state, &key, at, MAX_LOG_BYTES).await?;
         if chunk.next_offset == at {
             scanner.finish();
             break true;

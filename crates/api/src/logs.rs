@@ -1,8 +1,10 @@
 //! Output of steps. Executors send it while the step runs; users read it.
 
+use std::collections::BTreeSet;
+
 use actix_web::HttpResponse;
 use actix_web::web::{Data, Path, Payload, Query};
-use meson_artifacts::{Error, LogInfo, LogKey, LogStore};
+use meson_artifacts::{Error, LogChunk, LogInfo, LogKey, Stores};
 use meson_core::ids::{IdError, RunId, TaskId};
 use meson_protocol::api::LogView;
 use meson_protocol::curves::METRICS;
@@ -10,6 +12,7 @@ use meson_protocol::logs::{END, LogEnd, ORDER};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
+use crate::access::Place;
 use crate::bundles::read as read_body;
 use crate::error::Refusal;
 use crate::limits::MAX_LOG_BYTES;
@@ -65,6 +68,7 @@ pub(crate) fn key(task: &str, stream: &str) -> Result<LogKey, Refusal> {
 
 pub(crate) async fn append(
     state: Data<ApiOptions>,
+    place: Place,
     path: Path<(String, String)>,
     query: Query<AppendQuery>,
     body: Payload,
@@ -75,9 +79,10 @@ pub(crate) async fn append(
     if matches!(key.stream.as_str(), ORDER | METRICS) && !state.engine.has_version_3().await? {
         return Ok(HttpResponse::NoContent().finish());
     }
+    let logs = place.logs(&key.run).await?;
     let stored = match query.merge {
-        true => state.logs.merge(&key, query.offset, bytes).await,
-        false => state.logs.append(&key, query.offset, bytes).await,
+        true => logs.merge(&key, query.offset, bytes).await,
+        false => logs.append(&key, query.offset, bytes).await,
     };
     stored.map_err(|error| Refusal::store("store a log", &error))?;
     Ok(HttpResponse::NoContent().finish())
@@ -92,15 +97,48 @@ pub(crate) async fn read(
 ) -> Result<HttpResponse, Refusal> {
     let key = key(&path.0, &path.1)?;
     let limit = query.limit.unwrap_or(MAX_LOG_BYTES).min(MAX_LOG_BYTES);
-    let chunk = state
-        .logs
-        .read(&key, query.offset, limit)
-        .await
-        .map_err(|error| Refusal::store("read a log", &error))?;
+    let chunk = chunk(&state, &key, query.offset, limit).await?;
     Ok(HttpResponse::Ok()
         .content_type("application/octet-stream")
         .insert_header(("Meson-Next-Offset", chunk.next_offset.to_string()))
         .body(chunk.with_notes(query.offset)))
+}
+
+/// Reads a part of a log. It is empty if there are no further bytes yet.
+pub(crate) async fn chunk(
+    state: &ApiOptions,
+    key: &LogKey,
+    from: u64,
+    limit: usize,
+) -> Result<LogChunk, Refusal> {
+    let found = searched(
+        state,
+        key,
+        "read a log",
+        state.stores.read_log(key, from, limit).await,
+    )
+    .await?;
+    Ok(found.unwrap_or(LogChunk {
+        next_offset: from,
+        ..LogChunk::default()
+    }))
+}
+
+/// Returns the result of a search in all stores. A store that is down is no error, unless the attempt of `key` has used it.
+pub(crate) async fn searched<T>(
+    state: &ApiOptions,
+    key: &LogKey,
+    action: &str,
+    result: Result<Option<T>, Error>,
+) -> Result<Option<T>, Refusal> {
+    if let Err(Error::Down { .. }) = result {
+        let task = task_id(&task_of(&run_id(&key.run)?, key))?.first();
+        let lost = state.engine.attempts_without_store(&task.run).await?;
+        if lost.iter().all(|(it, _)| *it != task) {
+            return Ok(None);
+        }
+    }
+    result.map_err(|error| Refusal::store(action, &error))
 }
 
 pub(crate) async fn list(
@@ -108,27 +146,66 @@ pub(crate) async fn list(
     run: Path<String>,
 ) -> Result<HttpResponse, Refusal> {
     let run = run_id(&run)?;
-    let listed = async { views(&state.logs, &run, &state.logs.list(run.as_str()).await?).await };
-    let logs = listed
-        .await
-        .map_err(|error| Refusal::store("list logs", &error))?;
-    Ok(HttpResponse::Ok().json(logs))
+    let logs = state.stores.logs_of_run(run.as_str()).await;
+    listed(
+        &state,
+        &run,
+        logs,
+        state.engine.attempts_without_store(&run).await?,
+    )
+    .await
 }
 
 pub(crate) async fn list_of_task(
     state: Data<ApiOptions>,
     task: Path<String>,
 ) -> Result<HttpResponse, Refusal> {
-    let (run, key) = (task_id(&task)?.run, key(&task, "stdout")?);
-    let listed = async { views(&state.logs, &run, &state.logs.list_task(&key).await?).await };
-    let logs = listed
+    let (key, task) = (key(&task, "stdout")?, task_id(&task)?);
+    let logs = state.stores.logs_of_task(&key).await;
+    let lost = state
+        .engine
+        .attempts_without_store(&task.run)
+        .await?
+        .into_iter();
+    let lost = lost
+        .filter(|(it, _)| *it == task.first())
+        .map(|(_, problem)| (task.clone(), problem));
+    listed(&state, &task.run, logs, lost.collect()).await
+}
+
+/// Returns the logs that were found, and an empty one with its problem for each task whose store is down.
+async fn listed(
+    state: &ApiOptions,
+    run: &RunId,
+    logs: Result<Vec<LogInfo>, Error>,
+    mut lost: Vec<(TaskId, String)>,
+) -> Result<HttpResponse, Refusal> {
+    let views = async { views(&state.stores, run, &logs?).await };
+    let mut views = views
         .await
         .map_err(|error| Refusal::store("list logs", &error))?;
-    Ok(HttpResponse::Ok().json(logs))
+    let found = BTreeSet::from_iter(views.iter().filter(|it| it.bytes > 0).map(|it| &it.task));
+    lost.retain(|(task, _)| !found.contains(&task.to_string()));
+    let replaced = BTreeSet::from_iter(lost.iter().map(|(task, _)| task.to_string()));
+    views.retain(|it| !replaced.contains(&it.task));
+    views.extend(lost.into_iter().map(|(task, problem)| LogView {
+        task: task.to_string(),
+        iteration: task.path.to_string(),
+        step: task.step,
+        attempt: task.attempt.0,
+        stream: "stderr".to_owned(),
+        bytes: 0,
+        has_order: false,
+        missing: Some(format!("the log is missing: {problem}")),
+    }));
+    views.sort_by(|a, b| {
+        (&a.step, &a.iteration, a.attempt).cmp(&(&b.step, &b.iteration, b.attempt))
+    });
+    Ok(HttpResponse::Ok().json(views))
 }
 
 /// Returns the streams of users, with the facts from the hidden ones. `logs` is sorted.
-async fn views(store: &LogStore, run: &RunId, logs: &[LogInfo]) -> Result<Vec<LogView>, Error> {
+async fn views(stores: &Stores, run: &RunId, logs: &[LogInfo]) -> Result<Vec<LogView>, Error> {
     let mut views = Vec::new();
     for of_task in logs.chunk_by(|a, b| task_of(run, &a.key) == task_of(run, &b.key)) {
         let named = |name: &str| of_task.iter().find(|it| it.key.stream == name);
@@ -139,7 +216,13 @@ async fn views(store: &LogStore, run: &RunId, logs: &[LogInfo]) -> Result<Vec<Lo
         );
         let mut missing = None;
         if let Some(end) = named(END) {
-            let end = serde_json::from_slice(&store.read(&end.key, 0, 1024).await?.bytes);
+            let end = serde_json::from_slice(
+                &stores
+                    .read_log(&end.key, 0, 1024)
+                    .await?
+                    .unwrap_or_default()
+                    .bytes,
+            );
             missing = end
                 .unwrap_or(LogEnd::Lost)
                 .missing(streams.iter().map(|it| it.1).sum());

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use meson_artifacts::{BlobStore, LogStore};
+use meson_artifacts::Stores;
 use meson_engine::Engine;
 use meson_sign_on::ProviderOptions;
 
@@ -10,10 +10,8 @@ use meson_sign_on::ProviderOptions;
 #[derive(Clone)]
 pub struct ApiOptions {
     pub engine: Engine,
-    /// Store of artifacts.
-    pub blobs: BlobStore,
-    /// Store of the output of steps.
-    pub logs: LogStore,
+    /// The stores of artifacts and logs.
+    pub stores: Stores,
     pub access: AccessOptions,
     /// Maximum number of event streams.
     pub streams: usize,

@@ -14,10 +14,15 @@ use crate::runs::empty;
 type Response = Result<HttpResponse, Refusal>;
 
 pub(crate) async fn list(Sight { engine, .. }: Sight) -> Response {
-    let all = engine.owners().await?.0.into_iter();
+    let (mut all, mut confined) = (engine.owners().await?.0, engine.confined_owners());
+    for owner in confined.keys() {
+        all.entry(owner.clone()).or_default();
+    }
     let views = all
+        .into_iter()
         .filter(|(name, _)| engine.shows(name))
         .map(|(name, settings)| OwnerSettingsView {
+            residency: confined.remove(&name).unwrap_or_default(),
             name,
             private: settings.private,
             closed: settings.closed,
@@ -36,11 +41,17 @@ pub(crate) async fn set(
         private,
         closed,
         shares_with,
+        residency,
     } = body.into_inner();
     caller.check_owner(&owner)?;
     if private.is_some() && !caller.manages_all_owners() {
         return Err(forbidden(
             "cannot change whether an owner is private: this needs the role operator",
+        ));
+    }
+    if residency.is_some() && !caller.manages_all_owners() {
+        return Err(forbidden(
+            "cannot change the residency of an owner: this needs the role operator",
         ));
     }
     if private == Some(true) && !state.access.tokens {
@@ -58,5 +69,8 @@ pub(crate) async fn set(
         shares_with,
     };
     state.engine.change_owner(&owner, change).await?;
+    if let Some(residency) = residency {
+        state.engine.confine_owner(&owner, residency).await?;
+    }
     empty()
 }

@@ -5,15 +5,17 @@ use actix_web::http::StatusCode;
 use actix_web::web::{Data, Path, Payload};
 use meson_protocol::report::{MAIN, MAX_FILE_BYTES, MAX_FILES, media_type};
 
+use crate::access::Place;
 use crate::bundles::read as read_body;
 use crate::error::Refusal;
-use crate::logs::{key, task_id};
+use crate::logs::{key, searched, task_id};
 use crate::options::ApiOptions;
 
 type Response = Result<HttpResponse, Refusal>;
 
 pub(crate) async fn put(
     state: Data<ApiOptions>,
+    place: Place,
     path: Path<(String, String)>,
     body: Payload,
 ) -> Response {
@@ -21,7 +23,8 @@ pub(crate) async fn put(
     let key = key(&task, "stdout")?;
     check(&file)?;
     let bytes = read_body(body, MAX_FILE_BYTES, "a file of a report").await?;
-    let stored = state.logs.put_report_file(&key, &file, bytes, MAX_FILES);
+    let logs = place.logs(&key.run).await?;
+    let stored = logs.put_report_file(&key, &file, bytes, MAX_FILES);
     let stored = stored.await;
     if stored.map_err(|error| Refusal::store("store a report", &error))? {
         if file == MAIN {
@@ -39,8 +42,8 @@ pub(crate) async fn get(state: Data<ApiOptions>, path: Path<(String, String)>) -
     let (task, file) = path.into_inner();
     let key = key(&task, "stdout")?;
     let media = check(&file)?;
-    let found = state.logs.report_file(&key, &file).await;
-    let Some(bytes) = found.map_err(|error| Refusal::store("read a report", &error))? else {
+    let found = state.stores.report_file(&key, &file).await;
+    let Some(bytes) = searched(&state, &key, "read a report", found).await? else {
         return Err(Refusal::new(
             StatusCode::NOT_FOUND,
             "no_report",

@@ -8,6 +8,7 @@ use meson_protocol::task::{ExecutorMessage, GangHosts, GangMember, MAX_MESSAGE_B
 use meson_protocol::wire::WireError;
 use meson_protocol::worker::{MAX_WORKER_BYTES, WorkerRequest};
 
+use crate::access::Place;
 use crate::bundles::read as read_body;
 use crate::error::Refusal;
 use crate::logs::task_id;
@@ -36,8 +37,17 @@ pub(crate) async fn message(
     Ok(HttpResponse::NoContent().finish())
 }
 
-pub(crate) async fn coordinators(state: Data<ApiOptions>, task: Path<String>) -> Response {
-    Ok(HttpResponse::Ok().json(state.engine.urls_for(task_id(&task)?).await))
+pub(crate) async fn coordinators(
+    state: Data<ApiOptions>,
+    place: Place,
+    task: Path<String>,
+) -> Response {
+    Ok(HttpResponse::Ok().json(
+        state
+            .engine
+            .urls_for(task_id(&task)?, &place.residency)
+            .await,
+    ))
 }
 
 pub(crate) async fn work(state: Data<ApiOptions>, task: Path<String>, body: Payload) -> Response {

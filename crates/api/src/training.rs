@@ -6,7 +6,7 @@ use actix_web::HttpResponse;
 use actix_web::http::StatusCode;
 use actix_web::web::{Data, Json, Path, Payload, Query};
 use futures::{StreamExt, TryStreamExt};
-use meson_artifacts::{Error, LogKey, LogStore};
+use meson_artifacts::{Error, LogKey, Store};
 use meson_core::run::SavedFolder;
 use meson_core::search::Score;
 use meson_core::units::Bytes;
@@ -16,7 +16,7 @@ use meson_protocol::task::SaveTraining;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use crate::access::{Caller, Sight};
+use crate::access::{Caller, Place, Sight};
 use crate::bundles::read as read_body;
 use crate::error::Refusal;
 use crate::logs::{key, task_id, task_of};
@@ -33,7 +33,7 @@ type Response = Result<HttpResponse, Refusal>;
 
 pub(crate) async fn save(
     state: Data<ApiOptions>,
-    caller: Caller,
+    (caller, place): (Caller, Place),
     sight: Sight,
     task: Path<String>,
     body: Json<SaveTraining>,
@@ -45,7 +45,7 @@ pub(crate) async fn save(
     if let Some(checkpoint) = checkpoint {
         let digest = digest(&checkpoint.digest)?;
         let found = sight
-            .locate(&state.blobs, &digest, &owner_of(caller))
+            .locate(&state.stores, &place, &digest, &owner_of(caller))
             .await?;
         let found = found.ok_or_else(|| {
             let problem = format!("the store does not contain {digest}");
@@ -56,22 +56,18 @@ pub(crate) async fn save(
                 "upload it first",
             )
         })?;
-        let (hash, bytes) = (digest.to_hex(), Bytes(found.bytes));
+        let (hash, bytes) = (digest.to_hex(), Bytes(found.blob.bytes));
         folder = Some((checkpoint.number, SavedFolder { hash, bytes }));
     }
     Ok(HttpResponse::Ok().json(state.engine.save_training(task, folder, score).await?))
 }
 
-pub(crate) async fn put_summary(
-    state: Data<ApiOptions>,
-    task: Path<String>,
-    body: Payload,
-) -> Response {
+pub(crate) async fn put_summary(place: Place, task: Path<String>, body: Payload) -> Response {
     let key = key(&task, "stdout")?;
     let bytes = read_body(body, MAX_SUMMARY_BYTES, "a summary of metrics").await?;
     Summary::decode(&bytes).map_err(|error| Refusal::bad_request(error.to_string(), ""))?;
     if key.rank == 0 {
-        let stored = state.logs.put_summary(&key, bytes).await;
+        let stored = place.logs(&key.run).await?.put_summary(&key, bytes).await;
         stored.map_err(|error| Refusal::store("store metrics", &error))?;
     }
     Ok(HttpResponse::NoContent().finish())
@@ -98,14 +94,21 @@ pub(crate) async fn curves(
     let failed = |error: Error| Refusal::store("read metrics", &error);
     let run = run_id(&run)?;
     let mut keys = state
-        .logs
+        .stores
         .summaries(run.as_str(), query.step.as_deref())
         .await
         .map_err(failed)?;
+    let mut lost = state.engine.attempts_without_store(&run).await?;
+    lost.retain(|(task, _)| query.step.as_ref().is_none_or(|step| *step == task.step));
     if let Some(wanted) = &query.iterations {
         let wanted: BTreeSet<&str> = wanted.split(',').collect();
-        keys.retain(|it| wanted.contains(it.iteration.as_str()));
+        keys.retain(|(it, _)| wanted.contains(it.iteration.as_str()));
+        lost.retain(|(it, _)| wanted.contains(it.path.to_string().as_str()));
     }
+    let missing = lost.first().map(|(task, problem)| match lost.len() - 1 {
+        0 => format!("the values of {task} are missing: {problem}"),
+        more => format!("the values of {task} and {more} more attempts are missing: {problem}"),
+    });
     let numbers = |it: &LogKey| {
         Vec::from_iter(
             it.iteration
@@ -113,9 +116,9 @@ pub(crate) async fn curves(
                 .filter_map(|it| it.parse::<u32>().ok()),
         )
     };
-    keys.sort_by_cached_key(|it| (it.step.clone(), numbers(it), it.attempt));
-    let mut all: Vec<&[LogKey]> = keys
-        .chunk_by(|a, b| (&a.step, &a.iteration) == (&b.step, &b.iteration))
+    keys.sort_by_cached_key(|(it, _)| (it.step.clone(), numbers(it), it.attempt));
+    let mut all: Vec<&[(LogKey, Store)]> = keys
+        .chunk_by(|(a, _), (b, _)| (&a.step, &a.iteration) == (&b.step, &b.iteration))
         .collect();
     let limit = query.limit.unwrap_or(MAX_SHOWN).min(MAX_SHOWN);
     let omitted = all.len().saturating_sub(limit);
@@ -124,9 +127,9 @@ pub(crate) async fn curves(
         .iter()
         .copied()
         .flatten()
-        .map(|it| task_of(&run, it))
+        .map(|(it, _)| task_of(&run, it))
         .collect();
-    let read = futures::stream::iter(all).map(|attempts| views(&state.logs, attempts));
+    let read = futures::stream::iter(all).map(views);
     let found: Vec<_> = read
         .buffered(PARALLEL_READS)
         .try_collect()
@@ -142,15 +145,16 @@ pub(crate) async fn curves(
         names,
         tasks,
         omitted,
+        missing,
     }))
 }
 
 /// Joins the summaries of the attempts of one step or iteration.
-async fn views(store: &LogStore, attempts: &[LogKey]) -> Result<Vec<CurveView>, Error> {
+async fn views(attempts: &[(LogKey, Store)]) -> Result<Vec<CurveView>, Error> {
     let mut summaries = Vec::new();
-    for attempt in attempts {
+    for (attempt, store) in attempts {
         // `put_summary` has checked it.
-        summaries.extend(Summary::decode(&store.summary(attempt).await?));
+        summaries.extend(Summary::decode(&store.logs().summary(attempt).await?));
     }
     let mut by_name: BTreeMap<&String, Vec<&Curve>> = BTreeMap::new();
     for (name, curve) in summaries.iter().flat_map(|it| &it.0) {
@@ -165,8 +169,8 @@ async fn views(store: &LogStore, attempts: &[LogKey]) -> Result<Vec<CurveView>, 
                 .fold(0, u64::saturating_add)
         };
         CurveView {
-            step: attempts[0].step.clone(),
-            iteration: attempts[0].iteration.clone(),
+            step: attempts[0].0.step.clone(),
+            iteration: attempts[0].0.iteration.clone(),
             name: name.clone(),
             steps,
             values,

@@ -17,7 +17,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 use utoipa::IntoParams;
 
-use crate::access::{Caller, Sight};
+use crate::access::{Caller, Place, Sight};
 use crate::bundles;
 use crate::error::Refusal;
 use crate::options::ApiOptions;
@@ -91,6 +91,12 @@ pub(crate) struct ArgumentQuery {
     /// The owner of the file. Default: the first owner of the token.
     #[param(value_type = Option<String>)]
     owner: Option<Owner>,
+    /// The region whose store gets the file. Default: the default store.
+    #[serde(default)]
+    region: String,
+    /// The regions in which the file must stay, like `eu,eu-west`. Those of the owner apply too.
+    #[serde(default)]
+    residency: String,
 }
 
 pub(crate) fn digest(text: &str) -> Result<Digest, Refusal> {
@@ -106,21 +112,6 @@ pub(crate) fn owner_of(caller: Caller) -> Owner {
     }
 }
 
-/// Returns the area of the store for the outputs of an attempt.
-async fn area(state: &ApiOptions, caller: Caller, sight: &Sight) -> Result<BlobStore, Refusal> {
-    let area = sight.engine.area_of(&owner_of(caller)).await?;
-    Ok(state.blobs.in_area(&area))
-}
-
-/// Returns the owner that a user means, after checking the token.
-pub(crate) fn chosen_owner(caller: &Caller, owner: Option<&Owner>) -> Result<Owner, Refusal> {
-    Ok(match (owner, caller) {
-        (Some(owner), _) => caller.check_owner(owner).map(|()| owner.clone())?,
-        (None, Caller::Token(token)) => token.owners.first().cloned().unwrap_or_default(),
-        (None, Caller::Anyone | Caller::Task(_)) => Owner::default(),
-    })
-}
-
 impl ArgumentQuery {
     async fn area(
         &self,
@@ -128,8 +119,12 @@ impl ArgumentQuery {
         caller: &Caller,
         sight: &Sight,
     ) -> Result<BlobStore, Refusal> {
-        let owner = chosen_owner(caller, self.owner.as_ref())?;
-        Ok(state.blobs.in_area(&sight.engine.area_of(&owner).await?))
+        let owner = caller.chosen_owner(self.owner.as_ref())?;
+        let place =
+            sight
+                .engine
+                .upload_place(&owner, &self.region, &self.residency.as_str().into())?;
+        Place::open(state, place)?.files(state, &owner).await
     }
 }
 
@@ -176,12 +171,15 @@ async fn place_of_piece(
 /// Returns a signed URL for an upload, or no URL if the executor must use [`output`].
 pub(crate) async fn output_target(
     state: Data<ApiOptions>,
-    caller: Caller,
+    (caller, place): (Caller, Place),
     sight: Sight,
     path: Path<(String, String)>,
     query: Query<TargetQuery>,
 ) -> Result<HttpResponse, Refusal> {
-    let (digest, store) = (digest(&path.1)?, area(&state, caller, &sight).await?);
+    let (digest, store) = (
+        digest(&path.1)?,
+        place.files(&state, &owner_of(caller)).await?,
+    );
     let mut place = match query.piece {
         true => place_of_piece(&sight, &store, &digest, query.bytes).await?,
         false => UploadPlace {
@@ -216,13 +214,13 @@ pub(crate) async fn argument_target(
 
 pub(crate) async fn output_list(
     state: Data<ApiOptions>,
-    caller: Caller,
+    (caller, place): (Caller, Place),
     sight: Sight,
     uploads: Data<Uploads>,
     path: Path<(String, String)>,
     body: Payload,
 ) -> Result<HttpResponse, Refusal> {
-    let store = area(&state, caller, &sight).await?;
+    let store = place.files(&state, &owner_of(caller)).await?;
     unless_stalled(
         &sight,
         receive_list(&sight, &store, &uploads, &path.1, body),
@@ -279,7 +277,7 @@ async fn receive_list(
 /// Stores an output after checking its digest.
 pub(crate) async fn output(
     state: Data<ApiOptions>,
-    caller: Caller,
+    (caller, place): (Caller, Place),
     sight: Sight,
     (uploads, detours): (Data<Uploads>, Data<Detours>),
     path: Path<(String, String)>,
@@ -287,7 +285,7 @@ pub(crate) async fn output(
     body: Payload,
 ) -> Result<HttpResponse, Refusal> {
     let digest = digest(&path.1)?;
-    let store = area(&state, caller, &sight).await?;
+    let store = place.files(&state, &owner_of(caller)).await?;
     let is_detour = store.allows_signed_put(&digest).await.map_err(not_stored)?;
     let stored = unless_stalled(
         &sight,

@@ -3,6 +3,7 @@
 //! ```text
 //!  blobs/sha256/ab/cdef…              the common area
 //!  blobs/sha256/ab/cdef….areas/KEY    the area KEY
+//!  ….areas/KEY.eu.eu-west             the area KEY for blobs that must stay in the stores of these regions
 //! ```
 //!
 //! A blob gets into an area only by an upload of its content. So the areas of a blob show which owners have more than
@@ -12,6 +13,7 @@
 //! of its owner, private or not. So no data moves when an owner becomes private, but equal files of two owners are
 //! stored twice.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -25,6 +27,44 @@ use crate::download::BlobSource;
 use crate::error::{Error, blocking};
 use crate::pieces::{FileEntry, Piece, PieceList};
 use crate::store::{BLOBS, BlobStore, LISTS};
+
+/// The name of an area.
+#[derive(Debug, Clone, Copy)]
+pub struct Area<'a>(pub &'a str);
+
+impl<'a> Area<'a> {
+    /// Returns the name of an owner's area for blobs that must stay in these regions. No name of a region has a dot.
+    #[must_use]
+    pub fn name(key: &str, regions: &BTreeSet<String>) -> String {
+        let key = if key.is_empty() && !regions.is_empty() {
+            "common"
+        } else {
+            key
+        };
+        regions
+            .iter()
+            .fold(key.to_owned(), |name, region| format!("{name}.{region}"))
+    }
+
+    /// Returns the key of its owner.
+    #[must_use]
+    pub fn key(self) -> &'a str {
+        self.0.split('.').next().unwrap_or_default()
+    }
+
+    /// Returns the regions to which its blobs are confined. Empty: they may be anywhere.
+    #[must_use]
+    pub fn regions(self) -> Vec<&'a str> {
+        self.0.split('.').skip(1).collect()
+    }
+
+    /// Returns whether its blobs may be in the store of this region.
+    #[must_use]
+    pub fn allows(self, region: &str) -> bool {
+        let regions = self.regions();
+        regions.is_empty() || regions.contains(&region)
+    }
+}
 
 /// A blob that exists.
 #[derive(Clone)]

@@ -37,7 +37,7 @@ pub(crate) struct Backend {
     pub(crate) authority: Option<String>,
     prefix: Path,
     /// For error messages.
-    url: String,
+    pub(crate) url: String,
 }
 
 impl Backend {

@@ -43,6 +43,21 @@ impl StoreConfig {
         self
     }
 
+    /// Returns whether both have the same objects. Two servers can have buckets with the same name.
+    #[must_use]
+    pub fn is_same(&self, other: &Self) -> bool {
+        let server = |config: &Self| {
+            let names = ["endpoint", "account_name", "base_url"];
+            let options = config
+                .options
+                .iter()
+                .filter(|(name, _)| names.iter().any(|it| name.contains(it)));
+            Vec::from_iter(options.map(|(_, value)| value.trim_end_matches('/').to_owned()))
+        };
+        self.url.trim_end_matches('/') == other.url.trim_end_matches('/')
+            && server(self) == server(other)
+    }
+
     /// Returns the URL without a user and a password.
     #[must_use]
     pub fn shown_url(&self) -> String {

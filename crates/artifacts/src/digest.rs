@@ -37,7 +37,8 @@ impl Digest {
     }
 
     /// Reads 64 digits without the prefix.
-    pub(crate) fn from_hex(digits: &str) -> Option<Self> {
+    #[must_use]
+    pub fn from_hex(digits: &str) -> Option<Self> {
         let canonical = digits
             .bytes()
             .all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'));

@@ -33,6 +33,8 @@ pub enum Error {
         /// The URL of the store.
         store: String,
     },
+    #[error("the store [{section}] does not respond")]
+    Down { section: String },
     /// The content does not have the expected digest.
     #[error(
         "digest mismatch: expected {expected}, got {actual} at {location}; this copy is damaged: run the step that produced it again, which replaces the copy"
@@ -107,6 +109,7 @@ impl Error {
         matches!(
             self,
             Self::Store { .. }
+                | Self::Down { .. }
                 | Self::Io { .. }
                 | Self::Changed { .. }
                 | Self::Cancelled { .. }

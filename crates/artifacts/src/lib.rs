@@ -15,7 +15,7 @@
 //!
 //! No type of the `object_store` crate is public.
 //!
-//! Imports point down this list: `lost_logs`, `marker`, `reports`, `external`;
+//! Imports point down this list: `regions`, `lost_logs`, `marker`, `reports`, `external`;
 //! `logs`, `areas`, `signing`, `cache`, `linking`, `sending`; `lists`;
 //! `store`, `cutting`, `seal`; `upload`, `download`, `bundle`, `recent`; `backend`, `archive`, `pieces`; `clouds`; `blob`,
 //! `temporary`, `hashing`, `locks`, `proxy`; `error`, `config`; `digest`.
@@ -43,6 +43,7 @@ mod marker;
 mod pieces;
 mod proxy;
 mod recent;
+mod regions;
 mod reports;
 mod seal;
 mod sending;
@@ -53,7 +54,7 @@ mod temporary;
 mod upload;
 
 pub use archive::Links;
-pub use areas::Located;
+pub use areas::{Area, Located};
 pub use blob::{BlobInfo, BlobKind, BlobRef};
 pub use cache::{Cache, Cached, Wanted, create_private, fetch_input};
 pub use config::StoreConfig;
@@ -66,6 +67,7 @@ pub use locks::DigestLocks;
 pub use logs::{LogChunk, LogInfo, LogKey, LogStore, MAX_SEGMENT_BYTES};
 pub use marker::Marker;
 pub use pieces::{FileEntry, MAX_LIST_BYTES, PIECE_BYTES, Piece, PieceList};
+pub use regions::{Found, OnlyCopies, SingleCopy, Store, Stores};
 pub use seal::is_program;
 pub use sending::{BlobSink, send};
 pub use signing::SignedRequest;

@@ -304,7 +304,7 @@ impl LogStore {
     }
 
     /// Compacts all logs of an attempt, including those of all tasks of a gang. `iteration` is empty outside of
-    /// loops.
+    /// loops. Returns whether this store has any.
     ///
     /// # Errors
     /// See [`compact`](Self::compact).
@@ -314,7 +314,7 @@ impl LogStore {
         step: &str,
         iteration: &str,
         attempt: u32,
-    ) -> Result<(), Error> {
+    ) -> Result<bool, Error> {
         let folder = format!(
             "{FOLDER}/{}/{}/{}",
             encode("run", run)?,
@@ -328,10 +328,10 @@ impl LogStore {
                 *segments.entry(key).or_default() += 1;
             }
         }
-        for (key, _) in segments.into_iter().filter(|(_, count)| *count > 1) {
-            self.compact(&key).await?;
+        for (key, _) in segments.iter().filter(|(_, count)| **count > 1) {
+            self.compact(key).await?;
         }
-        Ok(())
+        Ok(!segments.is_empty())
     }
 
     /// Deletes all logs of a run, and returns the number of segments.

@@ -68,13 +68,19 @@ impl BlobStore {
         Some(self.backend.folder()?.join(self.object(digest)))
     }
 
+    /// Returns the URL of the store. It has no user and no password.
+    #[must_use]
+    pub fn url(&self) -> &str {
+        &self.backend.url
+    }
+
     /// Returns the certificate authorities of the store in PEM. `None`: it uses those of the system.
     #[must_use]
     pub fn authority(&self) -> Option<String> {
         self.backend.authority.clone()
     }
 
-    /// Returns the same store for another [area](crate::areas). `key` has only letters and digits. Empty: the common area.
+    /// Returns the same store for another [area](crate::areas). Empty: the common area.
     #[must_use]
     pub fn in_area(&self, key: &str) -> Self {
         Self {
@@ -194,19 +200,15 @@ impl BlobStore {
         digest: &Digest,
         since: SystemTime,
     ) -> Result<bool, Error> {
-        let mut objects = Vec::new();
-        for folder in [BLOBS, LISTS] {
-            let copies = self.backend.list(&Self::areas_of(folder, digest), None);
-            let copies: Vec<String> = copies.map_ok(|copy| copy.path).try_collect().await?;
-            objects.extend(copies.into_iter().chain([Self::common(folder, digest)]));
-        }
         let mut deleted = false;
-        for object in objects {
-            if self
-                .backend
-                .modified(&object)
-                .await?
-                .is_some_and(|at| at <= since)
+        for (object, at) in self.copies_of(digest).await? {
+            // The time is read again, because the other copies may have taken long.
+            if at <= since
+                && self
+                    .backend
+                    .modified(&object)
+                    .await?
+                    .is_some_and(|at| at <= since)
             {
                 self.backend.delete(&object).await?;
                 self.lists.set(&object, None);
@@ -214,6 +216,36 @@ impl BlobStore {
             }
         }
         Ok(deleted)
+    }
+
+    /// Returns the objects of a blob and of its list in all areas, with the times of their uploads.
+    pub(crate) async fn copies_of(
+        &self,
+        digest: &Digest,
+    ) -> Result<Vec<(String, SystemTime)>, Error> {
+        let mut objects = Vec::new();
+        for folder in [BLOBS, LISTS] {
+            let copies = self.backend.list(&Self::areas_of(folder, digest), None);
+            objects.extend(
+                copies
+                    .map_ok(|it| (it.path, it.modified))
+                    .try_collect::<Vec<_>>()
+                    .await?,
+            );
+            let common = Self::common(folder, digest);
+            objects.extend(self.backend.modified(&common).await?.map(|at| (common, at)));
+        }
+        Ok(objects)
+    }
+
+    /// Returns the digest and the area of an object in the folder `top`. `None` for other files, like incomplete uploads.
+    pub(crate) fn parse<'o>(top: &str, object: &'o str) -> Option<(Digest, &'o str)> {
+        let name = object.strip_prefix(top)?;
+        let (name, area) = name.split_once(AREAS).unwrap_or((name, ""));
+        Some((
+            Digest::from_hex(&name.replace('/', ""))?,
+            area.trim_start_matches('/'),
+        ))
     }
 
     /// Lists the blobs, pieces and lists of all areas in no order. The 64 digits of each start with `prefix`.
@@ -237,13 +269,9 @@ impl BlobStore {
         self.backend
             .list(&folder, None)
             .try_filter_map(move |object| {
-                let name = object.path.strip_prefix(top).unwrap_or("");
-                let name = name.split_once(AREAS).map_or(name, |(name, _)| name);
-                let digits = name.replace('/', "");
-                // Other files are skipped, for example incomplete uploads.
-                let blob = Digest::from_hex(&digits)
-                    .filter(|_| digits.starts_with(&prefix))
-                    .map(|digest| BlobInfo {
+                let blob = Self::parse(top, &object.path)
+                    .filter(|(digest, _)| digest.to_hex().starts_with(&prefix))
+                    .map(|(digest, _)| BlobInfo {
                         digest,
                         bytes: object.bytes,
                         modified: object.modified,

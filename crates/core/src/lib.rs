@@ -41,6 +41,7 @@ pub mod matching;
 pub mod order;
 pub mod owner;
 pub mod params;
+pub mod residency;
 pub mod resources;
 pub mod run;
 pub mod schedule;

@@ -181,6 +181,7 @@ mod tests {
             owner: "".into(),
             region: String::new(),
             replication: crate::definition::Replication::Regional,
+            residency: Default::default(),
             retention: None,
             automation: crate::definition::Automation::default(),
             nodes: Vec::new(),

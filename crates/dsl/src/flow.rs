@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use meson_core::definition::{Automation, Carried, Items, Join, Replication};
 use meson_core::owner::Owner;
+use meson_core::residency::Residency;
 use meson_core::search::Search;
 use meson_core::units::Duration;
 use starlark::codemap::FileSpan;
@@ -114,6 +115,7 @@ pub(crate) struct WorkflowDef {
     pub(crate) owner: Owner,
     pub(crate) region: String,
     pub(crate) replication: Replication,
+    pub(crate) residency: Residency,
     pub(crate) retention: Option<Duration>,
     pub(crate) automation: Automation,
     pub(crate) flow: Arc<Flow>,

@@ -104,6 +104,7 @@ pub(crate) fn lower(
             owner: workflow.owner.clone(),
             region: workflow.region.clone(),
             replication: workflow.replication,
+            residency: workflow.residency.clone(),
             retention: workflow.retention,
             automation: workflow.automation.clone(),
             nodes: lowering.nodes,

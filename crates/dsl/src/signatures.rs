@@ -32,6 +32,7 @@ pub(crate) const WORKFLOW: &[&str] = &[
     "owner",
     "region",
     "replication",
+    "residency",
     "retention",
     "schedule",
     "deadline",

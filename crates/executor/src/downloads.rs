@@ -264,6 +264,14 @@ impl Input {
                     store: STORE.to_owned(),
                 })
             }
+            StatusCode::CONFLICT => match response.json::<ErrorBody>().await {
+                Ok(ErrorBody { error }) => Failed::Finally(Error::External {
+                    url: self.digest.to_string(),
+                    problem: format!("{}; {}", error.message, error.remedy),
+                    is_temporary: false,
+                }),
+                Err(error) => Failed::Now(root_cause(&error)),
+            },
             _ => retry.refused(response).await,
         }
     }

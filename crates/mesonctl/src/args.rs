@@ -677,6 +677,9 @@ pub(crate) enum ClusterCommand {
         /// Print the moves, and change nothing.
         #[arg(long)]
         dry_run: bool,
+        /// Let replicas with confined runs leave their regions, and retire a region whose store has confined files.
+        #[arg(long)]
+        unconfine: bool,
         /// Return when the change has begun.
         #[arg(long, conflicts_with = "dry_run")]
         no_wait: bool,
@@ -744,6 +747,9 @@ pub(crate) enum OwnerCommand {
         /// Owners that get its artifacts and files, and exchange events with it even if it is closed. Replaces the list; without a value, empties it.
         #[arg(long, group = "settings", value_name = "OWNER,OWNER…", num_args = 0..=1, value_delimiter = ',')]
         shares_with: Option<Vec<meson_core::owner::Owner>>,
+        /// Keep the data of its new runs and uploads in these regions. Without a value, allows all regions. Needs the role operator.
+        #[arg(long, group = "settings", value_name = "REGION,REGION…", num_args = 0..=1, default_missing_value = "")]
+        residency: Option<meson_core::residency::Residency>,
     },
 }
 

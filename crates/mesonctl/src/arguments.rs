@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use meson_artifacts::{Links, PendingUpload};
-use meson_core::definition::{Param, ParamType};
+use meson_core::definition::{Definition, Param, ParamType};
 use meson_core::expression::ArtifactRef;
-use meson_core::owner::Owner;
 use meson_core::units::Bytes;
 use serde_json::Value;
 
@@ -94,9 +93,13 @@ impl Arguments {
         Ok(None)
     }
 
-    pub(crate) async fn upload(&self, client: &Client, owner: &Owner) -> Result<(), Failure> {
+    pub(crate) async fn upload(
+        &self,
+        client: &Client,
+        definition: &Definition,
+    ) -> Result<(), Failure> {
         for file in &self.files {
-            upload_known(client, file, owner).await?;
+            upload_known(client, file, definition).await?;
         }
         Ok(())
     }

@@ -184,10 +184,17 @@ impl Client {
     }
 
     /// Uploads bytes by `PUT`. A slow connection may use the whole time limit.
-    pub(crate) async fn put(&self, path: &str, body: Vec<u8>) -> Result<(), Failure> {
+    pub(crate) async fn put(
+        &self,
+        path: &str,
+        query: &[(&str, String)],
+        body: Vec<u8>,
+    ) -> Result<(), Failure> {
         let body = bytes::Bytes::from(body);
         self.for_slow_requests(self.timeout)?
-            .send(Method::PUT, path, |request| request.body(body.clone()))
+            .send(Method::PUT, path, |request| {
+                request.query(query).body(body.clone())
+            })
             .await
             .map(drop)
     }

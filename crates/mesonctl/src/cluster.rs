@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use meson_protocol::api::{ClusterView, DrainNode, JoinNode, TransferShard, UpgradedCluster};
+use meson_protocol::api::{
+    ClusterView, DrainNode, JoinNode, ReshapeOptions, TransferShard, UpgradedCluster,
+};
 use serde_json::Value;
 
 use crate::args::ClusterCommand;
@@ -47,8 +49,18 @@ pub(crate) async fn run(
         ClusterCommand::Apply {
             file,
             dry_run,
+            unconfine,
             no_wait,
-        } => return shape::apply(client, &file, dry_run, !no_wait, json).await,
+        } => {
+            return shape::apply(
+                client,
+                &file,
+                ReshapeOptions { dry_run, unconfine },
+                !no_wait,
+                json,
+            )
+            .await;
+        }
         ClusterCommand::Cancel => {
             let _: Value = client.delete("/v1/cluster/shape/change").await?;
             report("no change is in progress any more".to_owned());

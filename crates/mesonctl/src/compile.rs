@@ -208,6 +208,15 @@ impl Workflow {
 
     /// Uploads the files. Returns the digest of the bundle, or `None` for a workflow without files.
     pub(crate) async fn upload(&self, client: &Client) -> Result<Option<String>, Failure> {
+        // A coordinator of an earlier release would ignore the new fields, and store confined data anywhere.
+        if self.definition.needs() >= ClusterVersion::V4 {
+            let cluster: ClusterView = client.get("/v1/cluster", &[]).await?;
+            if cluster.version.is_some_and(|it| it < ClusterVersion::V4.0) {
+                return Err(Failure::input(
+                    "cannot keep the data in its regions: the cluster needs version 4 for `residency`; ask its operator to run `mesonctl cluster upgrade`",
+                ));
+            }
+        }
         let failed =
             |error: String| Failure::input(format!("cannot pack the workflow's files: {error}"));
         let bytes = match &self.source {
@@ -216,8 +225,7 @@ impl Workflow {
             } => {
                 for file in uploads {
                     let content = arguments::read(file).await?;
-                    crate::transfers::upload_known(client, &content, &self.definition.owner)
-                        .await?;
+                    crate::transfers::upload_known(client, &content, &self.definition).await?;
                 }
                 std::fs::read(bundle).map_err(|error| failed(error.to_string()))?
             }
@@ -233,7 +241,13 @@ impl Workflow {
             return Ok(None);
         }
         let digest = Digest::of(&bytes).to_string();
-        client.put(&format!("/v1/bundles/{digest}"), bytes).await?;
+        client
+            .put(
+                &format!("/v1/bundles/{digest}"),
+                &crate::transfers::place_of(&self.definition),
+                bytes,
+            )
+            .await?;
         Ok(Some(digest))
     }
 }

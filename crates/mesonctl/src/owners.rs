@@ -23,6 +23,7 @@ pub(crate) async fn run(command: OwnerCommand, client: &Client, json: bool) -> R
             private,
             closed,
             shares_with,
+            residency,
         } => {
             let named = |names: Vec<Owner>| {
                 names
@@ -34,6 +35,7 @@ pub(crate) async fn run(command: OwnerCommand, client: &Client, json: bool) -> R
                 private,
                 closed,
                 shares_with: shares_with.map(named),
+                residency,
             };
             let path = format!("/v1/owners/{}", segment(&name)?);
             let answer: Value = client.put_json(&path, &request).await?;
@@ -48,7 +50,7 @@ fn table(owners: &[OwnerSettingsView]) -> String {
     if owners.is_empty() {
         return "no owners with settings; change one with `mesonctl owner set NAME`".to_owned();
     }
-    let mut table = show::table(&["OWNER", "PRIVATE", "CLOSED", "SHARES WITH"]);
+    let mut table = show::table(&["OWNER", "PRIVATE", "CLOSED", "SHARES WITH", "RESIDENCY"]);
     for owner in owners {
         let yes = |yes: bool| if yes { "yes" } else { "" };
         let shared: Vec<&str> = owner.shares_with.iter().map(Owner::as_str).collect();
@@ -57,6 +59,7 @@ fn table(owners: &[OwnerSettingsView]) -> String {
             yes(owner.private),
             yes(owner.closed || owner.private),
             &shared.join(", "),
+            &owner.residency.to_string(),
         ]);
     }
     table.to_string()

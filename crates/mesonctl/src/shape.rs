@@ -4,7 +4,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use meson_core::definition::Replication;
-use meson_protocol::api::{ClusterShape, Group, ShapeMember, ShapePlan, ShapeProgress, ShapeView};
+use meson_protocol::api::{
+    ClusterShape, Group, ReshapeOptions, ShapeMember, ShapePlan, ShapeProgress, ShapeView,
+};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
@@ -104,7 +106,7 @@ pub(crate) fn step(change: &ShapeProgress) -> String {
 pub(crate) async fn apply(
     client: &Client,
     file: &Path,
-    dry_run: bool,
+    ReshapeOptions { dry_run, unconfine }: ReshapeOptions,
     waits: bool,
     json: bool,
 ) -> Result<(), Failure> {
@@ -113,7 +115,10 @@ pub(crate) async fn apply(
     let shape = shape
         .map_err(|problem| Failure::input(format!("cannot use {}: {problem}", file.display())))?;
     let plan: ShapePlan = client
-        .put_json(&format!("{PATH}?dry_run={dry_run}"), &shape)
+        .put_json(
+            &format!("{PATH}?dry_run={dry_run}&unconfine={unconfine}"),
+            &shape,
+        )
         .await?;
     for warning in &plan.warnings {
         eprintln!("warning: {warning}");

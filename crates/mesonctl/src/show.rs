@@ -8,6 +8,7 @@ use console::Style;
 use meson_core::run::view::{RunView, StepView};
 use meson_protocol::api::{
     ArtifactView, ClusterView, EventView, MissingShard, Page, PauseView, RunSummary, ShardView,
+    StoreView,
 };
 use serde::Serialize;
 
@@ -250,6 +251,24 @@ pub(crate) fn cluster(cluster: &ClusterView) -> String {
         .iter()
         .filter_map(|node| Some(format!("\nnode {}: {}", node.id, node.problem.as_ref()?)))
         .collect();
+    let store = |it: &StoreView| {
+        format!(
+            "{} ({})",
+            if it.region.is_empty() {
+                "default"
+            } else {
+                &it.region
+            },
+            it.state
+        )
+    };
+    let stores = match cluster.stores.iter().any(|it| !it.region.is_empty()) {
+        true => format!(
+            "\n\nstores: {}",
+            Vec::from_iter(cluster.stores.iter().map(store)).join(", ")
+        ),
+        false => String::new(),
+    };
     let version = match (cluster.version, cluster.next_version) {
         (Some(current), Some(next)) => format!(
             "\n\ncluster version {current}; all coordinators support version {next}: finish the upgrade with `mesonctl cluster upgrade`"
@@ -260,7 +279,7 @@ pub(crate) fn cluster(cluster: &ClusterView) -> String {
     format!(
         "{nodes}{}\n\n{shards}{}",
         terminal::wrap(&problems),
-        terminal::wrap(&(majority_warning(cluster) + &version))
+        terminal::wrap(&(majority_warning(cluster) + &stores + &version))
     )
 }
 
@@ -338,6 +357,7 @@ mod tests {
             commit_index: 9,
         };
         ClusterView {
+            stores: Vec::new(),
             groups: Vec::new(),
             change: None,
             problems: Vec::new(),

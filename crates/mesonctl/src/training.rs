@@ -24,6 +24,9 @@ pub(crate) async fn metrics(
     let _: serde_json::Value = client.get(&path, &[]).await?;
     let query = Vec::from_iter(step.map(|step| ("step", step)));
     let found: RunCurves = client.get(&format!("{path}/curves"), &query).await?;
+    if let Some(missing) = &found.missing {
+        eprintln!("warning: {missing}");
+    }
     show::print(json, &found, curves)
 }
 

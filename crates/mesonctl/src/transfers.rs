@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use meson_artifacts::{BlobRef, BlobSink, Digest, Error, Links, PIECE_BYTES, PendingUpload};
+use meson_core::definition::Definition;
 use meson_core::owner::Owner;
 use meson_protocol::task::UploadPlace;
 use reqwest::header::RANGE;
@@ -42,9 +43,22 @@ pub(crate) async fn upload(
     path: &Path,
     owner: Option<&Owner>,
 ) -> Result<BlobRef, Failure> {
+    send(
+        client,
+        path,
+        Vec::from_iter(owner.map(|it| ("owner", it.to_string()))),
+    )
+    .await
+}
+
+async fn send(
+    client: &Client,
+    path: &Path,
+    place: Vec<(&'static str, String)>,
+) -> Result<BlobRef, Failure> {
     let sink = Files {
         client: &client.for_uploads()?,
-        owner: Vec::from_iter(owner.map(|it| ("owner", it.to_string()))),
+        place,
         bar: Mutex::new(ProgressBar::hidden()),
     };
     let sent = meson_artifacts::send(&sink, path, Links::FollowOutside).await;
@@ -61,23 +75,30 @@ pub(crate) async fn upload(
 pub(crate) async fn upload_known(
     client: &Client,
     content: &PendingUpload,
-    owner: &Owner,
+    definition: &Definition,
 ) -> Result<(), Failure> {
-    let stored = upload(
-        client,
-        content.path(),
-        Some(owner).filter(|it| !it.is_default()),
-    )
-    .await?;
+    let stored = send(client, content.path(), place_of(definition)).await?;
     match stored == content.blob() {
         true => Ok(()),
         false => Err(Failure::input(content.changed().to_string())),
     }
 }
 
+/// Returns the query that selects the store for the files of a workflow.
+pub(crate) fn place_of(definition: &Definition) -> Vec<(&'static str, String)> {
+    let mut place = vec![
+        ("owner", definition.owner.to_string()),
+        ("region", definition.region.clone()),
+        ("residency", definition.residency.to_string()),
+    ];
+    place.retain(|(_, value)| !value.is_empty());
+    place
+}
+
 struct Files<'a> {
     client: &'a Client,
-    owner: Vec<(&'static str, String)>,
+    /// The query that selects the store and the area.
+    place: Vec<(&'static str, String)>,
     bar: Mutex<ProgressBar>,
 }
 
@@ -106,7 +127,7 @@ impl Files<'_> {
     ) -> Result<(), Error> {
         let limit = self.client.timeout() + Duration::from_secs(bytes / SLOWEST_BYTES_PER_SECOND);
         let request = |it: reqwest::RequestBuilder| {
-            it.query(&self.owner)
+            it.query(&self.place)
                 .query(&[("bytes", bytes)])
                 .body(body())
         };
@@ -138,7 +159,7 @@ impl BlobSink for Files<'_> {
     async fn put_piece(&self, digest: Digest, content: Bytes) -> Result<(), Error> {
         let (path, bytes) = (format!("/v1/files/{digest}"), content.len() as u64);
         let request = |it: reqwest::RequestBuilder| {
-            it.query(&self.owner)
+            it.query(&self.place)
                 .query(&[("bytes", bytes)])
                 .timeout(self.client.timeout())
         };

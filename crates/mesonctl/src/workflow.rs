@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::IsTerminal;
 use std::path::Path;
 
-use meson_core::definition::{Definition, Replication};
+use meson_core::definition::Replication;
 use meson_dsl::{DrawOptions, RENAMED_ARGUMENT, Warning};
 use meson_protocol::api::{RunAccepted, StartRun, SubmitRun};
 use meson_protocol::shell::Receiver;
@@ -106,16 +106,15 @@ pub(crate) async fn start(
         }
     };
     let path = format!("{}/runs", workflow_path(name)?);
-    let (known, owner) = match params.iter().any(|(_, text)| text.starts_with('@')) {
-        true => {
-            let Definition { params, owner, .. } =
-                registry::definition(client, name, version).await?;
-            (params, owner)
-        }
-        false => Default::default(),
+    let definition = match params.iter().any(|(_, text)| text.starts_with('@')) {
+        true => Some(registry::definition(client, name, version).await?),
+        false => None,
     };
-    let arguments = Arguments::read(params, &known, &BTreeMap::new()).await?;
-    arguments.upload(client, &owner).await?;
+    let known = definition.as_ref().map_or(&[][..], |it| &it.params);
+    let arguments = Arguments::read(params, known, &BTreeMap::new()).await?;
+    if let Some(definition) = &definition {
+        arguments.upload(client, definition).await?;
+    }
     // Without a key, a repeated request after a lost response would start a second run.
     let key = options.key.clone();
     let request = StartRun {
@@ -176,7 +175,7 @@ pub(crate) async fn send(
         shell.give(Receiver::Run(id))?;
     }
     let bundle = compiled.upload(client).await?;
-    arguments.upload(client, &definition.owner).await?;
+    arguments.upload(client, definition).await?;
     let request = SubmitRun {
         id,
         params: arguments.values,

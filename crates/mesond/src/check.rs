@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use meson_artifacts::BlobStore;
+use meson_artifacts::{Store, Stores};
 use meson_protocol::token::ClusterSecret;
 use nix::unistd::{AccessFlags, access};
 
@@ -46,19 +46,21 @@ pub(crate) async fn run(path: &Path, node: Option<u64>) -> anyhow::Result<()> {
     if config.notify.is_some() {
         report("notifications", one(Targets::new(&config).map(drop)));
     }
-    match open_store(&config) {
+    match open_stores(&config) {
         Err(error) => report(
             "store",
             vec![format!(
                 "{error}; check [store], and then the pools can be tried"
             )],
         ),
-        Ok(blobs) => {
-            report(
-                "store",
-                Vec::from_iter(store_problem(&config, &blobs).await),
-            );
-            match pools::brokers(&config, &blobs).await {
+        Ok(stores) => {
+            for store in stores.all() {
+                report(
+                    &store.name(),
+                    Vec::from_iter(store_problem(&config, &stores, store).await),
+                );
+            }
+            match pools::brokers(&config, &stores).await {
                 Err(error) => report("pools", vec![error.to_string()]),
                 Ok(brokers) => {
                     for pool in brokers.0 {
@@ -75,27 +77,36 @@ pub(crate) async fn run(path: &Path, node: Option<u64>) -> anyhow::Result<()> {
     }
 }
 
-async fn store_problem(config: &Config, blobs: &BlobStore) -> Option<String> {
-    if let Some(problem) = store::problem(blobs).await {
-        return Some(format!("{problem}; check [store]"));
+async fn store_problem(config: &Config, stores: &Stores, store: &Store) -> Option<String> {
+    if let Some(problem) = store::problem(&store.blobs).await {
+        return Some(format!("{problem}; check [{}]", store.section()));
     }
     let joins = config.cluster.as_ref().is_some_and(|it| it.join);
-    let problem = async { Claim::new(config, blobs.clone())?.problem(joins).await };
+    let problem = async {
+        Claim::new(config, stores.clone())?
+            .problem(store, joins)
+            .await
+    };
     problem
         .await
         .unwrap_or_else(|error| Some(format!("{error:#}")))
 }
 
 /// A start creates a missing folder. Here it counts as a problem, because it may be a share that is not mounted.
-fn open_store(config: &Config) -> anyhow::Result<BlobStore> {
-    if let Some(folder) = config.store.url.strip_prefix("file://").map(Path::new) {
+pub(crate) fn open_stores(config: &Config) -> anyhow::Result<Stores> {
+    for folder in config
+        .store
+        .all()
+        .filter_map(|it| it.url.strip_prefix("file://"))
+        .map(Path::new)
+    {
         anyhow::ensure!(
             folder.is_relative() || folder.starts_with(&config.node.data) || folder.exists(),
             "there is no folder {}; create or mount it",
             folder.display()
         );
     }
-    Ok(BlobStore::open(&config.store)?)
+    Ok(config.open_stores()?)
 }
 
 fn data_folder(data: &Path) -> anyhow::Result<()> {

@@ -1,4 +1,4 @@
-//! The claim of a cluster on its store.
+//! The claim of a cluster on its stores.
 //!
 //! The first cluster that uses a store writes a [`Marker`] there. Each coordinator compares it with its own cluster. The marker
 //! also stops nodes that a restore or a recovery has replaced, which may still form a majority among themselves.
@@ -8,7 +8,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context;
-use meson_artifacts::{BlobStore, Digest, Marker};
+use futures::future::join_all;
+use meson_artifacts::{Digest, Marker, Store, Stores};
 use meson_consensus::{ConsensusNode, Members, NodeId};
 use meson_engine::Engine;
 use meson_engine::bootstrap::new_incarnation;
@@ -24,21 +25,20 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 const START_WITHIN: Duration = Duration::from_secs(3);
 const EMPTIED: &str = "it has lost the file cluster.json, so earlier logs and artifacts may be missing; mount or restore the store, or run `mesond take-store` to continue without them";
 
-/// This node, and the store in its configuration.
+/// This node, and the stores in its configuration.
 pub(crate) struct Claim {
-    pub(crate) blobs: BlobStore,
+    pub(crate) stores: Stores,
     pub(crate) notes: Notes,
     node: u64,
     data: PathBuf,
-    /// The marker of this cluster, without its id and its nodes.
+    /// The marker of this cluster, without its id, its store and its nodes.
     own: Marker,
 }
 
 impl Claim {
-    pub(crate) fn new(config: &Config, blobs: BlobStore) -> anyhow::Result<Self> {
+    pub(crate) fn new(config: &Config, stores: Stores) -> anyhow::Result<Self> {
         let mut own = Marker {
             name: config.node.cluster.clone(),
-            store: config.store.shown_url(),
             ..Marker::default()
         };
         if let Some(file) = config.secret_file().ok().filter(|it| it.exists()) {
@@ -47,7 +47,7 @@ impl Claim {
         }
         let data = config.node.data.clone();
         Ok(Self {
-            blobs,
+            stores,
             notes: Notes::read(&data)?,
             node: config.node.id,
             data,
@@ -64,7 +64,12 @@ impl Claim {
     }
 
     /// Returns the marker for this cluster with these members. It keeps the retired nodes of `last`.
-    pub(crate) fn marker(&self, nodes: BTreeMap<u64, String>, last: Option<&Marker>) -> Marker {
+    pub(crate) fn marker(
+        &self,
+        store: &Store,
+        nodes: BTreeMap<u64, String>,
+        last: Option<&Marker>,
+    ) -> Marker {
         let retired = last
             .filter(|it| self.matches(it))
             .into_iter()
@@ -73,6 +78,7 @@ impl Claim {
             id: self.notes.id.clone().unwrap_or_default(),
             retired: retired.chain(&self.notes.lost).copied().collect(),
             nodes,
+            store: store.blobs.url().to_owned(),
             ..self.own.clone()
         }
     }
@@ -90,11 +96,28 @@ impl Claim {
         ))
     }
 
-    /// Fails if this node was replaced. Succeeds if the store does not answer.
+    /// Returns the markers of the stores that answer soon.
+    async fn markers(&self) -> Vec<Marker> {
+        let reads = self
+            .stores
+            .all()
+            .iter()
+            .map(|it| timeout(START_WITHIN, it.blobs.marker()));
+        join_all(reads)
+            .await
+            .into_iter()
+            .filter_map(|it| it.ok()?.ok()?)
+            .collect()
+    }
+
+    /// Fails if this node was replaced. Succeeds if no store answers.
     pub(crate) async fn check_start(&self) -> Result<(), ConfigError> {
         if self.has_data()
-            && let Ok(Ok(Some(marker))) = timeout(START_WITHIN, self.blobs.marker()).await
-            && let Some(problem) = self.retirement(&marker)
+            && let Some(problem) = self
+                .markers()
+                .await
+                .iter()
+                .find_map(|it| self.retirement(it))
         {
             return Err(ConfigError::Argument(problem));
         }
@@ -107,30 +130,36 @@ impl Claim {
         if self.has_data() {
             return false;
         }
-        let Ok(Ok(Some(marker))) = timeout(START_WITHIN, self.blobs.marker()).await else {
-            return false;
-        };
         let is_listed = |node: &u64| members.contains_key(&NodeId::new(*node));
-        self.matches(&marker)
-            && !marker.nodes.contains_key(&self.node)
-            && marker.nodes.keys().any(is_listed)
+        self.markers().await.iter().any(|marker| {
+            self.matches(marker)
+                && !marker.nodes.contains_key(&self.node)
+                && marker.nodes.keys().any(is_listed)
+        })
     }
 
     /// Returns why this node should not use the store. A node without data begins a new cluster, unless it `joins`.
-    pub(crate) async fn problem(&self, joins: bool) -> anyhow::Result<Option<String>> {
-        Ok(match self.blobs.marker().await? {
+    pub(crate) async fn problem(
+        &self,
+        store: &Store,
+        joins: bool,
+    ) -> anyhow::Result<Option<String>> {
+        Ok(match store.blobs.marker().await? {
             Some(marker) if !self.matches(&marker) => Some(foreign(&marker)),
             Some(marker) if !joins && !self.has_data() => Some(format!(
                 "it belongs to the existing cluster {:?}, and this node has no data; give a new cluster its own `url` in [store], or restore a backup first",
                 marker.name
             )),
             Some(marker) => self.retirement(&marker),
-            None => self.has_marked().then(|| EMPTIED.to_owned()),
+            None => self.has_marked(store).then(|| EMPTIED.to_owned()),
         })
     }
 
-    fn has_marked(&self) -> bool {
-        self.notes.marked.as_ref() == Some(&self.own.store)
+    fn has_marked(&self, store: &Store) -> bool {
+        self.notes
+            .marked_stores
+            .get(&store.section())
+            .is_some_and(|it| it == store.blobs.url())
     }
 
     /// Replaces the notes, if they differ.
@@ -149,40 +178,44 @@ impl Claim {
         engine: Engine,
         warnings: watch::Sender<Vec<String>>,
     ) -> String {
+        let mut problems = BTreeMap::new();
         loop {
-            let marker = match self.renew(&engine).await {
-                Ok(marker) => marker,
-                Err(error) => {
-                    // The health of the node shows problems of the store and of shards.
-                    tracing::debug!(%error, "cannot check the owner of the store");
-                    sleep(RETRY_AFTER).await;
-                    continue;
+            let mut pause = CHECK_EVERY;
+            for store in self.stores.clone().all() {
+                let marker = match self.renew(store, &engine).await {
+                    Ok(marker) => marker,
+                    Err(error) => {
+                        // The health of the node shows problems of the store and of shards.
+                        tracing::debug!(%error, "cannot check the owner of the store");
+                        pause = RETRY_AFTER;
+                        continue;
+                    }
+                };
+                if let Some(reason) = marker.as_ref().and_then(|it| self.retirement(it)) {
+                    return reason;
                 }
-            };
-            if let Some(reason) = marker.as_ref().and_then(|it| self.retirement(it)) {
-                return reason;
+                let name = store.name();
+                let problem = match marker {
+                    None => Some(format!("the {name} may be empty: {EMPTIED}")),
+                    Some(marker) if self.matches(&marker) => None,
+                    Some(marker) => Some(format!(
+                        "nothing is deleted in the {name}: {}",
+                        foreign(&marker)
+                    )),
+                };
+                if let (None, Some(problem)) =
+                    (problems.insert(name, problem.clone()).flatten(), problem)
+                {
+                    tracing::error!(problem, "the store does not belong to this cluster");
+                }
             }
-            let problem = match marker {
-                None => Some(format!("the store may be empty: {EMPTIED}")),
-                Some(marker) if self.matches(&marker) => None,
-                Some(marker) => Some(format!(
-                    "nothing is deleted in the store: {}",
-                    foreign(&marker)
-                )),
-            };
-            if warnings
-                .send_replace(Vec::from_iter(problem.clone()))
-                .is_empty()
-                && let Some(problem) = problem
-            {
-                tracing::error!(problem, "the store does not belong to this cluster");
-            }
-            sleep(CHECK_EVERY).await;
+            warnings.send_replace(problems.values().flatten().cloned().collect());
+            sleep(pause).await;
         }
     }
 
     /// Returns the marker. `None`: it has disappeared, for example because a folder is not mounted.
-    async fn renew(&mut self, engine: &Engine) -> anyhow::Result<Option<Marker>> {
+    async fn renew(&mut self, store: &Store, engine: &Engine) -> anyhow::Result<Option<Marker>> {
         let proposed = self.notes.id.clone().unwrap_or_else(new_incarnation);
         let id = Some(engine.cluster_id(proposed).await?);
         self.note(Notes {
@@ -190,24 +223,26 @@ impl Claim {
             ..self.notes.clone()
         })
         .await?;
-        let (stored, view) = (self.blobs.marker().await?, engine.cluster());
-        if stored.is_none() && self.has_marked() {
+        let (stored, view) = (
+            self.stores.ask(store, store.blobs.marker()).await?,
+            engine.cluster(),
+        );
+        if stored.is_none() && self.has_marked(store) {
             return Ok(None);
         }
         let nodes = view.nodes.into_iter().map(|it| (it.id, it.addr));
-        let wanted = self.marker(nodes.collect(), stored.as_ref());
+        let wanted = self.marker(store, nodes.collect(), stored.as_ref());
         let stored = match stored {
             Some(stored) => stored,
-            None if self.blobs.create_marker(&wanted).await? => wanted.clone(),
+            None if store.blobs.create_marker(&wanted).await? => wanted.clone(),
             None => anyhow::bail!("another node has just written the marker"),
         };
         if self.matches(&stored) {
-            let marked = Some(self.own.store.clone());
-            self.note(Notes {
-                marked,
-                ..self.notes.clone()
-            })
-            .await?;
+            let mut notes = self.notes.clone();
+            notes
+                .marked_stores
+                .insert(store.section(), wanted.store.clone());
+            self.note(notes).await?;
         }
         // Nodes may differ about the members, so only one of them writes those.
         let is_writer = view
@@ -216,7 +251,7 @@ impl Claim {
             .is_some_and(|it| it.leader == Some(self.node));
         let is_outdated = stored.retired != wanted.retired || (is_writer && stored != wanted);
         if is_outdated && self.matches(&stored) && self.retirement(&stored).is_none() {
-            self.blobs.replace_marker(&wanted).await?;
+            store.blobs.replace_marker(&wanted).await?;
         }
         Ok(Some(stored))
     }
@@ -232,7 +267,7 @@ pub(crate) fn foreign(marker: &Marker) -> String {
 /// Runs `mesond take-store`.
 pub(crate) async fn take(path: &Path, node: Option<u64>) -> anyhow::Result<()> {
     let config = Config::read(path, node)?;
-    let claim = Claim::new(&config, BlobStore::open(&config.store)?)?;
+    let claim = Claim::new(&config, config.open_stores()?)?;
     let refusal = match claim.notes {
         Notes { is_drill: true, .. } => "this node is a drill; restore the backup without --drill",
         Notes { id: None, .. } => "this node has not worked in a cluster yet; start it first",
@@ -241,16 +276,19 @@ pub(crate) async fn take(path: &Path, node: Option<u64>) -> anyhow::Result<()> {
     if !refusal.is_empty() {
         return Err(ConfigError::Argument(format!("cannot take the store: {refusal}")).into());
     }
-    let last = claim.blobs.marker().await.unwrap_or_default();
-    let marker = claim.marker(BTreeMap::new(), last.as_ref());
-    claim
-        .blobs
-        .replace_marker(&marker)
-        .await
-        .context("cannot take the store")?;
-    println!(
-        "the store belongs to the cluster {:?}, which will delete all files there that it does not use",
-        marker.name
-    );
+    for store in claim.stores.all() {
+        let name = store.name();
+        let last = store.blobs.marker().await.unwrap_or_default();
+        let marker = claim.marker(store, BTreeMap::new(), last.as_ref());
+        store
+            .blobs
+            .replace_marker(&marker)
+            .await
+            .with_context(|| format!("cannot take the {name}"))?;
+        println!(
+            "the {name} belongs to the cluster {:?}, which will delete all files there that it does not use",
+            marker.name
+        );
+    }
     Ok(())
 }

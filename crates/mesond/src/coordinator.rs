@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use anyhow::Context;
 use meson_api::{Api, ApiOptions, Starting};
-use meson_artifacts::{BlobStore, LogStore};
 use meson_consensus::{ConsensusNode, NodeId};
 use meson_engine::machine::ShardMachine;
 use meson_engine::options::{DRILL, EngineOptions};
@@ -77,8 +76,8 @@ impl Coordinator {
         let secret = meson_protocol::secret::read_or_create(&file, rand::random())?;
         let certificates = Certificates::load(&config, &secret)?;
         let https = certificates.https()?;
-        let blobs = BlobStore::open(&config.store)?;
-        let claim = Claim::new(&config, blobs.clone())?;
+        let stores = config.open_stores()?;
+        let claim = Claim::new(&config, stores.clone())?;
         claim.check_start().await?;
         if let Some(cluster) = config.cluster.as_mut().filter(|it| !it.join) {
             cluster.join = claim.is_added_to(&cluster.members()).await;
@@ -105,9 +104,14 @@ impl Coordinator {
         options.coordinators = advertise;
         options.follows_members = config.http.follows_members;
         options.authority = certificates.authority();
-        let store_problems = store::problems(blobs.clone());
+        let store_problems = Vec::from_iter(stores.all().iter().cloned().map(store::problems));
         let (warn, warnings) = watch::channel(Vec::from_iter(is_drill.then(|| DRILL.to_owned())));
-        options.warnings = vec![certificates.warnings(), store_problems.clone(), warnings];
+        options.warnings = [
+            vec![certificates.warnings()],
+            store_problems.clone(),
+            vec![warnings],
+        ]
+        .concat();
         options.data = Some(data.clone());
         options.retention = config.retention.kept();
         let prices = config
@@ -123,6 +127,7 @@ impl Coordinator {
         let member = member.and_then(|cluster| cluster.own(config.node.id));
         options.http_addr = member.map_or(own_url, |member| member.http.clone());
         options.is_drill = is_drill;
+        options.is_one_machine = config.shells.is_some();
         let mut exporter = None;
         // A drill has no effect outside of its own data.
         if !is_drill {
@@ -130,8 +135,8 @@ impl Coordinator {
                 options.notifier = Arc::new(Targets::new(&config)?);
             }
             (options.traces, exporter) = traces::exporter(&config)?.unzip();
-            options.brokers = Some(Arc::new(pools::brokers(&config, &blobs).await?));
-            options.blobs = Some(blobs.clone());
+            options.brokers = Some(Arc::new(pools::brokers(&config, &stores).await?));
+            options.stores = Some(stores.clone());
         }
         options.configured_groups = config.stated_groups();
         let (mut topology, single) = topology::of_node(&config)?;
@@ -181,7 +186,6 @@ impl Coordinator {
         if let Some(member) = &member {
             member.serve(&consensus, &engine, data);
         }
-        let logs = LogStore::new(&blobs);
         starting.stop().await;
         let mesh = member.as_ref().map(ClusterNode::mesh);
         tokio::spawn(certificates.maintain(mesh, engine.metrics().clone()));
@@ -190,8 +194,7 @@ impl Coordinator {
             https,
             ApiOptions {
                 engine: engine.clone(),
-                blobs,
-                logs,
+                stores,
                 access: config.access()?,
                 streams: config.http.streams,
                 interface: interface::FILES,

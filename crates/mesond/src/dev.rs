@@ -23,8 +23,8 @@ use tokio::sync::watch;
 
 use crate::config::{
     AnyPool, CircuitBreaker, Config, ConfigError, Executor, Failover, Http, MasterNames,
-    MemoryMode, Node, Pacing, Packing, Pool, PoolEncoding, Retention, Runs, Snapshots, Tls, Traces,
-    worker_life_s,
+    MemoryMode, Node, Pacing, Packing, Pool, PoolEncoding, Retention, Runs, Snapshots,
+    StoreSections, Tls, Traces, worker_life_s,
 };
 use crate::coordinator::Coordinator;
 use crate::system;
@@ -300,9 +300,9 @@ fn config(options: &Options, data: &Path, master: &MasterHandle) -> anyhow::Resu
         cluster: None,
         snapshots: Snapshots::default(),
         retention: Retention::default(),
-        store: StoreConfig {
-            url: format!("file://{}", data.join("store").display()),
-            options: [].into(),
+        store: StoreSections {
+            default: StoreConfig::new(format!("file://{}", data.join("store").display())),
+            ..StoreSections::default()
         },
         pools: vec![AnyPool::Mesos(Pool {
             prices: None,

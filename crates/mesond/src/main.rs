@@ -28,6 +28,7 @@ mod commands;
 mod config;
 mod convert;
 mod coordinator;
+mod copy_store;
 mod dev;
 mod exit;
 mod interface;
@@ -74,8 +75,19 @@ enum Command {
     Restore(restore::Options),
     /// Let shards continue on this stopped node, after their majority is lost for good.
     Recover(recover::Options),
-    /// Make the cluster of this node the owner of its store. It then deletes the files of other clusters there.
+    /// Make the cluster of this node the owner of its stores. It then deletes the files of other clusters there.
     TakeStore(Configuration),
+    /// Copy the logs and files in one store to another one, before you retire its region. Confined data stays.
+    CopyStore {
+        #[command(flatten)]
+        file: Configuration,
+        /// The region whose store is read, or `default`.
+        #[arg(long, value_name = "REGION")]
+        from: String,
+        /// The region whose store gets the copies, or `default`.
+        #[arg(long, value_name = "REGION")]
+        to: String,
+    },
     /// Mesos master or agent of `mesonctl chaos`.
     #[command(hide = true, subcommand)]
     Minimesos(Box<minimesos::Role>),
@@ -117,6 +129,9 @@ fn main() -> ExitCode {
         Command::Recover(options) => system::run(recover::run(options)),
         Command::TakeStore(it) => {
             system::run(async move { claim::take(&it.config, it.node).await })
+        }
+        Command::CopyStore { file, from, to } => {
+            system::run(async move { copy_store::run(&file.config, file.node, &from, &to).await })
         }
         Command::Minimesos(role) => system::run(role.run(Duration::from_millis(system::now().0))),
         Command::Agent(options) => system::run(agent::run(options)),

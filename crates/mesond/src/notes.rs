@@ -1,6 +1,6 @@
 //! The file `cluster.json` in the data folder: what a node must know before it opens its data.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use meson_engine::files;
@@ -13,8 +13,8 @@ const FILE: &str = "cluster.json";
 pub(crate) struct Notes {
     /// A copy of the cluster's id. `None`: the node has not learned it yet.
     pub(crate) id: Option<String>,
-    /// The store in which this node has last seen the marker of its cluster, without a user and a password.
-    pub(crate) marked: Option<String>,
+    /// The URLs of the stores in which this node has last seen the marker of its cluster, by their sections.
+    pub(crate) marked_stores: BTreeMap<String, String>,
     /// The nodes that a recovery has given up. This node refuses their connections.
     pub(crate) lost: BTreeSet<u64>,
     /// The data comes from `mesond restore --drill`.

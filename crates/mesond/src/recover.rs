@@ -8,7 +8,6 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::Context;
 use clap::Args;
-use meson_artifacts::BlobStore;
 use meson_consensus::{Members, NodeId, OfflineReplicas, OpenError, ShardId};
 use meson_engine::error::listed;
 use meson_engine::{Coordinators, Layout, Remedy, ShardMachine, Survey};
@@ -200,19 +199,31 @@ async fn update_store(
     replicas: &OfflineReplicas,
     recovered: &BTreeSet<ShardId>,
 ) -> anyhow::Result<()> {
-    let claim = Claim::new(config, BlobStore::open(&config.store)?)?;
+    let claim = Claim::new(config, config.open_stores()?)?;
     anyhow::ensure!(!claim.notes.is_drill, "this node is a drill");
-    if let Some(mut marker) = claim.blobs.marker().await? {
-        anyhow::ensure!(claim.matches(&marker), "it belongs to another cluster");
-        marker.retired.extend(&claim.notes.lost);
-        claim.blobs.replace_marker(&marker).await?;
+    // The store of a lost region must not keep the others from their update.
+    let mut result = Ok(());
+    for store in claim.stores.all() {
+        let update = async {
+            if let Some(mut marker) = claim.stores.ask(store, store.blobs.marker()).await? {
+                anyhow::ensure!(
+                    claim.matches(&marker),
+                    "the {} belongs to another cluster",
+                    store.name()
+                );
+                marker.retired.extend(&claim.notes.lost);
+                store.blobs.replace_marker(&marker).await?;
+            }
+            takeover::move_lost_logs(
+                &store.blobs,
+                layout,
+                replicas,
+                recovered,
+                SystemTime::UNIX_EPOCH,
+            )
+            .await
+        };
+        result = update.await.and(result);
     }
-    takeover::move_lost_logs(
-        &claim.blobs,
-        layout,
-        replicas,
-        recovered,
-        SystemTime::UNIX_EPOCH,
-    )
-    .await
+    result
 }

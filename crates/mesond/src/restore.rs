@@ -33,6 +33,9 @@ pub(crate) struct Options {
     /// Take over the store, even if the address of an old node accepts connections, or the store has another address for a new one.
     #[arg(long, conflicts_with = "drill")]
     force: bool,
+    /// Restore confined runs even onto nodes outside of their regions.
+    #[arg(long)]
+    unconfine: bool,
     /// Folder that `mesonctl backup` has written.
     #[arg(value_name = "DIR")]
     backup: PathBuf,
@@ -84,7 +87,17 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
     write(if has_all { &raft } else { &with_all_shards })?;
     check_digests(&options.backup, &manifest)?;
     let replicas = OfflineReplicas::open(&unfinished, &raft, Arc::new(ShardMachine))?;
-    let topology = restored_topology(&replicas, configured, &manifest)?;
+    let mut topology = restored_topology(&replicas, configured, &manifest)?;
+    let mut members = raft.members.clone();
+    if let Some(own) = members.get_mut(&raft.node_id) {
+        own.region.clone_from(&config.node.region);
+    }
+    if let Some(problem) = topology.unconfine(&members).filter(|_| !options.unconfine) {
+        drop(replicas);
+        remove(&unfinished)?;
+        let remedy = "use the regions of the old cluster; if this data may leave, add --unconfine";
+        return Err(ConfigError::Argument(format!("cannot restore: {problem}; {remedy}")).into());
+    }
     let notes = if options.drill {
         Notes {
             is_drill: true,

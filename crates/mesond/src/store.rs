@@ -1,9 +1,9 @@
-//! Checks the object store periodically. The coordinator works without it, and reports the problem in
+//! Checks the object stores periodically. The coordinator works without them, and reports the problem in
 //! `/health` and in a metric.
 
 use std::time::Duration;
 
-use meson_artifacts::BlobStore;
+use meson_artifacts::{BlobStore, Store};
 use meson_engine::metrics::Metrics;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -23,17 +23,19 @@ pub(crate) async fn problem(blobs: &BlobStore) -> Option<String> {
 }
 
 /// Starts the checks. The receiver contains the current problem, or is empty.
-pub(crate) fn problems(blobs: BlobStore) -> watch::Receiver<Vec<String>> {
+pub(crate) fn problems(store: Store) -> watch::Receiver<Vec<String>> {
     let (found, problems) = watch::channel(Vec::new());
     tokio::spawn(async move {
         while !found.is_closed() {
-            let problem = problem(&blobs).await;
+            let problem = problem(&store.blobs).await;
+            store.set_up(problem.is_none());
             let pause = match &problem {
                 None => CHECK_EVERY,
                 Some(_) => RECHECK_EVERY,
             };
             let problem = problem.map(|problem| {
-                format!("cannot use the object store: {problem}; logs and artifacts cannot be stored or read")
+                let name = store.name();
+                format!("cannot use the object {name}: {problem}; logs and artifacts cannot be stored or read")
             });
             found.send_if_modified(|known| {
                 let problems: Vec<String> = problem.into_iter().collect();
@@ -47,18 +49,24 @@ pub(crate) fn problems(blobs: BlobStore) -> watch::Receiver<Vec<String>> {
                 *known = problems;
                 changed
             });
-            sleep(pause).await;
+            tokio::select! {
+                () = sleep(pause) => {}
+                // A request has found an outage. Only a check can end it.
+                () = store.down(), if pause == CHECK_EVERY => {}
+            }
         }
     });
     problems
 }
 
-/// Sets the metric for the store until the checks end.
-pub(crate) async fn publish(mut problems: watch::Receiver<Vec<String>>, metrics: Metrics) {
+/// Sets the metric for the stores until the checks end.
+pub(crate) async fn publish(mut stores: Vec<watch::Receiver<Vec<String>>>, metrics: Metrics) {
     loop {
-        let is_up = problems.borrow_and_update().is_empty();
-        metrics.store_up.set(is_up.into());
-        if problems.changed().await.is_err() {
+        metrics
+            .store_up
+            .set(stores.iter().all(|it| it.borrow().is_empty()).into());
+        let changes = Vec::from_iter(stores.iter_mut().map(|it| Box::pin(it.changed())));
+        if futures::future::select_all(changes).await.0.is_err() {
             return;
         }
     }

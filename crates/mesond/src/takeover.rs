@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
 use futures::future::join_all;
-use meson_artifacts::{BlobStore, Digest, LogStore, Marker};
+use meson_artifacts::{BlobStore, Digest, LogStore, Marker, Store};
 use meson_consensus::{OfflineReplicas, ShardId};
 use meson_core::ids::RunId;
 use meson_core::units::Timestamp;
@@ -21,7 +21,7 @@ use crate::system;
 const CLOCKS_APART: Duration = Duration::from_secs(24 * 3_600);
 const CONNECT_WITHIN: Duration = Duration::from_secs(2);
 
-/// Moves the store from the nodes of a backup to those of `config`. `replicas` has all shards. Returns the notes for this node.
+/// Moves the stores from the nodes of a backup to those of `config`. `replicas` has all shards. Returns the notes for this node.
 pub(crate) async fn after_restore(
     config: &Config,
     layout: &Layout,
@@ -29,17 +29,58 @@ pub(crate) async fn after_restore(
     replicas: &OfflineReplicas,
     force: bool,
 ) -> anyhow::Result<Notes> {
-    let mut claim = Claim::new(config, BlobStore::open(&config.store)?)?;
+    let mut claim = Claim::new(config, config.open_stores()?)?;
     let id =
         StoredState::new(replicas.view(layout.shard_of(&ShardKey::cluster()))?).cluster_id()?;
     claim.notes = Notes {
         id,
         ..Notes::default()
     };
-    let last = claim.blobs.marker().await?;
+    let stores = claim.stores.clone();
+    let markers = stores
+        .ask_all(|it| async move { it.blobs.marker().await })
+        .await;
+    let is_any_up = markers.iter().any(Result::is_ok);
+    for (store, marker) in stores.all().iter().zip(markers) {
+        match marker {
+            Err(error) if is_any_up => eprintln!(
+                "warning: the {} was not taken over: {error}; its logs may show lost executions",
+                store.name()
+            ),
+            last => {
+                take_over(
+                    &mut claim,
+                    (store, last?),
+                    config,
+                    layout,
+                    manifest,
+                    replicas,
+                    force,
+                )
+                .await?
+            }
+        }
+    }
+    Ok(claim.notes)
+}
+
+/// Takes over one store, which has the marker `last`.
+async fn take_over(
+    claim: &mut Claim,
+    (store, last): (&Store, Option<Marker>),
+    config: &Config,
+    layout: &Layout,
+    manifest: &Manifest,
+    replicas: &OfflineReplicas,
+    force: bool,
+) -> anyhow::Result<()> {
     if let Some(last) = last.as_ref().filter(|it| !claim.matches(it)) {
-        eprintln!("warning: the store was not taken over: {}", foreign(last));
-        return Ok(claim.notes);
+        eprintln!(
+            "warning: the {} was not taken over: {}",
+            store.name(),
+            foreign(last)
+        );
+        return Ok(());
     }
     // A backup of release 0.3 has no id. All nodes must choose the same one.
     let derived = || Digest::of(manifest.taken_at.as_bytes()).to_hex();
@@ -51,7 +92,7 @@ pub(crate) async fn after_restore(
     let members = config.cluster.iter().flat_map(|it| &it.members);
     let mut nodes: BTreeMap<_, _> = members.map(|it| (it.id, it.http.clone())).collect();
     nodes.entry(config.node.id).or_default();
-    let mut next = claim.marker(nodes, last.as_ref());
+    let mut next = claim.marker(store, nodes, last.as_ref());
     let last = last.unwrap_or_default();
     // The backup does not know the nodes that joined later. An earlier restore has written the same addresses.
     let is_reused = |(node, url): &(&u64, &String)| {
@@ -69,7 +110,7 @@ pub(crate) async fn after_restore(
     {
         if last.nodes.keys().eq(next.nodes.keys()) {
             // The restore of another node has done the rest, and that node may have written new logs.
-            return Ok(claim.notes);
+            return Ok(());
         }
         if !force {
             return Err(ConfigError::Argument(format!(
@@ -86,17 +127,17 @@ pub(crate) async fn after_restore(
     } else {
         SystemTime::UNIX_EPOCH
     };
-    move_lost_logs(&claim.blobs, layout, replicas, &all, since).await?;
+    move_lost_logs(&store.blobs, layout, replicas, &all, since).await?;
     next.retired
         .extend(last.nodes.keys().chain(&manifest.nodes));
     next.retired.retain(|node| !next.nodes.contains_key(node));
-    claim.blobs.replace_marker(&next).await?;
+    store.blobs.replace_marker(&next).await?;
     println!(
         "took over the store {}; nodes {:?} can no longer start",
         next.store,
         Vec::from_iter(&next.retired)
     );
-    Ok(claim.notes)
+    Ok(())
 }
 
 /// Returns a node in the marker that accepts connections.

@@ -16,6 +16,7 @@ use std::fmt;
 
 use hmac::{Hmac, KeyInit, Mac};
 use meson_core::ids::TaskId;
+use meson_core::residency::Residency;
 use meson_core::units::Timestamp;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -60,6 +61,14 @@ impl fmt::Debug for Secret {
 #[derive(Clone)]
 pub struct ClusterSecret(Vec<u8>);
 
+/// Where the data of an attempt belongs. It is a part of the attempt's token, so a coordinator knows it without the run's shard.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct DataPlace {
+    /// The region of the store for its logs and files. Empty: the default store.
+    pub store: String,
+    pub residency: Residency,
+}
+
 impl ClusterSecret {
     /// Minimum length.
     pub const MIN_BYTES: usize = 16;
@@ -72,12 +81,31 @@ impl ClusterSecret {
 
     /// Returns the token of an attempt. All tasks of a gang use the same one.
     pub fn token(&self, task: &TaskId) -> String {
-        hex::encode(self.attempt(task).finalize().into_bytes())
+        self.token_at(task, &DataPlace::default())
     }
 
-    /// Checks the token of an attempt, in constant time.
-    pub fn verify(&self, task: &TaskId, token: &str) -> bool {
-        hex::decode(token).is_ok_and(|bytes| self.attempt(task).verify_slice(&bytes).is_ok())
+    /// Returns the token of an attempt whose data belongs to `place`, like `MAC.eu.eu.eu-west`. Any other than the default place
+    /// needs cluster version 4.
+    pub fn token_at(&self, task: &TaskId, place: &DataPlace) -> String {
+        let names = std::iter::once(&place.store).chain(place.residency.iter());
+        let suffix = match *place == DataPlace::default() {
+            true => String::new(),
+            false => names.flat_map(|it| [".", it]).collect(),
+        };
+        hex::encode(self.attempt(task, &suffix).finalize().into_bytes()) + &suffix
+    }
+
+    /// Checks the token of an attempt, in constant time. `None`: it is invalid.
+    pub fn verify(&self, task: &TaskId, token: &str) -> Option<DataPlace> {
+        let (mac, suffix) = token.split_at(token.find('.').unwrap_or(token.len()));
+        self.attempt(task, suffix)
+            .verify_slice(&hex::decode(mac).ok()?)
+            .ok()?;
+        let mut names = suffix.split('.').skip(1);
+        Some(DataPlace {
+            store: names.next().unwrap_or_default().to_owned(),
+            residency: names.collect(),
+        })
     }
 
     /// Returns the permission for an attempt to read the artifact with this digest.
@@ -131,8 +159,9 @@ impl ClusterSecret {
         self.mac(b"meson input 1\0", name.as_bytes())
     }
 
-    fn attempt(&self, task: &TaskId) -> Hmac<Sha256> {
-        self.mac(b"meson attempt 1\0", task.first().to_string().as_bytes())
+    fn attempt(&self, task: &TaskId, place: &str) -> Hmac<Sha256> {
+        let name = format!("{} {place}", task.first());
+        self.mac(b"meson attempt 1\0", name.trim_end().as_bytes())
     }
 
     fn mac(&self, purpose: &[u8], name: &[u8]) -> Hmac<Sha256> {
@@ -269,14 +298,28 @@ mod tests {
         let secret = secret();
         let task: TaskId = "recs-1.train.1".parse().unwrap();
         let token = secret.token(&task);
-        assert!(secret.verify(&task, &token));
+        assert_eq!(secret.verify(&task, &token), Some(DataPlace::default()));
+        let place = DataPlace {
+            store: "eu".into(),
+            residency: "eu,eu-west".into(),
+        };
+        let placed = secret.token_at(&task, &place);
+        assert_eq!(secret.verify(&task, &placed), Some(place));
+        assert_eq!(
+            secret.verify(&task, &placed.replace(".eu-west", ".us")),
+            None
+        );
+        assert_eq!(secret.verify(&task, &placed[..64]), None);
         assert!(
-            secret.verify(&task.member(3), &token),
+            secret.verify(&task.member(3), &token).is_some(),
             "all tasks of a gang share a token"
         );
-        assert!(!secret.verify(&"recs-1.train.2".parse().unwrap(), &token));
-        assert!(!secret.verify(&task, "zz"));
-        assert!(!secret.verify(&task, &token[2..]));
+        assert_eq!(
+            secret.verify(&"recs-1.train.2".parse().unwrap(), &token),
+            None
+        );
+        assert_eq!(secret.verify(&task, "zz"), None);
+        assert_eq!(secret.verify(&task, &token[2..]), None);
         assert!(ClusterSecret::new(*b"short").is_none());
     }
 

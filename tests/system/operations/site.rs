@@ -65,6 +65,16 @@ impl Site {
             }
             site.config = site.config.replace(&old, &format!(":{port}\""));
         }
+        // The regions share this machine, but no disk.
+        for pool in (0..3).filter(|_| file == "three-regions.toml") {
+            let cache = site.path().join(format!("cache-{pool}"));
+            fs::create_dir(&cache).unwrap();
+            site.config = site.config.replacen(
+                "executor = { command",
+                &format!("executor = {{ cache = {cache:?}, command"),
+                1,
+            );
+        }
         site.write("cluster.toml", &site.config);
         site.run("mesonctl certs init certs --cluster example");
         site
@@ -106,6 +116,19 @@ impl Site {
             self.mesos.remove(&format!("agent-{pool}")).unwrap(),
             Signal::SIGUSR1,
         );
+    }
+
+    /// Kills the master and the agent of a pool, with everything that runs there.
+    pub(super) fn destroy_pool(&mut self, pool: u64) {
+        for name in [format!("master-{pool}"), format!("agent-{pool}")] {
+            end(self.mesos.remove(&name).unwrap(), Signal::SIGKILL);
+        }
+        let agent = self.path().join(format!("agent-{pool}"));
+        for (pid, _) in processes() {
+            if fs::read_link(format!("/proc/{pid}/cwd")).is_ok_and(|it| it.starts_with(&agent)) {
+                let _ = kill(pid, Signal::SIGKILL);
+            }
+        }
     }
 
     pub(super) fn path(&self) -> &Path {

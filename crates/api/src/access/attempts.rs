@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use meson_core::ids::TaskId;
 use meson_engine::{AttemptAccess, Engine};
+use meson_protocol::token::DataPlace;
 use tokio::time::{Instant, timeout};
 
 use super::{forbidden, unauthorized};
@@ -23,13 +24,9 @@ const MAX_CACHED: usize = 20_000;
 type Known = HashMap<(TaskId, bool), (Instant, Option<AttemptAccess>)>;
 
 /// Refuses a token that was not made for this task.
-pub(super) fn verify(engine: &Engine, task: &TaskId, token: &str) -> Result<(), Refusal> {
-    match engine.verify_task_token(task, token) {
-        true => Ok(()),
-        false => Err(unauthorized(format!(
-            "this token does not belong to {task}"
-        ))),
-    }
+pub(super) fn verify(engine: &Engine, task: &TaskId, token: &str) -> Result<DataPlace, Refusal> {
+    let place = engine.verify_task_token(task, token);
+    place.ok_or_else(|| unauthorized(format!("this token does not belong to {task}")))
 }
 
 /// Cache of active attempts.
@@ -39,16 +36,14 @@ pub(crate) struct Attempts {
 }
 
 impl Attempts {
-    /// Checks the token of an attempt. Returns what the attempt may read, or `None` if the shard of its run
+    /// Checks an attempt with a verified token. Returns what the attempt may read, or `None` if the shard of its run
     /// cannot be reached. Such requests are accepted, so that logs are not lost: the token itself is genuine.
     pub(crate) async fn check(
         &self,
         engine: &Engine,
         task: TaskId,
-        token: &str,
         for_log: bool,
     ) -> Result<Option<AttemptAccess>, Refusal> {
-        verify(engine, &task, token)?;
         let task = task.first();
         let now = Instant::now();
         // An attempt with all its rights may also append to its log.

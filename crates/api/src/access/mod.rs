@@ -5,7 +5,7 @@
 //! run.
 //!
 //! * [`privacy`]: the data of private owners.
-//! * [`attempts`]: tokens of attempts.
+//! * [`attempts`]: tokens of attempts. [`place`]: where their data belongs.
 //! * [`cookie`]: the token of a user of the web interface.
 //! * [`browser`]: refuses requests of foreign web pages.
 //! * [`session`]: checks the tokens of long requests again.
@@ -17,6 +17,7 @@ mod attempts;
 pub(crate) mod audit;
 pub(crate) mod browser;
 pub(crate) mod cookie;
+mod place;
 pub(crate) mod privacy;
 pub(crate) mod session;
 
@@ -43,6 +44,7 @@ use tokio::sync::Semaphore;
 
 use self::attempts::Attempts;
 use self::audit::{AuditLog, Created};
+pub(crate) use self::place::Place;
 pub(crate) use self::privacy::{Reads, Sight};
 use crate::error::{ApiError, Refusal};
 use crate::limits::Bodies;
@@ -141,18 +143,18 @@ impl Access {
         }
         let Some(token) = NamedToken::parse(credential) else {
             let task = task(request)?;
+            let place = attempts::verify(&options.engine, &task, credential)?;
+            request
+                .extensions_mut()
+                .insert(Place::of_attempt(options, place)?);
             if matches!(
                 request.match_pattern().as_deref(),
                 Some(WORKER_ROUTE | URLS_ROUTE)
             ) {
-                attempts::verify(&options.engine, &task, credential)?;
                 return Ok(Caller::Task(None));
             }
             let for_log = request.match_info().get("stream").is_some();
-            let access = self
-                .attempts
-                .check(&options.engine, task, credential, for_log)
-                .await?;
+            let access = self.attempts.check(&options.engine, task, for_log).await?;
             return Ok(Caller::Task(access));
         };
         let known = self.verify(&options.engine, &token).await?;
@@ -303,6 +305,15 @@ impl Caller {
             Self::Token(token) => Some(&token.name),
             Self::Anyone | Self::Task(_) => None,
         }
+    }
+
+    /// Returns the owner that a user means, after checking the token.
+    pub(crate) fn chosen_owner(&self, owner: Option<&Owner>) -> Result<Owner, Refusal> {
+        Ok(match (owner, self) {
+            (Some(owner), _) => self.check_owner(owner).map(|()| owner.clone())?,
+            (None, Self::Token(token)) => token.owners.first().cloned().unwrap_or_default(),
+            (None, Self::Anyone | Self::Task(_)) => Owner::default(),
+        })
     }
 
     fn identity(&self) -> Option<&Identity> {

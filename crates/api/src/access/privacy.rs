@@ -11,12 +11,12 @@ use std::rc::Rc;
 use actix_web::dev::Payload;
 use actix_web::http::StatusCode;
 use actix_web::{FromRequest, HttpMessage, HttpRequest};
-use meson_artifacts::{BlobStore, Digest, Located};
+use meson_artifacts::{Area, Digest, Found, Stores};
 use meson_core::ids::{IdError, RunId, TaskId};
 use meson_core::owner::Owner;
 use meson_engine::Engine;
 
-use super::Caller;
+use super::{Caller, Place};
 use crate::content::unreadable;
 use crate::error::Refusal;
 
@@ -151,19 +151,29 @@ impl Sight {
         }
     }
 
-    /// Finds a file that an owner has stored which is not hidden. The search starts in the area of `likely`.
+    /// Finds a file that an owner has stored which is not hidden. The search starts at `place`, in the area of `likely`. It prefers a
+    /// copy that may be in the store of `place`.
     pub(crate) async fn locate(
         &self,
-        blobs: &BlobStore,
+        stores: &Stores,
+        place: &Place,
         digest: &Digest,
         likely: &Owner,
-    ) -> Result<Option<Located>, Refusal> {
+    ) -> Result<Option<Found>, Refusal> {
         let hidden: BTreeSet<String> = self.engine.hidden().iter().map(Owner::key).collect();
-        let first = match self.engine.shows(likely) && !likely.is_default() {
-            true => blobs.in_area(&likely.key()),
-            false => blobs.clone(),
+        let key = match self.engine.shows(likely) && !likely.is_default() {
+            true => likely.key(),
+            false => String::new(),
         };
-        let found = first.locate(digest, |area| !hidden.contains(area)).await;
+        let (start, first) = (&place.store, &Area::name(&key, &place.residency));
+        let is_shown = |area: &str| !hidden.contains(Area(area).key());
+        let mut found = stores.locate(start, first, digest, &is_shown).await;
+        if matches!(&found, Ok(Some(it)) if !it.area().allows(&start.region)) {
+            let is_free = |area: &str| is_shown(area) && Area(area).allows(&start.region);
+            if let free @ Ok(Some(_)) = stores.locate(start, first, digest, &is_free).await {
+                found = free;
+            }
+        }
         found.map_err(|error| unreadable(&error))
     }
 

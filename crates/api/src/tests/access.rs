@@ -181,6 +181,7 @@ pub(super) fn workflow(owner: &str, step: &str) -> SubmitRun {
         owner: owner.into(),
         region: String::new(),
         replication: Replication::Regional,
+        residency: Default::default(),
         retention: None,
         automation: Automation::default(),
         nodes: vec![Node {

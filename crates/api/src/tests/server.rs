@@ -67,8 +67,7 @@ impl Server {
         let options = ApiOptions {
             shells: None,
             engine: engine.clone(),
-            logs: logs.clone(),
-            blobs,
+            stores: blobs.into(),
             access: AccessOptions {
                 tokens,
                 names: Vec::new(),

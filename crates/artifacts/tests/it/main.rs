@@ -11,4 +11,5 @@ mod common;
 mod logs;
 mod pieces;
 mod readers;
+mod regions;
 mod s3;

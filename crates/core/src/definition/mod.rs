@@ -10,6 +10,7 @@
 
 mod batches;
 mod builtin;
+mod confine;
 mod downgrade;
 mod graph;
 mod notify;
@@ -29,6 +30,7 @@ use crate::expression::{Expression, Template};
 use crate::ids::NodeId;
 use crate::matching::{Gang, Spread};
 use crate::owner::Owner;
+use crate::residency::Residency;
 use crate::resources::Resources;
 use crate::schedule::Schedule;
 use crate::search::Search;
@@ -60,6 +62,9 @@ pub struct Definition {
     pub region: String,
     #[serde(default)]
     pub replication: Replication,
+    /// The regions in which the data of runs must stay.
+    #[serde(default, skip_serializing_if = "Residency::is_anywhere")]
+    pub residency: Residency,
     /// How long runs are kept after their end. `None`: the retention time of the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention: Option<Duration>,
@@ -339,9 +344,12 @@ impl Step {
             _ if self.priority != 0 || self.search.is_some() => ClusterVersion::V3,
             StepKind::Builtin(_) => ClusterVersion::V3,
             StepKind::Workflow { .. } if !self.outputs.is_empty() => ClusterVersion::V3,
-            StepKind::Workflow { definition, .. } => definition.needs(),
             StepKind::Signal { .. } | StepKind::Approval { .. } => ClusterVersion::V2,
             _ => ClusterVersion::V1,
+        };
+        let of_kind = match &self.kind {
+            StepKind::Workflow { definition, .. } => of_kind.max(definition.needs()),
+            _ => of_kind,
         };
         match self.limits.is_empty() {
             true => of_kind,
@@ -654,7 +662,8 @@ impl Definition {
             NodeKind::Repeat { carry, .. } if !carry.is_empty() => ClusterVersion::V3,
             _ => ClusterVersion::V1,
         };
-        let all = self.nodes.iter().map(needs);
+        let own = (!self.residency.is_anywhere()).then_some(ClusterVersion::V4);
+        let all = self.nodes.iter().map(needs).chain(own);
         all.max().unwrap_or(ClusterVersion::V1)
     }
 }

@@ -180,6 +180,31 @@ fn check_max_runs(problems: &mut Problems<'_>) {
     }
 }
 
+fn check_residency(problems: &mut Problems<'_>) {
+    let Definition {
+        residency, region, ..
+    } = problems.definition;
+    if let Some(message) = residency.problem() {
+        problems.add(
+            None,
+            "residency",
+            "bad_name",
+            message,
+            "write a list like [\"eu\", \"eu-west\"]",
+        );
+    } else if !region.is_empty() && !residency.allows(region) {
+        let message =
+            format!("the workflow is at home in {region}, but its data must stay in {residency}");
+        problems.add(
+            None,
+            "residency",
+            "bad_region",
+            message,
+            "change `region` or `residency`",
+        );
+    }
+}
+
 fn check_schedule(problems: &mut Problems<'_>) {
     let definition = problems.definition;
     let Some(schedule) = &definition.automation.schedule else {
@@ -243,6 +268,7 @@ fn validate_nested(definition: &Definition, level: usize) -> Result<(), Vec<Prob
         check_schedule(&mut problems);
         check_notifications(&mut problems);
         check_max_runs(&mut problems);
+        check_residency(&mut problems);
         triggers::check(&mut problems);
     }
     // The checks below walk the tree, so it must be valid.

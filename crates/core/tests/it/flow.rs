@@ -184,6 +184,7 @@ impl Flow {
             owner: "team".into(),
             region: String::new(),
             replication: Replication::Regional,
+            residency: Default::default(),
             retention: None,
             automation: Automation::default(),
             nodes,

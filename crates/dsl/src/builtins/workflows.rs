@@ -196,6 +196,7 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
                 .into());
             }
         };
+        let residency = args.string_or_strings("residency")?;
         let (deadline, notify) = notifications(&args)?;
         let context = context(eval)?;
         let site = site(eval);
@@ -221,8 +222,12 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
             doc: args.string("doc")?.unwrap_or_default(),
             params,
             owner: args.string("owner")?.unwrap_or_default().into(),
-            region: args.string("region")?.unwrap_or_default(),
+            region: args
+                .string("region")?
+                .or_else(|| residency.first().cloned())
+                .unwrap_or_default(),
             replication,
+            residency: residency.into_iter().collect(),
             retention: args.parsed("retention")?,
             automation: Automation {
                 schedule: schedule(&args)?,

@@ -8,6 +8,7 @@ use meson_core::units::Timestamp;
 use tracing::{info, warn};
 
 use crate::foundation::error::EngineError;
+use crate::machine::Reader;
 use crate::runs::{Leader, Node, ShardCall, shard_call};
 
 /// Number of recent runs in each shard that are searched for the previous result of a workflow.
@@ -20,11 +21,14 @@ pub(super) async fn send(
     delivery: &Delivery,
 ) -> Result<Result<(), String>, EngineError> {
     // A coordinator without contact to the majority must not send: another one leads by now.
-    leader.read().await?;
+    let reader = leader.read().await?;
+    let mut notification = delivery.notification.clone();
+    if is_confined(&leader.node, &reader, &notification.data.run)? {
+        notification.data.reason = None;
+    }
+    drop(reader);
     let (notifier, metrics) = (&leader.node.options().notifier, leader.node.metrics());
-    let sent = notifier
-        .send(&delivery.target, &delivery.notification)
-        .await;
+    let sent = notifier.send(&delivery.target, &notification).await;
     match &sent {
         Ok(()) => {
             info!(notification = name, "notification sent");
@@ -43,6 +47,17 @@ pub(super) async fn send(
         ),
     }
     Ok(sent)
+}
+
+/// Returns whether the reason of a failure must stay in its regions: it has lines of the log. A deleted run may have been confined.
+fn is_confined(node: &Node, reader: &Reader, run: &RunId) -> Result<bool, EngineError> {
+    if node.topology().confined.groups.is_empty() {
+        return Ok(false);
+    }
+    let plan = reader
+        .header(run)?
+        .and_then(|it| reader.plan(&it.definition, node.definitions()).ok());
+    Ok(plan.is_none_or(|it| !it.definition().residency.is_anywhere()))
 }
 
 pub(super) async fn previous_end(

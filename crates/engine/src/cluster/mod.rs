@@ -17,6 +17,7 @@
 //! * [`leaders`]: the leader of each shard; [`stall`]: watches the disk of this node.
 //! * [`topology`]: the groups of shards, as this node knows them; [`shape`]: plans their changes; [`files`]: small files.
 //! * [`recovery`]: decides how shards continue after the loss of their majority.
+//! * [`stores`]: selects the store for the data of a region.
 //! * [`collector`]: metrics of the log, the disk and the network.
 //!
 //! May import [`foundation`](crate::foundation) and [`machine`].
@@ -31,6 +32,7 @@ mod placement;
 pub(crate) mod recovery;
 pub(crate) mod shape;
 pub(crate) mod stall;
+mod stores;
 pub(crate) mod time;
 mod topology;
 pub(crate) mod upgrade;
@@ -40,6 +42,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use meson_consensus::{ConsensusNode, NodeId, Shard, ShardId};
+use meson_core::residency::Residency;
 use meson_core::units::Timestamp;
 use tokio::sync::watch;
 
@@ -74,12 +77,14 @@ struct Inner {
 
 impl Cluster {
     /// Returns the URLs at which executors and clients reach the coordinators. For the executors of a pool, live
-    /// coordinators come first, and among them those of the pool's region.
-    pub(crate) fn urls(&self, pool: Option<&str>) -> Vec<String> {
+    /// coordinators come first, and among them those of the pool's region. Confined executors get only the addresses of the
+    /// members in their regions, because an advertised address may lead anywhere.
+    pub(crate) fn urls(&self, pool: Option<&str>, residency: &Residency) -> Vec<String> {
         let mut urls = Vec::new();
-        if self.options().follows_members {
+        if self.options().follows_members || !residency.is_anywhere() {
             let members = self.consensus().members().borrow().clone();
             let mut members = Vec::from_iter(members);
+            members.retain(|(_, it)| residency.allows(&it.region));
             if let Some(pool) = pool {
                 let (own, table, region) = (
                     self.consensus().node_id(),
@@ -254,6 +259,7 @@ impl Cluster {
             disk: *self.peer_table().disk().borrow(),
             region: self.options().region.clone(),
             topology: self.topology().revision,
+            stores: self.regions_with_store(),
             shards: u16::try_from(self.consensus().shards().len()).unwrap_or(u16::MAX),
             version: machine::RELEASE.to_owned(),
             knows: self.options().newest_version,

@@ -48,6 +48,9 @@ pub(crate) struct NodeState {
     /// The number of shards that it has opened.
     #[serde(default)]
     pub(crate) shards: u16,
+    /// The regions with a store in its configuration.
+    #[serde(default)]
+    pub(crate) stores: Vec<String>,
 }
 
 /// The term and the voters of a shard.

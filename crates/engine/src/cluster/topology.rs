@@ -168,6 +168,7 @@ impl Cluster {
         if usize::from(topology.shards_to_open()) > self.consensus().shards().len() {
             problems.push("the cluster has new shards; restart this node to open them".to_owned());
         }
+        problems.extend(self.store_problems());
         let configured = self.options().configured_groups.as_deref();
         if topology.change.is_none() && configured.is_some_and(|it| it != topology.layout.groups())
         {

@@ -8,6 +8,7 @@
 //! | object | group |
 //! |---|---|
 //! | run | selected by the end of its id, which is chosen when the id is created |
+//! | cached result of a confined run | the group of the run |
 //! | broker of a pool | a group of the pool's region |
 //! | everything else | the first group |
 //!
@@ -59,6 +60,8 @@ pub struct ShardKey {
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Kind {
     Run,
+    /// An object in the group of this run.
+    Near(RunId),
     /// The region of a pool.
     Pool(String),
     /// An object that all regions share.
@@ -118,8 +121,17 @@ impl ShardKey {
         Self::new(Kind::Shared, "cluster", "")
     }
 
+    /// Returns the same key in the group of a run.
+    pub(crate) fn near(self, run: &RunId) -> Self {
+        Self {
+            kind: Kind::Near(run.clone()),
+            ..self
+        }
+    }
+
+    /// Returns whether the id of a run selects the group.
     pub(crate) fn is_run(&self) -> bool {
-        self.kind == Kind::Run
+        matches!(self.kind, Kind::Run | Kind::Near(_))
     }
 
     fn new(kind: Kind, prefix: &str, name: &str) -> Self {
@@ -289,14 +301,20 @@ impl Layout {
         self.groups.iter().map(|group| group.shards).sum()
     }
 
+    /// Returns the index of an object's group.
+    pub(crate) fn group_with(&self, key: &ShardKey) -> usize {
+        match &key.kind {
+            Kind::Run => self.group_of(&key.key),
+            Kind::Pool(region) => self.group_for(region, Replication::Regional),
+            Kind::Near(run) => self.group_of(run.as_str().as_bytes()),
+            Kind::Shared => 0,
+        }
+    }
+
     /// Returns the shard of an object.
     #[must_use]
     pub fn shard_of(&self, key: &ShardKey) -> ShardId {
-        let group = match &key.kind {
-            Kind::Run => self.group_of(&key.key),
-            Kind::Pool(region) => self.group_for(region, Replication::Regional),
-            Kind::Shared => 0,
-        };
+        let group = self.group_with(key);
         let first: u16 = self.groups[..group].iter().map(|group| group.shards).sum();
         let within = shard_of(&key.key, self.groups[group].shards);
         ShardId::new(first + within.get())

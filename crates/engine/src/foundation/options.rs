@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use actix_rt::ArbiterHandle;
 use meson_actors::{ArbiterSpawner, Intensity, LocalSpawner, Spawner};
-use meson_artifacts::BlobStore;
+use meson_artifacts::Stores;
 use meson_broker::BrokerFactory;
 use meson_core::clock::{Clock, SharedClock};
 use meson_core::run::view::Prices;
@@ -45,8 +45,10 @@ pub struct EngineOptions {
     pub warnings: Vec<watch::Receiver<Vec<String>>>,
     /// The data folder, to watch its free disk space and to keep the topology. `None`: neither is done.
     pub data: Option<PathBuf>,
-    /// The store of artifacts and logs, to delete unused ones. `None`: nothing is deleted there.
-    pub blobs: Option<BlobStore>,
+    /// The stores of artifacts and logs. `None`: nothing is deleted or copied there.
+    pub stores: Option<Stores>,
+    /// All regions are this machine, as in `mesond dev`. So each residency is kept.
+    pub is_one_machine: bool,
     /// The cluster is a copy for a drill: schedules and triggers start no runs.
     pub is_drill: bool,
     /// How long data is kept.
@@ -242,7 +244,8 @@ impl EngineOptions {
             authority: watch::channel(None).1,
             warnings: Vec::new(),
             data: None,
-            blobs: None,
+            stores: None,
+            is_one_machine: false,
             is_drill: false,
             retention: Retention::default(),
             topology: None,

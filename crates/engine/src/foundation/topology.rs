@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use meson_consensus::{Members, NodeId, ShardId};
 use meson_core::automation::Entry;
 use meson_core::ids::RunId;
+use meson_core::residency::{ConfinedOwners, Residency};
 use meson_protocol::api::ShapeProgress;
 use serde::{Deserialize, Serialize};
 
@@ -28,6 +29,17 @@ pub struct Topology {
     pub(crate) change: Option<Change>,
     /// The id of the last change that was finished.
     pub(crate) finished: u64,
+    #[serde(default)]
+    pub(crate) confined: Confined,
+}
+
+/// What must stay in its regions. It is a part of the topology, so no change can begin without seeing it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Confined {
+    pub(crate) owners: ConfinedOwners,
+    /// The regions that all confined runs of a group allow, by its index. They stay after the deletion of these runs, because the
+    /// log and the cached results of the group still have their data.
+    pub(crate) groups: BTreeMap<usize, Residency>,
 }
 
 /// The wanted shape of the cluster.
@@ -64,6 +76,7 @@ impl Topology {
             removed: BTreeSet::new(),
             change: None,
             finished: 0,
+            confined: Confined::default(),
         }
     }
 

@@ -114,7 +114,7 @@ fn is_result(key: &[u8]) -> bool {
 }
 
 /// Returns all digests in a text or a binary value.
-fn find(bytes: &[u8]) -> impl Iterator<Item = Digest> + '_ {
+pub(crate) fn find(bytes: &[u8]) -> impl Iterator<Item = Digest> + '_ {
     memchr::memmem::find_iter(bytes, PREFIX).filter_map(|at| {
         let text = bytes.get(at..at + DIGEST_BYTES)?;
         std::str::from_utf8(text).ok()?.parse().ok()

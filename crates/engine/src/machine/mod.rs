@@ -53,6 +53,7 @@ mod delete;
 mod delete_tests;
 mod digests;
 pub(crate) mod keys;
+mod launches;
 mod news;
 #[cfg(test)]
 mod owner_tests;
@@ -82,7 +83,7 @@ pub use self::command::{
 };
 pub(crate) use self::definitions::to_bytes;
 pub use self::definitions::{Definitions, digest_of};
-pub(crate) use self::digests::{DigestPage, RESULTS};
+pub(crate) use self::digests::{DigestPage, RESULTS, find as digests_in};
 pub(crate) use self::keys::Announced;
 pub use self::positional::Positional;
 #[cfg(test)]

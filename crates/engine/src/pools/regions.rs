@@ -7,7 +7,7 @@ use meson_core::definition::{Definition, StepKind};
 use crate::cluster::Cluster;
 
 impl Cluster {
-    fn regions_of_pools(&self) -> BTreeSet<String> {
+    pub(crate) fn regions_of_pools(&self) -> BTreeSet<String> {
         let pools = self.options().brokers.iter().flat_map(|it| it.pools());
         pools
             .map(|pool| self.region_of(&pool))

@@ -58,6 +58,7 @@ shard_call! {
     pub(crate) struct Reshape {
         pub(crate) shape: ClusterShape,
         pub(crate) dry_run: bool,
+        pub(crate) unconfine: bool,
     } -> ShapePlan;
 }
 
@@ -97,6 +98,15 @@ impl ShardCall for Reshape {
                 present.plan(members, groups, is_up, node.now(), || node.random())?
             }
         };
+        let problem = topology.confined.problem(&change.layout, &change.members);
+        if let Some(reason) = problem.filter(|_| !self.unconfine && topology.change.is_none()) {
+            let remedy = "keep its replicas there; if this data may leave, add `--unconfine` to `mesonctl cluster apply`".to_owned();
+            return Err(EngineError::BadInput {
+                action: Self::ACTION,
+                reason,
+                remedy,
+            });
+        }
         let left = moves(present, &change, |it| node.is_up(it));
         let plan = ShapePlan {
             change: (!self.dry_run && !left.is_empty()).then_some(change.progress.id),

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use meson_artifacts::{LogKey, LogStore};
+use meson_artifacts::{LogKey, Store, Stores};
 use meson_core::version::ClusterVersion;
 use meson_protocol::logs::END;
 use tokio::sync::Mutex;
@@ -19,7 +19,7 @@ use crate::runs::cleanup::{EndedAttempts, ShortLogs};
 /// Executors can send the last lines after the end of an attempt. Lines that come even later stay in parts.
 const LATE_OUTPUT: Duration = Duration::from_secs(15);
 
-pub(super) async fn merge(node: Node, logs: LogStore, ended: Arc<Mutex<EndedAttempts>>) {
+pub(super) async fn merge(node: Node, stores: Stores, ended: Arc<Mutex<EndedAttempts>>) {
     let mut ended = ended.lock().await;
     loop {
         let (task, at) = tokio::select! {
@@ -33,17 +33,22 @@ pub(super) async fn merge(node: Node, logs: LogStore, ended: Arc<Mutex<EndedAtte
             () = node.closed() => return,
             () = tokio::time::sleep_until(at + LATE_OUTPUT) => {}
         }
-        let iteration = task.path.to_string();
-        let merged =
-            logs.compact_attempt(task.run.as_str(), &task.step, &iteration, task.attempt.0);
-        if let Err(error) = merged.await {
+        let (task, iteration) = (&task, &task.path.to_string());
+        let merge = |store: Store| async move {
+            let logs = store.logs();
+            let has_logs = logs
+                .compact_attempt(task.run.as_str(), &task.step, iteration, task.attempt.0)
+                .await?;
+            Ok(has_logs.then_some(()))
+        };
+        if let Err(error) = stores.search(stores.nearest(), merge).await {
             tracing::warn!(%task, %error, "cannot merge a log, leaving it in pieces");
         }
     }
 }
 
 /// Writes each mark when the store is available. A mark is lost if this coordinator stops before.
-pub(super) async fn mark(node: Node, logs: LogStore, short: Arc<Mutex<ShortLogs>>) {
+pub(super) async fn mark(node: Node, stores: Stores, short: Arc<Mutex<ShortLogs>>) {
     let mut short = short.lock().await;
     let all = async {
         while let Some((task, end)) = short.recv().await {
@@ -63,7 +68,10 @@ pub(super) async fn mark(node: Node, logs: LogStore, short: Arc<Mutex<ShortLogs>
                 stream: END.to_owned(),
             };
             let mark = bytes::Bytes::from(serde_json::to_vec(&end).unwrap_or_default());
-            while logs
+            // Readers find it in any store.
+            while stores
+                .any_up()
+                .logs()
                 .append(&key, 0, mark.clone())
                 .await
                 .is_err_and(|it| it.is_retryable())

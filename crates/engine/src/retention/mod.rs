@@ -31,7 +31,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use meson_artifacts::LogStore;
 use meson_consensus::Shard;
 use meson_core::units::Timestamp;
 use meson_core::version::ClusterVersion;
@@ -55,12 +54,12 @@ const FIRST_SEARCH: Duration = Duration::from_secs(3_600);
 /// Starts the tasks of this module. They run until the engine shuts down.
 pub(crate) fn start(node: &Node) {
     let receivers = node.cleanup().take_receivers();
-    if let (Some((ended, short)), Some(blobs)) = (receivers, &node.options().blobs) {
-        let (store, ended) = (LogStore::new(blobs), Arc::new(Mutex::new(ended)));
+    if let (Some((ended, short)), Some(stores)) = (receivers, &node.options().stores) {
+        let (store, ended) = (stores.clone(), Arc::new(Mutex::new(ended)));
         node.supervise("merge logs", move |node| {
             logs::merge(node, store.clone(), Arc::clone(&ended))
         });
-        let (store, short) = (LogStore::new(blobs), Arc::new(Mutex::new(short)));
+        let (store, short) = (stores.clone(), Arc::new(Mutex::new(short)));
         node.supervise("mark incomplete logs", move |node| {
             logs::mark(node, store.clone(), Arc::clone(&short))
         });

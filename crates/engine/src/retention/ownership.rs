@@ -4,10 +4,9 @@
 
 use std::collections::BTreeSet;
 
-use meson_artifacts::BlobStore;
+use meson_artifacts::{Error, Store};
 use meson_consensus::View;
 use meson_core::ids::RunId;
-use meson_core::run::RunEvent;
 use serde::{Deserialize, Serialize};
 
 use crate::foundation::error::EngineError;
@@ -17,8 +16,6 @@ use crate::machine::{Change, Definitions, Entry, Reader};
 use crate::runs::{Leader, Node, ShardCall, shard_call};
 
 const NAME: &str = "id";
-/// Events read at a time.
-const EVENTS: usize = 1_000;
 
 #[derive(Serialize, Deserialize)]
 #[serde(transparent)]
@@ -47,22 +44,24 @@ pub(crate) async fn cluster_id(
         .await
 }
 
-/// Returns the store, unless it belongs to another cluster.
-pub(super) async fn own_store(node: &Node) -> Result<Option<&BlobStore>, EngineError> {
-    let Some(blobs) = &node.options().blobs else {
-        return Ok(None);
+/// Returns the stores, except those that belong to another cluster. A store that does not respond gives an error in its place.
+pub(super) async fn own_stores(node: &Node) -> Result<Vec<Result<Store, Error>>, EngineError> {
+    let Some(stores) = &node.options().stores else {
+        return Ok(Vec::new());
     };
-    let marker = blobs
-        .marker()
+    let mut own = Vec::new();
+    for read in stores
+        .ask_all(|it| async move { Ok((it.blobs.marker().await?, it)) })
         .await
-        .map_err(|error| EngineError::Unavailable {
-            action: "find the owner of the store",
-            reason: error.to_string(),
-        })?;
-    Ok(match marker {
-        Some(marker) => (cluster_id(node, None).await? == Some(marker.id)).then_some(blobs),
-        None => Some(blobs),
-    })
+    {
+        if let Ok((Some(marker), _)) = &read
+            && cluster_id(node, None).await?.as_ref() != Some(&marker.id)
+        {
+            continue;
+        }
+        own.push(read.map(|(_, store)| store));
+    }
+    Ok(own)
 }
 
 shard_call! {
@@ -117,26 +116,9 @@ impl StoredState {
     /// # Errors
     /// The state cannot be read.
     pub fn launched(&self, run: &RunId) -> Result<BTreeSet<(String, String, u32)>, EngineError> {
-        let (mut launched, mut seen) = (BTreeSet::new(), 0);
-        let Some(header) = self.0.header(run)? else {
-            return Ok(launched);
-        };
-        let plan = self.0.plan(&header.definition, &Definitions::new(1))?;
-        loop {
-            let page = self.0.events(run, seen, EVENTS)?;
-            let Some(last) = page.last() else {
-                return Ok(launched);
-            };
-            seen = last.seq;
-            for entry in page {
-                if let RunEvent::AttemptLaunching {
-                    instance, attempt, ..
-                } = entry.event
-                    && let Some(step) = plan.step(instance.node)
-                {
-                    launched.insert((step.name.clone(), instance.path.to_string(), attempt.0));
-                }
-            }
-        }
+        let launches = self.0.launches(run, &Definitions::new(1))?.into_iter();
+        Ok(launches
+            .map(|(it, _)| (it.step, it.path.to_string(), it.attempt.0))
+            .collect())
     }
 }

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use futures::future::try_join_all;
 use futures::{StreamExt, TryStreamExt, stream};
-use meson_artifacts::LogStore;
 use meson_consensus::{Shard, Term};
 use meson_core::ids::{RunId, TaskId};
 use meson_core::run::RunState;
@@ -211,15 +210,21 @@ async fn delete_group(
             }
         }
     }
-    if let Some(blobs) = super::ownership::own_store(&node).await? {
-        let logs = LogStore::new(blobs);
-        let deletions = runs.iter().map(|run| logs.delete_run(run.as_str()));
-        let deleted = try_join_all(deletions).await;
-        deleted.map_err(|error| EngineError::Unavailable {
-            action: "delete the logs of old runs",
-            reason: error.to_string(),
-        })?;
+    // The marks stay until all stores have responded, but those that do lose their logs now.
+    let mut deleted = Ok(());
+    for store in super::ownership::own_stores(&node).await? {
+        let here = async {
+            let logs = store?.logs();
+            try_join_all(runs.iter().map(|run| logs.delete_run(run.as_str())))
+                .await
+                .map(drop)
+        };
+        deleted = here.await.and(deleted);
     }
+    deleted.map_err(|error| EngineError::Unavailable {
+        action: "delete the logs of old runs",
+        reason: error.to_string(),
+    })?;
     let count = runs.len();
     node.metrics().runs_deleted.inc_by(count as u64);
     let marks = runs.into_iter().map(|run| Deletion::RunMark { run });

@@ -17,13 +17,13 @@ use std::collections::btree_map::{BTreeMap, Entry};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use futures::TryStreamExt;
-use meson_artifacts::{BlobStore, Digest};
+use futures::{StreamExt, TryStreamExt};
+use meson_artifacts::{Digest, Store, Stores};
 use meson_consensus::{Shard, ShardId};
 use meson_core::units::{self, Timestamp};
 
 use super::earliest_now;
-use super::ownership::own_store;
+use super::ownership::own_stores;
 use super::runs::Delete;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
@@ -106,8 +106,10 @@ pub(super) async fn run(node: &Node) -> Result<(), EngineError> {
         found.delete_artifacts(node).await?;
         found.delete_state(node).await?;
         pieces?;
-        if let Some(blobs) = own_store(node).await? {
-            found.delete_blobs(node, blobs).await?;
+        let own: Result<Vec<_>, _> = own_stores(node).await?.into_iter().collect();
+        let own = own.map_err(failed)?;
+        if let Some(stores) = node.options().stores.as_ref().filter(|_| !own.is_empty()) {
+            found.delete_blobs(node, stores, &own).await?;
         }
         from = found.in_use.to;
     }
@@ -251,12 +253,11 @@ impl Found {
     }
 
     async fn add_pieces(&mut self, node: &Node) -> Result<(), EngineError> {
-        let Some(blobs) = &node.options().blobs else {
-            return Ok(());
-        };
-        let mut lists = blobs.listed_pieces();
-        while let Some(pieces) = lists.try_next().await.map_err(failed)? {
-            pieces.into_iter().for_each(|it| self.in_use.add(it, false));
+        for store in node.stores() {
+            let mut lists = store.blobs.listed_pieces();
+            while let Some(pieces) = lists.try_next().await.map_err(failed)? {
+                pieces.into_iter().for_each(|it| self.in_use.add(it, false));
+            }
         }
         Ok(())
     }
@@ -332,7 +333,13 @@ impl Found {
     }
 
     /// Marks and deletes blobs. The mark of a blob is in the same shard as a bundle with its digest.
-    async fn delete_blobs(&self, node: &Node, blobs: &BlobStore) -> Result<(), EngineError> {
+    /// One mark counts for all stores.
+    async fn delete_blobs(
+        &self,
+        node: &Node,
+        stores: &Stores,
+        own: &[Store],
+    ) -> Result<(), EngineError> {
         let keep = node.options().retention.idle_blobs;
         let mut changes: BTreeMap<ShardId, Changes<'_>> = node
             .shards()
@@ -346,7 +353,8 @@ impl Found {
             marks.remove(held);
         }
         let (mut deleted, mut bytes) = (0_u64, 0);
-        let mut listed = blobs.list("");
+        let mut listed =
+            futures::stream::iter(Vec::from_iter(own.iter().map(|it| it.blobs.list("")))).flatten();
         while let Some(blob) = listed.try_next().await.map_err(failed)? {
             if !self.in_use.covers(&blob.digest) {
                 continue;
@@ -364,7 +372,7 @@ impl Found {
                     let unchanged_since =
                         time(since).checked_sub(CLOCKS_APART.min(keep.to_std() / 2));
                     let unchanged_since = unchanged_since.unwrap_or(SystemTime::UNIX_EPOCH);
-                    let old = blobs.delete_unchanged(&blob.digest, unchanged_since);
+                    let old = stores.delete_unchanged(own, &blob.digest, unchanged_since);
                     if old.await.map_err(failed)? {
                         (deleted, bytes) = (deleted + 1, bytes + blob.bytes);
                     }

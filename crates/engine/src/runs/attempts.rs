@@ -365,7 +365,7 @@ impl Trace {
 
 /// The step of a task, as stored.
 pub(super) struct StepOf {
-    header: RunHeader,
+    pub(super) header: RunHeader,
     pub(super) plan: Arc<Plan>,
     pub(super) record: StepRecord,
 }

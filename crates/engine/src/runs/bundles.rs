@@ -4,6 +4,7 @@
 //! large data belongs in artifacts.
 
 use bytes::Bytes;
+use meson_artifacts::{Area, Located};
 
 use super::call::{Leader, ShardCall, shard_call};
 use super::node::Node;
@@ -58,7 +59,35 @@ pub(crate) async fn exists(node: &Node, digest: &str) -> Result<bool, EngineErro
     let call = HasBundle {
         digest: digest.to_owned(),
     };
-    node.call(&ShardKey::bundle(digest), call).await
+    Ok(
+        node.call(&ShardKey::bundle(digest), call).await?
+            || confined(node, digest).await?.is_some(),
+    )
+}
+
+/// Finds the bundle of a confined workflow. It is in the store of its region, because all regions have the shards of bundles.
+pub(crate) async fn confined(node: &Node, digest: &str) -> Result<Option<Located>, EngineError> {
+    let has_regions = node.stores().iter().any(|it| !it.region.is_empty());
+    let (Some(stores), Ok(digest), true) = (&node.options().stores, digest.parse(), has_regions)
+    else {
+        return Ok(None);
+    };
+    let found = stores
+        .locate(stores.nearest(), "", &digest, &|area| {
+            !Area(area).allows("")
+        })
+        .await;
+    Ok(found
+        .map_err(unreadable)?
+        .map(|it| it.blob)
+        .filter(|it| it.bytes <= node.limits().bundle_bytes as u64))
+}
+
+pub(crate) fn unreadable(error: meson_artifacts::Error) -> EngineError {
+    EngineError::Unavailable {
+        action: "read the files of the workflow",
+        reason: error.to_string(),
+    }
 }
 
 shard_call! {

@@ -20,6 +20,7 @@
 //! * [`results`]: results of steps that later runs reuse.
 //! * [`attempts`], [`artifacts`], [`bundles`], [`owners`], [`profiles`], [`secrets`]: calls about these objects.
 //! * [`aliases`]: movable names of artifacts. [`training`]: commits checkpoints and scores.
+//! * [`copies`]: second copies of files. [`residency`]: keeps runs in their regions. [`topology`]: commits the topology.
 //! * [`inbox`]: passes requests to the automation of a shard.
 //! * [`limits`]: takes and releases the slots of attempts and runs.
 //! * [`signals`]: calls that send and read signals. [`news`]: wakes attempts that wait for them.
@@ -36,6 +37,7 @@ pub(crate) mod bundles;
 pub(crate) mod call;
 pub(crate) mod cleanup;
 pub(crate) mod control;
+mod copies;
 pub(crate) mod guardian;
 pub(crate) mod ids;
 pub(crate) mod inbox;
@@ -45,6 +47,7 @@ pub(crate) mod node;
 pub(crate) mod owners;
 pub(crate) mod profiles;
 pub(crate) mod progress;
+pub(crate) mod residency;
 pub(crate) mod results;
 pub(crate) mod retry;
 pub(crate) mod run;
@@ -55,6 +58,7 @@ pub(crate) mod stuck;
 pub(crate) mod submit;
 #[cfg(test)]
 mod supervision_tests;
+pub(crate) mod topology;
 pub(crate) mod traces;
 pub(crate) mod training;
 pub(crate) mod updates;

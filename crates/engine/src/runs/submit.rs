@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use meson_core::automation::schedules::BY_SCHEDULE;
@@ -15,16 +16,20 @@ use meson_core::version::ClusterVersion;
 use serde_json::Value;
 
 use super::call::{Leader, ShardCall, shard_call};
+use super::copies::{Copier, files_in, files_in_json};
 use super::guardian::ActorMissing;
 use super::ids::generate_id;
 use super::node::Node;
-use super::{bundles, profiles, secrets, signals};
+use super::{bundles, profiles, residency, secrets, signals};
 use crate::foundation::error::{EngineError, similar};
 use crate::foundation::layout::ShardKey;
-use crate::machine::{Command, Response, digest_of, require, to_bytes, version_of};
+use crate::machine::{Command, Response, digest_of, digests_in, require, to_bytes, version_of};
 
 /// Attempts to create a run with a generated id. Two collisions of 60 random bits do not happen.
 const ID_ATTEMPTS: usize = 3;
+/// A submission waits this long for the second copies of its files.
+const COPY_WITHIN: Duration = Duration::from_secs(600);
+
 /// A run to create.
 #[derive(Clone)]
 pub(crate) struct Submission {
@@ -94,7 +99,7 @@ async fn create(node: &Node, submission: Submission) -> Result<RunId, EngineErro
     let Submission {
         id,
         generation,
-        definition,
+        mut definition,
         params,
         bundle,
         force,
@@ -106,6 +111,11 @@ async fn create(node: &Node, submission: Submission) -> Result<RunId, EngineErro
         started_by,
         pause_before,
     } = submission;
+    // A called workflow has the residency of its caller already.
+    if parent.is_none() {
+        let owner = owner.as_ref().unwrap_or(&definition.owner).clone();
+        residency::confine(node, &mut definition, &owner)?;
+    }
     let (bytes, digest, plan) = accept(node, definition).await?;
     let definition = plan.definition();
     if let Some(shard) = node.shard_at(&ShardKey::cluster()) {
@@ -165,6 +175,16 @@ async fn create(node: &Node, submission: Submission) -> Result<RunId, EngineErro
         header.dates_children = steps.any(|(_, it)| matches!(it.kind, StepKind::Workflow { .. }));
         if let Some(owner) = &owner {
             header.owner.clone_from(owner);
+        }
+        residency::admit(node, definition, &id).await?;
+        if let Some(copier) = Copier::of(node, definition, &header).filter(|_| parent.is_none()) {
+            let mut files = files_in(&params);
+            files.extend(files_in_json(&bytes));
+            let in_store = bundle
+                .iter()
+                .filter(|_| !definition.residency.is_anywhere());
+            files.extend(in_store.flat_map(|it| digests_in(it.as_bytes())));
+            copier.copy_within(&files, COPY_WITHIN).await?;
         }
         let call = CreateRun {
             header: Box::new(header),

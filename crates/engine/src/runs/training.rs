@@ -1,5 +1,6 @@
 //! The call with which an executor commits a checkpoint or a score.
 
+use meson_artifacts::Digest;
 use meson_core::ids::{Instance, TaskId};
 use meson_core::run::record::StepPhase;
 use meson_core::run::{Failure, FailureClass, Input, Outcome, SavedFolder};
@@ -9,6 +10,7 @@ use meson_protocol::task::TrainingState;
 use super::attempts::StepOf;
 use super::call::{Leader, ShardCall, shard_call};
 use super::control::ChangeRun;
+use super::copies::Copier;
 use super::step::IsUnwanted;
 use crate::foundation::error::EngineError;
 
@@ -37,6 +39,16 @@ impl ShardCall for Save {
             }))
         };
         let mut found = current().await?;
+        if let (Some(step), Some((_, folder))) = (&found, &folder)
+            && let Some(copier) = Copier::of(&leader.node, step.plan.definition(), &step.header)
+        {
+            let files = Digest::from_hex(&folder.hash).into_iter().collect();
+            let copied = copier
+                .copy_within(&files, leader.node.timing().call / 2)
+                .await;
+            show_wait(&leader, &task, copied.as_ref().err());
+            copied?;
+        }
         let node = found.as_ref().and_then(|it| it.plan.step_named(&task.step));
         if let Some(node) = node.filter(|_| folder.is_some() || score.is_some()) {
             let (instance, attempt) = (
@@ -98,4 +110,20 @@ fn out_of_step() -> Outcome {
         message: "the attempt has saved checkpoints that the restored cluster lacks".to_owned(),
         retryable: true,
     })
+}
+
+/// Shows in `explain` why a checkpoint waits, or removes that message.
+fn show_wait(leader: &Leader, task: &TaskId, error: Option<&EngineError>) {
+    const WAITS: &str = "its checkpoint waits";
+    let (progress, task) = (leader.node.progress(), &task.first());
+    if error.is_some()
+        || progress
+            .get(task)
+            .is_some_and(|it| it.message.starts_with(WAITS))
+    {
+        let message = error
+            .map(|error| format!("{WAITS}: {error}"))
+            .unwrap_or_default();
+        progress.update(task, |it| it.message = message);
+    }
 }

@@ -49,6 +49,7 @@ impl Engine {
                 .into_iter()
                 .chain(drill)
                 .collect(),
+            stores: self.store_views(),
             shells: None,
             nodes: self.node_views(),
             version: self.node.peer_table().version().map(|version| version.0),

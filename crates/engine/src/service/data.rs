@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::TryStreamExt;
 use meson_core::expression::ArtifactRef;
 use meson_core::ids::TaskId;
 use meson_core::ids::is_name;
@@ -140,8 +141,17 @@ impl Engine {
         let call = ReadBundle {
             digest: digest.clone(),
         };
-        let bytes = self.node.call(&key, call).await?;
-        bytes.ok_or(EngineError::BundleNotFound { digest })
+        if let Some(bytes) = self.node.call(&key, call).await? {
+            return Ok(bytes);
+        }
+        let found = bundles::confined(&self.node, &digest).await?;
+        let found = found.ok_or(EngineError::BundleNotFound { digest })?;
+        let blocks: Vec<Bytes> = found
+            .stream(0..found.bytes)
+            .try_collect()
+            .await
+            .map_err(bundles::unreadable)?;
+        Ok(blocks.concat().into())
     }
 
     /// Returns whether a bundle is stored completely.

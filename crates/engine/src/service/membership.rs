@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use meson_consensus::{Member, NodeId, Shard};
+use meson_core::residency::Residency;
 
 use super::cluster::TRANSFER_TIMEOUT;
 use super::{Coverage, Engine};
@@ -18,7 +19,7 @@ use crate::runs::{Leader, ShardCall, shard_call};
 impl Engine {
     /// Returns the URLs at which executors and clients reach the coordinators.
     pub fn urls(&self) -> Vec<String> {
-        self.node.urls(None)
+        self.node.urls(None, &Residency::default())
     }
 
     /// Returns the id of the cluster. If it has none yet, it gets the proposed one.
@@ -58,6 +59,27 @@ impl Engine {
         }
         if topology.removed.contains(&node) {
             return Err(EngineError::NodeTaken { node: node.get() });
+        }
+        if !topology.confined.groups.is_empty() {
+            let problem = match member.region.is_empty() {
+                true => Some(
+                    "the cluster has confined data, and the region of the node is unknown"
+                        .to_owned(),
+                ),
+                false => topology
+                    .confined
+                    .problem(&topology.layout, &[(node, member.clone())].into()),
+            };
+            if let Some(reason) = problem {
+                let remedy =
+                    "name an allowed region with `--region`, or use `mesonctl cluster apply`"
+                        .to_owned();
+                return Err(EngineError::BadInput {
+                    action: AddVoter::ACTION,
+                    reason,
+                    remedy,
+                });
+            }
         }
         let has_region = !member.region.is_empty();
         if !has_region {
@@ -145,6 +167,16 @@ impl Engine {
                 .await;
         }
         self.check_removal(node).await?;
+        let members = self.node.consensus().members().borrow().clone();
+        let left = members
+            .iter()
+            .filter(|(id, _)| **id != node)
+            .map(|(_, it)| it.region.as_str())
+            .collect();
+        // The removal of a lost region must not wait for its store.
+        if self.node.is_up(node) {
+            self.check_retirement(&left, false).await?;
+        }
         // A reachable node first gives up leadership. An unreachable one loses it soon.
         let state = self.state_of(node);
         if state != "down" {

@@ -18,7 +18,7 @@
 //! * [`explain`]: why a step is not running. [`profile`]: the resource usage of steps.
 //! * [`pools`]: the state of pools. [`tokens`]: tokens of the HTTP API; [`sign_on`]: those from sign-ons.
 //! * [`aliases`]: movable names of artifacts. [`cost`]: what a run has reserved, and its price.
-//! * [`owners`]: the settings of owners.
+//! * [`owners`]: the settings of owners. [`residency`]: their regions. [`stores`]: the stores of regions.
 //! * [`privacy`]: leaves out the data of private owners.
 //! * [`cluster`]: nodes, shards and leaders; [`membership`]: adds and removes nodes; [`replicas`]:
 //!   the replicas of this node; [`backup`]: copies of shards; [`health`]: whether this node is
@@ -50,6 +50,7 @@ mod pools;
 mod privacy;
 mod profile;
 mod replicas;
+mod residency;
 mod run_detail;
 mod run_filter;
 mod runs;
@@ -57,6 +58,7 @@ mod secrets;
 mod shape;
 mod sign_on;
 mod slots;
+mod stores;
 mod stream;
 mod sweeps;
 mod tasks;

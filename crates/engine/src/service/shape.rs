@@ -1,10 +1,11 @@
 //! Shows and changes the shape of the cluster.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use meson_consensus::{Members, NodeId};
-use meson_protocol::api::{ClusterShape, Group, ShapePlan, ShapeView};
+use meson_protocol::api::{ClusterShape, Group, ReshapeOptions, ShapePlan, ShapeView};
 
 use super::Engine;
 use crate::foundation::error::EngineError;
@@ -52,11 +53,29 @@ impl Engine {
     pub async fn reshape(
         &self,
         shape: ClusterShape,
-        dry_run: bool,
+        options: ReshapeOptions,
     ) -> Result<ShapePlan, EngineError> {
-        self.node
-            .call(&ShardKey::cluster(), Reshape { shape, dry_run })
-            .await
+        let ReshapeOptions { dry_run, unconfine } = options;
+        let (key, regions) = (
+            ShardKey::cluster(),
+            BTreeSet::from_iter(shape.members.iter().map(|it| it.region.as_str())),
+        );
+        let call = |dry_run| Reshape {
+            shape: shape.clone(),
+            dry_run,
+            unconfine,
+        };
+        // The planner is quick, and the comparison of stores is not.
+        let mut plan = self.node.call(&key, call(true)).await?;
+        let warnings = match regions.is_empty() || self.node.topology().change.is_some() {
+            true => Vec::new(),
+            false => self.check_retirement(&regions, unconfine).await?,
+        };
+        if !dry_run {
+            plan = self.node.call(&key, call(false)).await?;
+        }
+        plan.warnings.extend(warnings);
+        Ok(plan)
     }
 
     /// Ends the change that is in progress, if there is one. Its finished moves stay.
@@ -86,7 +105,7 @@ impl Engine {
         }
         let members = to_shape(members);
         let Some(id) = self
-            .reshape(ClusterShape { members, groups }, false)
+            .reshape(ClusterShape { members, groups }, ReshapeOptions::default())
             .await?
             .change
         else {

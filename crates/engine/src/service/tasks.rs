@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use meson_broker::messages::Signal;
 use meson_core::ids::TaskId;
+use meson_core::residency::Residency;
 use meson_core::run::SavedFolder;
 use meson_core::search::Score;
 use meson_core::version::ClusterVersion;
@@ -18,7 +19,7 @@ use crate::runs::training::Save;
 
 impl Engine {
     /// Returns the URLs of the coordinators, in the order in which the executor of a task should try them.
-    pub async fn urls_for(&self, task: TaskId) -> Vec<String> {
+    pub async fn urls_for(&self, task: TaskId, residency: &Residency) -> Vec<String> {
         let mut pool = String::new();
         if self.node.has_regional_pools()
             && let Some(shard) = self.node.shard_at(&ShardKey::run(&task.run))
@@ -29,7 +30,7 @@ impl Engine {
                     .call_unless_lost(&shard, ReadPool { task }, Duration::from_secs(1));
             pool = read.await.unwrap_or_default();
         }
-        self.node.urls(Some(&pool))
+        self.node.urls(Some(&pool), residency)
     }
 
     /// Returns what an attempt may read. `None`: the attempt has ended or does not exist.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use meson_core::ids::TaskId;
 use meson_core::units::Timestamp;
 use meson_protocol::api::{CreateToken, Role, TokenView};
+use meson_protocol::token::DataPlace;
 use meson_protocol::token::{NamedToken, check_name, is_sign_on, offline_expiry};
 
 use super::{Engine, sign_on};
@@ -162,7 +163,7 @@ impl Engine {
 
     /// Returns whether `token` is the token of this attempt. The attempt may have ended.
     #[must_use]
-    pub fn verify_task_token(&self, task: &TaskId, token: &str) -> bool {
+    pub fn verify_task_token(&self, task: &TaskId, token: &str) -> Option<DataPlace> {
         self.node.secret().verify(task, token)
     }
 

@@ -70,6 +70,8 @@ impl Engine {
             named => Some(named.into()),
         };
         secrets::check(&self.node, definition, &owner.clone().unwrap_or_default()).await?;
+        self.check_residency(definition, &owner.clone().unwrap_or_default())
+            .await?;
         submit::check_bundle(&self.node, bundle.as_deref()).await?;
         let triggers = &definition.automation.triggers;
         let mut warnings = self.check_triggers(&workflow, triggers).await?;

@@ -104,6 +104,7 @@ pub(crate) fn workflow(name: &str, flow: impl Into<Flow>) -> Definition {
         owner: "".into(),
         region: String::new(),
         replication: Replication::Regional,
+        residency: Default::default(),
         retention: None,
         automation: Automation::default(),
         nodes,

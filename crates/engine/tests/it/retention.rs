@@ -25,7 +25,7 @@ fn store(dir: &std::path::Path) -> BlobStore {
 }
 
 fn keep(options: &mut EngineOptions, blobs: &BlobStore, runs: Option<units::Duration>) {
-    options.blobs = Some(blobs.clone());
+    options.stores = Some(blobs.clone().into());
     options.retention.runs = runs;
     options.retention.every = SOON;
 }

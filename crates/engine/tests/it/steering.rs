@@ -398,11 +398,12 @@ async fn task_token_is_valid_for_its_attempt_only() {
     world.submit("w-1", &workflow("w", task("a"))).await;
     until("a launch", async || seen.lock().unwrap().is_some()).await;
     let (task, token) = seen.lock().unwrap().clone().unwrap();
-    assert!(world.engine.verify_task_token(&task, &token));
+    assert!(world.engine.verify_task_token(&task, &token).is_some());
     assert!(
-        !world
+        world
             .engine
             .verify_task_token(&"w-1.a.2".parse().unwrap(), &token)
+            .is_none()
     );
     for (task, lives) in [("w-1.a.1", true), ("w-1.a.2", false), ("w-2.a.1", false)] {
         let access = world.engine.attempt(&task.parse().unwrap()).await.unwrap();

@@ -136,6 +136,7 @@ mod tests {
 
     fn view(shards: &[(u16, u64, u64)]) -> ClusterView {
         ClusterView {
+            stores: Vec::new(),
             groups: Vec::new(),
             change: None,
             problems: Vec::new(),

@@ -42,6 +42,7 @@ pub fn request() -> DeployWorkflow {
         owner: "".into(),
         region: String::new(),
         replication: meson_core::definition::Replication::Global,
+        residency: Default::default(),
         retention: None,
         automation,
         nodes: vec![Node {

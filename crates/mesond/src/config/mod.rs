@@ -27,6 +27,7 @@ mod runs;
 mod sign_on;
 mod slurm;
 mod snapshots;
+mod stores;
 mod syntax;
 #[cfg(test)]
 mod tests;
@@ -36,7 +37,7 @@ mod users;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use meson_artifacts::StoreConfig;
+use meson_artifacts::Stores;
 use meson_core::definition::Replication;
 use meson_engine::{Group, Layout};
 use serde::Deserialize;
@@ -57,6 +58,7 @@ pub(crate) use self::runs::Runs;
 use self::sign_on::SignOnProvider;
 pub(crate) use self::slurm::SlurmPool;
 pub(crate) use self::snapshots::Snapshots;
+pub(crate) use self::stores::StoreSections;
 pub(crate) use self::traces::{Collector, Traces};
 pub(crate) use self::users::container_variables;
 
@@ -107,7 +109,7 @@ pub(crate) struct Config {
     #[serde(default)]
     pub(crate) retention: Retention,
     #[cfg_attr(test, schemars(with = "reference::Store"))]
-    pub(crate) store: StoreConfig,
+    pub(crate) store: StoreSections,
     /// The reference has a section for each kind of pool.
     #[serde(rename = "pool")]
     #[cfg_attr(test, schemars(skip))]
@@ -213,9 +215,7 @@ impl Config {
         };
         self.node.data = resolve(&self.node.data);
         self.node.secret = self.node.secret.as_deref().map(resolve);
-        if let Some(file) = self.store.options.get_mut("ca_file") {
-            *file = resolve(Path::new(file)).display().to_string();
-        }
+        self.store.resolve_paths(resolve);
         self.http.resolve_paths(resolve);
         for pool in &mut self.pools {
             match pool {
@@ -306,7 +306,20 @@ impl Config {
                 ));
             }
         }
-        Ok(())
+        let members = self
+            .cluster
+            .iter()
+            .flat_map(|it| &it.members)
+            .map(|it| it.region.as_str());
+        let regions = members
+            .chain(self.pools.iter().map(AnyPool::region))
+            .chain([self.node.region.as_str()]);
+        self.store
+            .check(&regions.filter(|it| !it.is_empty()).collect())
+    }
+
+    pub(crate) fn open_stores(&self) -> Result<Stores, meson_artifacts::Error> {
+        Stores::open(&self.store.default, &self.store.regional, &self.node.region)
     }
 
     /// Returns the groups of shards. `None`: the file has neither groups nor a number of shards.

@@ -30,6 +30,15 @@ impl AnyPool {
         }
     }
 
+    pub(crate) fn region(&self) -> &str {
+        match self {
+            Self::Mesos(pool) => &pool.region,
+            Self::Slurm(pool) => &pool.region,
+            #[cfg(feature = "kubernetes")]
+            Self::Kubernetes(pool) => &pool.region,
+        }
+    }
+
     pub(crate) fn prices(&self) -> Option<PoolPrices> {
         match self {
             Self::Mesos(pool) => pool.prices,

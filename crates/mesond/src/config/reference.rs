@@ -12,7 +12,8 @@ use super::slurm::SlurmPool;
 use super::{Config, Pool};
 use crate::reference::{check, row};
 
-/// The store of artifacts and logs.
+/// The default store of artifacts and logs. A section like `[store.eu]` has the same keys, and gives
+/// [a region its own store](../operations/regions.md#stores).
 #[derive(JsonSchema)]
 #[expect(dead_code, reason = "describes the keys of `StoreConfig`")]
 pub(super) struct Store {

@@ -317,6 +317,6 @@ fn error_near_a_secret_has_its_place_but_not_the_secret() {
             "{error}"
         );
     }
-    let options = with("{ allow_http = true }").unwrap().store.options;
+    let options = with("{ allow_http = true }").unwrap().store.default.options;
     assert_eq!(options["allow_http"], "true");
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::TryStreamExt;
-use meson_artifacts::{BlobStore, Digest, ParseDigestError};
+use meson_artifacts::{Digest, ParseDigestError, Stores};
 use meson_kubernetes::Results;
 use meson_protocol::task::MAX_TASK_BYTES;
 
@@ -15,7 +15,7 @@ use crate::system;
 
 pub(super) fn pool(
     pool: &KubernetesPool,
-    blobs: &BlobStore,
+    stores: &Stores,
 ) -> Result<meson_kubernetes::KubernetesPool, ConfigError> {
     let wrong = |(key, problem): (&str, String)| ConfigError::Pool {
         pool: pool.name.clone(),
@@ -47,14 +47,14 @@ pub(super) fn pool(
         nodes,
         template,
         node_templates,
-        results: Arc::new(StoredResults(blobs.clone())),
+        results: Arc::new(StoredResults(stores.clone())),
         settings,
         seed: system::seed(),
     })
 }
 
 /// Reads results that are too large for a Pod from the artifact store.
-struct StoredResults(BlobStore);
+struct StoredResults(Stores);
 
 #[async_trait]
 impl Results for StoredResults {
@@ -62,16 +62,21 @@ impl Results for StoredResults {
         let digest: Digest = digest
             .parse()
             .map_err(|error: ParseDigestError| error.to_string())?;
-        let size = self.0.size(&digest).await;
-        let Some(size) = size.map_err(|error| error.to_string())? else {
+        // It is in the store of the Pod's region, and in the area of its owner.
+        let found = self
+            .0
+            .locate(self.0.nearest(), "", &digest, &|_| true)
+            .await;
+        let Some(found) = found.map_err(|error| error.to_string())? else {
             return Ok(None);
         };
+        let size = found.blob.bytes;
         if size > MAX_TASK_BYTES as u64 {
             return Err(format!("{digest} is too large for a result"));
         }
-        let parts: Vec<Bytes> = self
-            .0
-            .stream(&digest, 0..size)
+        let parts: Vec<Bytes> = found
+            .blob
+            .stream(0..size)
             .try_collect()
             .await
             .map_err(|error| error.to_string())?;

@@ -6,7 +6,7 @@ mod kubernetes;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use meson_artifacts::BlobStore;
+use meson_artifacts::Stores;
 use meson_broker::{Brokers, ExecutorTemplate, MesosPool, Settings, StepUsers, slurm};
 use meson_core::matching;
 use meson_core::resources::{MilliCpus, Resources};
@@ -23,7 +23,7 @@ use crate::system;
 
 /// Returns all pools. Checks that this machine has everything that they need.
 #[cfg_attr(not(feature = "kubernetes"), expect(unused_variables))]
-pub(crate) async fn brokers(config: &Config, blobs: &BlobStore) -> Result<Brokers, ConfigError> {
+pub(crate) async fn brokers(config: &Config, stores: &Stores) -> Result<Brokers, ConfigError> {
     let mut pools: Vec<Arc<dyn meson_broker::Pool>> = Vec::new();
     for pool in &config.pools {
         match pool {
@@ -48,7 +48,7 @@ pub(crate) async fn brokers(config: &Config, blobs: &BlobStore) -> Result<Broker
             }
             #[cfg(feature = "kubernetes")]
             AnyPool::Kubernetes(pool) => {
-                pools.push(Arc::new(kubernetes::pool(pool, blobs)?));
+                pools.push(Arc::new(kubernetes::pool(pool, stores)?));
             }
         }
     }

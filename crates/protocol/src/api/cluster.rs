@@ -18,6 +18,9 @@ pub struct ClusterView {
     /// The groups of shards, in the order of their shards.
     #[serde(default)]
     pub groups: Vec<Group>,
+    /// The default store, and then those of regions.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stores: Vec<StoreView>,
     /// The change of the cluster's shape that is in progress.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub change: Option<ShapeProgress>,
@@ -34,6 +37,15 @@ pub struct ClusterView {
     /// Only for `mesond dev`: the folder in which clients on its machine leave their environment variables for the steps.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shells: Option<String>,
+}
+
+/// A store of logs and files.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct StoreView {
+    /// Empty: it is the default store, and its region is unknown.
+    pub region: String,
+    /// `up` or `down`, for the answering coordinator.
+    pub state: String,
 }
 
 /// The response to `POST /v1/cluster/upgrade`.

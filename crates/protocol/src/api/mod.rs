@@ -35,7 +35,7 @@ pub use self::access::{CreateToken, Identity, Role, SessionView, SignIn, TokenVi
 pub use self::changes::{RunChanges, StepHistory};
 pub use self::cluster::{
     COORDINATORS_HEADER, ClusterView, DrainNode, HealthView, JoinNode, NodeView, ReplicaState,
-    ReplicasView, ShardView, TransferShard, UpgradedCluster,
+    ReplicasView, ShardView, StoreView, TransferShard, UpgradedCluster,
 };
 pub use self::explain::{
     AgentVerdict, ChangeView, Explanation, GangView, HolderView, IterationCounts, NextRoom,
@@ -53,7 +53,8 @@ pub use self::runs::{
 };
 pub use self::secrets::{SecretView, SetSecret};
 pub use self::shape::{
-    ClusterShape, Group, ShapeMember, ShapePlan, ShapeProgress, ShapeView, is_host_and_port,
+    ClusterShape, Group, ReshapeOptions, ShapeMember, ShapePlan, ShapeProgress, ShapeView,
+    is_host_and_port,
 };
 pub use self::sign_on::{
     FinishSignOn, ProviderView, SignOnJob, SignOnStarted, SignedOn, StartSignOn,

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use meson_core::owner::Owner;
+use meson_core::residency::Residency;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -16,6 +17,9 @@ pub struct OwnerSettingsView {
     pub closed: bool,
     /// Triggers of these owners can ask for its artifacts, and their steps can read its files.
     pub shares_with: BTreeSet<Owner>,
+    /// The regions in which the data of its new runs and uploads stays.
+    #[serde(default, skip_serializing_if = "Residency::is_anywhere")]
+    pub residency: Residency,
 }
 
 /// `PUT /v1/owners/{owner}`. Settings that are left out stay as they are.
@@ -30,4 +34,7 @@ pub struct SetOwner {
     /// Replaces the list.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shares_with: Option<BTreeSet<Owner>>,
+    /// Replaces the list. Needs the role operator.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub residency: Option<Residency>,
 }

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use meson_core::definition::Replication;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
 /// The body of `PUT /v1/cluster/shape`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -17,6 +17,19 @@ pub struct ClusterShape {
     /// All groups, with the existing ones first and in their order. Empty: they stay as they are.
     #[serde(default)]
     pub groups: Vec<Group>,
+}
+
+/// The query of `PUT /v1/cluster/shape`.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+pub struct ReshapeOptions {
+    /// Return the moves, and change nothing.
+    #[serde(default)]
+    pub dry_run: bool,
+    /// Let replicas with confined runs leave their regions, and retire a region whose store has confined files.
+    #[serde(default)]
+    pub unconfine: bool,
 }
 
 /// A node, with the keys of `[[cluster.member]]`.

@@ -15,6 +15,9 @@ pub struct RunCurves {
     pub tasks: Vec<String>,
     /// The number of steps and iterations with metrics that `limit` has left out.
     pub omitted: usize,
+    /// Names the attempts whose values are left out, because their store is down.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub missing: Option<String>,
 }
 
 /// One metric of one step or iteration, over all its attempts.

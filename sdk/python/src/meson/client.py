@@ -79,9 +79,9 @@ class Client:
         """Sends JSON, or bytes as they are."""
         return self._json(self.open("PUT", path, body=body if isinstance(body, bytes) else json.dumps(body).encode()))
 
-    def put_file(self, digest: str, file: str, owner: str) -> None:
-        """Uploads a file for a run of `owner`."""
-        query = {"bytes": os.path.getsize(file), **({"owner": owner} if owner else {})}
+    def put_file(self, digest: str, file: str, owner: str = "", **place: str) -> None:
+        """Uploads a file for a run of `owner`. `place` can have its region and its residency."""
+        query = {"bytes": os.path.getsize(file), **({"owner": owner} if owner else {}), **place}
         with open(file, "rb") as content:
             self.open("PUT", path("files", digest), query, content).close()
 

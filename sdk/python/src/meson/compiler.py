@@ -60,10 +60,18 @@ class Compiled(NamedTuple):
                 "cannot run steps that use each other in `with parallel():`: the cluster needs version 3 for them; "
                 "ask its operator to run `mesonctl cluster upgrade`, or use the results after the block"
             )
+        if cluster.get("version", 4) < 4 and _is_confined(self.definition):
+            raise MesonError(
+                "cannot keep the data in its regions: the cluster needs version 4 for `residency`; ask its operator to "
+                "run `mesonctl cluster upgrade`"
+            )
+        owner, region = self.definition.get("owner", ""), self.definition.get("region", "")
+        place = {"owner": owner, "region": region, "residency": ",".join(self.definition.get("residency", ()))}
+        place = {name: value for name, value in place.items() if value}
         for file_digest, file in files.items():
-            client.put_file(file_digest, file, self.definition.get("owner", ""))
+            client.put_file(file_digest, file, **place)
         if self.bundle.files:
-            client.put(path("bundles", digest), content)
+            client.open("PUT", path("bundles", digest), place, content).close()
             request["bundle"] = digest
         shell = Shell(cluster.get("shells"))
         inner = [step["kind"]["workflow"] for step in steps_of(self.definition) if "workflow" in step["kind"]]
@@ -85,6 +93,11 @@ def compile(workflow: Workflow, given: dict[str, object]) -> Compiled:
     limits.check_bytes(definition)
     nulls = {parameter.name: None for parameter, _ in declared if parameter.is_null}
     return Compiled(definition, compiler.project.bundle, uploads, params, nulls)
+
+
+def _is_confined(definition: dict[str, Any]) -> bool:
+    inner = [step["kind"]["workflow"]["definition"] for step in steps_of(definition) if "workflow" in step["kind"]]
+    return any("residency" in it for it in [definition, *inner])
 
 
 def _has_graph(definition: dict[str, Any]) -> bool:

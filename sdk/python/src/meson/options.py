@@ -61,6 +61,7 @@ if TYPE_CHECKING:
         owner: str
         region: str
         replication: Literal["regional", "global"]
+        residency: str | Sequence[str]
         retention: str
         schedule: str | Setting
         deadline: str
@@ -297,6 +298,7 @@ _WORKFLOW: dict[str, Callable[[str, object], dict[str, Any]]] = {
     "owner": _single("owner", _text),
     "region": _single("region", _text),
     "replication": _single("replication", _text),
+    "residency": _single("residency", lambda name, value: [value] if isinstance(value, str) else _texts(name, value)),
     "retention": _single("retention", _duration),
     "schedule": _single("schedule", _schedule),
     "deadline": _single("deadline", _duration),
@@ -355,6 +357,9 @@ def step_fields(options: Mapping[str, object]) -> dict[str, Any]:
 def workflow_fields(options: Mapping[str, object]) -> dict[str, Any]:
     """Returns the fields of a definition."""
     fields = _fields("argument of workflow()", _WORKFLOW, options)
+    if "residency" in fields:
+        fields.setdefault("region", fields["residency"][0])
+        fields["residency"] = sorted(set(fields["residency"]))
     automation = {name: fields.pop(name) for name in _AUTOMATION if name in fields}
     return {"replication": "regional", **fields, **({"automation": automation} if automation else {})}
 

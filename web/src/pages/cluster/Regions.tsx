@@ -1,15 +1,15 @@
 import type { ReactNode } from "react";
 import { api } from "../../api/client";
-import type { ClusterView, NodeView, ShardView } from "../../api/schema";
+import type { ClusterView, NodeView, ShardView, StoreView } from "../../api/schema";
 import { Card } from "../../parts/Card";
 import { StateChip } from "../../parts/StateChip";
-import { whatStops } from "./loss";
+import { whatIsUnreadable, whatStops } from "./loss";
 
 const REFRESH_MS = 5000;
 /** A node with more replicas shows only their number. */
 const MOST_REPLICAS = 64;
 
-/** Draws the regions with their nodes, replicas and leaders, and what stops without each region. */
+/** Draws the regions with their nodes, replicas, leaders and stores, and what stops without each region. */
 export function Regions({ cluster }: { cluster: ClusterView }): ReactNode {
   const { data: pools = [] } = api.useQuery("get", "/v1/pools", {}, { refetchInterval: REFRESH_MS });
   const regions = [...new Set(cluster.nodes.map(({ region }) => region))].sort();
@@ -24,7 +24,8 @@ export function Regions({ cluster }: { cluster: ClusterView }): ReactNode {
               .map((node) => (
                 <Node key={node.id} node={node} shards={cluster.shards} />
               ))}
-            {regions.length > 1 && <Loss region={region} stops={whatStops(cluster, pools, region)} />}
+            <Store region={region} stores={cluster.stores ?? []} />
+            {regions.length > 1 && <Loss region={region} files={whatIsUnreadable(cluster, region)} stops={whatStops(cluster, pools, region)} />}
           </section>
         ))}
       </div>
@@ -59,7 +60,22 @@ function Node({ node, shards }: { node: NodeView; shards: ShardView[] }): ReactN
   );
 }
 
-function Loss({ region, stops }: { region: string; stops: string[] }): ReactNode {
+function Store({ region, stores }: { region: string; stores: StoreView[] }): ReactNode {
+  const own = stores.find((store) => store.region === region);
+  const used = own ?? stores[0];
+  if (!used) return null;
+  return (
+    <div className="member">
+      <p>
+        {own ? <b>Store</b> : <span className="muted">Uses the default store</span>}
+        <span className="grow" />
+        <StateChip state={used.state} />
+      </p>
+    </div>
+  );
+}
+
+function Loss({ region, stops, files }: { region: string; files: string | undefined; stops: string[] }): ReactNode {
   return (
     <div className="loss">
       <h4>If {region} is lost</h4>
@@ -69,7 +85,8 @@ function Loss({ region, stops }: { region: string; stops: string[] }): ReactNode
           {text}
         </p>
       ))}
-      <p className="muted">Steps that need a pool or a store there wait.</p>
+      {files && <p>{files}</p>}
+<p className="muted">Steps that need a pool there wait.</p>
     </div>
   );
 }

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import type { ClusterView, PoolView } from "../../api/schema";
-import { whatStops } from "./loss";
+import { whatIsUnreadable, whatStops } from "./loss";
 
 function cluster(down: number[] = []): ClusterView {
   const regions = ["eu", "eu", "us", "us", "witness"];
@@ -43,4 +43,12 @@ test("nodes that are down count as lost too", () => {
     "The pool us starts no steps.",
   ]);
   expect(whatStops(cluster([3]), pools, "eu")[0]).toContain("The whole cluster stops");
+});
+
+test("files of global runs survive a region only with another store", () => {
+  const withStore = (region: string, state: string): ClusterView => ({ ...cluster(), stores: [{ region, state }, { region: "eu", state: "up" }] });
+  expect(whatIsUnreadable(withStore("us", "up"), "eu")).toContain("second copy");
+  expect(whatIsUnreadable(withStore("us", "down"), "eu")).toContain("no other store");
+  expect(whatIsUnreadable(withStore("us", "up"), "witness")).toBeUndefined();
+  expect(whatIsUnreadable(withStore("", "up"), "witness")).toContain("default store");
 });

@@ -30,3 +30,14 @@ export function whatStops(cluster: ClusterView, pools: PoolView[], region: strin
   const brokers = pools.filter(({ shard }) => typeof shard === "number" && stopped.includes(shard));
   return [...runs, ...brokers.map(({ name }) => `The pool ${name} starts no steps.`)];
 }
+
+/** Returns what happens to logs and files without a region. */
+export function whatIsUnreadable({ stores = [] }: ClusterView, region: string): string | undefined {
+  if (!stores.some((store) => store.region === region)) {
+    const hasDefault = stores.some((store) => store.region === "");
+    return hasDefault ? "If the default store is there, its logs and files cannot be read." : undefined;
+  }
+  return stores.some((store) => store.region !== region && store.state === "up")
+    ? "The logs and files in its store cannot be read. Files of global runs have a second copy."
+    : "No logs or files can be read: no other store is up.";
+}

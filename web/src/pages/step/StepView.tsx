@@ -70,6 +70,7 @@ export function StepView({ run, definition, step, title, children }: Props) {
         content: () =>
           curves.data ? (
             <Suspense>
+              {curves.data.missing && <p className="note waiting">{curves.data.missing}</p>}
               <StepCurves curves={curves.data.curves} execution={execution} />
             </Suspense>
           ) : (

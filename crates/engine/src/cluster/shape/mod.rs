@@ -8,11 +8,12 @@
 //!
 //! * [`check`]: refuses a shape that the cluster cannot have, and warns about a weak one.
 //! * [`replicas`]: selects the voters and the leader of each shard.
-//! * [`mod@moves`]: lists what is left to do.
+//! * [`mod@moves`]: lists what is left to do. [`residency`]: finds confined data that would leave its regions.
 
 mod check;
 mod moves;
 mod replicas;
+mod residency;
 #[cfg(test)]
 mod tests;
 
@@ -27,6 +28,7 @@ pub use self::check::{check_groups, check_members};
 pub(crate) use self::check::{lacking, warnings};
 pub(crate) use self::moves::{Move, moves};
 pub(crate) use self::replicas::is_eligible;
+pub(crate) use self::residency::outsider;
 use crate::foundation::layout::{Group, Layout, ShardKey};
 use crate::foundation::shape_error::ShapeError;
 use crate::foundation::topology::{Change, Topology, Voters};
@@ -135,6 +137,7 @@ impl Topology {
         Ok(Self {
             revision: self.revision + 1,
             layout: self.layout.next(groups.to_vec(), taken_at, || 0)?,
+            confined: self.confined.clone(),
             ..configured.clone()
         })
     }
@@ -143,7 +146,11 @@ impl Topology {
     pub(crate) fn after(&self, change: &Change, now: Timestamp) -> Self {
         let mut layout = change.layout.clone();
         layout.begin(self.layout.generation(), now);
+        // Only a change with `unconfine` releases a group.
+        let mut confined = self.confined.clone();
+        confined.release(&layout, &change.members);
         Self {
+            confined,
             revision: self.revision,
             layout,
             leaders: change.leaders.clone(),

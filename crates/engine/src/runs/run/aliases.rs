@@ -13,6 +13,7 @@ use meson_core::run::{Failure, FailureClass, Input, LaunchSpec, Outcome};
 use serde_json::{Value, json};
 
 use super::RunActor;
+use super::inbox::PendingInput;
 use crate::foundation::error::{EngineError, ErrorKind};
 use crate::foundation::layout::ShardKey;
 use crate::machine::ArtifactEntry;
@@ -70,14 +71,14 @@ impl RunActor {
         };
         let instance = instance.clone();
         ctx.spawn(work.into_actor(self).map(move |done, actor, ctx| {
-            actor.inbox.push_internal(Input::Ended {
+            let ended = Input::Ended {
                 instance,
                 attempt,
                 outcome: done
                     .map_or_else(Outcome::Failed, |outputs| Outcome::Succeeded { outputs }),
                 usage: None,
-            });
-            actor.process_inbox(ctx);
+            };
+            actor.receive(PendingInput::internal(ended), ctx);
         }));
     }
 }

@@ -22,6 +22,7 @@ use crate::foundation::layout::ShardKey;
 use crate::machine::ArtifactEntry;
 use crate::runs::artifacts::{FindArtifact, PutArtifact};
 use crate::runs::call::ShardCall;
+use crate::runs::copies::files_in;
 use crate::runs::node::Node;
 use crate::runs::results::{self, FindResult, PutResult, StepResult};
 
@@ -32,10 +33,22 @@ const MAX_RETRY: Duration = Duration::from_secs(5);
 /// What a successful attempt leaves for later runs.
 pub(super) struct NewResults {
     artifacts: Vec<ArtifactEntry>,
+    shard: ShardKey,
     result: PutResult,
 }
 
 impl RunActor {
+    /// Returns the shard and the key of a result. Confined results stay in the group of their run. Only runs with the same
+    /// residency reuse them.
+    fn result_place(&self, mut key: ResultKey) -> (ShardKey, ResultKey) {
+        let residency = &self.run.definition().residency;
+        if residency.is_anywhere() {
+            return (ShardKey::result(&key.series), key);
+        }
+        key.series = format!("{}@{residency}", key.series);
+        (ShardKey::result(&key.series).near(&self.seed.run), key)
+    }
+
     /// Returns what to store before this input is decided. `None`: nothing.
     pub(super) fn new_results(&self, input: &Input) -> Option<NewResults> {
         let Input::Ended {
@@ -52,6 +65,8 @@ impl RunActor {
         if !spec.outputs.iter().all(|name| outputs.contains_key(name)) {
             return None;
         }
+        let (shard, key) = self.result_place(key);
+        let is_shared = self.run.definition().residency.is_anywhere();
         let (task, now) = (spec.task, self.seed.node.now());
         let artifacts: Option<Vec<ArtifactEntry>> = spec
             .produces
@@ -65,7 +80,12 @@ impl RunActor {
                     run: self.seed.run.clone(),
                     step: task.step.clone(),
                     task: task.clone(),
-                    outputs: outputs.clone(),
+                    // All regions have the registry.
+                    outputs: if is_shared {
+                        outputs.clone()
+                    } else {
+                        Outputs::new()
+                    },
                     created_at: now,
                     // The leader of the registry decides.
                     announced: false,
@@ -76,6 +96,7 @@ impl RunActor {
             .collect();
         Some(NewResults {
             artifacts: artifacts?,
+            shard,
             result: PutResult {
                 series: key.series,
                 result: StepResult {
@@ -105,8 +126,10 @@ impl RunActor {
                 retry(PutArtifact::ACTION, || node.call(&key, call.clone())).await;
             }
             if results::are_supported(&shard).await {
-                let key = ShardKey::result(&new.result.series);
-                retry(PutResult::ACTION, || node.call(&key, new.result.clone())).await;
+                retry(PutResult::ACTION, || {
+                    node.call(&new.shard, new.result.clone())
+                })
+                .await;
             }
         };
         ctx.spawn(registered.into_actor(self).map(move |(), actor, ctx| {
@@ -125,17 +148,30 @@ impl RunActor {
     ) {
         let (node, shard) = (self.seed.node.clone(), self.seed.shard.clone());
         let (force, owner) = (self.run.header().force, self.run.header().owner.clone());
+        let (place, copier) = (key.map(|it| self.result_place(*it)), self.copier());
         let found = async move {
-            let Some(key) = key.filter(|_| !force) else {
+            let Some(place) = place.filter(|_| !force) else {
                 return (None, None);
             };
-            find(
+            let found = find(
                 &node,
                 results::are_supported(&shard).await,
-                *key,
+                place,
                 (&owner, &artifacts),
             )
-            .await
+            .await;
+            // A regional run may have stored the result.
+            if let (Some(outputs), Some(copier)) = (&found.0, copier)
+                && let Err(error) = copier.copy(&files_in(outputs)).await
+            {
+                return (
+                    None,
+                    Some(Reuse::Not(format!(
+                        "its files are not in two regions: {error}"
+                    ))),
+                );
+            }
+            found
         };
         ctx.spawn(found.into_actor(self).map(move |found, actor, ctx| {
             let (found, reuse) = found;
@@ -157,13 +193,12 @@ type Outputs = BTreeMap<String, Value>;
 async fn find(
     node: &Node,
     has_results: bool,
-    key: ResultKey,
+    (shard, key): (ShardKey, ResultKey),
     artifacts: (&Owner, &[ResolvedArtifact]),
 ) -> (Option<Outputs>, Option<Reuse>) {
     let by_id = key.parts.is_empty();
     let mut reuse = None;
     if has_results {
-        let shard = ShardKey::result(&key.series);
         let found = retry(FindResult::ACTION, || {
             node.call(&shard, FindResult(key.clone()))
         });

@@ -34,7 +34,7 @@ pub(super) struct Batch {
 }
 
 impl RunActor {
-    pub(super) fn receive(&mut self, input: PendingInput, ctx: &mut Context<Self>) {
+    pub(super) fn accept(&mut self, input: PendingInput, ctx: &mut Context<Self>) {
         if let Some(new) = self.new_results(&input.input) {
             self.register_first(new, input, ctx);
             return;

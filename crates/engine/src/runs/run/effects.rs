@@ -150,6 +150,7 @@ impl RunActor {
             tasks: kind.tasks,
             claim: self.run.allocation(instance, attempt),
             route: node.route(&self.seed.run, &kind.pool, &kind.regions),
+            residency: self.run.definition().residency.clone(),
             since,
         };
         let started = if let Some(signal) = signal {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use meson_consensus::Shard;
 use meson_core::automation::{self, notifications};
-use meson_core::definition::{Builtin, StepKind};
+use meson_core::definition::{Builtin, Definition, StepKind};
 use meson_core::expression::EvalError;
 use meson_core::ids::{Attempt, Instance, RunId, TaskId};
 use meson_core::run::record::{StepPhase, StepRecord, Work};
@@ -98,6 +98,10 @@ impl LoadedRun {
 
     pub(super) fn header(&self) -> &RunHeader {
         &self.header
+    }
+
+    pub(super) fn definition(&self) -> &Definition {
+        self.plan.definition()
     }
 
     pub(super) fn next_seq(&self) -> u64 {

@@ -11,6 +11,7 @@
 //! * [`commit`]: the loop above.
 //! * [`effects`]: starts and stops attempts, sets timers, looks up artifacts.
 //! * [`artifacts`]: registers the artifacts of a step before its success is proposed.
+//! * [`copies`]: before that, copies the files of a global run to a second region.
 //! * [`select`]: repeats the iterations for which a condition is true.
 //! * [`timers`]: one timer for all deadlines of the run. [`slot`]: the limit of active runs.
 //!
@@ -22,6 +23,7 @@
 mod aliases;
 mod artifacts;
 mod commit;
+mod copies;
 mod effects;
 mod inbox;
 mod loaded;

@@ -9,6 +9,7 @@ use meson_broker::BrokerLink;
 use meson_broker::messages::Signal;
 use meson_consensus::Term;
 use meson_core::ids::{Instance, TaskId};
+use meson_core::residency::Residency;
 use meson_core::run::{Allocation, AttemptPlacement, Failure, Input, LaunchSpec, TaskPlacement};
 use meson_core::version::ClusterVersion;
 use tokio_stream::wrappers::WatchStream;
@@ -37,6 +38,7 @@ pub(in crate::runs) struct StepSeed {
     /// The resources of each task, for a broker that adopts the attempt.
     pub(in crate::runs) claim: Option<Box<Allocation>>,
     pub(in crate::runs) route: Route,
+    pub(in crate::runs) residency: Residency,
     /// When the end of the previous step was received. The metric for the overhead of a step starts
     /// here.
     pub(in crate::runs) since: Option<tokio::time::Instant>,

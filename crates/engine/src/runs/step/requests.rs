@@ -176,12 +176,13 @@ impl StepActor {
     }
 
     /// Returns the terms for a worker. `None`: the attempt needs a task of its own, because the task has an image, an
-    /// account or ports of the step.
+    /// account or ports of the step. A confined attempt too, because a worker may report to any coordinator.
     fn worker_terms(&self, spec: &LaunchSpec) -> Option<WorkerTerms> {
         let (node, pool) = (&self.seed.node, self.state.pool());
         let life = node.options().brokers.as_ref()?.worker_life(pool)?;
         let is_plain = matches!(spec.kind, LaunchKind::Shell(_) | LaunchKind::Argv(_))
             && spec.gang.is_single()
+            && self.seed.residency.is_anywhere()
             && spec.resources.ports == 0;
         let is_known = node.peer_table().version() >= Some(ClusterVersion::V3);
         let pool = pool.to_owned();
@@ -200,13 +201,21 @@ impl StepActor {
         }
         let saved = spec.checkpoint.iter().flat_map(|it| it.folders.clone());
         let artifacts = spec.artifacts().into_iter().chain(saved);
+        // The configuration may have changed since the submission.
+        let place = node.data_place(&node.region_of(self.state.pool()), &self.seed.residency);
+        let place = place.map_err(|message| Failure {
+            class: FailureClass::Step,
+            message,
+            retryable: false,
+        })?;
+        let store = options.stores.as_ref().map(|it| it.of(&place.store));
         let payload = TaskPayload {
             worker: self.worker_terms(&spec),
             bundle,
-            coordinators: node.urls(Some(self.state.pool())),
+            coordinators: node.urls(Some(self.state.pool()), &place.residency),
             authority: options.authority.borrow().clone(),
-            store_authority: options.blobs.as_ref().and_then(|it| it.authority()),
-            token: node.secret().token(task).into(),
+            store_authority: store.and_then(|it| it.blobs.authority()),
+            token: node.secret().token_at(task, &place).into(),
             grants: artifacts
                 .map(|artifact| {
                     let grant = node.secret().grant(task, &artifact.digest);

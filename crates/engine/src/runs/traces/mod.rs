@@ -146,12 +146,14 @@ impl Follower<'_> {
             }
         };
         let plan = reader.plan(trace.definition(), self.leader.node.definitions())?;
+        // Spans have loop variables and errors, and the collector may be anywhere.
+        let is_shared = plan.definition().residency.is_anywhere();
         loop {
             let page = reader.events(run, *seq, PAGE)?;
             for entry in &page {
                 let items = |at: &Instance| view::items(&plan, &reader.records(run), at);
                 for span in trace.add(&plan, &entry.event, &items) {
-                    if self.traces.queue.try_send(span).is_err() {
+                    if is_shared && self.traces.queue.try_send(span).is_err() {
                         self.leader.node.metrics().spans_dropped.inc();
                     }
                 }

@@ -1,0 +1,99 @@
+//! The store and the regions for the data of an attempt. Its token names them.
+
+use std::future::{Ready, ready};
+
+use actix_web::dev::Payload;
+use actix_web::http::StatusCode;
+use actix_web::{FromRequest, HttpMessage, HttpRequest};
+use meson_artifacts::{Area, BlobStore, LogStore, Store};
+use meson_core::owner::Owner;
+use meson_core::residency::Residency;
+use meson_protocol::token::DataPlace;
+
+use crate::error::Refusal;
+use crate::options::ApiOptions;
+
+/// Where data belongs.
+#[derive(Clone)]
+pub(crate) struct Place {
+    pub(crate) store: Store,
+    pub(crate) residency: Residency,
+}
+
+impl Place {
+    /// Returns the place of a user's download: the nearest store.
+    pub(crate) fn nearest(state: &ApiOptions) -> Self {
+        Self {
+            store: state.stores.nearest().clone(),
+            residency: Residency::default(),
+        }
+    }
+
+    /// Finds the store of a place. If the configuration has lost it, only data that may be anywhere goes to the default store.
+    pub(crate) fn open(
+        state: &ApiOptions,
+        DataPlace { store, residency }: DataPlace,
+    ) -> Result<Self, Refusal> {
+        let found = state.stores.of(&store).clone();
+        match residency.allows(&found.region) {
+            true => Ok(Self {
+                store: found,
+                residency,
+            }),
+            false => Err(elsewhere(format!(
+                "this coordinator has no [store.{store}]"
+            ))),
+        }
+    }
+
+    /// Does the same for a request of an attempt. Refuses it before its body is read, if this coordinator is in another region.
+    pub(super) fn of_attempt(state: &ApiOptions, place: DataPlace) -> Result<Self, Refusal> {
+        match state.engine.is_within(&place.residency) {
+            true => Self::open(state, place),
+            false => Err(elsewhere(format!(
+                "the attempt is confined to {}, and this coordinator is not there",
+                place.residency
+            ))),
+        }
+    }
+
+    /// Returns the area for new files of an owner.
+    pub(crate) async fn files(
+        &self,
+        state: &ApiOptions,
+        owner: &Owner,
+    ) -> Result<BlobStore, Refusal> {
+        let key = state.engine.area_of(owner).await?;
+        Ok(self.store.blobs.in_area(&Area::name(&key, &self.residency)))
+    }
+
+    /// Returns the store for new logs, reports and summaries of a run.
+    pub(crate) async fn logs(&self, run: &str) -> Result<LogStore, Refusal> {
+        let logs = self.store.logs();
+        let confined = logs.confine(run, &self.residency).await;
+        confined
+            .map(|()| logs)
+            .map_err(|error| Refusal::store("confine the logs of a run", &error))
+    }
+}
+
+fn elsewhere(problem: String) -> Refusal {
+    Refusal::new(
+        StatusCode::SERVICE_UNAVAILABLE,
+        "unavailable",
+        problem,
+        "use another coordinator",
+    )
+}
+
+impl FromRequest for Place {
+    type Error = Refusal;
+    type Future = Ready<Result<Self, Refusal>>;
+
+    fn from_request(request: &HttpRequest, _: &mut Payload) -> Self::Future {
+        let place = request.extensions().get::<Self>().cloned();
+        ready(place.ok_or_else(|| {
+            Refusal::internal("find the store", "the route needs no token of an attempt")
+        }))
+    }
+}

@@ -1,0 +1,307 @@
+//! The stores of a cluster: the default one, and those of regions.
+//!
+//! A reference is only a digest, so a reader searches: first the nearest store, then all others at once. A store that does not
+//! respond counts as down, and delays no further request. A search that finds nothing fails while a store is down.
+//!
+//! * [`copies`]: copies blobs between stores. [`logs`]: reads the logs in all stores.
+//! * [`moving`]: empties the store of a region that is retired.
+
+mod copies;
+mod logs;
+mod moving;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use futures::StreamExt;
+use futures::future::{join_all, try_join_all};
+use futures::stream::FuturesUnordered;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+use self::copies::Copies;
+pub use self::copies::SingleCopy;
+pub use self::moving::OnlyCopies;
+use crate::areas::Located;
+use crate::config::StoreConfig;
+use crate::digest::Digest;
+use crate::error::Error;
+use crate::logs::LogStore;
+use crate::store::BlobStore;
+
+/// A request may be long. While it lasts, a small one shows at this interval whether the store still responds.
+const PROBE_EVERY: Duration = Duration::from_secs(1);
+const PROBE_WITHIN: Duration = Duration::from_secs(4);
+
+/// One store of a cluster. Cheap to clone.
+#[derive(Clone)]
+pub struct Store {
+    /// Empty: it is the default store, and its region is unknown.
+    pub region: String,
+    pub blobs: BlobStore,
+    is_up: watch::Sender<bool>,
+}
+
+/// A blob, and the store that has it.
+#[derive(Clone)]
+pub struct Found {
+    pub store: Store,
+    pub blob: Located,
+}
+
+/// All stores of a cluster. Cheap to clone.
+#[derive(Clone)]
+pub struct Stores {
+    /// The default store is the first one.
+    all: Arc<[Store]>,
+    /// The region of this process.
+    near: String,
+    copies: Arc<Copies>,
+}
+
+impl Store {
+    fn new(region: &str, blobs: BlobStore) -> Self {
+        Self {
+            region: region.to_owned(),
+            blobs,
+            is_up: watch::Sender::new(true),
+        }
+    }
+
+    /// Returns its section in the configuration, like `store.eu`.
+    #[must_use]
+    pub fn section(&self) -> String {
+        match self.region.as_str() {
+            "" => "store".to_owned(),
+            region => format!("store.{region}"),
+        }
+    }
+
+    /// Returns its name in a sentence, like `store of eu`.
+    #[must_use]
+    pub fn name(&self) -> String {
+        self.section().replace('.', " of ")
+    }
+
+    #[must_use]
+    pub fn logs(&self) -> LogStore {
+        LogStore::new(&self.blobs)
+    }
+
+    #[must_use]
+    pub fn is_up(&self) -> bool {
+        *self.is_up.borrow()
+    }
+
+    /// Records the result of a periodic check. Only this ends an outage.
+    pub fn set_up(&self, is_up: bool) {
+        self.is_up.send_replace(is_up);
+    }
+
+    /// Completes when the store counts as down.
+    pub async fn down(&self) {
+        // The sender lives as long as `self`.
+        let _ = self.is_up.subscribe().wait_for(|is_up| !is_up).await;
+    }
+
+    /// Ends a request when the store is down. Its client would repeat it for minutes.
+    async fn while_up<T>(
+        &self,
+        request: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Error> {
+        let probe = async {
+            loop {
+                sleep(PROBE_EVERY).await;
+                if !matches!(
+                    timeout(PROBE_WITHIN, self.blobs.backend.size("probe/up")).await,
+                    Ok(Ok(_))
+                ) {
+                    return self.set_up(false);
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            () = self.down() => {}
+            result = Box::pin(request) => return result,
+            () = probe => {}
+        }
+        Err(Error::Down {
+            section: self.section(),
+        })
+    }
+}
+
+impl From<BlobStore> for Stores {
+    fn from(blobs: BlobStore) -> Self {
+        Self {
+            all: [Store::new("", blobs)].into(),
+            near: String::new(),
+            copies: Arc::default(),
+        }
+    }
+}
+
+impl Stores {
+    /// Opens the stores for a process in the region `near`. If a region has the address of the default store, both are one store.
+    ///
+    /// # Errors
+    /// See [`BlobStore::open`].
+    pub fn open(
+        default: &StoreConfig,
+        regional: &BTreeMap<String, StoreConfig>,
+        near: &str,
+    ) -> Result<Self, Error> {
+        let mut all = vec![Store::new("", BlobStore::open(default)?)];
+        for (region, config) in regional {
+            let store = Store::new(region, BlobStore::open(config)?);
+            match config.is_same(default) {
+                true => all[0] = store,
+                false => all.push(store),
+            }
+        }
+        Ok(Self {
+            all: all.into(),
+            near: near.to_owned(),
+            copies: Arc::default(),
+        })
+    }
+
+    /// Returns the default store, and then the others by region.
+    #[must_use]
+    pub fn all(&self) -> &[Store] {
+        &self.all
+    }
+
+    #[must_use]
+    pub fn are_several(&self) -> bool {
+        self.all.len() > 1
+    }
+
+    /// Returns the store that is in this region.
+    #[must_use]
+    pub fn within(&self, region: &str) -> Option<&Store> {
+        self.all
+            .iter()
+            .find(|it| !region.is_empty() && it.region == region)
+    }
+
+    /// Returns the store that is in this region, or else the default one.
+    #[must_use]
+    pub fn of(&self, region: &str) -> &Store {
+        self.within(region).unwrap_or(&self.all[0])
+    }
+
+    #[must_use]
+    pub fn nearest(&self) -> &Store {
+        self.of(&self.near)
+    }
+
+    /// Returns the nearest store, or another one while that is down.
+    #[must_use]
+    pub fn any_up(&self) -> &Store {
+        let mut stores = std::iter::once(self.nearest()).chain(self.all());
+        stores.find(|it| it.is_up()).unwrap_or(self.nearest())
+    }
+
+    /// Sends a request to one store. Nothing can replace the only store, so a request waits for that one.
+    ///
+    /// # Errors
+    /// [`Error::Down`], or that of the request.
+    pub async fn ask<T>(
+        &self,
+        store: &Store,
+        request: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Error> {
+        let request = Box::pin(request);
+        match self.are_several() {
+            true => store.while_up(request).await,
+            false => request.await,
+        }
+    }
+
+    /// Returns what the store `start` finds, or else what any other one finds.
+    ///
+    /// # Errors
+    /// No store has found anything, and one has failed.
+    pub async fn search<T, F>(
+        &self,
+        start: &Store,
+        find: impl Fn(Store) -> F,
+    ) -> Result<Option<T>, Error>
+    where
+        F: Future<Output = Result<Option<T>, Error>>,
+    {
+        let mut result = self.ask(start, find(start.clone())).await;
+        if matches!(result, Ok(Some(_))) {
+            return result;
+        }
+        let mut others = FuturesUnordered::new();
+        for store in self.all.iter().filter(|it| it.region != start.region) {
+            others.push(self.ask(store, find(store.clone())));
+        }
+        while let Some(next) = others.next().await {
+            match next {
+                Ok(Some(_)) => return next,
+                _ => result = result.and(next),
+            }
+        }
+        result
+    }
+
+    /// Sends a request to all stores at once. The results have the order of [`Self::all`].
+    pub async fn ask_all<T, F>(&self, request: impl Fn(Store) -> F) -> Vec<Result<T, Error>>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
+        let requests = Vec::from_iter(self.all.iter().map(|it| self.ask(it, request(it.clone()))));
+        join_all(requests).await
+    }
+
+    /// Does the same as [`BlobStore::locate`] in all stores. The search begins with this `area` of the store `start`.
+    ///
+    /// # Errors
+    /// See [`Self::search`].
+    pub async fn locate(
+        &self,
+        start: &Store,
+        area: &str,
+        digest: &Digest,
+        allows: &(dyn Fn(&str) -> bool + Sync),
+    ) -> Result<Option<Found>, Error> {
+        let find = |store: Store| async move {
+            let blob = store.blobs.in_area(area).locate(digest, allows).await?;
+            Ok(blob.map(|blob| Found { store, blob }))
+        };
+        self.search(start, find).await
+    }
+
+    /// Does the same as [`BlobStore::delete_unchanged`] in the stores `own`. If any store has a later upload, all copies stay,
+    /// because that upload may count one of them as its second copy.
+    ///
+    /// # Errors
+    /// An error of a store.
+    pub async fn delete_unchanged(
+        &self,
+        own: &[Store],
+        digest: &Digest,
+        since: SystemTime,
+    ) -> Result<bool, Error> {
+        if self.are_several() {
+            for copies in self
+                .ask_all(|it| async move { it.blobs.copies_of(digest).await })
+                .await
+            {
+                if copies?.iter().any(|(_, at)| *at > since) {
+                    return Ok(false);
+                }
+            }
+        }
+        let deletions = Vec::from_iter(
+            own.iter()
+                .map(|it| it.blobs.delete_unchanged(digest, since)),
+        );
+        Ok(try_join_all(deletions).await?.contains(&true))
+    }
+}

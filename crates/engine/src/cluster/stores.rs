@@ -1,0 +1,105 @@
+//! Selects the store for new data. The store of a region is used once all running coordinators can read it.
+
+use std::collections::BTreeSet;
+
+use meson_artifacts::{Store, Stores};
+use meson_consensus::NodeId;
+use meson_core::residency::Residency;
+use meson_core::version::ClusterVersion;
+use meson_protocol::token::DataPlace;
+
+use super::Cluster;
+use super::monitor::other_nodes;
+
+impl Cluster {
+    pub(crate) fn stores(&self) -> &[Store] {
+        self.options().stores.as_ref().map_or(&[], Stores::all)
+    }
+
+    pub(super) fn regions_with_store(&self) -> Vec<String> {
+        self.stores()
+            .iter()
+            .map(|it| it.region.clone())
+            .filter(|it| !it.is_empty())
+            .collect()
+    }
+
+    /// Returns a running node whose configuration has no store for this region.
+    fn node_without_store(&self, region: &String) -> Option<NodeId> {
+        let lacks = |node: &NodeId| {
+            self.peer_table()
+                .get(*node)
+                .is_some_and(|it| !it.state.stores.contains(region))
+        };
+        other_nodes(self).into_iter().find(lacks)
+    }
+
+    /// Returns why new data cannot go to the store of a region, with a remedy.
+    fn store_problem(&self, region: &String) -> Option<String> {
+        if !self.regions_with_store().contains(region) {
+            return Some(format!(
+                "region {region} has no store; add [store.{region}] to the configuration of all coordinators"
+            ));
+        }
+        if self
+            .peer_table()
+            .version()
+            .is_some_and(|it| it < ClusterVersion::V4)
+        {
+            return Some(format!(
+                "[store.{region}] needs cluster version 4; run `mesonctl cluster upgrade`"
+            ));
+        }
+        let node = self.node_without_store(region)?;
+        Some(format!(
+            "[store.{region}] is not in the configuration of node {node}; give all nodes the same stores, and restart them"
+        ))
+    }
+
+    /// Returns why stores in the configuration get no data.
+    pub(super) fn store_problems(&self) -> Vec<String> {
+        self.regions_with_store()
+            .iter()
+            .filter_map(|it| self.store_problem(it))
+            .collect()
+    }
+
+    /// Returns the place for data that arises in a region, or why it would leave its residency, with a remedy.
+    pub(crate) fn data_place(
+        &self,
+        region: &str,
+        residency: &Residency,
+    ) -> Result<DataPlace, String> {
+        if self.options().is_one_machine || (residency.is_anywhere() && self.stores().len() < 2) {
+            return Ok(DataPlace::default());
+        }
+        if !residency.allows(region) {
+            let place = if region.is_empty() {
+                "a pool without a region"
+            } else {
+                region
+            };
+            return Err(format!(
+                "it would run in {place}, but its data must stay in {residency}; change its `region` or `pool`"
+            ));
+        }
+        let (store, residency) = (region.to_owned(), residency.clone());
+        match self.store_problem(&store) {
+            None => Ok(DataPlace { store, residency }),
+            Some(_) if residency.is_anywhere() => Ok(DataPlace::default()),
+            Some(problem) => Err(problem),
+        }
+    }
+
+    /// Returns whether each store that is down was lost together with all coordinators of a region that uses it.
+    pub(crate) fn has_lost_stores_with_regions(&self, stores: &Stores) -> bool {
+        let members = self.consensus().members().borrow().clone();
+        let mut lost = BTreeSet::from_iter(members.values().map(|it| &it.region));
+        for (_, member) in members.iter().filter(|(node, _)| self.is_up(**node)) {
+            lost.remove(&member.region);
+        }
+        let mut down = stores.all().iter().filter(|it| !it.is_up()).peekable();
+        down.peek().is_some()
+            && down.all(|store| lost.iter().any(|it| stores.of(it).region == store.region))
+    }
+}

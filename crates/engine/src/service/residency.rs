@@ -1,0 +1,156 @@
+//! The residency of owners, and of the workflows and files that users send.
+
+use std::time::Duration;
+
+use meson_core::definition::Definition;
+use meson_core::owner::Owner;
+use meson_core::residency::{ConfinedOwners, Residency};
+use meson_core::version::ClusterVersion;
+use meson_protocol::token::DataPlace;
+
+use super::Engine;
+use crate::foundation::error::EngineError;
+use crate::foundation::layout::ShardKey;
+use crate::machine::require;
+use crate::runs::residency::{self, ConfineOwner};
+use crate::runs::{ShardCall, ids};
+
+const POLL: Duration = Duration::from_millis(100);
+
+fn refusal(action: &'static str, reason: String) -> EngineError {
+    EngineError::BadInput {
+        action,
+        reason,
+        remedy: "`mesonctl cluster status` lists the regions and their stores".to_owned(),
+    }
+}
+
+impl Engine {
+    #[must_use]
+    pub fn confined_owners(&self) -> ConfinedOwners {
+        self.node.topology().confined.owners.clone()
+    }
+
+    /// Returns whether this coordinator may get the data of a confined attempt.
+    #[must_use]
+    pub fn is_within(&self, residency: &Residency) -> bool {
+        let members = || residency::members(&self.node);
+        residency.is_anywhere()
+            || members()
+                .get(&self.node.consensus().node_id())
+                .is_some_and(|it| residency.allows(&it.region))
+    }
+
+    async fn require_version_4(&self) -> Result<(), EngineError> {
+        match self.node.shard_at(&ShardKey::cluster()) {
+            Some(shard) => require(&shard, ClusterVersion::V4).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Confines the new runs and uploads of an owner. When this returns, all reachable coordinators do that.
+    ///
+    /// # Errors
+    /// A region does not exist, an upgrade is not finished, or the shard of the cluster is unavailable.
+    pub async fn confine_owner(
+        &self,
+        owner: &Owner,
+        residency: Residency,
+    ) -> Result<(), EngineError> {
+        let (node, action) = (&self.node, ConfineOwner::ACTION);
+        if let Some(problem) = residency
+            .problem()
+            .or_else(|| residency::unknown_region(node, &residency))
+        {
+            return Err(refusal(action, problem));
+        }
+        self.require_version_4().await?;
+        let revision = node
+            .call(
+                &ShardKey::cluster(),
+                ConfineOwner {
+                    owner: owner.clone(),
+                    residency,
+                },
+            )
+            .await?;
+        let spread = async {
+            let is_behind = |member| {
+                node.reported_state(member)
+                    .is_some_and(|it| it.topology < revision)
+            };
+            while residency::members(node).into_keys().any(is_behind) {
+                tokio::time::sleep(POLL).await;
+            }
+        };
+        let spread = tokio::time::timeout(node.timing().call, spread).await;
+        spread.map_err(|_| EngineError::Unavailable {
+            action,
+            reason: "not all coordinators have confirmed it".to_owned(),
+        })
+    }
+
+    /// Fails if the runs of a registered workflow would be refused because of their residency.
+    pub(super) async fn check_residency(
+        &self,
+        definition: &Definition,
+        owner: &Owner,
+    ) -> Result<(), EngineError> {
+        let mut definition = definition.clone();
+        residency::confine(&self.node, &mut definition, owner)?;
+        if definition.residency.is_anywhere() {
+            return Ok(());
+        }
+        self.require_version_4().await?;
+        let run = ids::generate_id(
+            &self.node,
+            &definition.name,
+            &definition.region,
+            definition.replication,
+        )?;
+        residency::check(&self.node, &definition, &run)
+    }
+
+    /// Returns the place for a file that a user sends for a workflow with this region and residency. All coordinators select the
+    /// same one, because each piece may pass another coordinator.
+    ///
+    /// # Errors
+    /// No store is in the regions that the workflow and the owner allow.
+    pub fn upload_place(
+        &self,
+        owner: &Owner,
+        region: &str,
+        residency: &Residency,
+    ) -> Result<DataPlace, EngineError> {
+        let refuse = |problem| refusal("store the file", problem);
+        let of_owner = self
+            .node
+            .topology()
+            .confined
+            .owners
+            .get(owner)
+            .cloned()
+            .unwrap_or_default();
+        let Some(residency) = residency.and(&of_owner) else {
+            return Err(refuse(format!(
+                "owner {owner:?} is confined to {of_owner}, and the file to {residency}"
+            )));
+        };
+        if let Some(problem) = residency
+            .problem()
+            .or_else(|| residency::unknown_region(&self.node, &residency))
+        {
+            return Err(refuse(problem));
+        }
+        let allowed = self
+            .node
+            .stores()
+            .iter()
+            .filter(|it| residency.allows(&it.region));
+        let store = allowed.min_by_key(|it| (!it.is_up(), it.region != region));
+        let region = store.map(|it| &it.region).or(residency.first());
+        self.node
+            .data_place(region.map_or("", String::as_str), &residency)
+            .map_err(refuse)
+    }
+}

@@ -1,0 +1,54 @@
+//! `mesond copy-store`: copies the logs and files in one store to another one, while the cluster works.
+
+use std::path::Path;
+
+use meson_artifacts::{OnlyCopies, Store};
+
+use crate::check::open_stores;
+use crate::config::{Config, ConfigError};
+
+/// The name of `[store]` in the flags.
+const DEFAULT: &str = "default";
+
+pub(crate) async fn run(
+    path: &Path,
+    node: Option<u64>,
+    from: &str,
+    to: &str,
+) -> anyhow::Result<()> {
+    let stores = open_stores(&Config::read(path, node)?)?;
+    let refuse =
+        |problem: String| ConfigError::Argument(format!("cannot copy the store: {problem}"));
+    let named = |name: &str| -> Result<&Store, ConfigError> {
+        stores
+            .within(name)
+            .or((name == DEFAULT).then(|| stores.of("")))
+            .ok_or_else(|| {
+                let regions = stores
+                    .all()
+                    .iter()
+                    .map(|it| it.region.as_str())
+                    .filter(|it| !it.is_empty());
+                refuse(format!(
+                    "the configuration has no [store.{name}]; use one of {:?}",
+                    Vec::from_iter(regions.chain([DEFAULT]))
+                ))
+            })
+    };
+    let (from, to) = (named(from)?, named(to)?);
+    if from.region == to.region {
+        return Err(
+            refuse("--from and --to name the same store; change one of them".to_owned()).into(),
+        );
+    }
+    let OnlyCopies { free, confined } = Box::pin(from.copy_to(to)).await?;
+    println!(
+        "copied {free} objects from [{}] to [{}]",
+        from.section(),
+        to.section()
+    );
+    if confined > 0 {
+        println!("{confined} objects were not copied, because they are confined to other regions");
+    }
+    Ok(())
+}
