@@ -109,6 +109,7 @@ async fn store(state: &ApiOptions, admission: Admission) -> Result<SignedOn, Ref
         identity,
         permissions,
         token,
+        omitted,
         lifetime,
     } = admission;
     let Some(permissions) = permissions else {
@@ -119,10 +120,15 @@ async fn store(state: &ApiOptions, admission: Admission) -> Result<SignedOn, Ref
                 "cannot sign on: no rule of provider {:?} matches the claims of {:?}",
                 identity.provider, identity.person
             ),
-            &format!(
-                "ask an operator for a group, or for a [[sign_on.{}.rule]] in the configuration",
-                identity.provider
-            ),
+            &match omitted {
+                Some(claim) => format!(
+                    "the provider has left out the claim {claim:?}, which may be too long; ask an operator to limit it there"
+                ),
+                None => format!(
+                    "ask an operator for a group, or for a [[sign_on.{}.rule]] in the configuration",
+                    identity.provider
+                ),
+            },
         ));
     };
     let now = state.engine.now();

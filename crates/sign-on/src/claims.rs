@@ -27,6 +27,19 @@ impl Claims {
         })
     }
 
+    /// Returns whether another source is needed for a claim. Okta has an address in the ID token, and states only in
+    /// UserInfo whether it is verified.
+    pub(crate) fn lacks(&self, name: &str) -> bool {
+        self.get(name).is_none() || name == "email" && !self.all.contains_key("email_verified")
+    }
+
+    /// Returns whether the provider only refers to a claim, as Entra ID does above 200 groups:
+    /// <https://openid.net/specs/openid-connect-core-1_0.html#AggregatedDistributedClaims>.
+    pub(crate) fn is_omitted(&self, name: &str) -> bool {
+        let references = self.all.get("_claim_names");
+        self.get(name).is_none() && references.is_some_and(|it| it.get(name).is_some())
+    }
+
     pub(crate) fn text(&self, name: &str) -> Option<&str> {
         self.get(name)?.as_str()
     }

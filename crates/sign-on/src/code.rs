@@ -88,8 +88,16 @@ impl CodeFlow<'_> {
         let mut verified = token
             .verify(provider, &self.client.id, Some(&nonce), now)
             .await?;
-        self.complete(&known, response.access_token(), &mut verified.claims)
-            .await?;
+        let (options, claims) = (&provider.options, &mut verified.claims);
+        let mut used = options.rules.iter().flat_map(|rule| rule.claims.keys());
+        let decides = used.any(|name| claims.lacks(name));
+        if decides || claims.lacks(&options.name_claim) {
+            let completed = self.complete(&known, response.access_token(), claims).await;
+            // The name is only for display.
+            if decides {
+                completed?;
+            }
+        }
         Ok(verified)
     }
 
@@ -100,17 +108,8 @@ impl CodeFlow<'_> {
         token: &AccessToken,
         claims: &mut Claims,
     ) -> Result<(), SignOnError> {
-        let (provider, options) = (self.provider, &self.provider.options);
-        let used = options.rules.iter().flat_map(|rule| rule.claims.keys());
-        let is_complete = used
-            .chain([&options.name_claim])
-            .all(|name| claims.get(name).is_some());
-        let Some(endpoint) = known
-            .document
-            .userinfo_endpoint
-            .clone()
-            .filter(|_| !is_complete)
-        else {
+        let provider = self.provider;
+        let Some(endpoint) = known.document.userinfo_endpoint.clone() else {
             return Ok(());
         };
         let subject = SubjectIdentifier::new(claims.text("sub").unwrap_or_default().to_owned());

@@ -125,7 +125,9 @@ impl Providers {
             self.key
                 .derive(&format!("{purpose} {} {signed}", options.name))
         };
+        let mut used = options.rules.iter().flat_map(|rule| rule.claims.keys());
         Admission {
+            omitted: used.find(|name| claims.is_omitted(name)).cloned(),
             token: NamedToken::signed_on(&person, derive("name"), derive("token")),
             identity: Identity {
                 person,

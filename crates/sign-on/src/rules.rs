@@ -36,6 +36,8 @@ pub struct Admission {
     pub identity: Identity,
     /// `None`: no rule matches.
     pub permissions: Option<Permissions>,
+    /// A claim of the rules for which the provider has sent only a reference.
+    pub omitted: Option<String>,
     /// The token to store. It is derived from the ID token, so a repeated request creates no second one.
     pub token: NamedToken,
     pub lifetime: Duration,
@@ -45,7 +47,14 @@ impl Rule {
     fn applies_to(&self, claims: &Claims) -> bool {
         self.claims.iter().all(|(name, pattern)| {
             let values = claims.values(name);
-            values.iter().any(|value| matches(pattern, value))
+            values.iter().any(|value| {
+                matches(pattern, value)
+                    || name == "email"
+                        && matches(
+                            &with_lowercase_domain(pattern),
+                            &with_lowercase_domain(value),
+                        )
+            })
         })
     }
 }
@@ -71,6 +80,12 @@ fn owners_of(rules: &[&Rule], except: &[Owner]) -> Vec<Owner> {
         }
     }
     found
+}
+
+/// Only the domain of an address ignores case: <https://www.rfc-editor.org/rfc/rfc5321#section-2.4>.
+fn with_lowercase_domain(address: &str) -> String {
+    let (name, domain) = address.split_at(address.rfind('@').unwrap_or(address.len()));
+    format!("{name}{}", domain.to_ascii_lowercase())
 }
 
 fn matches(pattern: &str, text: &str) -> bool {
@@ -171,5 +186,24 @@ mod tests {
             (found.owners, found.reads),
             (vec!["ml".into()], vec!["finance".into()])
         );
+    }
+
+    #[test]
+    fn verification_of_an_address_can_come_from_user_info() {
+        let read = |claims| serde_json::from_value::<Claims>(claims).unwrap();
+        let rules = [rule(&[("email", "*@example.com")], Role::Viewer, "ml")];
+        for verified in [true, false] {
+            let mut claims = read(json!({"email": "A.B@Example.com"}));
+            assert!(claims.lacks("email"));
+            claims.complete(read(json!({"email_verified": verified})));
+            assert_eq!(permissions(&rules, &claims).is_some(), verified);
+        }
+    }
+
+    #[test]
+    fn reference_to_a_claim_is_recognized() {
+        let claims: Claims =
+            serde_json::from_value(json!({"_claim_names": {"groups": "src1"}})).unwrap();
+        assert!(claims.is_omitted("groups") && !claims.is_omitted("roles"));
     }
 }
