@@ -14,12 +14,18 @@ run=$(mesonctl run hello.star --wait | head -1)
 mesonctl run hello.star --wait
 mesonctl logs $run
 mesonctl local start
+mount -t tmpfs other /mnt
+cp hello.star /mnt
+for name in mesond mesonctl meson-executor; do touch /mnt/$name; mount --bind $(command -v $name) /mnt/$name; done
+other='setpriv --reuid 65534 --regid 65534 --clear-groups env -i -C /mnt HOME=/mnt PATH=/mnt:/usr/bin:/bin'
+for server in $(ss -Hltn | awk '{print $4}'); do $other curl -sw ' status %{http_code}' $server/v1/runs; done
+$other mesonctl run hello.star --wait > /dev/null && echo the other user has a coordinator
 mesonctl local stop
 mesonctl local stop
 ";
 
 #[test]
-fn first_run_starts_a_coordinator_which_stop_ends() {
+fn first_run_of_each_user_starts_a_private_coordinator() {
     // The coordinator has a fixed port, so the test needs a network of its own. Its processes end with the shell.
     let isolated = || {
         let mut command = Command::new("unshare");
@@ -45,6 +51,9 @@ fn first_run_starts_a_coordinator_which_stop_ends() {
     for (part, count) in [
         ("start one on this machine with `mesonctl local start`", 1),
         ("exit code 3", 1),
+        // The coordinator, the master and two agents.
+        ("status 403", 4),
+        ("the other user has a coordinator", 1),
         ("started http://127.0.0.1:7070 on this machine", 1),
         (" succeeded after ", 1),
         ("hello\n", 1),

@@ -39,6 +39,8 @@ pub struct AccessOptions {
     /// Whether requests need a token. Without tokens, everyone who can reach the address may send any
     /// request, except those that need the token of an attempt.
     pub tokens: bool,
+    /// Whether other users of this machine need a token, although `tokens` is false.
+    pub only_own_user: bool,
     /// Names of this coordinator that are allowed in the `Host` header, in addition to IP addresses and
     /// `localhost`. Only checked without tokens, because a foreign web page has no token.
     pub names: Vec<String>,

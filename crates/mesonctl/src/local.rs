@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use reqwest::StatusCode;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep};
 
@@ -18,8 +19,8 @@ use crate::connection::{self, LOCAL, Target};
 use crate::failure::Failure;
 use crate::paths::user_folder;
 
-/// Address of the coordinator on this machine.
-const ADDRESS: &str = "127.0.0.1:7070";
+/// The file with the URL of the coordinator, if another user has the usual port. The package for Python reads it too.
+const URL_FILE: &str = "url";
 /// Trainings get this time for their last checkpoint, before the coordinator stops.
 const NOTICE: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(50);
@@ -31,7 +32,7 @@ pub(crate) async fn run(command: LocalCommand, timeout: Duration) -> Result<(), 
     match command {
         LocalCommand::Start => {
             if !local.start(timeout).await? {
-                println!("{LOCAL} is already running");
+                println!("{} is already running", local.url());
             }
             Ok(())
         }
@@ -47,11 +48,24 @@ pub(crate) async fn run(command: LocalCommand, timeout: Duration) -> Result<(), 
 
 /// Starts the coordinator on this machine if `target` is its address and no program listens there.
 pub(crate) async fn start_if_needed(target: &Target, timeout: Duration) -> Result<(), Failure> {
-    if target.urls == [LOCAL] && target.token.is_none() {
-        let local = Local::new(|name| std::env::var(name).ok());
+    let local = Local::new(|name| std::env::var(name).ok());
+    if target.urls == [local.url()] && target.token.is_none() {
         local.start(timeout).await?;
     }
     Ok(())
+}
+
+/// Returns the URL of the user's coordinator on this machine. `get` reads a variable.
+pub(crate) fn url(get: impl Fn(&str) -> Option<String>) -> String {
+    Local::new(get).url()
+}
+
+#[derive(PartialEq)]
+enum Port {
+    Free,
+    Used,
+    /// A coordinator refuses this user.
+    OfOtherUser,
 }
 
 struct Local {
@@ -66,23 +80,62 @@ impl Local {
         }
     }
 
+    fn url(&self) -> String {
+        std::fs::read_to_string(self.folder.join(URL_FILE)).unwrap_or_else(|_| LOCAL.to_owned())
+    }
+
+    fn address(&self) -> String {
+        self.url().replace("http://", "")
+    }
+
+    /// Returns the status of the answer to a request. `None`: there is no answer.
+    async fn ask(&self, http: &reqwest::Client, path: &str) -> Option<StatusCode> {
+        let response = http.get(self.url() + path).send().await;
+        response.ok().map(|it| it.status())
+    }
+
+    async fn port(&self, http: &reqwest::Client) -> Port {
+        if TcpStream::connect(self.address()).await.is_err() {
+            return Port::Free;
+        }
+        match self.ask(http, "/v1/cluster").await {
+            Some(StatusCode::FORBIDDEN) => Port::OfOtherUser,
+            _ => Port::Used,
+        }
+    }
+
+    fn choose_port(&self) -> Result<(), Failure> {
+        std::net::TcpListener::bind("127.0.0.1:0")
+            .and_then(|free| free.local_addr())
+            .and_then(|free| std::fs::write(self.folder.join(URL_FILE), format!("http://{free}")))
+            .map_err(|error| self.failure("write", URL_FILE, &error))
+    }
+
     /// Returns whether this call has started the coordinator.
     async fn start(&self, timeout: Duration) -> Result<bool, Failure> {
-        if is_used().await {
+        let target = Target {
+            urls: vec![self.url()],
+            ..Target::default()
+        };
+        let http = connection::http(&target, timeout)?;
+        if self.port(&http).await == Port::Used {
             return Ok(false);
         }
         let mut process = self.lock_process_file()?;
         // Another `mesonctl` may have started it while this one waited for the lock.
-        if is_used().await {
-            return Ok(false);
+        match self.port(&http).await {
+            Port::Free => {}
+            Port::Used => return Ok(false),
+            Port::OfOtherUser => self.choose_port()?,
         }
         let mut mesond = self.spawn()?;
         process
             .set_len(0)
             .and_then(|()| write!(process, "{}", mesond.id()))
             .map_err(|error| self.failure("write", "process", &error))?;
-        self.wait_until_ready(&mut mesond, timeout).await?;
-        eprintln!("started {LOCAL} on this machine; stop it with `mesonctl local stop`");
+        self.wait_until_ready(&http, &mut mesond, timeout).await?;
+        let url = self.url();
+        eprintln!("started {url} on this machine; stop it with `mesonctl local stop`");
         Ok(true)
     }
 
@@ -114,6 +167,7 @@ impl Local {
             }
             sleep(POLL).await;
         }
+        let _ = std::fs::remove_file(self.folder.join(URL_FILE));
         Ok(true)
     }
 
@@ -142,7 +196,7 @@ impl Local {
         let errors = errors.map_err(|error| self.failure("write", "mesond.log", &error))?;
         let mut command = Command::new(mesond());
         command
-            .args(["dev", "--http", ADDRESS, "--data"])
+            .args(["dev", "--http", &self.address(), "--data"])
             .arg(&self.folder)
             .current_dir(&self.folder)
             .stdin(Stdio::null())
@@ -159,16 +213,15 @@ impl Local {
         })
     }
 
-    async fn wait_until_ready(&self, mesond: &mut Child, timeout: Duration) -> Result<(), Failure> {
-        let target = Target {
-            urls: vec![LOCAL.to_owned()],
-            ..Target::default()
-        };
-        let http = connection::http(&target, timeout)?;
+    async fn wait_until_ready(
+        &self,
+        http: &reqwest::Client,
+        mesond: &mut Child,
+        timeout: Duration,
+    ) -> Result<(), Failure> {
         let deadline = Instant::now() + timeout;
         loop {
-            let response = http.get(format!("{LOCAL}/readyz")).send().await;
-            if response.is_ok_and(|response| response.status().is_success()) {
+            if self.ask(http, "/readyz").await == Some(StatusCode::OK) {
                 return Ok(());
             }
             let problem = match mesond.try_wait() {
@@ -199,11 +252,6 @@ impl Local {
             path.display()
         ))
     }
-}
-
-/// Returns whether a program listens at the address.
-async fn is_used() -> bool {
-    TcpStream::connect(ADDRESS).await.is_ok()
 }
 
 /// Returns the program next to this one. Otherwise the shell's path is searched.

@@ -3,9 +3,10 @@
 use std::path::{Path, PathBuf};
 
 use crate::args::Connection;
-use crate::connection::{LOCAL, Target};
+use crate::connection::Target;
 use crate::contexts::Contexts;
 use crate::failure::Failure;
+use crate::local;
 use crate::members::Members;
 
 /// Returns the cluster from the first of these that is set: `--url`, `--context`, `MESON_URL`,
@@ -45,7 +46,7 @@ pub(crate) fn find_named(
         Some(urls) => (None, from_environment(urls, &get)?),
         None => match Contexts::read(contexts)?.find(context.or_else(|| get("MESON_CONTEXT")))? {
             Some((name, context)) => (Some(name), context),
-            None => (None, from_environment(vec![LOCAL.to_owned()], &get)?),
+            None => (None, from_environment(vec![local::url(get)], &get)?),
         },
     };
     if let Some(ca) = &flags.ca {
@@ -105,7 +106,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("contexts.toml");
         let none = flags(&[], None, None);
-        assert_eq!(found(&none, &[], &path).urls, [LOCAL]);
+        assert_eq!(found(&none, &[], &path).urls, [crate::connection::LOCAL]);
 
         let mut contexts = Contexts::default();
         for name in ["a", "b"] {

@@ -26,6 +26,9 @@ pub(crate) struct Options {
     /// Limit the memory of containers.
     #[arg(long)]
     limit_memory: bool,
+    /// Serve all users of this machine.
+    #[arg(long)]
+    all_users: bool,
 }
 
 /// Runs until the process receives a signal.
@@ -39,6 +42,7 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
     agent.limit_memory = options.limit_memory;
     // A training gets 30 seconds for its last checkpoint.
     agent.timeouts.executor_shutdown_grace = Duration::from_secs(40);
+    agent.only_own_user = !options.all_users;
     agent.unregisters_last = true;
     minimesos::agent::run(agent).await?;
     Ok(())

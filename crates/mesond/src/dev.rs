@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
@@ -50,6 +51,9 @@ pub(crate) struct Options {
     /// `agents`, the agent ends the executor with all its steps.
     #[arg(long, value_name = "BY", num_args = 0..=1, require_equals = true, default_missing_value = "steps")]
     enforce_memory: Option<MemoryLimit>,
+    /// Serve all users of this machine. Each of them can then run commands as you.
+    #[arg(long)]
+    all_users: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -70,10 +74,16 @@ const AGENT_STOP_TIMEOUT: Duration = Duration::from_secs(43);
 const AGENT_RESTART_DELAY: Duration = Duration::from_millis(200);
 
 /// Runs until the process receives SIGINT or SIGTERM.
-pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
+pub(crate) async fn run(mut options: Options) -> anyhow::Result<()> {
     check_address(&options.http)?;
+    if !options.all_users
+        && let Err(error) = meson_http::peer::check()
+    {
+        tracing::warn!(%error, "cannot identify the users of connections; all users of this machine can run commands as you");
+        options.all_users = true;
+    }
     let data = prepare(&options.data)?;
-    let master = start_master(&data).await?;
+    let master = start_master(&data, options.all_users).await?;
     let (stop, stopped) = watch::channel(false);
     let agents: Vec<_> = (1..=options.agents)
         .map(|number| {
@@ -124,7 +134,10 @@ fn check_address(listen: &str) -> Result<(), ConfigError> {
 }
 
 fn prepare(data: &Path) -> anyhow::Result<PathBuf> {
-    std::fs::create_dir_all(data)
+    std::fs::DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(data)
         .with_context(|| format!("cannot create the data folder {}", data.display()))?;
     for part in ["store", "mesos/master", "mesos/agents"] {
         let folder = data.join(part);
@@ -138,13 +151,14 @@ fn prepare(data: &Path) -> anyhow::Result<PathBuf> {
 }
 
 /// Starts the master on the port of its last start, so that executors of that time can reconnect.
-async fn start_master(data: &Path) -> anyhow::Result<MasterHandle> {
+async fn start_master(data: &Path, all_users: bool) -> anyhow::Result<MasterHandle> {
     let file = data.join("mesos/master/port");
     let mut options = MasterOptions::new(system::wall_clock());
     options.work_dir = Some(data.join("mesos/master"));
     // Agents run on the same machine, so one that does not answer for 3 s has failed.
     options.agent_ping_timeout = Duration::from_secs(1);
     options.max_agent_ping_timeouts = 3;
+    options.only_own_user = !all_users;
     options.port = std::fs::read_to_string(&file)
         .ok()
         .and_then(|text| text.trim().parse().ok())
@@ -175,6 +189,7 @@ fn agent_command(options: &Options, data: &Path, master: &MasterHandle, number: 
         .args(["--hostname", &format!("agent-{number}")])
         .args(["--attributes", "disk:ssd"])
         .args(["--resources", &resources(options, number)])
+        .args(options.all_users.then_some("--all-users"))
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .process_group(0);
@@ -354,6 +369,7 @@ fn config(options: &Options, data: &Path, master: &MasterHandle) -> anyhow::Resu
         sign_on: [].into(),
         traces: Traces::default(),
         machine_cpus: options.resources.is_none().then(processors),
+        only_own_user: !options.all_users,
         shells: Some(data.join(SHELLS).display().to_string()),
     })
 }

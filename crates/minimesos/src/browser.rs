@@ -1,4 +1,4 @@
-//! Rejects requests from web pages of other origins, if the server listens on a loopback address.
+//! Rejects requests from web pages of other origins, if the server listens on a loopback address. It can also reject other users.
 //!
 //! A loopback address has no other protection: a page in a local browser could start tasks. Mesos
 //! does not check this.
@@ -8,15 +8,21 @@ use actix_web::dev::{ServiceRequest, ServiceResponse};
 use actix_web::http::{StatusCode, header};
 use actix_web::middleware::Next;
 use actix_web::{Error, HttpResponse};
+use meson_http::peer::is_own_user;
 use meson_protocol::origin::{ForeignRequest, check};
 
 /// Passes a request on unless it may come from another origin. `local` is whether the server
 /// listens on a loopback address.
 pub(crate) async fn guard(
     local: bool,
+    only_own_user: bool,
     request: ServiceRequest,
     next: Next<BoxBody>,
 ) -> Result<ServiceResponse, Error> {
+    if only_own_user && !is_own_user(request.peer_addr(), request.app_config().local_addr()) {
+        let response = HttpResponse::Forbidden().body("this server belongs to another user");
+        return Ok(request.into_response(response));
+    }
     let header = |name| request.headers().get(name)?.to_str().ok();
     let changes = !request.method().is_safe();
     let checked = check(header(header::HOST), header(header::ORIGIN), changes, &[]);

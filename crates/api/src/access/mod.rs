@@ -37,6 +37,7 @@ use meson_core::ids::TaskId;
 use meson_core::owner::Owner;
 use meson_engine::machine::TokenRecord;
 use meson_engine::{AttemptAccess, Engine, Submitter, TokenError};
+use meson_http::peer;
 use meson_protocol::api::COORDINATORS_HEADER;
 use meson_protocol::api::{Identity, Role};
 use meson_protocol::token::NamedToken;
@@ -130,13 +131,20 @@ impl Access {
         options: &ApiOptions,
         request: &HttpRequest,
     ) -> Result<Caller, Refusal> {
+        let is_open = !options.access.tokens && permission != Permission::Task;
+        let is_own_user =
+            || peer::is_own_user(request.peer_addr(), request.app_config().local_addr());
         if permission == Permission::Public
-            || (!options.access.tokens && permission != Permission::Task)
+            || is_open && (!options.access.only_own_user || is_own_user())
         {
             return Ok(Caller::Anyone);
         }
         let Some(credential) = credential(request) else {
-            return Err(unauthorized("no token was sent"));
+            return Err(if is_open {
+                other_user()
+            } else {
+                unauthorized("no token was sent")
+            });
         };
         if bearer(request).is_none() {
             browser::check_page(request)?;
@@ -276,6 +284,15 @@ pub(crate) fn unauthorized(message: impl Into<String>) -> Refusal {
         message,
         "set MESON_TOKEN, or send `Authorization: Bearer TOKEN`; get a token with `mesonctl login`, or \
          from an admin with `mesonctl token create`",
+    )
+}
+
+fn other_user() -> Refusal {
+    Refusal::new(
+        StatusCode::FORBIDDEN,
+        "other_user",
+        "cannot use this coordinator: it serves only the user that has started it",
+        "start your own with `mesonctl local start`, or start this one with `mesond dev --all-users`",
     )
 }
 

@@ -70,6 +70,7 @@ impl Server {
             stores: blobs.into(),
             access: AccessOptions {
                 tokens,
+                only_own_user: false,
                 names: Vec::new(),
                 providers: Vec::new(),
                 audit: Some(folder.path().join("audit.log")),

@@ -14,6 +14,7 @@ impl Config {
             providers: providers
                 .map_err(|(key, problem)| ConfigError::Argument(format!("{key}: {problem}")))?,
             audit: Some(self.node.data.join("audit.log")),
+            only_own_user: self.only_own_user,
             ..self.http.access()
         })
     }
@@ -35,6 +36,7 @@ impl Http {
             tokens: self.tokens.unwrap_or(self.is_public()),
             names: self.names(),
             audit: None,
+            only_own_user: false,
             providers: Vec::new(),
         }
     }

@@ -129,6 +129,9 @@ pub(crate) struct Config {
     // The processors that the agents of `mesond dev` share.
     #[serde(skip)]
     pub(crate) machine_cpus: Option<usize>,
+    // Whether `mesond dev` refuses other users of its machine.
+    #[serde(skip)]
+    pub(crate) only_own_user: bool,
 }
 
 fn no_targets() -> Option<BTreeMap<String, NotifyTarget>> {

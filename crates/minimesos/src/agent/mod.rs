@@ -174,11 +174,14 @@ async fn start(mut options: AgentOptions) -> Result<Running, AgentError> {
 
     let api = Api::new(calls, inputs);
     let local = addr.ip().is_loopback();
+    let only_own_user = options.only_own_user;
     let server = HttpServer::new(move || {
         let api = api.clone();
         App::new()
             .configure(|config| api.configure(config))
-            .wrap(from_fn(move |request, next| guard(local, request, next)))
+            .wrap(from_fn(move |request, next| {
+                guard(local, only_own_user, request, next)
+            }))
     })
     .workers(1)
     .keep_alive(KEEP_ALIVE)

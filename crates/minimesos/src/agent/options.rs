@@ -41,6 +41,8 @@ pub struct AgentOptions {
     /// Kill containers that use more memory than their executor and tasks requested. The memory is
     /// measured ten times a second.
     pub limit_memory: bool,
+    /// Refuse the requests of other users and other machines.
+    pub only_own_user: bool,
     /// A leaving agent unregisters after the end of its executors, so its tasks count as running until then. Mesos
     /// unregisters first.
     pub unregisters_last: bool,
@@ -64,6 +66,7 @@ impl AgentOptions {
             domain: None,
             switch_user: None,
             limit_memory: false,
+            only_own_user: false,
             unregisters_last: false,
             gc_delay: GC_DELAY,
             timeouts: Timeouts::default(),

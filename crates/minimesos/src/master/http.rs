@@ -35,11 +35,14 @@ pub(super) fn serve(
     listener: TcpListener,
     shared: SharedDriver,
     tls: Option<ServerConfig>,
+    only_own_user: bool,
 ) -> io::Result<Server> {
     let local = listener.local_addr()?.ip().is_loopback();
     let server = HttpServer::new(move || {
         App::new()
-            .wrap(from_fn(move |request, next| guard(local, request, next)))
+            .wrap(from_fn(move |request, next| {
+                guard(local, only_own_user, request, next)
+            }))
             .app_data(web::Data::new(shared.clone()))
             .app_data(web::PayloadConfig::new(MAX_CALL_BYTES))
             .service(post_only("/api/v1/scheduler").route(web::post().to(scheduler)))

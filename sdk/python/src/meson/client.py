@@ -52,7 +52,7 @@ class Client:
     def __init__(self) -> None:
         context, urls, ca, token = _target()
         self._urls = [url.strip().rstrip("/") for url in urls]
-        self._is_default = self._urls == [_LOCAL]
+        self._is_default = self._urls == [_local_url()]
         self._members = Members(_config_file(f"{context}.members"), urls) if context else None
         if self._members:
             self._urls = self._members.urls()
@@ -67,6 +67,7 @@ class Client:
         if mesonctl and self._is_default and not self._headers:
             # It prints its own errors. The next request fails then.
             subprocess.run([mesonctl, "local", "start"], stdout=subprocess.DEVNULL, check=False)
+            self._urls = [_local_url()]
 
     def get(self, path: str, query: Mapping[str, object] | None = None) -> Any:
         return self._json(self.open("GET", path, query))
@@ -201,7 +202,17 @@ def _target() -> tuple[str | None, list[str], str | None, str | None]:
         certificate = open(ca, encoding="utf-8").read() if ca else None
     except OSError as error:
         raise MesonError(f"cannot read the CA certificate {ca}: {error.strerror}; correct MESON_CA") from None
-    return None, (urls or _LOCAL).split(","), certificate, os.environ.get("MESON_TOKEN")
+    return None, (urls or _local_url()).split(","), certificate, os.environ.get("MESON_TOKEN")
+
+
+def _local_url() -> str:
+    """Returns the URL of `mesonctl local`, which has another port if the usual one belongs to another user."""
+    data = os.environ.get("XDG_DATA_HOME") or os.path.expanduser("~/.local/share")
+    try:
+        with open(os.path.join(data, "meson", "local", "url"), encoding="utf-8") as file:
+            return file.read()
+    except OSError:
+        return _LOCAL
 
 
 def _config_file(name: str) -> str:
