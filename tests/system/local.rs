@@ -77,3 +77,33 @@ workflow(name = "all", flow = for_each(over = {{"n": range(8)}}, do = small) >> 
     let run = dev.submit(&dev.workflow("all", &[("all.star", &flow)]), &[]);
     assert_eq!(dev.ended(&run, DEADLINE)["state"], "succeeded");
 }
+
+#[test]
+fn step_gets_only_gpus_that_the_user_has_allowed() {
+    let script = r#"
+printf '#!/bin/sh\nfor n in 0 1 2 3; do echo "$n, GPU-a$n, 0, 1"; done' > nvidia-smi
+chmod +x nvidia-smi
+echo 'workflow(name = "w", flow = command(name = "s", run = "echo got $CUDA_VISIBLE_DEVICES", resources = {"gpus": 1}))' > w.star
+mkfifo ready
+PATH=$PWD:$PATH CUDA_VISIBLE_DEVICES=2,3 mesond dev --http 127.0.0.1:0 > ready &
+exec < ready
+read _ MESON_URL
+export MESON_URL
+for allowed in "-u CUDA_VISIBLE_DEVICES" CUDA_VISIBLE_DEVICES=3; do
+    mesonctl logs $(env $allowed mesonctl run w.star --wait | sed -n 1p)
+done
+kill $!
+wait
+"#;
+    let folder = tempfile::tempdir().unwrap();
+    let mut shell = Command::new("sh");
+    shell
+        .args(["-c", script])
+        .current_dir(&folder)
+        .env("PATH", path());
+    let text = text(&shell.output().unwrap());
+    assert!(
+        text.contains("got GPU-a2") && text.contains("got GPU-a3"),
+        "{text}"
+    );
+}

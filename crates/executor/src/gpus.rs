@@ -8,13 +8,14 @@ use std::time::Duration;
 use meson_core::expression::{Piece, ResolvedText};
 use meson_core::run::{LaunchKind, LaunchSpec};
 use meson_core::sizing::GpuUsage;
-use meson_protocol::gpus::{Gpu, VISIBLE, parse, query};
+use meson_protocol::gpus::{VISIBLE, parse, query};
+use meson_protocol::shell;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tokio::sync::OnceCell;
 use tokio::time::{sleep, timeout};
 
-use crate::process::children::{ChildProcesses, pid_of};
+use crate::process::children::pid_of;
 use crate::settings::Settings;
 
 /// `nvidia-smi` can hang if a GPU has failed.
@@ -38,20 +39,19 @@ pub(crate) struct Claim {
 
 impl Claim {
     /// Chooses the GPUs that `spec` requests, and adds the variable that names them.
-    pub(crate) async fn of(
-        spec: &mut LaunchSpec,
-        settings: &Settings,
-        children: &ChildProcesses,
-    ) -> Self {
-        static ALL: OnceCell<Vec<Gpu>> = OnceCell::const_new();
+    pub(crate) async fn of(spec: &mut LaunchSpec, settings: &Settings) -> Self {
+        static LIST: OnceCell<Vec<u8>> = OnceCell::const_new();
         let count = spec.resources.gpus as usize;
         // A container has no other GPUs, and its variable chooses only among its own.
         let is_container = matches!(spec.kind, LaunchKind::Docker { .. });
         if count == 0 || spec.env.contains_key(VISIBLE) && !is_container {
             return Self::default();
         }
-        let all = ALL.get_or_try_init(|| async { visible(children).await.ok_or(()) });
-        let all = all.await.map_or(&[][..], Vec::as_slice);
+        let listed = LIST.get_or_try_init(|| async { list().await.ok_or(()) });
+        let shells = settings.shells.as_ref().filter(|_| !settings.is_job);
+        let of_user = shells.and_then(|it| shell::read(it, &spec.task.run).remove(VISIBLE));
+        let allowed = of_user.or_else(|| std::env::var(VISIBLE).ok());
+        let all = parse(listed.await.map_or(&[], Vec::as_slice), allowed.as_deref());
         if all.len() < count {
             let is_chosen = settings.is_job && !is_container;
             return Self {
@@ -85,11 +85,7 @@ impl Claim {
     }
 
     /// Measures the GPUs until `work` is done.
-    pub(crate) async fn measure<T>(
-        &self,
-        children: &ChildProcesses,
-        work: impl Future<Output = T>,
-    ) -> (T, Option<GpuUsage>) {
+    pub(crate) async fn measure<T>(&self, work: impl Future<Output = T>) -> (T, Option<GpuUsage>) {
         let (mut busy, mut samples, mut peak_mib) = (0, 0, None);
         let sample_regularly = async {
             if self.uuids.is_empty() {
@@ -97,7 +93,7 @@ impl Claim {
             }
             sleep(FIRST_SAMPLE).await;
             loop {
-                let all = visible(children).await.unwrap_or_default();
+                let all = parse(&list().await.unwrap_or_default(), None);
                 for gpu in all.iter().filter(|it| self.uuids.contains(&it.uuid)) {
                     busy += gpu.busy_percent.unwrap_or(0);
                     samples += u64::from(gpu.busy_percent.is_some());
@@ -129,21 +125,15 @@ fn lock(uuid: &str) -> Option<File> {
     file.try_lock().ok().map(|()| file)
 }
 
-/// Returns the GPUs that the executor may use.
-async fn visible(children: &ChildProcesses) -> Option<Vec<Gpu>> {
-    let child = children.spawn_helper(&mut query()).ok()?;
-    let (pid, children) = (pid_of(&child), children.clone());
-    let output = tokio::task::spawn_blocking(move || {
-        let output = child.wait_with_output();
-        children.remove_helper(pid);
-        output
-    });
+/// Returns the output of `nvidia-smi`, if it has a GPU.
+async fn list() -> Option<Vec<u8>> {
+    let child = query().spawn().ok()?;
+    let pid = pid_of(&child);
+    let output = tokio::task::spawn_blocking(move || child.wait_with_output());
     let Ok(output) = timeout(ANSWER_WITHIN, output).await else {
         tracing::warn!("nvidia-smi does not answer");
         let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
         return None;
     };
-    let allowed = std::env::var(VISIBLE).ok();
-    let all = parse(&output.ok()?.ok()?.stdout, allowed.as_deref());
-    (!all.is_empty()).then_some(all)
+    Some(output.ok()?.ok()?.stdout).filter(|it| !parse(it, None).is_empty())
 }

@@ -68,6 +68,23 @@ const PORTS: (usize, usize) = (31_000, 32_000);
 const EXECUTOR_CPUS: f64 = 0.1;
 /// The folder with the environment variables of clients.
 const SHELLS: &str = "shells";
+/// The variables that executors or their libraries read. An agent passes on none of its own.
+const FOR_EXECUTORS: [&str; 14] = [
+    gpus::VISIBLE,
+    "HOME",
+    "DOCKER_HOST",
+    "DOCKER_CONFIG",
+    "SSL_CERT_FILE",
+    "SSL_CERT_DIR",
+    "HTTP_PROXY",
+    "HTTPS_PROXY",
+    "ALL_PROXY",
+    "NO_PROXY",
+    "http_proxy",
+    "https_proxy",
+    "all_proxy",
+    "no_proxy",
+];
 /// Time for agents to stop their executors.
 const AGENT_STOP_TIMEOUT: Duration = Duration::from_secs(43);
 /// Pause before an agent that has ended is started again.
@@ -292,6 +309,7 @@ fn config(options: &Options, data: &Path, master: &MasterHandle) -> anyhow::Resu
         "cannot find the executor {}; install meson-executor next to mesond, or build it with `cargo build --bins`",
         executor.display()
     );
+    let variable = |name: &str| Some((name.to_owned(), std::env::var(name).ok()?));
     Ok(Config {
         node: Node {
             id: 1,
@@ -358,7 +376,7 @@ fn config(options: &Options, data: &Path, master: &MasterHandle) -> anyhow::Resu
             pacing: Pacing::default(),
             circuit_breaker: CircuitBreaker::default(),
             packing: Packing::Spread,
-            environment: [].into(),
+            environment: FOR_EXECUTORS.into_iter().filter_map(variable).collect(),
             worker_life_s: worker_life_s(),
             owners: [].into(),
         })],

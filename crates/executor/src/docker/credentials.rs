@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bollard::auth::DockerCredentials;
 use docker_credential::{CredentialRetrievalError, DockerCredential};
+use nix::unistd::{Uid, User};
 
 /// The name under which `docker login` stores Docker Hub.
 const HUB: &str = "https://index.docker.io/v1/";
@@ -19,12 +20,39 @@ pub(super) fn registry(image: &str) -> &str {
     }
 }
 
+#[derive(Debug, Clone, thiserror::Error)]
+pub(super) enum NoLogin {
+    #[error("the agent has no login for it")]
+    Missing,
+    /// A later attempt may get the login.
+    #[error("{0}")]
+    HelperFailed(String),
+}
+
+fn read(server: &str) -> Result<DockerCredential, CredentialRetrievalError> {
+    if ["DOCKER_CONFIG", "HOME"]
+        .iter()
+        .any(|it| std::env::var_os(it).is_some())
+    {
+        return docker_credential::get_credential(server);
+    }
+    // A Mesos agent sets neither.
+    let user = User::from_uid(Uid::effective()).ok().flatten();
+    let file = user.and_then(|it| std::fs::File::open(it.dir.join(".docker/config.json")).ok());
+    docker_credential::get_credential_from_reader(
+        file.ok_or(CredentialRetrievalError::ConfigNotFound)?,
+        server,
+    )
+}
+
 /// Returns the credentials for a registry, or why there are none. A public image needs none.
-pub(super) async fn find(registry: &str) -> Result<DockerCredentials, String> {
+pub(super) async fn find(registry: &str) -> Result<DockerCredentials, NoLogin> {
     let server = registry.to_owned();
-    let found = tokio::task::spawn_blocking(move || docker_credential::get_credential(&server));
+    let found = tokio::task::spawn_blocking(move || read(&server));
     let Ok(Ok(found)) = tokio::time::timeout(HELPER_WITHIN, found).await else {
-        return Err("the credential helper does not answer".to_owned());
+        return Err(NoLogin::HelperFailed(
+            "the credential helper does not answer".to_owned(),
+        ));
     };
     let mut credentials = DockerCredentials {
         serveraddress: Some(registry.to_owned()),
@@ -36,15 +64,19 @@ pub(super) async fn find(registry: &str) -> Result<DockerCredentials, String> {
             (credentials.username, credentials.password) = (Some(name), Some(password));
         }
         // Its output may contain a secret.
-        Err(CredentialRetrievalError::HelperFailure { helper, .. }) => {
-            return Err(format!(
-                "the credential helper {helper} failed, or has no login"
-            ));
+        Err(CredentialRetrievalError::HelperFailure { helper, stdout, .. })
+            if !stdout.contains("credentials not found") =>
+        {
+            return Err(NoLogin::HelperFailed(format!(
+                "the credential helper {helper} failed"
+            )));
         }
         Err(CredentialRetrievalError::HelperCommunicationError) => {
-            return Err("the credential helper cannot be started".to_owned());
+            return Err(NoLogin::HelperFailed(
+                "the credential helper cannot be started".to_owned(),
+            ));
         }
-        Err(_) => return Err("the agent has no login for it".to_owned()),
+        Err(_) => return Err(NoLogin::Missing),
     }
     Ok(credentials)
 }

@@ -51,7 +51,9 @@ pub(super) async fn get_or_pull(
         step.map_err(|error| {
             let mut failure = not_pulled(image, &error);
             if NO_ACCESS.iter().any(|it| failure.0.message.contains(it)) {
-                let login = login.as_ref().err().map_or("the registry refuses the login of the agent", String::as_str);
+                failure.0.retryable |= matches!(login, Err(credentials::NoLogin::HelperFailed(_)));
+                let login = login.as_ref().err().map(ToString::to_string);
+                let login = login.as_deref().unwrap_or("the registry refuses the login of the agent");
                 failure.0.message.push_str(&format!(
                     "; if the image is private: {login}, so run `docker login {registry}` there, as the user of the steps"
                 ));

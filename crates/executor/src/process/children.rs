@@ -10,7 +10,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::process::{Child, Command};
+use std::process::Child;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use nix::sys::signal::{Signal, kill};
@@ -61,8 +61,6 @@ impl TaskProcesses {
 struct State {
     /// By the pid of the task's first process.
     tasks: BTreeMap<i32, TaskProcesses>,
-    /// Short-lived children that belong to no task.
-    helpers: BTreeSet<i32>,
 }
 
 /// The child processes of the executor. Cheap to clone.
@@ -103,19 +101,6 @@ impl ChildProcesses {
         }
     }
 
-    /// Starts a process that belongs to no task.
-    pub fn spawn_helper(&self, command: &mut Command) -> io::Result<Child> {
-        let mut state = self.state();
-        let child = command.spawn()?;
-        state.helpers.insert(pid_of(&child));
-        Ok(child)
-    }
-
-    /// Must be called after waiting for a helper.
-    pub fn remove_helper(&self, pid: i32) {
-        self.state().helpers.remove(&pid);
-    }
-
     /// Returns the running processes of the task with this first process.
     pub fn members(&self, first: i32) -> Vec<Stat> {
         let all = procfs::snapshot();
@@ -129,11 +114,11 @@ impl ChildProcesses {
         let state = self.state();
         let is_of_other = |pid: i32| {
             let stat = Stat::of(pid).filter(|it| !it.dead && Some(it.session) != first);
-            stat.is_some_and(|it| state.tasks.contains_key(&it.session))
+            stat.is_some_and(|it| state.tasks.contains_key(&it.session) || is_helper(&it))
         };
-        procfs::own_children().into_iter().any(|pid| {
-            !state.tasks.contains_key(&pid) && !state.helpers.contains(&pid) && !is_of_other(pid)
-        })
+        procfs::own_children()
+            .into_iter()
+            .any(|pid| !state.tasks.contains_key(&pid) && !is_of_other(pid))
     }
 
     /// Must be called after waiting for the first process of a task.
@@ -236,7 +221,7 @@ impl State {
         let own = nix::unistd::getpid().as_raw();
         all.iter()
             .filter(|stat| stat.parent == own && !self.tasks.contains_key(&stat.pid))
-            .filter(|stat| !self.helpers.contains(&stat.pid))
+            .filter(|stat| !is_helper(stat))
             .filter(|stat| task.is_none_or(|task| self.task_of(stat) == Some(task)))
             .map(|stat| stat.pid)
             .collect()
@@ -267,6 +252,11 @@ impl State {
             let _ = waitpid(Pid::from_raw(pid), Some(WaitPidFlag::WNOHANG));
         }
     }
+}
+
+/// Returns whether the executor or one of its libraries has started a process for itself. Each task has another session.
+fn is_helper(stat: &Stat) -> bool {
+    nix::unistd::getsid(None).is_ok_and(|own| own.as_raw() == stat.session)
 }
 
 pub fn pid_of(child: &Child) -> i32 {

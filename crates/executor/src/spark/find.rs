@@ -12,7 +12,6 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use crate::failure::TaskFailure;
-use crate::process::children::{ChildProcesses, pid_of};
 use crate::process::which;
 
 /// An installed Spark.
@@ -31,14 +30,10 @@ pub struct Spark {
 ///
 /// # Errors
 /// There is none. The message lists the installed versions.
-pub fn find(
-    wanted: Option<&str>,
-    env: &BTreeMap<String, String>,
-    children: &ChildProcesses,
-) -> Result<Spark, TaskFailure> {
+pub fn find(wanted: Option<&str>, env: &BTreeMap<String, String>) -> Result<Spark, TaskFailure> {
     let mut seen: Vec<Spark> = Vec::new();
     let mut searched = Vec::new();
-    for (source, folder) in candidates(env, children) {
+    for (source, folder) in candidates(env) {
         let Some(spark) = folder.as_deref().and_then(inspect) else {
             searched.push(match folder {
                 Some(folder) => format!("{source} ({} contains no Spark)", folder.display()),
@@ -71,10 +66,7 @@ pub fn find(
 }
 
 /// Returns the places to search: a description, and the folder if it exists.
-fn candidates<'a>(
-    env: &'a BTreeMap<String, String>,
-    children: &'a ChildProcesses,
-) -> impl Iterator<Item = (String, Option<PathBuf>)> + 'a {
+fn candidates(env: &BTreeMap<String, String>) -> impl Iterator<Item = (String, Option<PathBuf>)> {
     let variable = |name: &str| env.get(name).filter(|v| !v.is_empty());
     let home = variable("SPARK_HOME").map(PathBuf::from);
     let homes: Vec<PathBuf> = variable("MESON_SPARK_HOMES")
@@ -100,7 +92,7 @@ fn candidates<'a>(
         .chain(std::iter::once_with(move || {
             let folder = ["python3", "python"]
                 .iter()
-                .find_map(|name| pyspark_of(&which(name, path)?, children));
+                .find_map(|name| pyspark_of(&which(name, path)?));
             ("the pyspark of python3 in PATH".to_owned(), folder)
         }))
         .chain(std::iter::once_with(move || {
@@ -112,7 +104,7 @@ fn candidates<'a>(
 }
 
 /// Returns the folder of the pyspark package of a Python.
-fn pyspark_of(python: &Path, children: &ChildProcesses) -> Option<PathBuf> {
+fn pyspark_of(python: &Path) -> Option<PathBuf> {
     let script = "import importlib.util as u; s = u.find_spec('pyspark'); print(s.submodule_search_locations[0] if s else '')";
     let mut command = Command::new(python);
     command
@@ -120,10 +112,8 @@ fn pyspark_of(python: &Path, children: &ChildProcesses) -> Option<PathBuf> {
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(Stdio::null());
-    let child = children.spawn_helper(&mut command).ok()?;
-    let pid = pid_of(&child);
+    let child = command.spawn().ok()?;
     let output = child.wait_with_output();
-    children.remove_helper(pid);
     let folder = String::from_utf8(output.ok()?.stdout)
         .ok()?
         .trim()
@@ -239,11 +229,10 @@ mod tests {
             ("MESON_SPARK_HOMES".to_owned(), new.display().to_string()),
         ]
         .into();
-        let children = ChildProcesses::default();
-        let spark = find(Some("3.5"), &env, &children).unwrap();
+        let spark = find(Some("3.5"), &env).unwrap();
         assert_eq!((spark.home, spark.version.as_str()), (package, "3.5.8"));
-        assert_eq!(find(None, &env, &children).unwrap().home, old);
-        let message = find(Some("2.4"), &env, &children).unwrap_err().0.message;
+        assert_eq!(find(None, &env).unwrap().home, old);
+        let message = find(Some("2.4"), &env).unwrap_err().0.message;
         assert!(
             message.contains("3.4.1 in") && message.contains("3.5.8 in"),
             "{message}"
@@ -252,10 +241,7 @@ mod tests {
 
     #[test]
     fn without_spark_the_searched_places_are_listed() {
-        let message = find(None, &BTreeMap::new(), &ChildProcesses::default())
-            .unwrap_err()
-            .0
-            .message;
+        let message = find(None, &BTreeMap::new()).unwrap_err().0.message;
         assert!(
             message.contains("SPARK_HOME") && message.contains("spark-submit in PATH"),
             "{message}"

@@ -100,7 +100,7 @@ pub async fn run(
         // The names of the agents of `mesond dev` are not host names.
         payload.spec.hosts.fill("127.0.0.1".to_owned());
     }
-    let gpus = Claim::of(&mut payload.spec, &context.settings, &context.children).await;
+    let gpus = Claim::of(&mut payload.spec, &context.settings).await;
     let sandbox = &context.settings.sandbox;
     let own_layout = Layout::on_host(sandbox.join("tasks").join(events.task()));
     let home = context.reuse.home(&payload, sandbox);
@@ -283,7 +283,7 @@ impl Attempt<'_> {
             Err(failure) => return Outcome::failed(failure),
         };
         let step = Box::pin(self.run_step(&provided.local, secrets, &mut stop_process));
-        let step = self.gpus.measure(&self.context.children, step);
+        let step = self.gpus.measure(step);
         let ((result, gpu), interruption) = tokio::select! {
             served = Box::pin(training.serve(step, stop)) => served,
             never = report.follow() => match never {},

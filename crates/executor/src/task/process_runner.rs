@@ -169,7 +169,7 @@ async fn plan(
     let mut spark_port = None;
     // Hive queries are run by spark-sql. It is part of Spark, and often not in PATH.
     if spec.function == "hive" && which("spark-sql", path_of(&env)).is_none() {
-        let spark = find_spark(context, None, &env, log).await?;
+        let spark = find_spark(None, &env, log).await?;
         let path = format!("{}/bin:{}", spark.home.display(), path_of(&env));
         env.insert("PATH".to_owned(), path);
         set_spark_home(&spark, &mut env);
@@ -187,7 +187,7 @@ async fn plan(
             .map(|word| render(word, Quoting::Plain, artifacts, layout))
             .collect::<Result<_, _>>()?,
         LaunchKind::Spark { version, .. } => {
-            let spark = find_spark(context, version.clone(), &env, log).await?;
+            let spark = find_spark(version.clone(), &env, log).await?;
             let port = spark::submit::free_port().map_err(|error| {
                 TaskFailure::infrastructure(format!(
                     "cannot find a free port for the Spark driver: {error}"
@@ -227,14 +227,9 @@ async fn plan(
     })
 }
 
-async fn find_spark(
-    context: &Context,
-    version: Option<String>,
-    env: &Env,
-    log: &Log,
-) -> Result<Spark, TaskFailure> {
-    let (env, children) = (env.clone(), context.children.clone());
-    let search = move || spark::find::find(version.as_deref(), &env, &children);
+async fn find_spark(version: Option<String>, env: &Env, log: &Log) -> Result<Spark, TaskFailure> {
+    let env = env.clone();
+    let search = move || spark::find::find(version.as_deref(), &env);
     let spark = tokio::task::spawn_blocking(search)
         .await
         .map_err(|error| TaskFailure::infrastructure(format!("cannot find Spark: {error}")))??;
