@@ -7,6 +7,7 @@ use std::path::Path;
 use meson_artifacts::Digest;
 use meson_core::run::LaunchSpec;
 use meson_protocol::report::MAIN;
+use meson_protocol::task::THREADS;
 use serde_json::{Value, json};
 
 use crate::failure::TaskFailure;
@@ -51,6 +52,17 @@ pub fn add_shell(mut shell: BTreeMap<String, String>, env: &mut BTreeMap<String,
         *path = format!("{path}:{of_agent}");
     }
     env.extend(shell);
+}
+
+/// Limits the thread pools of libraries to the share of a step, unless `env` has a limit. BLAS and PyTorch follow OpenMP's
+/// variable. Their own ones would override a value that the step sets for it later.
+pub fn limit_threads(spec: &LaunchSpec, env: &mut BTreeMap<String, String>) {
+    let requested = || spec.resources.cpus.0.div_ceil(1000).max(1).to_string();
+    let threads = env.remove(THREADS).unwrap_or_else(requested);
+    for name in ["OMP_NUM_THREADS", "POLARS_MAX_THREADS"] {
+        env.entry(name.to_owned())
+            .or_insert_with(|| threads.clone());
+    }
 }
 
 /// Converts a name to a part of a variable's name: `train-set` becomes `TRAIN_SET`.
@@ -367,5 +379,23 @@ mod tests {
         assert_eq!(env.get("HOME").unwrap(), "/home/me");
         assert!(env.contains_key("PATH") && env.contains_key("LANG"));
         assert_eq!(env.len(), 4);
+    }
+
+    #[test]
+    fn threads_follow_the_share_unless_the_user_sets_them() {
+        let mut spec = spec("recs-1.train.1", "true");
+        spec.resources.cpus.0 = 2_500;
+        for (set, expected) in [
+            ("OTHER", ["3", "3"]),
+            (THREADS, ["8", "8"]),
+            ("OMP_NUM_THREADS", ["8", "3"]),
+        ] {
+            let mut env = [(set.to_owned(), "8".to_owned())].into();
+            limit_threads(&spec, &mut env);
+            assert_eq!(
+                [&env["OMP_NUM_THREADS"], &env["POLARS_MAX_THREADS"]],
+                expected
+            );
+        }
     }
 }

@@ -139,6 +139,9 @@ impl TaskPayload {
     }
 }
 
+/// The variable with the number of threads for a step without `cpus`. The broker sets it if its machine has idle cores.
+pub const THREADS: &str = "MESON_THREADS";
+
 /// The address of an object store, with its credentials.
 #[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct StoreLocation {

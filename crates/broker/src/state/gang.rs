@@ -150,6 +150,7 @@ impl Broker {
             // A repeated message: no task is launched before all are confirmed.
             return;
         }
+        let payload = self.with_threads(&task, &payload).unwrap_or(payload);
         if let Some(worker) = self.tasks.get(&task).and_then(|it| it.worker.clone()) {
             return self.confirm_in_worker(&worker, &task, payload, now, out);
         }

@@ -15,6 +15,7 @@
 //! | `gang` | attempts of several tasks, which are placed and launched together |
 //! | `workers` | tasks that run several attempts |
 //! | `displacement` | stops preemptible tasks for requests with a higher priority |
+//! | `threads` | divides the idle cores of one machine |
 //! | `memory` | finds the task that used too much memory, if several share a container |
 //! | `task`, `tasks`, `role` | data about one task, all tasks, one role |
 //! | `agents`, `queue` | agents with their capacity; waiting requests, and why they wait |
@@ -47,6 +48,7 @@ mod task;
 mod tasks;
 #[cfg(test)]
 mod tests;
+mod threads;
 mod updates;
 mod workers;
 
@@ -105,6 +107,7 @@ pub struct Broker {
     displacements: Displacements,
     /// Resources that the tasks of each owner hold.
     held: BTreeMap<String, Resources>,
+    thread_shares: threads::ThreadShares,
     reconciler: Reconciler,
     /// Updates that were sent to step actors and are not acknowledged yet. If a step actor ends before it has
     /// committed one, the next step actor gets it from here. The agent would repeat it only after 10 s or more.
@@ -143,6 +146,7 @@ impl Broker {
             workers: Workers::default(),
             displacements: Displacements::default(),
             held: BTreeMap::new(),
+            thread_shares: BTreeMap::new(),
             reconciler: Reconciler::default(),
             unacknowledged: BTreeMap::new(),
             recent: RecentAcknowledgements::default(),

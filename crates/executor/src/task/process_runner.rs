@@ -163,6 +163,10 @@ async fn plan(
         environment::add_shell(shell::read(shells, &spec.task.run), &mut env);
     }
     env.extend(environment::for_step(spec, artifacts, layout)?);
+    // Spark divides the cores among its own tasks.
+    if !matches!(spec.kind, LaunchKind::Spark { .. }) {
+        environment::limit_threads(spec, &mut env);
+    }
     python::add_import_path(layout, &mut env);
     library::set_variables(&context.settings.library(), &mut env);
     python::add_packages(spec, &mut env);
