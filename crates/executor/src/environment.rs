@@ -202,11 +202,21 @@ pub fn for_step(
                 ("WORLD_SIZE", spec.hosts.len().to_string()),
                 // Programs use it as the number of their GPU, and each task sees only its own GPUs.
                 ("LOCAL_RANK", "0".to_owned()),
+                ("LOCAL_WORLD_SIZE", "1".to_owned()),
+                ("NODE_RANK", task.rank.to_string()),
+                ("GROUP_RANK", task.rank.to_string()),
+                ("GROUP_WORLD_SIZE", spec.hosts.len().to_string()),
+                ("ROLE_RANK", task.rank.to_string()),
+                ("ROLE_WORLD_SIZE", spec.hosts.len().to_string()),
                 ("MASTER_ADDR", first.clone()),
                 ("MASTER_PORT", master_port(spec).to_string()),
             ]
             .map(|(name, value)| (name.to_owned(), value)),
         );
+        // Lightning then ignores the variables of Slurm, and starts no processes. It needs its own ones for further GPUs.
+        if spec.resources.gpus <= 1 {
+            env.insert("TORCHELASTIC_RUN_ID".to_owned(), task.first().to_string());
+        }
     }
     if !spec.gang_ports.is_empty() {
         let all = spec.hosts.iter().zip(&spec.gang_ports);
@@ -359,6 +369,9 @@ mod tests {
             ("MESON_PORTS", "9,10"),
             ("RANK", "1"),
             ("WORLD_SIZE", "3"),
+            ("NODE_RANK", "1"),
+            ("GROUP_RANK", "1"),
+            ("TORCHELASTIC_RUN_ID", "recs-1.train.3"),
             ("MASTER_ADDR", "a"),
             ("MASTER_PORT", "7"),
         ] {
