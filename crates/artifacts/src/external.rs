@@ -306,7 +306,10 @@ impl Access {
                 keys[0]
             ));
         }
-        let mut config = StoreConfig::new(url);
+        // By default, a request ends after 30 seconds, even if its bytes arrive.
+        let mut config = StoreConfig::new(url)
+            .option("timeout", "1h")
+            .option("read_timeout", "30s");
         for (name, value) in keys
             .iter()
             .chain(*others)
