@@ -184,6 +184,9 @@ pub(crate) async fn output_target(
         true => place_of_piece(&sight, &store, &digest, query.bytes).await?,
         false => UploadPlace {
             file: local_file(&state, &store, &digest),
+            is_stored: store.can_skip(&digest, query.bytes).await
+                && sight.engine.has_version_3().await?
+                && sight.engine.keeps_piece(&digest.to_string()).await,
             ..UploadPlace::default()
         },
     };
