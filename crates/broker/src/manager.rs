@@ -33,6 +33,8 @@
 //! ends with a final update, also if its agent is lost. An update with a `uuid` is sent again until the broker
 //! acknowledges it, so its content must be stored until then. The executor's result is passed on unchanged.
 //!
+//! **Waiting.** "Not now" is never a failure. The manager reports such a task as [`TaskReport::Queued`].
+//!
 //! **Reconciliation.** The manager answers for each task that [`Command::Reconcile`] names, also for one that
 //! it does not know.
 //!
@@ -239,6 +241,8 @@ pub enum Event {
     Update(TaskUpdate),
     /// An encoded [`ExecutorMessage`](meson_protocol::task::ExecutorMessage). Messages may get lost.
     Message(Bytes),
+    /// The manager has chosen the machine of a task. The task still counts for the agent of its launch.
+    Located { task: TaskId, host: String },
     /// It is unknown whether these tasks were launched. The broker reconciles them at once.
     LaunchUncertain(Vec<TaskId>),
     /// The manager has lost contact with an agent.
@@ -290,6 +294,13 @@ pub struct TaskUpdate {
 pub enum TaskReport {
     /// The task is about to start.
     Launching,
+    /// The manager keeps the task in a queue of its own, for any length of time.
+    Queued {
+        /// The job or Pod, and why it waits.
+        reason: String,
+        /// Whether the end of another task of the pool would give it room.
+        lacks_room: bool,
+    },
     /// The process runs.
     Running {
         /// A web page of the task, such as the Spark driver's.
@@ -343,7 +354,10 @@ impl TaskFailure {
 impl TaskReport {
     /// Returns whether the task runs, or is about to.
     pub fn is_alive(&self) -> bool {
-        matches!(self, Self::Launching | Self::Running { .. } | Self::Killing)
+        matches!(
+            self,
+            Self::Launching | Self::Queued { .. } | Self::Running { .. } | Self::Killing
+        )
     }
 
     /// Returns whether the task has ended.

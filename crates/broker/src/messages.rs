@@ -221,6 +221,9 @@ pub struct Update {
     /// The id of the update, to acknowledge it after the commit. `None`: it needs no acknowledgement.
     pub uuid: Option<Vec<u8>>,
     pub state: AttemptState,
+    /// The machine that the resource manager has chosen.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host: Option<String>,
 }
 
 /// The state of an attempt.

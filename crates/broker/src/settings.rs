@@ -37,6 +37,8 @@ pub struct Settings {
     pub worker_life: Option<Duration>,
     /// The processors of the machine, if all agents are on one. An attempt that needs more runs alone.
     pub machine_cpus: Option<MilliCpus>,
+    /// Whether the resource manager chooses the machine and limits the time of each task. Agents then only limit the number of tasks.
+    pub manager_places: bool,
     /// Seed for random delays and ports.
     pub seed: u64,
 }
@@ -122,6 +124,7 @@ impl Settings {
             vacate_before: None,
             worker_life: None,
             machine_cpus: None,
+            manager_places: false,
             seed: 0,
         }
     }
@@ -130,6 +133,16 @@ impl Settings {
     pub fn priority_of(&self, owner: &str, stated: i32) -> i32 {
         let most = self.owners.get(owner).and_then(|it| it.max_priority);
         most.map_or(stated, |most| stated.min(most))
+    }
+
+    /// Returns the host to record for a task that is placed on an agent with this name.
+    pub(crate) fn planned_host(&self, agent: &str) -> String {
+        if self.manager_places {
+            "unassigned"
+        } else {
+            agent
+        }
+        .to_owned()
     }
 
     /// Returns all roles, in order.

@@ -13,7 +13,7 @@ use meson_core::units::{Duration, Timestamp};
 use meson_protocol::pod::PodResult;
 
 use crate::nodes::Use;
-use crate::objects::{Note, note};
+use crate::objects::{Note, name, note};
 use crate::verdict::{State, state};
 
 /// A final update that is not acknowledged is reported again after this time.
@@ -57,6 +57,8 @@ struct Attempt {
     /// Identifies the Pod.
     uid: Option<String>,
     killed: bool,
+    /// Why the namespace does not accept its Pod now.
+    quota: Option<String>,
     /// When this session first saw that the Pod is deleted.
     deleted_at: Option<Timestamp>,
     /// The final update, until it is acknowledged.
@@ -93,6 +95,14 @@ impl Attempts {
         });
     }
 
+    /// Handles an attempt whose Pod must wait for a quota.
+    pub(crate) fn exceeds_quota(&mut self, task: &TaskId, quota: &str, actions: &mut Vec<Action>) {
+        if let Some(attempt) = self.all.get_mut(task) {
+            attempt.quota = Some(quota.to_owned());
+            actions.push(report(task, Some(attempt), attempt.report(task)));
+        }
+    }
+
     /// Handles an attempt that Kubernetes does not accept.
     pub(crate) fn refused(
         &mut self,
@@ -123,6 +133,7 @@ impl Attempts {
         if attempt.removed || attempt.end.is_some() {
             return Some(task);
         }
+        let before = attempt.report(&task);
         if pod.metadata.deletion_timestamp.is_some() {
             attempt.deleted_at.get_or_insert(now);
         }
@@ -130,14 +141,13 @@ impl Attempts {
             State::Running | State::Starting(_) if attempt.is_overdue(now) => State::Unreachable,
             state => state,
         };
-        if attempt.state.as_ref() == Some(&state) {
+        if attempt.state.as_ref() == Some(&state) && before == attempt.report(&task) {
             return Some(task);
         }
         if attempt.killed && attempt.state.is_none() {
             // The broker has killed it before the Pod existed.
             actions.push(Action::Delete(task.clone()));
         }
-        let before = attempt.report();
         // The scheduler's reason can change while a Pod waits.
         // The time for a container that cannot start begins with its first problem, and not with a long pull.
         let has_problem = |state: &State| matches!(state, State::Starting(Some(_)));
@@ -154,8 +164,8 @@ impl Attempts {
                 }
                 PodResult::Stored(digest) => actions.push(Action::Fetch(task.clone(), digest)),
             },
-            _ if before != attempt.report() => {
-                actions.push(report(&task, Some(attempt), attempt.report()));
+            _ if before != attempt.report(&task) => {
+                actions.push(report(&task, Some(attempt), attempt.report(&task)));
             }
             _ => {}
         }
@@ -260,7 +270,7 @@ impl Attempts {
                 None => actions.push(Action::Forbid(task.clone())),
                 Some(attempt) if attempt.end.is_some() => attempt.reported_at = None,
                 Some(attempt) if attempt.removed => {}
-                Some(attempt) => actions.push(report(task, Some(attempt), attempt.report())),
+                Some(attempt) => actions.push(report(task, Some(attempt), attempt.report(task))),
             }
         }
     }
@@ -340,6 +350,7 @@ impl Attempt {
             since: now,
             uid: None,
             killed: false,
+            quota: None,
             deleted_at: None,
             end: None,
             reported_at: None,
@@ -353,16 +364,35 @@ impl Attempt {
     }
 
     /// Returns the state of an attempt that has not ended.
-    fn report(&self) -> TaskReport {
+    fn report(&self, task: &TaskId) -> TaskReport {
+        let queued = |why: &str, lacks_room| TaskReport::Queued {
+            reason: format!("Pod {} {why}", name(task)),
+            lacks_room,
+        };
         match &self.state {
-            Some(State::Running) if self.killed => TaskReport::Killing,
+            Some(State::Running) if self.killed || self.deleted_at.is_some() => TaskReport::Killing,
             Some(State::Running) => TaskReport::Running { url: None },
             Some(State::Unreachable) => TaskReport::Unreachable,
             // Its result is being read.
             Some(State::Ended(_)) => TaskReport::ResultFollows {
                 killed: self.killed,
             },
-            _ => TaskReport::Launching,
+            Some(State::Unscheduled(Some(why))) => queued(
+                &format!("waits for a node: {why}"),
+                why.contains("Insufficient "),
+            ),
+            Some(State::Unscheduled(None)) => queued("waits for the scheduler", false),
+            Some(State::Starting(Some(problem))) => {
+                queued(&format!("cannot start: {}", problem.message), false)
+            }
+            Some(State::Starting(None)) => queued(
+                "waits for its images or volumes; `kubectl describe pod` shows which",
+                false,
+            ),
+            None => match &self.quota {
+                Some(quota) => queued(&format!("waits for a quota: {quota}"), true),
+                None => queued("is not created yet", false),
+            },
         }
     }
 

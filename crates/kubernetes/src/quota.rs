@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+use meson_protocol::task::TaskPayload;
 
 use crate::nodes::thousandths;
 
@@ -23,9 +24,14 @@ pub(crate) fn lacks_only_gpus(refusal: &str, gpu_resource: &str) -> bool {
     !requested.is_empty() && requested.keys().all(|it| it.contains(gpu_resource))
 }
 
-/// Returns whether the Pod alone exceeds the quota. A quota of 0 does not count, because it pauses a namespace.
-pub(crate) fn never_fits(refusal: &str) -> bool {
+/// Returns whether the Pods of one attempt exceed the quota. A quota of 0 does not count, because it pauses a namespace.
+pub(crate) fn never_fits(refusal: &str, payload: &[u8]) -> bool {
+    let pods = TaskPayload::decode(payload).map_or(1, |it| it.spec.gang.tasks.into());
     let limits = amounts(refusal, "limited: ");
     let mut requested = amounts(refusal, "requested: ").into_iter();
-    requested.any(|(name, amount)| limits.get(name).is_some_and(|it| (1..amount).contains(it)))
+    requested.any(|(name, amount)| {
+        limits
+            .get(name)
+            .is_some_and(|it| (1..amount.saturating_mul(pods)).contains(it))
+    })
 }

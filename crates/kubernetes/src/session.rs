@@ -432,7 +432,7 @@ impl Driver {
                 match created {
                     Ok(pod) => drop(self.attempts.seen(&pod, now, actions)),
                     // If it waited, it would keep all smaller steps waiting too.
-                    Err(NotCreated::Quota(message)) if never_fits(&message) => {
+                    Err(NotCreated::Quota(message)) if never_fits(&message, &task.payload) => {
                         let problem = format!(
                             "the step needs more than the whole quota of the namespace: {message}; request less, or \
                              raise the quota and retry the run"
@@ -441,6 +441,7 @@ impl Driver {
                     }
                     Err(NotCreated::Quota(message)) => {
                         tracing::warn!(task = %task.task, message, "the quota is exhausted");
+                        self.attempts.exceeds_quota(&task.task, &message, actions);
                         let is_about_gpus =
                             lacks_only_gpus(&message, &self.objects.pool.gpu_resource);
                         let quota = Some((message, Instant::now() + QUOTA_PAUSE));

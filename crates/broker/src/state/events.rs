@@ -19,6 +19,7 @@ impl Broker {
                 }
             }
             Event::Update(update) => self.manager_update(update, now, out),
+            Event::Located { task, host } => self.located(task, host, now, out),
             Event::Message(message) => self.message(&message, out),
             Event::LaunchUncertain(tasks) => {
                 for task in tasks {

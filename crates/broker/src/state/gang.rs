@@ -107,7 +107,7 @@ impl Broker {
                 let host = role.and_then(|role| role.agents.hostname(agent));
                 places.push(TaskPlacement {
                     agent: known.seat().unwrap_or_default(),
-                    host: host.unwrap_or_default().to_owned(),
+                    host: self.settings.planned_host(host.unwrap_or_default()),
                 });
             } else {
                 // An earlier broker has launched it, so its state has to be requested.

@@ -114,6 +114,8 @@ pub enum TaskSignal {
         state: AttemptState,
     },
     Withdrawn,
+    /// See [`Update::host`].
+    Located(String),
     Progress {
         /// 0 to 100.
         percent: u8,
@@ -175,6 +177,14 @@ impl TaskSignal {
                 agent,
                 uuid,
                 state,
+                host: None,
+            })),
+            Self::Located(host) => Signal::Update(Box::new(Update {
+                task,
+                agent: None,
+                uuid: None,
+                state: AttemptState::Launching,
+                host: Some(host),
             })),
             Self::Withdrawn => Signal::Withdrawn { task },
             Self::Usage(usage) => Signal::Usage { task, usage },

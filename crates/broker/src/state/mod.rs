@@ -16,6 +16,7 @@
 //! | `workers` | tasks that run several attempts |
 //! | `displacement` | stops preemptible tasks for requests with a higher priority |
 //! | `threads` | divides the idle cores of one machine |
+//! | `manager_queue` | launched tasks that wait in the queue of their resource manager |
 //! | `memory` | finds the task that used too much memory, if several share a container |
 //! | `task`, `tasks`, `role` | data about one task, all tasks, one role |
 //! | `agents`, `queue` | agents with their capacity; waiting requests, and why they wait |
@@ -32,6 +33,7 @@ mod gang;
 mod hold_timeout;
 mod input;
 mod maintenance;
+mod manager_queue;
 mod memory;
 mod periodic;
 mod place;
@@ -256,6 +258,9 @@ impl Broker {
 
     /// Explains why a task waits. `None`: it is not in the queue.
     pub fn explain(&mut self, task: &TaskId, now: Timestamp) -> Option<Waiting> {
+        if let Some(waiting) = self.explain_launched(task) {
+            return Some(waiting);
+        }
         let connected = self.connected;
         let mut waiting = self.roles.values_mut().find_map(|role| {
             let agents = role.agents.present().count();

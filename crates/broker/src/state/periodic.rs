@@ -166,8 +166,7 @@ impl Broker {
         let leaving: Vec<_> = leaving.map(|(id, _)| id.clone()).collect();
         for task in leaving {
             if let Some(task) = self.tasks.get_mut(&task) {
-                task.kill(now);
-                task.vacating = true;
+                task.vacate(None, now);
             }
         }
     }

@@ -160,7 +160,7 @@ impl Broker {
         }
         let seat = |place: &OfferPlace| TaskPlacement {
             agent: agent_of(place).id().to_owned(),
-            host: agent_of(place).hostname().to_owned(),
+            host: self.settings.planned_host(agent_of(place).hostname()),
         };
         let seats: Vec<TaskPlacement> = places.iter().map(seat).collect();
         let ports = role.agents.choose_ports(
@@ -219,6 +219,7 @@ impl Broker {
                     };
                     state.launched_at = Some(now);
                     let waited = now.since(request.since);
+                    state.request = Some(request);
                     out.push(Output::Measured(Timing::RequestToLaunch(waited)));
                     if self.exclusive {
                         out.push(Output::Measured(Timing::CapacityToLaunch(held_for)));

@@ -42,6 +42,13 @@ pub(super) struct TrackedTask {
     pub(super) next_action: Option<Timestamp>,
     /// When it was launched. `None` once it runs.
     pub(super) launched_at: Option<Timestamp>,
+    /// Its request, if this broker has launched it as a task of its own.
+    pub(super) request: Option<Box<QueuedRequest>>,
+    pub(super) wait: Option<Box<Wait>>,
+    /// The machine that the resource manager has chosen.
+    pub(super) host: Option<String>,
+    /// The result of a new worker, until its machine is known.
+    pub(super) early_result: Option<bytes::Bytes>,
     /// The container that it runs in, once that is known.
     pub(super) container: Option<String>,
     pub(super) peak_rss_bytes: u64,
@@ -53,6 +60,16 @@ pub(super) struct TrackedTask {
     pub(super) kept_updates: Vec<TaskUpdate>,
     /// The entry in the index of [`Tasks`](super::tasks::Tasks).
     pub(super) indexed: Option<Due>,
+}
+
+/// The state of a task in the queue of its resource manager.
+#[derive(Debug)]
+pub(super) struct Wait {
+    pub(super) reason: String,
+    /// Since when it lacks room, or when it last displaced an attempt.
+    pub(super) lacks_room_since: Option<Timestamp>,
+    /// The resources of the attempts that it has displaced.
+    pub(super) freed: Resources,
 }
 
 #[derive(Debug)]
@@ -110,6 +127,10 @@ impl TrackedTask {
             next_action: None,
             launched_at: None,
             container: None,
+            request: None,
+            wait: None,
+            host: None,
+            early_result: None,
             peak_rss_bytes: 0,
             bystander: false,
             last_message: 0,
@@ -154,6 +175,15 @@ impl TrackedTask {
         if !std::mem::replace(&mut self.killing, true) {
             self.kills = 0;
             self.next_action = Some(now);
+        }
+    }
+
+    /// Starts to kill a task whose step continues in another attempt.
+    pub(super) fn vacate(&mut self, displaced_by: Option<&TaskId>, now: Timestamp) {
+        if self.is_launched() && !self.killing {
+            self.kill(now);
+            self.vacating = true;
+            self.displaced_by = displaced_by.cloned().map(Box::new);
         }
     }
 

@@ -29,7 +29,7 @@ fn interpret(report: TaskReport, reported: bool, killing: bool) -> Meaning {
         data: failure.result,
     };
     Meaning::State(match report {
-        TaskReport::Launching => AttemptState::Launching,
+        TaskReport::Launching | TaskReport::Queued { .. } => AttemptState::Launching,
         TaskReport::Running { url } => AttemptState::Running { url },
         TaskReport::Killing => AttemptState::Killing,
         TaskReport::Finished { result } => AttemptState::Finished { data: result },
@@ -116,7 +116,9 @@ impl Broker {
         // No run needs the task, and it is being killed.
         out.extend(acknowledge(&update));
         match update.report {
-            TaskReport::Running { .. } | TaskReport::Launching => known.still_alive(now),
+            TaskReport::Running { .. } | TaskReport::Launching | TaskReport::Queued { .. } => {
+                known.still_alive(now)
+            }
             TaskReport::Unreachable => known.unreachable = true,
             TaskReport::Killing => {}
             _ => {
@@ -135,6 +137,13 @@ impl Broker {
         if update.container.is_some() {
             known.container.clone_from(&update.container);
         }
+        if let TaskReport::Queued { reason, lacks_room } = update.report {
+            // The step actor would count it as a launch that has not reached its agent.
+            self.note_state(&task, &AttemptState::Launching, false, now, out);
+            return self.waits(&task, reason, lacks_room, now);
+        }
+        known.wait = None;
+        let is_evicted = update.report == TaskReport::Killing && !known.killing;
         let killing = known.killing && !known.vacating;
         let meaning = interpret(update.report.clone(), known.reported, killing);
         known.reported |= update.uuid.is_some();
@@ -155,6 +164,14 @@ impl Broker {
                 state
             }
         };
+        if is_evicted {
+            // The checkpoint of a gang needs all of its tasks, so all get the notice.
+            for mate in self.members(&task).iter().filter(|it| **it != task) {
+                if let Some(mate) = self.tasks.get_mut(mate) {
+                    mate.vacate(None, now);
+                }
+            }
+        }
         let state = self.excuse_memory(&task, state);
         let state = self.name_displacement(&task, state);
         if state == AttemptState::Unreachable {

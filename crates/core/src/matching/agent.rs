@@ -72,7 +72,7 @@ impl Agent {
     }
 
     /// Returns the variables for conditions.
-    pub(super) fn context(&self) -> Value {
+    pub fn context(&self) -> Value {
         json!({
             "attributes": self.attributes,
             "hostname": self.hostname,

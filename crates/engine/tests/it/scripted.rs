@@ -264,6 +264,7 @@ impl ScriptedBroker {
 
     fn update(&self, task: &TaskId, state: AttemptState) {
         let update = Update {
+            host: None,
             task: task.clone(),
             agent: Some("agent-1".to_owned()),
             uuid: Some(uuid_of(&state)),
@@ -278,6 +279,7 @@ impl ScriptedBroker {
         match known {
             None => {
                 let update = Update {
+                    host: None,
                     task: task.clone(),
                     agent: Some("agent-1".to_owned()),
                     uuid: None,

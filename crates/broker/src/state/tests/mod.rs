@@ -5,6 +5,7 @@ mod agents;
 mod displacement;
 mod gangs;
 mod limits;
+mod manager_queue;
 mod placement;
 mod ports;
 mod properties;

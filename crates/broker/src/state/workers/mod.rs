@@ -26,6 +26,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use meson_core::ids::TaskId;
+use meson_core::matching::Shape;
 use meson_core::resources::Resources;
 use meson_core::units::{Duration, Timestamp};
 use meson_protocol::worker::WorkerAnswer;
@@ -59,6 +60,9 @@ struct Worker {
     /// The owner and the resources of its attempts. Unknown until it reports a success to this broker.
     owner: String,
     resources: Resources,
+    /// The machine that the resource manager has chosen, and the request for which it has done so.
+    host: Option<String>,
+    shape: Option<Shape>,
     phase: Phase,
     /// When the phase ends, or when the last result must be committed.
     until: Option<Timestamp>,
@@ -88,6 +92,8 @@ impl Worker {
             agent,
             owner: String::new(),
             resources: Resources::ZERO,
+            host: None,
+            shape: None,
             phase: Phase::Busy,
             until: None,
             attempts: Vec::new(),

@@ -5,6 +5,7 @@
 
 use bytes::Bytes;
 use meson_core::ids::TaskId;
+use meson_core::matching::Shape;
 use meson_core::resources::Resources;
 use meson_core::run::TaskPlacement;
 use meson_core::units::Timestamp;
@@ -46,9 +47,12 @@ impl Broker {
         if !request.shape.in_worker || task.attempt.0 > 1 {
             return None;
         }
+        let has_same_terms =
+            |it: &Shape| it.require == request.shape.require && it.lasts == request.shape.lasts;
         let fitting = self.workers_with_room(agent).filter(|(_, it)| {
             it.phase == Phase::Idle
                 && it.owner == request.owner
+                && (!self.settings.manager_places || it.shape.as_ref().is_some_and(has_same_terms))
                 && it.resources.fits_in(resources)
                 && resources.fits_in(&it.resources)
         });
@@ -71,6 +75,7 @@ impl Broker {
         };
         worker.attempts.push(task.clone());
         let (agent, resources) = (worker.agent.clone(), worker.resources);
+        let host = worker.host.clone();
         self.set_phase(id, Phase::Busy, now);
         let owner = request.owner.clone();
         let held = self.held.entry(owner.clone()).or_insert(Resources::ZERO);
@@ -80,7 +85,7 @@ impl Broker {
         }
         let seat = TaskPlacement {
             agent: Seat::text(&agent, id, &task),
-            host: self.host_of(&agent),
+            host: host.unwrap_or_else(|| self.settings.planned_host(&self.host_of(&agent))),
         };
         let stage = Stage::Placed {
             request: Box::new(request),

@@ -41,6 +41,12 @@ impl Broker {
             let is_committed = false;
             return out.push(Output::Worker(id, WorkerAnswer::Leave { is_committed }));
         };
+        if self.settings.manager_places && known.launched_at.is_some() && known.host.is_none() {
+            if let Some(known) = self.tasks.get_mut(&task) {
+                known.early_result = Some(result);
+            }
+            return;
+        }
         let update = TaskUpdate {
             agent: Some(Seat::text(&agent, &id, &task)),
             task: task.clone(),
@@ -49,7 +55,11 @@ impl Broker {
             container: None,
         };
         let worker = self.workers.all.entry(id.clone());
-        let worker = worker.or_insert_with(|| Worker::new(agent));
+        let worker = worker.or_insert_with(|| Worker {
+            host: known.host.clone(),
+            shape: known.request.as_ref().map(|it| it.shape.clone()),
+            ..Worker::new(agent)
+        });
         (worker.owner, worker.resources) = (known.owner.clone(), known.resources);
         (worker.succeeded, worker.is_committed) = (Some(task), false);
         self.update(update, now, out);

@@ -121,10 +121,9 @@ impl Transition<'_> {
             return Ok(());
         }
         let elsewhere = || {
-            record
-                .place
-                .as_ref()
-                .is_none_or(|place| place.agent != agent || place.mates != mates)
+            record.place.as_ref().is_none_or(|place| {
+                place.agent != agent || place.host != host || place.mates != mates
+            })
         };
         if record.awaits_launch() || (record.state == StepState::Launching && elsewhere()) {
             let instance = instance.clone();

@@ -50,6 +50,7 @@ fn placed() -> Event {
 
 fn update(rank: u32, state: AttemptState, uuid: Option<u8>) -> Event {
     Event::Signal(Signal::Update(Box::new(Update {
+        host: None,
         task: task().member(rank),
         agent: Some(format!("a{rank}")),
         uuid: uuid.map(|n| vec![n]),

@@ -53,6 +53,7 @@ fn placed_in(pool: &str, agent: &str) -> Event {
 
 fn update(state: AttemptState, uuid: Option<u8>) -> Event {
     Event::Signal(Signal::Update(Box::new(Update {
+        host: None,
         task: task(),
         agent: Some("a1".to_owned()),
         uuid: uuid.map(|n| vec![n]),

@@ -179,6 +179,20 @@ impl Engine {
             // The summary already explains the outage of the pool.
             Ok(Some(waiting)) if lost => explanation.reasons = waiting.reasons,
             _ if lost => {}
+            Ok(Some(waiting))
+                if waiting
+                    .reasons
+                    .first()
+                    .is_some_and(|it| it.code == "queued") =>
+            {
+                explanation.summary = format!(
+                    "{}queued, because {}",
+                    prefix(&explanation),
+                    waiting.reasons[0].text
+                );
+                explanation.reasons = waiting.reasons;
+            }
+            _ if status.state == StepState::Launching => return explanation,
             Ok(Some(mut waiting)) => {
                 self.hide_others(&mut waiting.view).await;
                 describe_waiting(&pool, *waiting, &mut explanation);

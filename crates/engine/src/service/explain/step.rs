@@ -185,14 +185,17 @@ pub(crate) fn step_status(
     if let Some(asked) = asked.as_ref().filter(|_| !waits) {
         text.push_str(&format!("; {asked}"));
     }
+    let is_launching = record.state == StepState::Launching && record.kill.is_none();
     status.state = record.state;
     status.summary = format!("{prefix}{text}");
-    status.queued = pool.filter(|_| waits).map(|pool| QueuedAttempt {
-        lost: pool.outage.is_some(),
-        pool: pool.name,
-        task,
-        asked,
-    });
+    status.queued = pool
+        .filter(|_| waits || is_launching)
+        .map(|pool| QueuedAttempt {
+            lost: pool.outage.is_some(),
+            pool: pool.name,
+            task,
+            asked,
+        });
     Ok(status)
 }
 

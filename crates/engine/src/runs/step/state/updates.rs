@@ -42,6 +42,23 @@ impl StepState {
         if let Some(agent) = update.agent.filter(|agent| !agent.is_empty()) {
             task.agent = agent;
         }
+        if let Some(host) = update.host {
+            (task.host, task.news) = (host, task.news.staged());
+            let mut seats = tasks.iter().map(|it| TaskPlacement {
+                agent: it.agent.clone(),
+                host: it.host.clone(),
+            });
+            let TaskPlacement { agent, host } = seats.next().unwrap_or_default();
+            let input = Input::Launching {
+                mates: seats.collect(),
+                instance: self.instance.clone(),
+                attempt: self.attempt(),
+                pool: self.pool.clone(),
+                agent,
+                host,
+            };
+            return self.report(input, Vec::new(), AfterCommit::Nothing, actions);
+        }
         match update.state {
             // From the master, without news from the agent.
             AttemptState::Launching if ack.is_none() => {
