@@ -139,7 +139,7 @@ SlurmdParameters=config_overrides
 SchedulerParameters=sched_interval=1,sched_min_interval=100000,batch_sched_delay=1
 GresTypes=gpu
 ReturnToService=2
-KillWait=5
+KillWait=30
 MessageTimeout=10
 ",
             ports[0],
@@ -164,7 +164,7 @@ MessageTimeout=10
         }
         let _ = writeln!(
             text,
-            "PartitionName=main Nodes={} Default=YES MaxTime=INFINITE State=UP",
+            "PartitionName=main Nodes={} Default=YES MaxTime=2-0 DefaultTime=60 State=UP",
             names.join(",")
         );
         std::fs::write(self.config(), text).expect("our own folder");

@@ -302,6 +302,8 @@ workflow(name = "load", flow = fill)"#
             .then_some(())
     });
     succeeds(submit(0));
+    let why = dev.json(&["explain", &above, "fill"])["summary"].to_string();
+    assert!(why.contains("waits for a quota: "), "{why}");
     dev.json(&["cancel", &above]);
     assert_eq!(dev.ended(&above, DEADLINE)["state"], "cancelled");
 

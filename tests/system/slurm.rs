@@ -256,7 +256,7 @@ fn drained_nodes_are_explained_and_used_when_back() {
     assert_eq!(find_step(&run, "small").unwrap()["attempts"], 1);
 
     // Node n2 has one core with two threads. A job gets the whole core. The second step must wait in Meson's
-    // queue, not in Slurm's, because there it could not move to n1.
+    // queue, because the partition has no room for it.
     let gate = dev.data().join("gate");
     let pair = format!(
         r#"
@@ -440,7 +440,7 @@ workflow(name = "who", flow = start >> (who | of_ml) >> end)
 }
 
 #[test]
-fn gang_gets_one_job_per_task_on_chosen_nodes() {
+fn gang_gets_one_job_on_several_nodes() {
     let Some((slurm, dev)) = start(&TWO) else {
         return;
     };
@@ -448,7 +448,7 @@ fn gang_gets_one_job_per_task_on_chosen_nodes() {
     let script = format!(
         r#"
 train = command(
-    run = "echo $MESON_GANG_RANK/$MESON_GANG_SIZE $SLURMD_NODENAME >> {starts}; echo rank=$MESON_GANG_RANK >> $MESON_OUTPUT; while [ $(wc -l < {starts}) -lt 3 ]; do sleep 0.05; done",
+    run = "echo $SLURM_JOB_ID $MESON_GANG_RANK/$MESON_GANG_SIZE $SLURMD_NODENAME >> {starts}; echo rank=$MESON_GANG_RANK >> $MESON_OUTPUT; while [ $(wc -l < {starts}) -lt 3 ]; do sleep 0.05; done",
     outputs = ["rank"], resources = {{"cpus": 2, "mem": "100m"}}, gang = gang(tasks = 3),
 )
 workflow(name = "gang", flow = start >> train >> end)
@@ -463,6 +463,7 @@ workflow(name = "gang", flow = start >> train >> end)
     let mut lines: Vec<&str> = text.lines().collect();
     lines.sort_unstable();
     assert_eq!(lines.len(), 3, "{lines:?}");
+    assert!(lines.iter().all(|it| it.starts_with("1 ")), "{lines:?}");
     let on = |node: &str| lines.iter().filter(|line| line.ends_with(node)).count();
     assert_eq!((on("n1"), on("n2")), (2, 1), "{lines:?}");
     leaves_nothing(&slurm);
@@ -531,4 +532,106 @@ workflow(name = "both", flow = step("inside", pool = "inside") | step("outside")
         checked.contains("problem  pool inside") && checked.contains("ok       pool default"),
         "{checked}"
     );
+}
+
+#[test]
+fn step_waits_in_the_queue_of_a_busy_partition() {
+    let Some((slurm, dev)) = start(&TWO) else {
+        return;
+    };
+    let occupy = |node| {
+        slurm.run(
+            "sbatch",
+            &[
+                "--parsable",
+                "--exclusive",
+                "--output=/dev/null",
+                "--nodelist",
+                node,
+                "--wrap=sleep 600",
+            ],
+        )
+    };
+    let others = ["n1", "n2"].map(occupy);
+    let file = r#"
+def step(name, **more):
+    return command(name = name, run = "echo node=\\\"$SLURMD_NODENAME\\\" >> $MESON_OUTPUT", outputs = ["node"], timeout = "8h", **more)
+workflow(name = "busy", flow = step("any") >> step("ssd", where = "attributes.ssd == 'true'") >> step("bad", env = {"MESON_SBATCH": "--uid=0"}))
+"#;
+    let id = dev.submit(&dev.workflow("busy", &[("busy.star", file)]), &[]);
+    reasons(&dev, &id, "any", "Slurm job 3 is pending (Resources)");
+    assert_eq!(
+        slurm.run("squeue", &["--noheader", "--job=3", "--format=%l"]),
+        "8:45:00\n"
+    );
+    slurm.run("scancel", &[others[1].trim()]);
+    reasons(&dev, &id, "ssd", "Slurm job 4 is pending (");
+    slurm.run("scancel", &[others[0].trim()]);
+    let run = dev.ended(&id, SOON);
+    let step = |name| find_step(&run, name).unwrap();
+    assert_eq!(
+        [
+            &step("any")["outputs"]["node"],
+            &step("ssd")["outputs"]["node"]
+        ],
+        ["n2", "n1"]
+    );
+    assert!(!step("any").to_string().contains("unassigned"), "{run:#}");
+    assert!(
+        step("bad")["error"]
+            .to_string()
+            .contains("cannot use --uid"),
+        "{run:#}"
+    );
+    assert_eq!(step("bad")["attempts"], 1);
+}
+
+/// Each rank saves only after a notice. Rank 0 counts the saves.
+const SAVES_AT_NOTICE: &str = r#"
+import os, time, meson
+
+def train():
+    saves = len(os.listdir(meson.checkpoint_dir(of_rank_0=True)))
+    print("attempt", os.environ["MESON_ATTEMPT"], "has", saves)
+    while not meson.must_stop():
+        time.sleep(0.05)
+    if os.environ.get("RANK", "0") == "0":
+        (meson.checkpoint_dir() / str(saves)).touch()
+    meson.checkpoint()
+"#;
+
+#[test]
+fn all_ranks_save_when_slurm_ends_their_job() {
+    let Some((slurm, dev)) = start(&ONE) else {
+        return;
+    };
+    // Slurm checks time limits only every 30 seconds, so the test sends its warning.
+    for (tasks, gang, receiver) in [(1, "", "--batch"), (2, "gang = gang(tasks = 2)", "--quiet")] {
+        let flow = format!(
+            r#"workflow(name = "w", flow = python(name = "train", call = "train.py:train", preemptible = True, retries = 0, {gang}))"#
+        );
+        let id = dev.submit(
+            &dev.workflow("w", &[("w.star", &flow), ("train.py", SAVES_AT_NOTICE)]),
+            &[],
+        );
+        let job_after = |saves: usize| {
+            let line = format!("attempt {} has {saves}", saves + 1);
+            wait_for(&line, SOON, || {
+                let log = text(&dev.mesonctl(&["logs", &id, "train"]));
+                (log.matches(&line).count() == tasks).then_some(())
+            });
+            let name = format!("{id}.train.{}", saves + 1);
+            slurm
+                .live_jobs()
+                .into_iter()
+                .find(|it| it.1 == name)
+                .unwrap()
+                .0
+        };
+        slurm.run("scancel", &[&job_after(0)]);
+        slurm.run("scancel", &[receiver, "--signal=URG", &job_after(1)]);
+        job_after(2);
+        dev.mesonctl(&["cancel", &id]);
+        assert_eq!(dev.ended(&id, SOON)["state"], "cancelled");
+    }
 }

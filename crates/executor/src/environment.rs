@@ -189,6 +189,15 @@ pub fn for_step(
     ]
     .map(|(name, value)| (name.to_owned(), value))
     .into();
+    let of_first = if task.rank == 0 {
+        layout.checkpoint()
+    } else {
+        layout.first_checkpoint()
+    };
+    env.insert(
+        "MESON_CHECKPOINT_RANK_0".to_owned(),
+        path_for_step(&of_first),
+    );
     if !spec.ports.is_empty() {
         env.insert("MESON_PORTS".to_owned(), comma_separated(&spec.ports));
     }

@@ -1,15 +1,17 @@
-//! Finds the other tasks of a gang on Kubernetes. The addresses of their Pods are unknown before they start, so the tasks
-//! exchange them through a coordinator.
+//! Finds the other tasks of a gang if their addresses are unknown before they start. Pods exchange them through a
+//! coordinator, and the tasks of a Slurm job through their folders.
 
 use std::time::Duration;
 
 use meson_core::run::LaunchSpec;
+use meson_protocol::folder::{Claim, TaskFolder};
 use meson_protocol::task::{GangHosts, GangMember};
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::coordinators::{Coordinators, REQUEST_TIMEOUT};
 use crate::failure::TaskFailure;
+use crate::settings::Settings;
 
 /// How long the tasks of a gang wait for each other. An autoscaler may have to start nodes.
 const WITHIN: Duration = Duration::from_secs(15 * 60);
@@ -17,19 +19,26 @@ const PAUSE: Duration = Duration::from_millis(250);
 /// A task of a gang reports its address again after this time, for a coordinator that has lost it.
 const AGAIN: Duration = Duration::from_secs(5);
 
-/// Waits until all tasks of a gang have a Pod, and adds their addresses. The others can find this task until the returned
+/// Waits until all tasks of a gang have started, and adds their addresses. The others can find this task until the returned
 /// handle is dropped.
 ///
 /// # Errors
 /// Some tasks did not start in time.
 pub(crate) async fn meet(
     coordinators: &Coordinators,
+    settings: &Settings,
     host: &str,
     spec: &mut LaunchSpec,
-) -> Result<AbortOnDropHandle<()>, TaskFailure> {
+) -> Result<Option<AbortOnDropHandle<()>>, TaskFailure> {
     let until = Instant::now() + WITHIN;
     loop {
-        match join(coordinators, host).await {
+        let hosts = match &settings.task_folder {
+            Some(folder) => Ok((0..spec.hosts.len() as u32)
+                .map_while(|rank| host_of(folder, rank))
+                .collect()),
+            None => join(coordinators, host).await,
+        };
+        match hosts {
             Ok(hosts) if hosts.len() == spec.hosts.len() => {
                 spec.hosts = hosts;
                 break;
@@ -40,18 +49,27 @@ pub(crate) async fn meet(
         if Instant::now() > until {
             let minutes = WITHIN.as_secs() / 60;
             return Err(TaskFailure::infrastructure(format!(
-                "Kubernetes did not start all tasks of the gang within {minutes} minutes"
+                "some tasks of the gang did not start within {minutes} minutes"
             )));
         }
         sleep(PAUSE).await;
     }
     let (coordinators, host) = (coordinators.clone(), host.to_owned());
-    Ok(AbortOnDropHandle::new(tokio::spawn(async move {
-        loop {
-            sleep(AGAIN).await;
-            let _ = join(&coordinators, &host).await;
-        }
-    })))
+    Ok(settings.in_pod.then(|| {
+        AbortOnDropHandle::new(tokio::spawn(async move {
+            loop {
+                sleep(AGAIN).await;
+                let _ = join(&coordinators, &host).await;
+            }
+        }))
+    }))
+}
+
+fn host_of(folder: &TaskFolder, rank: u32) -> Option<String> {
+    match folder.of_rank(rank)?.claimed() {
+        Ok(Some(Claim::Job { host, .. })) => Some(host),
+        _ => None,
+    }
 }
 
 /// Reports the address of this task. Returns those of all tasks of its gang, or none if some are unknown.

@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use meson_mesos::executor::{Kill, Update};
 use meson_mesos::types::{TaskId, TaskInfo, TaskState};
-use meson_protocol::folder::{Claim, TaskFolder};
+use meson_protocol::folder::{Claim, STOP, TaskFolder, WARNING};
 use meson_protocol::task::{ExecutorMessage, TaskPayload};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{mpsc, watch};
@@ -122,6 +122,8 @@ impl JobExecutor {
         mut task_events: mpsc::Receiver<(String, TaskEvent)>,
         mut terminate: Signal,
     ) -> anyhow::Result<bool> {
+        let mut warning = signal(SignalKind::from_raw(WARNING as i32))?;
+        let mut stop = signal(SignalKind::from_raw(STOP as i32))?;
         self.decide(Input::KillingState(true)).await?;
         self.decide(Input::Launch(Box::new(info))).await?;
         // Its updates wait for nothing.
@@ -136,6 +138,8 @@ impl JobExecutor {
                     tracing::info!("killing the attempt: received SIGTERM");
                     self.kill().await?;
                 }
+                _ = stop.recv(), if !self.context.settings.in_pod => self.kill().await?,
+                _ = warning.recv() => self.context.ends_soon.cancel(),
                 // A coordinator deletes the folder if it considers the node lost. It then starts a new attempt.
                 _ = check_folder.tick(), if self.stop.is_some() && !self.folder_deleted => {
                     if self.is_folder_deleted().await {

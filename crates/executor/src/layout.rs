@@ -30,6 +30,7 @@ pub const CONTAINER_ROOT: &str = "/meson";
 pub const CHECKPOINT: &str = "checkpoint";
 pub const SAVE: &str = "save";
 pub const NOTICE: &str = "notice";
+pub(crate) const NOTICE_FOLLOWS: &str = "notice.follows";
 pub const METRICS: &str = "metrics";
 
 /// The folder of an attempt.
@@ -106,6 +107,16 @@ impl Layout {
 
     pub fn training(&self) -> PathBuf {
         self.root.join("training")
+    }
+
+    /// The checkpoint of rank 0, for the other tasks of its gang.
+    pub fn first_checkpoint(&self) -> PathBuf {
+        self.training().join("rank-0")
+    }
+
+    /// Slurm sends SIGTERM to all processes of a job. A step can ignore it while this file exists, because it will get a notice.
+    pub fn notice_follows(&self) -> PathBuf {
+        self.training().join(NOTICE_FOLLOWS)
     }
 
     pub fn checkpoint(&self) -> PathBuf {

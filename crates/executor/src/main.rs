@@ -33,6 +33,9 @@ struct Arguments {
     /// Run the attempt in this folder, and exit. No Mesos agent is needed.
     #[arg(long, value_name = "DIR")]
     task_folder: Option<PathBuf>,
+    /// Run the task of the same gang that has the number in `SLURM_PROCID`.
+    #[arg(long, requires = "task_folder")]
+    gang: bool,
     /// Create the working directory in this local folder instead of the task folder, and delete it at the end.
     #[arg(long, value_name = "DIR", requires = "task_folder")]
     scratch: Option<PathBuf>,
@@ -85,6 +88,14 @@ fn main() -> anyhow::Result<ExitCode> {
             folder
         }
         None => match arguments.task_folder {
+            Some(folder) if arguments.gang => {
+                let rank = std::env::var("SLURM_PROCID")
+                    .ok()
+                    .and_then(|it| it.parse().ok());
+                let folder = rank.and_then(|rank| TaskFolder::new(folder).of_rank(rank));
+                folder
+                    .context("cannot find the task of the gang; start the executor with `srun`")?
+            }
             Some(folder) => TaskFolder::new(folder),
             None => return run_for_agent(instance, arguments.idle_secs),
         },
@@ -146,9 +157,15 @@ impl Job {
         let get = |name: &str| std::env::var(name).ok();
         let mut settings = Settings::for_job(get, &work, &self.host, instance.clone())?;
         settings.in_pod = self.in_pod;
+        settings.task_folder = (!self.in_pod).then(|| self.folder.clone());
+        // Slurm's name of a node may be unknown in the network.
+        let hostname = std::fs::read_to_string("/proc/sys/kernel/hostname");
         let claim = Claim::Job {
             job: self.id,
-            host: self.host.clone(),
+            host: hostname
+                .as_deref()
+                .map_or(self.host.as_str(), str::trim)
+                .to_owned(),
             incarnation: instance.clone(),
         };
         fork_guard(&instance)?;
@@ -216,6 +233,7 @@ fn context(settings: Settings) -> anyhow::Result<Context> {
         log_uploads: TaskTracker::new(),
         retention: Retention::default(),
         host: Default::default(),
+        ends_soon: Default::default(),
         settings,
     })
 }

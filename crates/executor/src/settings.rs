@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use meson_mesos::client::executor::{EnvironmentError, ExecutorEnvironment};
+use meson_protocol::folder::TaskFolder;
 use meson_protocol::shell;
 
 use crate::failure::TaskFailure;
@@ -42,6 +43,8 @@ pub struct Settings {
     pub is_job: bool,
     /// Whether this process runs in a Kubernetes Pod of its own; see [`crate::pod`].
     pub in_pod: bool,
+    /// The folder that a Slurm job shares with the coordinator.
+    pub task_folder: Option<TaskFolder>,
     /// The folder with the variables of the user's [shells](shell). Only set if all agents are on the user's machine.
     pub shells: Option<PathBuf>,
 }
@@ -116,6 +119,7 @@ impl Settings {
             instance,
             is_job: false,
             in_pod: false,
+            task_folder: None,
             shells: get(shell::VARIABLE).map(PathBuf::from),
         })
     }

@@ -52,6 +52,7 @@ pub async fn run(
         if let (Outcome::Completed(result), false) = (&mut outcome, is_stopped)
             && result.failure.is_none()
             && result.late_log.is_none()
+            && !context.ends_soon.is_cancelled()
         {
             let next = tokio::select! {
                 next = broker.next(task, result) => next,

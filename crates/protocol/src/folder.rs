@@ -6,6 +6,7 @@
 //!   claim     the job that runs the attempt; the first writer wins
 //!   say-1 …   messages from the executor in order; the coordinator deletes them
 //!   progress  the newest progress message; it may be lost
+//!   saved     exists if the job has committed a checkpoint
 //!   work/     the working folder of the executor
 //! ```
 //!
@@ -24,6 +25,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 
+use nix::sys::signal::Signal;
 use nix::unistd::Uid;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -34,6 +36,11 @@ use crate::files::open_file;
 const MAX_FILE_BYTES: u64 = 4 << 20;
 /// The prefix of message files. A number follows.
 const MESSAGE: &str = "say-";
+
+/// Announces the time limit of a job. In a gang, Slurm sends it to the steps too, so it is a signal that programs ignore.
+pub const WARNING: Signal = Signal::SIGURG;
+/// Stops the executors of a gang, for the same reason instead of SIGTERM.
+pub const STOP: Signal = Signal::SIGWINCH;
 
 /// The owner of an attempt.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -91,6 +98,24 @@ impl TaskFolder {
     /// An error of the file system.
     pub fn task(&self) -> io::Result<Option<Vec<u8>>> {
         self.get("task")
+    }
+
+    /// Records that the job has committed a checkpoint.
+    ///
+    /// # Errors
+    /// An error of the file system.
+    pub fn mark_saved(&self) -> io::Result<()> {
+        self.put("saved", b"")
+    }
+
+    pub fn has_saved(&self) -> bool {
+        self.0.join("saved").symlink_metadata().is_ok()
+    }
+
+    /// Returns the folder of another task of the same gang. Folders have the names of their tasks.
+    pub fn of_rank(&self, rank: u32) -> Option<Self> {
+        let task: meson_core::ids::TaskId = self.0.file_name()?.to_str()?.parse().ok()?;
+        Some(Self(self.0.with_file_name(task.member(rank).to_string())))
     }
 
     /// Prevents new jobs from starting the attempt. Call this when its end is committed. The folder

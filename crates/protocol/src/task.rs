@@ -142,6 +142,9 @@ impl TaskPayload {
 /// The variable with the number of threads for a step without `cpus`. The broker sets it if its machine has idle cores.
 pub const THREADS: &str = "MESON_THREADS";
 
+/// The variable of a step with further options for `sbatch`.
+pub const SBATCH: &str = "MESON_SBATCH";
+
 /// The address of an object store, with its credentials.
 #[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct StoreLocation {

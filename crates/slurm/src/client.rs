@@ -91,6 +91,8 @@ impl Slurm {
         let arguments = [
             "--noheader".to_owned(),
             "--states=all".to_owned(),
+            // Also hidden partitions.
+            "--all".to_owned(),
             format!("--user={user}"),
             format!("--Format={}", Job::FORMAT),
         ];
@@ -112,6 +114,15 @@ impl Slurm {
     /// Slurm does not answer.
     pub async fn terminate(&self, jobs: &[JobId]) -> Result<(), SlurmError> {
         self.each("scancel", &["--quiet", "--batch", "--signal=TERM"], jobs)
+            .await
+    }
+
+    /// Sends a signal to the processes that `srun` has started in jobs.
+    ///
+    /// # Errors
+    /// Slurm does not answer.
+    pub async fn signal_steps(&self, jobs: &[JobId], signal: i32) -> Result<(), SlurmError> {
+        self.each("scancel", &["--quiet", &format!("--signal={signal}")], jobs)
             .await
     }
 
@@ -177,7 +188,7 @@ impl Slurm {
     }
 
     async fn show(&self, what: &[&str]) -> Result<String, SlurmError> {
-        let mut arguments = vec!["--oneliner".to_owned()];
+        let mut arguments = vec!["--oneliner".to_owned(), "--all".to_owned()];
         arguments.extend(what.iter().map(|word| (*word).to_owned()));
         self.run("scontrol", &arguments).await
     }

@@ -55,6 +55,13 @@ const TEMPORARY: [&str; 12] = [
     "Resource temporarily unavailable",
 ];
 
+/// Parts of refusals that end without a change of the job: <https://slurm.schedmd.com/resource_limits.html>.
+const NOT_NOW: [&str; 3] = [
+    "MaxSubmitJob",
+    "GrpSubmitJob",
+    "Required partition not available",
+];
+
 impl SlurmError {
     /// Returns the error for the output of a failed command.
     pub(crate) fn from_output(command: &'static str, stderr: &str, stdout: &str) -> Self {
@@ -72,6 +79,11 @@ impl SlurmError {
     /// Returns whether the same command may succeed later.
     pub fn is_temporary(&self) -> bool {
         matches!(self, Self::Unavailable { .. } | Self::TimedOut { .. })
+    }
+
+    /// Returns whether Slurm takes no further job now, for example until another job of the user has ended.
+    pub fn is_not_now(&self) -> bool {
+        matches!(self, Self::Refused { message, .. } if NOT_NOW.iter().any(|it| message.contains(it)))
     }
 
     /// Returns whether the command may have had an effect.

@@ -149,9 +149,14 @@ impl Job {
         }))
     }
 
-    /// Returns whether the job waits for a node that is unavailable: drained, down, or reserved for others.
-    pub fn is_node_unavailable(&self) -> bool {
-        self.state == JobState::Pending && self.reason.starts_with("ReqNodeNotAvail")
+    /// Returns whether the job is the next one for resources, or waits for other jobs of its user or account.
+    pub fn lacks_room(&self) -> bool {
+        let reason = self.reason.as_str();
+        let is_limit = ["PerUser", "PerAccount", "Grp", "MaxJobs"]
+            .iter()
+            .any(|it| reason.contains(it));
+        let is_about_time = reason.contains("Minutes") || reason.contains("Wall");
+        reason == "Resources" || is_limit && !is_about_time
     }
 
     /// Returns the result of the script as text.
@@ -191,7 +196,7 @@ mod tests {
             ("a|b", "exit code 3")
         );
         assert_eq!(jobs[2].node, None);
-        assert!(jobs[2].is_node_unavailable() && !jobs[0].is_node_unavailable());
+        assert!(!jobs[2].lacks_room());
     }
 
     #[test]

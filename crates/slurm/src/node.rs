@@ -48,6 +48,8 @@ pub struct Node {
     pub features: Vec<String>,
     /// The processor architecture.
     pub arch: Option<String>,
+    /// The type of its GPUs, if all have the same one.
+    pub gpu_type: Option<String>,
     pub total: Amounts,
     /// Resources of running jobs.
     pub allocated: Amounts,
@@ -80,6 +82,7 @@ impl Node {
             partitions: list("Partitions"),
             features: list("ActiveFeatures"),
             arch: record.get("Arch").map(str::to_owned),
+            gpu_type: gpu_type(text("Gres")),
             total: Amounts {
                 cpus,
                 mem_mib: number("RealMemory").saturating_sub(reserved),
@@ -138,6 +141,15 @@ fn states(text: &str) -> Vec<String> {
         states.push("NOT_RESPONDING".to_owned());
     }
     states
+}
+
+fn gpu_type(text: &str) -> Option<String> {
+    let entries = text
+        .split(',')
+        .filter_map(|it| it.strip_prefix("gpu:")?.split('(').next());
+    let mut types = entries.map(|it| Some(it.split_once(':')?.0));
+    let first = types.next()??;
+    types.all(|it| it == Some(first)).then(|| first.to_owned())
 }
 
 /// Returns the number of GPUs of all types in a list such as `gpu:tesla:2(S:0-1),gpu:2,mps:100`.
@@ -245,6 +257,11 @@ mod tests {
             ("gpux:4", 0),
         ] {
             assert_eq!(gpus(text), count, "{text}");
+            assert_eq!(
+                gpu_type(text).as_deref(),
+                text.contains("IDX").then_some("tesla"),
+                "{text}"
+            );
         }
     }
 }

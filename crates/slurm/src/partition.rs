@@ -7,6 +7,8 @@ pub struct Partition {
     pub name: String,
     /// `UP`, `DOWN`, `DRAIN` or `INACTIVE`.
     pub state: String,
+    /// The longest time limit of a job. `None`: there is none.
+    pub max_minutes: Option<u64>,
 }
 
 impl Partition {
@@ -16,6 +18,7 @@ impl Partition {
         Some(Self {
             name: record.get("PartitionName")?.to_owned(),
             state: record.get("State").unwrap_or("UP").to_owned(),
+            max_minutes: record.get("MaxTime").and_then(minutes),
         })
     }
 
@@ -23,6 +26,16 @@ impl Partition {
     pub fn is_up(&self) -> bool {
         self.state == "UP"
     }
+}
+
+/// Parses `[DAYS-]HH:MM:SS`.
+fn minutes(text: &str) -> Option<u64> {
+    let (days, time) = text.split_once('-').unwrap_or(("0", text));
+    let mut numbers = [days]
+        .into_iter()
+        .chain(time.split(':'))
+        .map(|it| it.parse::<u64>().ok());
+    Some((numbers.next()?? * 24 + numbers.next()??) * 60 + numbers.next()??)
 }
 
 #[cfg(test)]
@@ -41,6 +54,10 @@ mod tests {
             Partition::parse(&line.replace("INACTIVE", "UP"))
                 .unwrap()
                 .is_up()
+        );
+        assert_eq!(
+            ["2-01:30:00", "00:01:00", "UNLIMITED"].map(minutes),
+            [Some(2970), Some(1), None]
         );
         assert_eq!(Partition::parse("Partition nope not found"), None);
     }

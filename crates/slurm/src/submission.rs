@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use crate::error::SlurmError;
 use crate::job::JobId;
 
-/// A job of one task on one node.
+/// A job. Its amounts are those of each task.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Submission {
     /// The job can be found by this name.
@@ -20,8 +20,13 @@ pub struct Submission {
     /// The file for the output.
     pub output: PathBuf,
     pub partition: String,
-    /// The node to run on. `None`: Slurm chooses one.
-    pub node: Option<String>,
+    /// Nodes that Slurm must not choose.
+    pub excluded: Vec<String>,
+    /// For more than one task, the command must be `srun`.
+    pub tasks: u32,
+    pub distinct_nodes: bool,
+    /// Further arguments of `sbatch`. They override the others.
+    pub options: Vec<String>,
     pub cpus: u64,
     /// At least 1, because Slurm takes 0 for all memory of the node.
     pub mem_mib: u64,
@@ -31,7 +36,7 @@ pub struct Submission {
     /// The quality of service.
     pub qos: Option<String>,
     pub reservation: Option<String>,
-    /// `None`: the partition's limit applies.
+    /// `None`: the partition's default applies.
     pub time_limit_minutes: Option<u64>,
     /// The user to run as. `None`: the user of this process. Only root can choose another one.
     pub user: Option<JobUser>,
@@ -64,12 +69,21 @@ impl Submission {
             "--parsable".to_owned(),
             // Retries are up to the caller. If Slurm started the job again, the same attempt would run twice.
             "--no-requeue".to_owned(),
-            "--nodes=1".to_owned(),
-            "--ntasks=1".to_owned(),
         ];
         let mut set = |name: &str, value: &str| arguments.push(format!("--{name}={value}"));
         set("cpus-per-task", &self.cpus.max(1).to_string());
-        set("mem", &format!("{}M", self.mem_mib.max(1)));
+        let (tasks, mem_mib) = (self.tasks.max(1).to_string(), self.mem_mib.max(1));
+        set("ntasks", &tasks);
+        let is_one_per_node = self.tasks <= 1 || self.distinct_nodes;
+        if is_one_per_node {
+            set("nodes", &tasks);
+            set("mem", &format!("{mem_mib}M"));
+        } else {
+            set(
+                "mem-per-cpu",
+                &format!("{}M", mem_mib.div_ceil(self.cpus.max(1))),
+            );
+        }
         set("job-name", &self.name);
         set("chdir", &self.folder.display().to_string());
         // A percent sign starts a pattern in this option.
@@ -78,8 +92,10 @@ impl Submission {
             &self.output.display().to_string().replace('%', "%%"),
         );
         set("open-mode", "append");
-        if self.gpus > 0 {
-            set("gres", &format!("gpu:{}", self.gpus));
+        match self.gpus {
+            0 => {}
+            gpus if is_one_per_node => set("gres", &format!("gpu:{gpus}")),
+            gpus => set("gpus-per-task", &gpus.to_string()),
         }
         if let Some(minutes) = self.time_limit_minutes {
             set("time", &minutes.to_string());
@@ -87,7 +103,7 @@ impl Submission {
         for (name, value) in [
             ("partition", Some(&self.partition)),
             ("comment", Some(&self.comment)),
-            ("nodelist", self.node.as_ref()),
+            ("exclude", Some(&self.excluded.join(","))),
             ("account", self.account.as_ref()),
             ("qos", self.qos.as_ref()),
             ("reservation", self.reservation.as_ref()),
@@ -99,6 +115,7 @@ impl Submission {
         }
         let words: Vec<String> = self.command.iter().map(|word| quoted(word)).collect();
         set("wrap", &format!("exec {}", words.join(" ")));
+        arguments.extend_from_slice(&self.options);
         arguments
     }
 }
@@ -142,7 +159,7 @@ mod tests {
     #[test]
     fn unset_options_are_left_out() {
         let arguments = job().arguments();
-        for absent in ["--account", "--gres", "--time", "--nodelist", "--uid"] {
+        for absent in ["--account", "--gres", "--time", "--exclude", "--uid"] {
             assert!(!arguments.iter().any(|a| a.starts_with(absent)), "{absent}");
         }
         for present in [
@@ -160,7 +177,7 @@ mod tests {
     #[test]
     fn all_options_are_passed() {
         let full = Submission {
-            node: Some("n1".to_owned()),
+            excluded: vec!["n1".to_owned()],
             gpus: 2,
             account: Some("ml".to_owned()),
             qos: Some("high".to_owned()),
@@ -174,7 +191,7 @@ mod tests {
         };
         let arguments = full.arguments();
         for present in [
-            "--nodelist=n1",
+            "--exclude=n1",
             "--gres=gpu:2",
             "--account=ml",
             "--qos=high",

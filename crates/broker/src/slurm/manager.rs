@@ -74,6 +74,17 @@ impl SlurmManager {
             })?
         };
         let (commands, received) = mpsc::channel(BACKLOG);
+        let mut nodes = Nodes::new(
+            &pool.settings.role,
+            &pool.partition,
+            &pool.region,
+            pool.executor_mib,
+        );
+        let all = slurm
+            .nodes(pool.reservation.as_deref())
+            .await
+            .map_err(refusal)?;
+        nodes.update(all, partition.max_minutes);
         let asked_at = self.clock.now();
         let jobs = slurm.jobs(&pool.user).await.map_err(refusal)?;
         let context = SessionContext {
@@ -85,8 +96,8 @@ impl SlurmManager {
             random: StdRng::seed_from_u64(self.random_number()),
             session,
         };
-        self.remarks.set(Vec::new());
-        let driver = Driver::new(context, contents, jobs, asked_at, received);
+        self.remarks.set(nodes.remarks());
+        let driver = Driver::new(context, nodes, contents, jobs, asked_at, received);
         Ok(Session {
             id,
             exclusive: false,
@@ -115,7 +126,7 @@ pub(super) async fn problems(pool: &SlurmPool) -> Vec<String> {
     match nodes.await {
         Ok(all) => {
             let mut nodes = Nodes::new("", &pool.partition, "", pool.executor_mib);
-            nodes.update(all);
+            nodes.update(all, None);
             if nodes.take_jobs() {
                 problems.extend(refused_jobs(pool, &slurm).await);
             } else {
@@ -146,7 +157,9 @@ async fn refused_jobs(pool: &SlurmPool, slurm: &Slurm) -> Vec<String> {
             user: owner.as_ref().map(|it| it.user.clone()),
             ..Submission::default()
         };
-        if let Err(error) = slurm.test(&job).await {
+        if let Err(error) = slurm.test(&job).await
+            && !error.is_not_now()
+        {
             let user = job
                 .user
                 .as_ref()

@@ -6,7 +6,7 @@
 //!      └───── Event ────────┴◄── squeue, scontrol · shared folder ◄──┴── meson-executor --task-folder
 //! ```
 //!
-//! * `nodes`: reports the free capacity of nodes. The broker chooses the node of each job.
+//! * `nodes`: reports the size of the nodes as capacity. `job`: describes a job, for which Slurm chooses the nodes.
 //! * `spool`: each attempt has a folder that coordinators and nodes share. Its executor writes the same updates there that
 //!   it would send to a Mesos agent. They stay until they are acknowledged.
 //! * `attempts`: follows each attempt, from its folder and the list of jobs. If the result of `sbatch` is unknown, the job
@@ -18,6 +18,7 @@
 //! executor uses it here too.
 
 mod attempts;
+mod job;
 mod manager;
 mod nodes;
 mod session;
@@ -31,6 +32,7 @@ use std::time::Duration;
 use meson_actors::BoxError;
 use meson_slurm::Commands;
 
+pub use self::job::check_option;
 use self::manager::SlurmManager;
 pub use self::spool::{JobUsers, Owner};
 use crate::host::BrokerContext;
@@ -52,7 +54,9 @@ pub struct SlurmPool {
     pub qos: Option<String>,
     /// The reservation that jobs run in.
     pub reservation: Option<String>,
-    /// Slurm ends jobs after this time. `None`: the partition's limit applies.
+    /// The names of the options of `sbatch` that steps may use.
+    pub step_options: Vec<String>,
+    /// The time limit of steps without a timeout, and the longest one of the others.
     pub time_limit_minutes: Option<u64>,
     /// The ids of all users that jobs run as, separated by commas.
     pub user: String,
@@ -65,7 +69,7 @@ pub struct SlurmPool {
     /// Settings of the executor. An executor of an earlier release ignores those that it does not know.
     pub executor_variables: Vec<(&'static str, String)>,
     pub commands: Commands,
-    /// How often to ask Slurm for jobs and nodes.
+    /// The shortest regular pause between two requests for the jobs.
     pub poll: Duration,
     /// The path of the executor on the nodes.
     pub executor: String,

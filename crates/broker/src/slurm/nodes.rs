@@ -1,13 +1,16 @@
-//! Reports the free capacity of nodes, without clock or socket.
+//! Reports the capacity of nodes, without clock or socket.
 //!
-//! A report is not a promise. If another user's job takes the node first, our job waits for it in Slurm's queue.
+//! The jobs of other users do not reduce it, because Slurm makes room only for jobs in its queue. So the broker submits as many
+//! jobs as the partition could run. Further requests wait in the broker, which knows their order.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use meson_core::expression::Expression;
 use meson_core::matching::Agent;
 use meson_core::resources::{MilliCpus, Resources};
-use meson_core::units::{Bytes, Duration, Timestamp};
+use meson_core::run::LaunchSpec;
+use meson_core::units::Bytes;
 use meson_mesos::types::TaskInfo;
 use meson_slurm::Node;
 use meson_slurm::node::Amounts;
@@ -18,11 +21,46 @@ use crate::manager::{Capacity, CapacityKey, Event};
 /// Scratch space of nodes for which Slurm has no value. Slurm does not allocate scratch space, so it is no limit.
 const UNKNOWN_DISK: Bytes = Bytes(1 << 60);
 
-/// How long capacity is kept after the last request was placed, because its launch needs the capacity.
-const KEEP: Duration = Duration::from_secs(10);
-
 /// The `RealMemory` of nodes for which `slurm.conf` has no value.
 const DEFAULT_MEMORY_MIB: u64 = 1;
+
+/// The nodes of the partition and its time limit, at the last reading.
+#[derive(Debug, Default)]
+pub(super) struct Inventory {
+    nodes: BTreeMap<String, (Node, Arc<Agent>)>,
+    pub(super) max_minutes: Option<u64>,
+}
+
+impl Inventory {
+    /// Returns the nodes that a step must not get. Slurm's constraints cannot express each `where`. A preference becomes a
+    /// condition only if the `planned` node meets it and has room.
+    pub(super) fn excluded(
+        &self,
+        spec: &LaunchSpec,
+        planned: &str,
+        needed: Amounts,
+        keep_gpus: bool,
+    ) -> Vec<String> {
+        let holds = |condition: &Expression, agent: &Agent| {
+            matches!(condition.holds(&agent.context()), Ok(true))
+        };
+        let free = self.nodes.get(planned).filter(|(node, _)| {
+            spec.gang.is_single() && minus(needed, node.free()) == Amounts::default()
+        });
+        let prefer = spec
+            .prefer
+            .as_ref()
+            .filter(|it| free.is_some_and(|(_, agent)| holds(it, agent)));
+        let unfit = self.nodes.values().filter(|(node, agent)| {
+            keep_gpus && needed.gpus == 0 && node.total.gpus > 0
+                || node
+                    .tmp_mib
+                    .is_some_and(|it| Bytes::from_mib(it) < spec.resources.disk)
+                || !spec.require.iter().chain(prefer).all(|it| holds(it, agent))
+        });
+        unfit.map(|(node, _)| node.name.clone()).collect()
+    }
+}
 
 #[derive(Debug)]
 pub(super) struct Nodes {
@@ -32,15 +70,9 @@ pub(super) struct Nodes {
     region: String,
     /// Memory that an executor uses in addition to its step.
     executor_mib: u64,
-    nodes: BTreeMap<String, Node>,
-    /// Nodes and their free resources, as they were last reported.
-    reported: BTreeMap<String, (Node, Amounts)>,
-    /// Whether requests wait. Only then are the nodes read regularly.
-    wanted: bool,
-    /// When requests waited last. Before the first one, capacity is only shown.
-    wanted_until: Option<Timestamp>,
-    /// Whether `nodes` was read recently enough to place tasks.
-    current: bool,
+    pub(super) inventory: Arc<Inventory>,
+    /// The nodes as they were last reported. `None`: the report must be repeated.
+    reported: BTreeMap<String, Option<Amounts>>,
     /// Launches in this session; see [`Capacity::observed`].
     observed: u64,
 }
@@ -52,33 +84,24 @@ impl Nodes {
             partition: partition.to_owned(),
             region: region.to_owned(),
             executor_mib,
-            nodes: BTreeMap::new(),
+            inventory: Arc::default(),
             reported: BTreeMap::new(),
-            wanted: false,
-            wanted_until: None,
-            current: false,
             observed: 0,
         }
     }
 
-    pub(super) fn set_wanted(&mut self, wanted: bool, now: Timestamp) {
-        if wanted || self.wanted {
-            self.wanted_until = Some(now);
+    /// Sets the nodes that Slurm has now, and the time limit of the partition.
+    pub(super) fn update(&mut self, mut nodes: Vec<Node>, max_minutes: Option<u64>) {
+        nodes.retain(|node| node.partitions.contains(&self.partition));
+        let entry = |node: Node| {
+            let agent = Arc::new(self.agent(&node));
+            (node.name.clone(), (node, agent))
+        };
+        let nodes: BTreeMap<_, _> = nodes.into_iter().map(entry).collect();
+        for (name, reported) in &mut self.reported {
+            reported.take_if(|_| nodes.get(name) != self.inventory.nodes.get(name));
         }
-        self.wanted = wanted;
-    }
-
-    /// Returns whether to ask Slurm for its nodes. At the start it is asked in any case, to show them to people.
-    pub(super) fn are_wanted(&self) -> bool {
-        self.wanted || self.nodes.is_empty()
-    }
-
-    /// Sets the nodes that Slurm has now.
-    pub(super) fn update(&mut self, nodes: Vec<Node>) {
-        let of_partition = nodes.into_iter();
-        let of_partition = of_partition.filter(|node| node.partitions.contains(&self.partition));
-        self.nodes = of_partition.map(|node| (node.name.clone(), node)).collect();
-        self.current = true;
+        self.inventory = Arc::new(Inventory { nodes, max_minutes });
     }
 
     /// Notes a launch. The node's capacity is reported again.
@@ -87,54 +110,44 @@ impl Nodes {
         self.reported.remove(node);
     }
 
-    /// Returns the changes since the last report. `pending` is what our jobs will use on nodes that do not show it
-    /// yet.
-    pub(super) fn report(
-        &mut self,
-        pending: &BTreeMap<String, Amounts>,
-        now: Timestamp,
-    ) -> Vec<Event> {
+    /// Returns the changes since the last report. `planned` has the attempts that count for each node.
+    pub(super) fn report(&mut self, planned: &BTreeMap<String, Amounts>) -> Vec<Event> {
         let mut events = Vec::new();
-        let (nodes, role) = (&self.nodes, &self.role);
-        let gone = |agent: &String| {
-            Event::CapacityGone(CapacityKey {
-                role: role.clone(),
-                agent: agent.clone(),
-            })
-        };
+        let nodes = &self.inventory.nodes;
         self.reported.retain(|name, _| {
-            let is_open = nodes.get(name).is_some_and(|node| node.closed().is_none());
+            let is_open = nodes
+                .get(name)
+                .is_some_and(|(node, _)| node.closed().is_none());
             if !is_open {
-                events.push(gone(name));
+                events.push(Event::CapacityGone(CapacityKey {
+                    role: self.role.clone(),
+                    agent: name.clone(),
+                }));
             }
             is_open
         });
-        let open = nodes.values().filter(|node| node.closed().is_none());
-        for node in open.filter(|_| self.current) {
-            let pending = pending.get(&node.name).copied().unwrap_or_default();
-            let free = minus(node.free(), pending);
+        for (node, agent) in nodes.values().filter(|(node, _)| node.closed().is_none()) {
+            let free = minus(
+                node.total,
+                planned.get(&node.name).copied().unwrap_or_default(),
+            );
             let is_news = match self.reported.get(&node.name) {
-                Some((known, had)) => *had != free || known != node,
+                Some(had) => *had != Some(free),
                 None => free.cpus > 0 && free.mem_mib > self.executor_mib,
             };
             if is_news {
-                events.push(Event::Capacity(self.capacity(node, free)));
-                let name = node.name.clone();
-                self.reported.insert(name, (node.clone(), free));
+                events.push(Event::Capacity(self.capacity(node, agent, free)));
+                self.reported.insert(node.name.clone(), Some(free));
             }
-        }
-        let is_needed = |until: Timestamp| self.wanted || now.since(until) <= KEEP;
-        if !self.wanted_until.is_some_and(is_needed) {
-            // The nodes are not read again before the next request. By then, this capacity would be outdated.
-            events.extend(self.reported.keys().map(gone));
-            self.reported.clear();
-            self.current = false;
         }
         events
     }
 
-    fn capacity(&self, node: &Node, free: Amounts) -> Capacity {
-        let memory = free.mem_mib.saturating_sub(self.executor_mib);
+    fn all(&self) -> impl Iterator<Item = &Node> {
+        self.inventory.nodes.values().map(|(node, _)| node)
+    }
+
+    fn agent(&self, node: &Node) -> Agent {
         let mut attributes = BTreeMap::new();
         let mut set = |name: &str, value: &str| {
             let value = Value::String(value.to_owned());
@@ -149,11 +162,18 @@ impl Nodes {
             let (name, value) = feature.split_once('=').unwrap_or((feature, "true"));
             set(name, value);
         }
+        if let Some(gpu_type) = &node.gpu_type {
+            set("gpu_type", gpu_type);
+        }
         let (name, host) = (node.name.as_str(), node.hostname.as_str());
-        let agent = Agent::new(name, host, self.region.as_str(), "", attributes);
+        Agent::new(name, host, self.region.as_str(), "", attributes)
+    }
+
+    fn capacity(&self, node: &Node, agent: &Arc<Agent>, free: Amounts) -> Capacity {
+        let memory = free.mem_mib.saturating_sub(self.executor_mib);
         Capacity {
             role: self.role.clone(),
-            agent: Arc::new(agent),
+            agent: Arc::clone(agent),
             free: Resources {
                 cpus: MilliCpus(free.cpus.saturating_mul(1000)),
                 mem: Bytes::from_mib(memory),
@@ -173,34 +193,26 @@ impl Nodes {
 
     /// Returns whether a node takes jobs, now or after its present ones.
     pub(super) fn take_jobs(&self) -> bool {
-        let mut nodes = self.nodes.values();
-        nodes.any(|it| it.closed().is_none() && it.total.mem_mib > DEFAULT_MEMORY_MIB)
+        self.all()
+            .any(|it| it.closed().is_none() && it.total.mem_mib > DEFAULT_MEMORY_MIB)
     }
 
-    /// Returns why nodes have no free capacity, for people.
+    /// Returns why nodes take no jobs, for people.
     pub(super) fn remarks(&self) -> Vec<String> {
-        if self.nodes.is_empty() {
+        if self.inventory.nodes.is_empty() {
             return vec![format!("Slurm's partition {} has no nodes", self.partition)];
         }
         let remark = |node: &Node| {
             let name = &node.name;
-            let free = node.free();
             match node.closed() {
                 Some(why) => Some(format!("Slurm's node {name} takes no jobs: {why}")),
                 None if node.total.mem_mib <= DEFAULT_MEMORY_MIB => Some(format!(
                     "Slurm's node {name} has no memory to give: set its RealMemory in slurm.conf"
                 )),
-                None if free.cpus == 0 => Some(format!(
-                    "Slurm's node {name}: jobs use all of its {} CPUs",
-                    node.total.cpus
-                )),
-                None if free.mem_mib <= self.executor_mib => {
-                    Some(format!("Slurm's node {name}: jobs use all of its memory"))
-                }
                 None => None,
             }
         };
-        self.nodes.values().filter_map(remark).collect()
+        self.all().filter_map(remark).collect()
     }
 }
 
@@ -236,8 +248,6 @@ mod tests {
 
     use super::*;
 
-    const NOW: Timestamp = Timestamp(1_000_000);
-
     fn node(name: &str, cpus: u64, mem_mib: u64) -> Node {
         Node {
             name: name.to_owned(),
@@ -254,6 +264,7 @@ mod tests {
             },
             allocated: Amounts::default(),
             cpus_per_core: 1,
+            gpu_type: None,
             tmp_mib: None,
         }
     }
@@ -268,14 +279,13 @@ mod tests {
 
     fn nodes(all: Vec<Node>) -> Nodes {
         let mut nodes = Nodes::new("*", "main", "", 64);
-        nodes.set_wanted(true, NOW);
-        nodes.update(all);
+        nodes.update(all, None);
         nodes
     }
 
     /// Returns name, CPUs and memory in MiB of reported nodes.
     fn reported(nodes: &mut Nodes, pending: &BTreeMap<String, Amounts>) -> Vec<(String, u64, u64)> {
-        let events = nodes.report(pending, NOW).into_iter();
+        let events = nodes.report(pending).into_iter();
         let capacity = events.filter_map(|event| match event {
             Event::Capacity(capacity) => Some(capacity),
             _ => None,
@@ -297,7 +307,7 @@ mod tests {
         let none = BTreeMap::new();
         assert_eq!(reported(&mut nodes, &none), [("a".to_owned(), 4, 1000)]);
         assert_eq!(reported(&mut nodes, &none), []);
-        nodes.update(vec![node("a", 5, 1064)]);
+        nodes.update(vec![node("a", 5, 1064)], None);
         assert_eq!(reported(&mut nodes, &none), [("a".to_owned(), 5, 1000)]);
     }
 
@@ -326,63 +336,34 @@ mod tests {
     #[test]
     fn capacity_of_a_closed_node_is_withdrawn_and_explained() {
         let mut nodes = nodes(vec![node("a", 2, 1000), node("b", 2, 1000)]);
-        nodes.report(&BTreeMap::new(), NOW);
-        nodes.update(vec![drained("a"), node("b", 2, 1000)]);
+        nodes.report(&BTreeMap::new());
+        nodes.update(vec![drained("a"), node("b", 2, 1000)], None);
         let gone = Event::CapacityGone(CapacityKey {
             role: "*".to_owned(),
             agent: "a".to_owned(),
         });
-        assert_eq!(nodes.report(&BTreeMap::new(), NOW), [gone]);
+        assert_eq!(nodes.report(&BTreeMap::new()), [gone]);
         assert_eq!(
             nodes.remarks(),
             ["Slurm's node a takes no jobs: drain: disk is bad"]
         );
-        nodes.update(vec![node("a", 2, 1), node("b", 2, 1000)]);
+        nodes.update(vec![node("a", 2, 1), node("b", 2, 1000)], None);
         assert_eq!(
             nodes.remarks(),
             ["Slurm's node a has no memory to give: set its RealMemory in slurm.conf"]
         );
-        nodes.update(Vec::new());
+        nodes.update(Vec::new(), None);
         assert_eq!(nodes.remarks(), ["Slurm's partition main has no nodes"]);
     }
 
     #[test]
-    fn capacity_is_only_shown_before_the_first_request() {
-        let mut nodes = Nodes::new("*", "main", "", 64);
-        nodes.update(vec![node("a", 2, 1000)]);
-        let none = BTreeMap::new();
-        let events = nodes.report(&none, NOW);
-        assert!(
-            matches!(&events[..], [Event::Capacity(_), Event::CapacityGone(_)]),
-            "{events:?}"
+    fn jobs_of_other_users_do_not_reduce_the_capacity() {
+        let mut busy = node("a", 2, 1064);
+        busy.allocated = busy.total;
+        assert_eq!(
+            reported(&mut nodes(vec![busy]), &BTreeMap::new()),
+            [("a".to_owned(), 2, 1000)]
         );
-        nodes.set_wanted(true, NOW);
-        assert_eq!(nodes.report(&none, NOW), [], "the nodes may have changed");
-        nodes.update(vec![node("a", 2, 1000)]);
-        assert_eq!(reported(&mut nodes, &none).len(), 1);
-    }
-
-    #[test]
-    fn old_capacity_is_withdrawn_when_no_request_waits() {
-        let none = BTreeMap::new();
-        let later = NOW.after(Duration::from_secs(60));
-        let mut nodes = nodes(vec![node("a", 2, 1000)]);
-        assert_eq!(nodes.report(&none, NOW).len(), 1);
-        assert_eq!(nodes.report(&none, later), [], "a request waits");
-
-        nodes.set_wanted(false, later);
-        let end = later.after(KEEP);
-        assert_eq!(nodes.report(&none, end), [], "the last one is launched");
-        let events = nodes.report(&none, end.after(Duration(1)));
-        assert!(matches!(events[..], [Event::CapacityGone(_)]), "{events:?}");
-
-        nodes.set_wanted(true, end);
-        assert_eq!(nodes.report(&none, end), [], "the nodes may have changed");
-        nodes.update(vec![node("a", 1, 1000)]);
-        assert!(matches!(
-            &nodes.report(&none, end)[..],
-            [Event::Capacity(capacity)] if capacity.free.cpus == MilliCpus(1000)
-        ));
     }
 
     #[test]
@@ -390,7 +371,7 @@ mod tests {
         let mut node = node("a", 2, 1000);
         node.cpus_per_core = 2;
         let mut nodes = nodes(vec![node]);
-        let events = nodes.report(&BTreeMap::new(), NOW);
+        let events = nodes.report(&BTreeMap::new());
         let [Event::Capacity(capacity)] = &events[..] else {
             panic!("{events:?}")
         };

@@ -10,19 +10,20 @@ use meson_core::clock::SharedClock;
 use meson_core::ids::TaskId;
 use meson_core::units::Timestamp;
 use meson_mesos::types::{AgentId, Data, TaskInfo, TaskStatus};
-use meson_protocol::folder::Claim;
-use meson_slurm::{Job, JobId, Node, Slurm, SlurmError, Submission};
+use meson_protocol::folder::{Claim, STOP};
+use meson_protocol::task::SBATCH;
+use meson_slurm::{Job, JobId, Node, Partition, Slurm, SlurmError};
 use rand::RngExt;
 use rand::rngs::StdRng;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
-use super::SlurmPool;
 use super::attempts::{Action, Attempts, OWN_UPDATE};
-use super::nodes::{Nodes, amounts};
+use super::nodes::{Inventory, Nodes};
 use super::spool::{FolderContent, Spool};
-use crate::manager::{Command, Event, LaunchTask, Remarks, SessionEnd, events};
+use super::{SlurmPool, job};
+use crate::manager::{Command, Event, LaunchTask, Remarks, SessionEnd, TaskReport, events};
 use crate::mesos::{OWNER_LABEL, resources, status};
 
 /// How often folders are read while there are attempts. The end of a step is noticed this late.
@@ -31,6 +32,12 @@ const READ_EVERY: Duration = Duration::from_millis(250);
 const READ_IDLE: Duration = Duration::from_secs(2);
 /// After a change, Slurm is asked after this fraction of the usual time.
 const POLL_SOONER: u32 = 4;
+/// Without a change, the pause doubles up to this multiple of the usual time. Results arrive through the folders.
+const POLL_LATER: u32 = 20;
+/// The nodes are read at most once in this multiple of the usual time, and only while steps wait.
+const POLL_NODES: u32 = 40;
+/// The pause between two readings of the folders is at least this time for each folder.
+const READ_EACH: Duration = Duration::from_millis(2);
 /// Most submissions at once. Each starts a process and calls the controller.
 const SUBMISSIONS_AT_ONCE: usize = 8;
 
@@ -62,6 +69,10 @@ pub(super) struct Driver {
     polling: bool,
     polled_at: Instant,
     next_poll: Instant,
+    poll_pause: Duration,
+    next_nodes: Instant,
+    /// Whether requests wait in the broker.
+    has_demand: bool,
     reading: bool,
     next_read: Instant,
 }
@@ -71,7 +82,7 @@ enum Completed {
     Polled {
         asked_at: Timestamp,
         jobs: Option<Result<Vec<Job>, SlurmError>>,
-        nodes: Option<Result<Vec<Node>, SlurmError>>,
+        nodes: Option<Result<(Vec<Node>, Partition), SlurmError>>,
     },
     Read {
         began: Timestamp,
@@ -93,6 +104,10 @@ enum SubmissionResult {
     Replaced,
     /// The folder could not be written, for this reason.
     NotWritten(String),
+    /// The folder is written, and the job must wait.
+    Written,
+    /// The step is invalid, for this reason.
+    Invalid(String),
     Answered(Result<JobId, SlurmError>),
 }
 
@@ -101,17 +116,17 @@ impl Driver {
     /// were read.
     pub(super) fn new(
         context: SessionContext,
+        nodes: Nodes,
         contents: BTreeMap<String, FolderContent>,
         jobs: Vec<Job>,
         asked_at: Timestamp,
         commands: mpsc::Receiver<Command>,
     ) -> Self {
         let pool = &context.pool;
-        let role = &pool.settings.role;
         let now = Instant::now();
         let mut driver = Self {
             attempts: Attempts::new(pool.executor_mib),
-            nodes: Nodes::new(role, &pool.partition, &pool.region, pool.executor_mib),
+            nodes,
             commands,
             work: JoinSet::new(),
             queue: VecDeque::new(),
@@ -121,6 +136,9 @@ impl Driver {
             polling: false,
             polled_at: now,
             next_poll: now,
+            poll_pause: pool.poll,
+            next_nodes: now,
+            has_demand: false,
             reading: false,
             next_read: now,
             context,
@@ -162,9 +180,9 @@ impl Driver {
                 () = sleep_until(wake) => continue,
             }
             self.attempts.decide(self.context.clock.now(), &mut actions);
+            self.attempts.report_waits(&mut actions);
             self.carry_out(actions);
-            let now = self.context.clock.now();
-            let capacity = self.nodes.report(&self.attempts.pending(), now);
+            let capacity = self.nodes.report(&self.attempts.planned());
             self.ready.extend(capacity);
         }
     }
@@ -181,11 +199,12 @@ impl Driver {
     }
 
     fn needs_poll(&self) -> bool {
-        !self.attempts.is_empty() || self.nodes.are_wanted()
+        !self.attempts.is_empty() || self.has_demand
     }
 
     /// Asks Slurm earlier than usual, because something has changed.
     fn poll_sooner(&mut self) {
+        self.poll_pause = self.context.pool.poll;
         let sooner = self.polled_at + self.context.pool.poll / POLL_SOONER;
         self.next_poll = self.next_poll.min(sooner.max(Instant::now()));
     }
@@ -205,8 +224,10 @@ impl Driver {
             let context = &self.context;
             let (slurm, pool) = (context.slurm.clone(), Arc::clone(&context.pool));
             let (spool, session) = (Arc::clone(&context.spool), context.session.clone());
+            let must_wait = info.is_some() && self.attempts.must_wait(&task);
+            let inventory = (!must_wait).then(|| Arc::clone(&self.nodes.inventory));
             self.work.spawn(async move {
-                let result = submit(&slurm, &pool, spool, session, &task, info).await;
+                let result = submit(&slurm, &pool, inventory, spool, session, &task, info).await;
                 Completed::Submitted(task, result)
             });
         }
@@ -215,21 +236,26 @@ impl Driver {
     fn start_poll(&mut self, now: Instant) {
         self.polling = true;
         self.polled_at = now;
-        self.next_poll = now + self.context.pool.poll;
-        let slurm = self.context.slurm.clone();
-        let user = self.context.pool.user.clone();
-        let reservation = self.context.pool.reservation.clone();
-        let (jobs, nodes) = (!self.attempts.is_empty(), self.nodes.are_wanted());
+        let (slurm, pool) = (self.context.slurm.clone(), Arc::clone(&self.context.pool));
+        self.next_poll = now + self.poll_pause;
+        self.poll_pause = (self.poll_pause * 2).min(pool.poll * POLL_LATER);
+        let jobs = !self.attempts.is_empty();
+        let nodes = self.next_nodes <= now && (self.has_demand || self.attempts.any_waits());
+        if nodes {
+            self.next_nodes = now + pool.poll * POLL_NODES;
+        }
         let asked_at = self.context.clock.now();
         self.work.spawn(async move {
-            // Jobs first: the resources of a job that starts in between are counted twice, and not forgotten.
             let jobs = if jobs {
-                Some(slurm.jobs(&user).await)
+                Some(slurm.jobs(&pool.user).await)
             } else {
                 None
             };
             let nodes = if nodes {
-                Some(slurm.nodes(reservation.as_deref()).await)
+                Some(tokio::try_join!(
+                    slurm.nodes(pool.reservation.as_deref()),
+                    slurm.partition(&pool.partition)
+                ))
             } else {
                 None
             };
@@ -246,7 +272,7 @@ impl Driver {
         let pause = if self.attempts.is_empty() {
             READ_IDLE
         } else {
-            READ_EVERY
+            READ_EVERY.max(READ_EACH * self.attempts.len() as u32)
         };
         self.next_read = now + pause;
         let began = self.context.clock.now();
@@ -268,6 +294,7 @@ impl Driver {
         match command {
             Command::Launch(launch) => {
                 self.nodes.launched(&launch.on.agent);
+                self.next_read = self.next_read.min(Instant::now() + READ_EVERY);
                 for task in launch.tasks {
                     let info = task_info(task, &launch.on.agent);
                     self.attempts.launch(info, actions);
@@ -275,13 +302,7 @@ impl Driver {
             }
             // Capacity of nodes is not exclusive.
             Command::Release(_) => {}
-            Command::Demand(demand) => {
-                let now = self.context.clock.now();
-                self.nodes.set_wanted(demand.waiting, now);
-                if demand.grown {
-                    self.poll_sooner();
-                }
-            }
+            Command::Demand(demand) => self.has_demand = demand.waiting,
             Command::Kill { task, .. } => {
                 let name = task.to_string();
                 if !self.attempts.kill(&name, self.context.clock.now()) {
@@ -316,9 +337,11 @@ impl Driver {
                 self.reading = false;
                 match contents {
                     Ok((true, contents)) => {
-                        let was_empty = self.attempts.is_empty();
+                        let has_news = contents
+                            .iter()
+                            .any(|(name, it)| !it.updates.is_empty() || !known.contains_key(name));
                         self.attempts.folders_read(contents, &known, began, actions);
-                        if was_empty && !self.attempts.is_empty() {
+                        if has_news {
                             self.poll_sooner();
                         }
                     }
@@ -336,13 +359,20 @@ impl Driver {
                     SubmissionResult::NotWritten(reason) => {
                         self.attempts.not_written(&task, &reason, actions);
                     }
+                    SubmissionResult::Written => self.attempts.written(&task),
+                    SubmissionResult::Invalid(reason) => self.attempts.invalid(&task, reason),
                     SubmissionResult::Answered(result) => {
                         match &result {
                             Ok(job) => tracing::info!(task, %job, "job submitted"),
+                            Err(error) if error.is_not_now() => {
+                                tracing::debug!(task, %error, "job deferred")
+                            }
                             Err(error) => tracing::warn!(task, %error, "cannot submit a job"),
                         }
+                        if !result.as_ref().is_err_and(SlurmError::is_not_now) {
+                            self.poll_sooner();
+                        }
                         self.attempts.submitted(&task, result, now);
-                        self.poll_sooner();
                     }
                 }
             }
@@ -371,7 +401,7 @@ impl Driver {
         &mut self,
         asked_at: Timestamp,
         jobs: Option<Result<Vec<Job>, SlurmError>>,
-        nodes: Option<Result<Vec<Node>, SlurmError>>,
+        nodes: Option<Result<(Vec<Node>, Partition), SlurmError>>,
         actions: &mut Vec<Action>,
     ) {
         self.polling = false;
@@ -386,18 +416,23 @@ impl Driver {
         if let Some(jobs) = jobs {
             self.attempts.jobs_listed(jobs, asked_at, actions);
         }
-        if let Some(nodes) = nodes {
-            self.nodes.update(nodes);
+        if let Some((nodes, partition)) = nodes {
+            self.nodes.update(nodes, partition.max_minutes);
             self.context.remarks.set(self.nodes.remarks());
         }
     }
 
     fn carry_out(&mut self, actions: Vec<Action>) {
-        let (mut terminate, mut cancel) = (Vec::new(), Vec::new());
+        let (mut terminate, mut gangs, mut cancel) = (Vec::new(), Vec::new(), Vec::new());
         for action in actions {
             let spool = Arc::clone(&self.context.spool);
             match action {
-                Action::Report(status) => self.report(&status),
+                Action::Report(status) => self.report(&status, None),
+                Action::Queued(status, report) => self.report(&status, Some(report)),
+                Action::Located(task, host) => self
+                    .ready
+                    .extend(task.parse().map(|task| Event::Located { task, host })),
+                Action::StopGang(job) => gangs.push(job),
                 Action::Message(message) => self.ready.push_back(Event::Message(message.into())),
                 Action::Submit { task, info } => self.queue.push_back((task, info)),
                 Action::Terminate(job) => terminate.push(job),
@@ -436,30 +471,31 @@ impl Driver {
                 }
             }
         }
-        self.end_jobs(terminate, true);
-        self.end_jobs(cancel, false);
+        gangs.dedup();
+        cancel.dedup();
+        self.end_jobs(terminate, gangs, cancel);
     }
 
-    fn report(&mut self, update: &TaskStatus) {
+    fn report(&mut self, update: &TaskStatus, report: Option<TaskReport>) {
         if let Ok(task) = update.task_id.as_str().parse::<TaskId>() {
-            let update = status::update(task, update);
+            let mut update = status::update(task, update);
+            update.report = report.unwrap_or(update.report);
             self.ready.push_back(Event::Update(update));
         }
     }
 
-    /// Ends jobs, with SIGTERM to their scripts if `gently`.
-    fn end_jobs(&mut self, jobs: Vec<JobId>, gently: bool) {
-        if jobs.is_empty() {
+    fn end_jobs(&mut self, terminate: Vec<JobId>, gangs: Vec<JobId>, cancel: Vec<JobId>) {
+        if terminate.is_empty() && gangs.is_empty() && cancel.is_empty() {
             return;
         }
-        tracing::info!(?jobs, gently, "ending jobs");
+        tracing::info!(?terminate, ?gangs, ?cancel, "ending jobs");
         let slurm = self.context.slurm.clone();
         self.work.spawn(async move {
-            let ended = if gently {
-                slurm.terminate(&jobs).await
-            } else {
-                slurm.cancel(&jobs).await
-            };
+            let ended = tokio::try_join!(
+                slurm.terminate(&terminate),
+                slurm.signal_steps(&gangs, STOP as i32),
+                slurm.cancel(&cancel)
+            );
             if let Err(error) = ended {
                 tracing::warn!(%error, "cannot end jobs; trying again");
             }
@@ -500,9 +536,11 @@ fn task_info(task: LaunchTask, node: &str) -> TaskInfo {
     }
 }
 
+/// Writes the folder of an attempt, and submits its job if there is an `inventory`.
 async fn submit(
     slurm: &Slurm,
     pool: &SlurmPool,
+    inventory: Option<Arc<Inventory>>,
     spool: Arc<Spool>,
     session: String,
     task: &str,
@@ -530,38 +568,17 @@ async fn submit(
         Ok(Err(error)) => return SubmissionResult::NotWritten(error.to_string()),
         Err(error) => return SubmissionResult::NotWritten(error.to_string()),
     };
-    let amounts = amounts(&info, pool.executor_mib);
-    let variables = pool.executor_variables.iter();
-    let mut command: Vec<_> = variables
-        .map(|(name, value)| format!("{name}={value}"))
-        .collect();
-    if !command.is_empty() {
-        command.insert(0, "/usr/bin/env".to_owned());
-    }
-    command.extend([
-        pool.executor.clone(),
-        "--task-folder".to_owned(),
-        path.display().to_string(),
-    ]);
-    if let Some(scratch) = &pool.scratch {
-        command.extend(["--scratch".to_owned(), scratch.display().to_string()]);
-    }
-    let job = Submission {
-        name: task.to_owned(),
-        comment: format!("meson {} {}", pool.name, info.name),
-        command,
-        output: path.join("executor.log"),
-        folder: path,
-        partition: pool.partition.clone(),
-        node: Some(info.agent_id.value.clone()),
-        cpus: amounts.cpus,
-        mem_mib: amounts.mem_mib,
-        gpus: amounts.gpus,
-        account: pool.account.clone(),
-        qos: pool.qos.clone(),
-        reservation: pool.reservation.clone(),
-        time_limit_minutes: pool.time_limit_minutes,
-        user: user.map(|owner| owner.user),
+    let mut job = match inventory.map(|it| job::describe(pool, &it, &info, &path)) {
+        None => return SubmissionResult::Written,
+        Some(Err(reason)) => return SubmissionResult::Invalid(reason),
+        Some(Ok(job)) => job,
     };
-    SubmissionResult::Answered(slurm.submit(&job).await)
+    job.user = user.map(|owner| owner.user);
+    let has_options = || job::payload(&info).is_some_and(|it| it.spec.env.contains_key(SBATCH));
+    match slurm.submit(&job).await {
+        Err(error @ SlurmError::Refused { .. }) if !error.is_not_now() && has_options() => {
+            SubmissionResult::Invalid(format!("{error}; check {SBATCH}"))
+        }
+        answer => SubmissionResult::Answered(answer),
+    }
 }

@@ -75,6 +75,8 @@ pub(super) struct FolderContent {
     pub(super) updates: Vec<(u64, SavedUpdate)>,
     /// The newest message of the executor.
     pub(super) message: Option<Vec<u8>>,
+    /// Whether the job has committed a checkpoint.
+    pub(super) has_saved: bool,
 }
 
 /// An update in a folder.
@@ -208,6 +210,7 @@ impl Spool {
         Ok(FolderContent {
             task,
             claim: folder.claimed()?,
+            has_saved: folder.has_saved(),
             updates,
             // Messages may get lost, so an unreadable one is ignored.
             message: folder.progress().unwrap_or_default(),

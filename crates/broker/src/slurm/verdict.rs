@@ -4,6 +4,7 @@
 //! is preempted looks like a failed step to the executor. So if Slurm has ended the job, its cause replaces a failure that
 //! the executor reports. A success is never changed.
 
+use meson_core::run::{Failure, FailureClass};
 use meson_mesos::types::{Data, StatusReason, StatusSource, TaskState, TaskStatus};
 use meson_protocol::task::TaskResult;
 use meson_slurm::{Job, JobState};
@@ -40,7 +41,7 @@ fn end_by_slurm(job: &Job) -> Option<EndBySlurm> {
     })
 }
 
-fn describe(job: &Job) -> String {
+pub(super) fn describe(job: &Job) -> String {
     match job.reason.as_str() {
         "" | "None" => job.state.to_string(),
         reason => format!("{} ({reason})", job.state),
@@ -68,6 +69,35 @@ pub(super) fn combine(mut status: TaskStatus, job: Option<&Job>, killed: bool) -
     status.source = Some(StatusSource::Agent);
     status.data = status.data.as_ref().and_then(without_failure);
     status
+}
+
+/// Returns the status of a job that has committed a checkpoint. After its time limit, the step continues in another job.
+pub(super) fn after_progress(mut status: TaskStatus) -> TaskStatus {
+    if status.source == Some(StatusSource::Agent) {
+        status
+            .reason
+            .take_if(|it| *it == StatusReason::MaxCompletionTimeReached);
+    }
+    status
+}
+
+/// Returns the final status of a step that no job can run. It is not repeated.
+pub(super) fn invalid(status: TaskStatus, reason: &str) -> TaskStatus {
+    let failure = Some(Failure {
+        class: FailureClass::Step,
+        message: reason.to_owned(),
+        retryable: false,
+    });
+    let result = TaskResult {
+        failure,
+        ..TaskResult::default()
+    };
+    TaskStatus {
+        state: TaskState::Dropped,
+        message: Some(reason.to_owned()),
+        data: result.encode().ok().map(Data::from),
+        ..status
+    }
 }
 
 /// Returns the result without the executor's cause of the failure. The resource usage stays.
@@ -128,7 +158,6 @@ pub(super) fn final_status(
 
 #[cfg(test)]
 mod tests {
-    use meson_core::run::{Failure, FailureClass};
     use meson_mesos::types::TaskId;
     use meson_protocol::task::Usage;
     use meson_slurm::JobId;

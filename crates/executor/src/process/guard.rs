@@ -10,6 +10,7 @@
 
 use std::process::{Command, Stdio};
 
+use meson_protocol::folder::{STOP, WARNING};
 use nix::errno::Errno;
 use nix::sys::prctl;
 use nix::sys::signal::{SigSet, Signal, kill};
@@ -36,6 +37,8 @@ pub fn fork_executor(instance: &str) -> nix::Result<()> {
         Signal::SIGTERM,
         Signal::SIGINT,
         Signal::SIGHUP,
+        WARNING,
+        STOP,
     ] {
         signals.add(signal);
     }
@@ -64,6 +67,9 @@ fn watch(executor: Pid, signals: &SigSet, instance: &str) -> ! {
                 if let Some(status) = reap(executor) {
                     break status;
                 }
+            }
+            Ok(signal @ (WARNING | STOP)) => {
+                let _ = kill(executor, signal);
             }
             // The executor stops its tasks and exits.
             Ok(_) => {

@@ -29,10 +29,34 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
 /// Downloads the checkpoint at which an attempt starts.
 pub(super) async fn restore(attempt: &Attempt<'_>) -> Result<CurveNames, TaskFailure> {
+    let (spec, layout) = (&attempt.payload.spec, attempt.layout);
+    if spec.task.rank > 0 {
+        // Most libraries save on rank 0, and load on all ranks.
+        let path = layout.first_checkpoint();
+        std::fs::create_dir_all(&path).map_err(|error| {
+            TaskFailure::infrastructure(format!("cannot create {}: {error}", path.display()))
+        })?;
+        restore_rank(attempt, 0, path).await?;
+    }
+    let curves = restore_rank(attempt, spec.task.rank, layout.checkpoint()).await?;
+    if let Some(saved) = &spec.checkpoint {
+        attempt
+            .logs
+            .stderr
+            .note(&format!("continuing from checkpoint {}", saved.number));
+    }
+    Ok(curves)
+}
+
+async fn restore_rank(
+    attempt: &Attempt<'_>,
+    rank: u32,
+    path: PathBuf,
+) -> Result<CurveNames, TaskFailure> {
     let spec = &attempt.payload.spec;
     let saved = spec.checkpoint.as_ref();
     let Some((number, folder)) =
-        saved.and_then(|it| Some((it.number, it.folders.get(spec.task.rank as usize)?)))
+        saved.and_then(|it| Some((it.number, it.folders.get(rank as usize)?)))
     else {
         return Ok(CurveNames::default());
     };
@@ -44,18 +68,11 @@ pub(super) async fn restore(attempt: &Attempt<'_>) -> Result<CurveNames, TaskFai
     };
     let blob = BlobRef::from_parts(&folder.digest, folder.bytes.0, true)
         .map_err(|error| failed(error.to_string()))?;
-    let (inputs, path) = (
-        Inputs::new(attempt.coordinators, attempt.payload, false),
-        attempt.layout.checkpoint(),
-    );
+    let inputs = Inputs::new(attempt.coordinators, attempt.payload, false);
     remove_old(&path).map_err(|error| failed(error.to_string()))?;
     let fetched = fetch(&inputs, &blob, &path).await;
     attempt.coordinators.meter().finish();
     fetched.map_err(|error: Error| failed(error.to_string()).retryable(error.is_retryable()))?;
-    attempt
-        .logs
-        .stderr
-        .note(&format!("continuing from checkpoint {number}"));
     let curves = blocking(move || checkpoint_note::apply(&path)).await?;
     curves.map_err(|error| failed(error.to_string()))
 }

@@ -32,6 +32,7 @@ use meson_core::run::{LaunchKind, limits};
 use meson_core::units::Duration as CoreDuration;
 use meson_protocol::task::{TaskPayload, TaskResult, Usage};
 use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
 use self::inputs::Provided;
@@ -73,6 +74,8 @@ pub struct Context {
     pub retention: Retention,
     /// The name of this machine, for URLs that users open. Known after the first subscription.
     pub host: OnceLock<String>,
+    /// Cancelled when Slurm has announced the end of the job.
+    pub ends_soon: CancellationToken,
 }
 
 impl Context {
@@ -115,10 +118,10 @@ pub async fn run(
     ) {
         Err(failure) => Outcome::failed(failure),
         Ok((coordinators, logs)) => {
-            let met = if context.settings.in_pod && payload.spec.hosts.len() > 1 {
+            let met = if context.settings.is_job && payload.spec.hosts.len() > 1 {
                 tokio::select! {
-                    met = gang::meet(&coordinators, context.host(), &mut payload.spec) => {
-                        met.map(Some).map_err(Outcome::failed)
+                    met = gang::meet(&coordinators, &context.settings, context.host(), &mut payload.spec) => {
+                        met.map_err(Outcome::failed)
                     }
                     _ = stop.requested() => Err(killed(Usage::default())),
                 }
@@ -297,6 +300,12 @@ impl Attempt<'_> {
         let usage = Usage { gpu, ..usage };
         match cause {
             _ if interruption == Some(Interruption::Stopped) => killed(usage),
+            _ if interruption == Some(Interruption::Warned) => failed(
+                TaskFailure::infrastructure(
+                    "the step has stopped before the announced end of its Slurm job",
+                ),
+                usage,
+            ),
             // As a success, the task can stay as a worker. The run knows that the trial has not finished.
             _ if interruption == Some(Interruption::Paused) => {
                 Outcome::Completed(Box::new(TaskResult {

@@ -69,11 +69,11 @@ impl<'a> Supervisor<'a> {
                     return Err(EndCause::Exited { exit, out_of_memory });
                 }
                 grace = self.stop.requested() => {
-                    process.terminate(grace, self.stop).await;
+                    self.terminate(process, grace).await;
                     return Err(EndCause::Stopped);
                 }
                 () = &mut limit => {
-                    process.terminate(DEFAULT_GRACE, self.stop).await;
+                    self.terminate(process, DEFAULT_GRACE).await;
                     return Err(EndCause::TimedOut);
                 }
                 _ = report_usage.tick() => self.attempt.events.usage(process.usage(self.elapsed())),
@@ -89,6 +89,11 @@ impl<'a> Supervisor<'a> {
                 }
             }
         }
+    }
+
+    async fn terminate(&mut self, process: &mut StepProcess, grace: Duration) {
+        let _ = std::fs::remove_file(self.attempt.layout.notice_follows());
+        process.terminate(grace, self.stop).await;
     }
 
     fn out_of_memory(&self, used: u64) -> EndCause {

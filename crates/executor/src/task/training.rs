@@ -24,7 +24,8 @@ use super::checkpoints::{Snapshot, tell};
 use crate::curve_names::CurveNames;
 use crate::failure::TaskFailure;
 use crate::folder::Folder;
-use crate::layout::{NOTICE, SAVE};
+use crate::layout::{NOTICE, NOTICE_FOLLOWS, SAVE};
+use crate::machine::DEFAULT_GRACE;
 use crate::masking::Masker;
 use crate::metrics::Metrics;
 use crate::runner::StopSignal;
@@ -32,7 +33,7 @@ use crate::storage::{blocking, now};
 
 /// The time that a step gets for its last checkpoint.
 const NOTICE_TIME: Duration = Duration::from_secs(30);
-/// A step gets no notice unless a coordinator says within this time that the run wants it.
+/// A step gets a notice unless a coordinator answers within this time that the run does not want it.
 const ASK_WITHIN: Duration = Duration::from_secs(2);
 /// The pause between two looks for a request is this part of the time since the last request. So a save delays an epoch
 /// little, and hundreds of long steps do not keep their executor busy.
@@ -57,6 +58,8 @@ const ERROR: &str = "save.error";
 pub(super) enum Interruption {
     /// A stop was requested. A step that exits after the notice has not finished its work.
     Stopped,
+    /// The step has ended after a notice about the end of its job.
+    Warned,
     /// The search has paused the trial.
     Paused,
 }
@@ -107,6 +110,7 @@ impl<'a> Training<'a> {
             is_stopped: false.into(),
             is_paused: false.into(),
         };
+        training.promise_notice();
         Ok((training, signal))
     }
 
@@ -137,10 +141,11 @@ impl<'a> Training<'a> {
         let (result, ()) = tokio::join!(step, beside);
         let interruption = match () {
             () if self.is_stopped.load(Ordering::Relaxed) => Some(Interruption::Stopped),
+            () if self.is_paused.load(Ordering::Relaxed) => Some(Interruption::Paused),
             () => self
-                .is_paused
+                .has_notice
                 .load(Ordering::Relaxed)
-                .then_some(Interruption::Paused),
+                .then_some(Interruption::Warned),
         };
         (result, interruption)
     }
@@ -167,7 +172,10 @@ impl<'a> Training<'a> {
 
     /// Passes stop requests on to the process, after the notice. Returns when the time for uploads is over too.
     async fn pass_on(&self, stop: &mut StopSignal) {
-        let mut grace = stop.requested().await;
+        let mut grace = tokio::select! {
+            grace = stop.requested() => grace,
+            never = self.stop_before_end_of_job() => match never {},
+        };
         self.is_stopped.store(true, Ordering::Relaxed);
         let deadline = Instant::now()
             + if self.give_notice().await {
@@ -190,9 +198,29 @@ impl<'a> Training<'a> {
         sleep_until(deadline.max(Instant::now() + READ_EVERY)).await;
     }
 
+    /// Stops the step at its first checkpoint after Slurm's warning. Without one, it may use all of its time.
+    async fn stop_before_end_of_job(&self) -> Infallible {
+        self.attempt.context.ends_soon.cancelled().await;
+        if !self.has_ended.is_cancelled() && self.give_notice().await {
+            self.has_saved_after_notice.cancelled().await;
+            self.stop.send_replace(Some(DEFAULT_GRACE));
+        }
+        std::future::pending().await
+    }
+
+    fn may_save(&self) -> bool {
+        self.attempt.payload.spec.preemptible || self.has_checkpoint.load(Ordering::Relaxed)
+    }
+
+    fn promise_notice(&self) {
+        if self.attempt.context.settings.task_folder.is_some() && self.may_save() {
+            let _ = fs::File::create_new(self.folder.entry(NOTICE_FOLLOWS));
+        }
+    }
+
     /// Creates `$MESON_NOTICE` if the step will continue later, and may have something to save.
     async fn give_notice(&self) -> bool {
-        if !self.attempt.payload.spec.preemptible && !self.has_checkpoint.load(Ordering::Relaxed) {
+        if !self.may_save() {
             return false;
         }
         let state = timeout(
@@ -200,8 +228,8 @@ impl<'a> Training<'a> {
             tell(self.attempt.coordinators, &SaveTraining::default()),
         )
         .await;
-        let is_given =
-            matches!(state, Ok(Ok(state)) if state.is_wanted) && self.create(NOTICE, "").is_ok();
+        let is_wanted = state.map_or(true, |it| it.is_ok_and(|it| it.is_wanted));
+        let is_given = is_wanted && self.create(NOTICE, "").is_ok();
         if is_given {
             let note = format!(
                 "the step must stop, and has {} seconds to save a checkpoint",
@@ -234,6 +262,7 @@ impl<'a> Training<'a> {
         let mut late_error = None;
         while let Some(request) = self.next_request().await {
             self.has_checkpoint.store(true, Ordering::Relaxed);
+            self.promise_notice();
             let is_last = self.has_notice.load(Ordering::Relaxed);
             // A trial must not train beyond the decision about it.
             let waits = request == SAVE || is_last || spec.metric.is_some();
@@ -263,6 +292,9 @@ impl<'a> Training<'a> {
                 saved = commit => saved,
                 () = self.watch_gang() => return,
             };
+            if let (Ok(_), Some(folder)) = (&saved, context.settings.task_folder.clone()) {
+                let _ = blocking(move || folder.has_saved() || folder.mark_saved().is_ok()).await;
+            }
             let error = match saved {
                 Ok(state) if state.is_paused => {
                     logs.stderr.note(

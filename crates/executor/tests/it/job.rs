@@ -127,8 +127,9 @@ async fn the_task_folder_contains_all_updates_and_progress() {
         ExecutorMessage::decode(&progress),
         Ok(ExecutorMessage::Progress { percent: 50, .. })
     ));
+    let hostname = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap();
     assert!(
-        matches!(job.folder.claimed().unwrap(), Some(Claim::Job { job, host, .. }) if job == "7" && host == "n1")
+        matches!(job.folder.claimed().unwrap(), Some(Claim::Job { job, host, .. }) if job == "7" && host == hostname.trim())
     );
 }
 

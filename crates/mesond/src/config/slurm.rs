@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use meson_broker::slurm::{JobUsers, Owner};
+use meson_broker::slurm::{JobUsers, Owner, check_option};
 use meson_slurm::{Commands, JobUser};
 use nix::unistd::{Uid, User};
 use serde::Deserialize;
@@ -34,8 +34,12 @@ pub(crate) struct SlurmPool {
     pub(crate) qos: Option<String>,
     /// Reservation for the jobs (`sbatch --reservation`).
     pub(crate) reservation: Option<String>,
-    /// Time limit of each job in minutes (`sbatch --time`). Default: the limit of the partition.
+    /// Time limit in minutes for steps without a `timeout`, and the longest one for the others (`sbatch --time`). Default: those of the
+    /// partition.
     pub(crate) time_limit_minutes: Option<u64>,
+    /// Options of `sbatch` that steps may set in `MESON_SBATCH`, like `["exclusive", "time"]`.
+    #[serde(default)]
+    pub(crate) step_options: Vec<String>,
     /// User that steps run as. Default: the user of the coordinator; required if that is root. Only a
     /// coordinator that runs as root can use another user.
     pub(crate) user: Option<String>,
@@ -55,12 +59,12 @@ pub(crate) struct SlurmPool {
     /// Local folder of each Slurm node for the working directories of steps. They are deleted afterwards.
     /// Default: `spool`.
     pub(crate) scratch: Option<PathBuf>,
-    /// Folder that contains `sbatch`, `scancel`, `squeue` and `scontrol`. Default: they are searched in `PATH`.
+    /// Folder that contains `sbatch`, `srun`, `scancel`, `squeue` and `scontrol`. Default: they are searched in `PATH`.
     pub(crate) commands: Option<PathBuf>,
     /// Path of `slurm.conf`, if Slurm's commands do not find it themselves.
     pub(crate) slurm_conf: Option<PathBuf>,
-    /// Interval in milliseconds in which the coordinator reads the state of jobs and nodes from Slurm's
-    /// controller.
+    /// Interval in milliseconds in which the coordinator reads the state of jobs from Slurm's
+    /// controller. It grows to 20 times this value while nothing changes.
     #[serde(default = "poll_ms")]
     pub(crate) poll_ms: u64,
     /// Additional environment variables for steps.
@@ -70,7 +74,7 @@ pub(crate) struct SlurmPool {
     /// Use nodes with GPUs only for steps that request GPUs.
     #[serde(default = "yes")]
     pub(crate) keep_gpus: bool,
-    /// Fill nodes one after the other (`pack`), or distribute tasks over all nodes (`spread`).
+    /// Has no effect on the nodes of jobs, which Slurm chooses.
     #[serde(default)]
     pub(crate) packing: Packing,
     /// A task runs further attempts of the same owner with the same resources for this number of seconds after its start.
@@ -201,6 +205,9 @@ impl SlurmPool {
         }
         check_environment(&self.environment)?;
         check_mounts(&self.mounts)?;
+        for name in &self.step_options {
+            check_option(name).map_err(|problem| ("pool.step_options", problem))?;
+        }
         self.job_users().map(|_| ())
     }
 
@@ -298,6 +305,11 @@ mod tests {
             ("\"main\"", "\"main,long\"", "pool.partition"),
             ("\"hpc\"", "\"default\"", "two pools"),
             ("\"hpc\"", "\"a/b\"", "pool.name"),
+            (
+                "spool =",
+                "step_options = [\"uid\"]\nspool =",
+                "pool.step_options",
+            ),
             ("spool =", "poll_ms = 5\nspool =", "pool.poll_ms"),
             (
                 "spool =",

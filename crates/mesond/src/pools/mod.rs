@@ -154,7 +154,8 @@ fn slurm_pool(pool: &SlurmPool) -> Result<slurm::SlurmPool, ConfigError> {
         .time_limit_minutes
         .map_or(u64::MAX, |it| it.saturating_mul(6));
     let life = tenth.min(pool.worker_life_s.into());
-    let settings = settings("*", pool.keep_gpus, pool.packing, &pool.owners, life);
+    let mut settings = settings("*", pool.keep_gpus, pool.packing, &pool.owners, life);
+    settings.manager_places = true;
     let users = pool.job_users().map_err(wrong)?;
     Ok(slurm::SlurmPool {
         name: pool.name.clone(),
@@ -164,6 +165,7 @@ fn slurm_pool(pool: &SlurmPool) -> Result<slurm::SlurmPool, ConfigError> {
         qos: pool.qos.clone(),
         reservation: pool.reservation.clone(),
         time_limit_minutes: pool.time_limit_minutes,
+        step_options: pool.step_options.clone(),
         user: users.numbers().join(","),
         users,
         spool: pool.spool.clone(),

@@ -63,12 +63,17 @@ def _attempt() -> Attempt | None:
     return attempt
 
 
-def checkpoint_dir() -> Path:
-    """Returns the folder for checkpoints. At the start of an attempt, it has the last committed one, or is empty."""
+def checkpoint_dir(*, of_rank_0: bool = False) -> Path:
+    """Returns the folder for checkpoints. At the start of an attempt, it has the last committed one, or is empty.
+
+    Args:
+        of_rank_0: Returns the folder with the checkpoint at which rank 0 of the gang has started, to load from it.
+    """
     from pathlib import Path
 
     attempt = _attempt()
-    return Path(attempt.folder() if attempt else os.environ["MESON_CHECKPOINT"])
+    variable = "MESON_CHECKPOINT_RANK_0" if of_rank_0 else "MESON_CHECKPOINT"
+    return Path(attempt.folder() if attempt else os.environ[variable])
 
 
 def checkpoint(*, wait: bool = True) -> None:

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use meson_core::units::{Duration, Timestamp};
-use meson_mesos::types::{AgentId, StatusReason, TaskId, TaskInfo, TaskState, TaskStatus};
+use meson_mesos::types::{AgentId, TaskId, TaskInfo, TaskState, TaskStatus};
 use meson_protocol::folder::Claim;
 use meson_slurm::node::Amounts;
 use meson_slurm::{Job, JobId, JobState};
 
 use super::super::nodes::amounts;
 use super::super::spool::{FolderContent, SavedUpdate};
-use super::super::verdict;
+use super::super::{job, verdict};
 use super::{Action, OWN_UPDATE};
 
 /// An update that is not acknowledged is reported again after this time.
@@ -22,9 +22,8 @@ const LAST_UPDATE: Duration = Duration::from_secs(5);
 const JOB_END: Duration = Duration::from_secs(15);
 /// A job that does not end after SIGTERM is cancelled after this time. A training needs 30 seconds for its checkpoint.
 const CANCEL_AFTER: Duration = Duration::from_secs(45);
-/// A job whose node is unavailable is given up after this time. After a restart of the controller, all nodes are
-/// unavailable for a moment.
-const NO_NODE: Duration = Duration::from_secs(20);
+/// A step can write the claim, so its host name has a limit.
+const MAX_HOST_BYTES: usize = 253;
 /// How long the claim of an attempt that was never launched is kept: longer than a deposed coordinator takes to notice
 /// that it must not submit jobs.
 const KEEP_CLAIM: Duration = Duration::from_secs(600);
@@ -35,8 +34,18 @@ pub(super) const MAX_SUBMISSIONS: u32 = 10;
 
 #[derive(Debug, Default)]
 pub(super) struct Attempt {
-    /// The node that the broker chose.
+    /// The node for which the broker counts it. Slurm may choose another one.
     pub(super) node: String,
+    pub(super) owner: String,
+    pub(super) priority: i32,
+    /// Counts the launches of this session.
+    pub(super) position: u64,
+    /// The first task of its gang, which submits the job of all. `None`: it is that task.
+    pub(super) first: Option<String>,
+    /// The other tasks of its gang, if it is the first one.
+    pub(super) mates: Vec<String>,
+    /// Whether its job has committed a checkpoint.
+    pub(super) has_saved: bool,
     /// The resources of its job.
     pub(super) amounts: Amounts,
     pub(super) claim: Option<Claim>,
@@ -55,8 +64,8 @@ pub(super) struct Attempt {
     pub(super) submission: Submission,
     /// When the oldest update was reported in this session.
     pub(super) reported_at: Option<Timestamp>,
-    /// Since when its job waits for a node that is unavailable.
-    pub(super) no_node_since: Option<Timestamp>,
+    /// Why it waits, as far as the broker knows.
+    pub(super) reported_wait: Option<String>,
     /// Since when a failure waits for the end of its job.
     pub(super) failed_at: Option<Timestamp>,
     pub(super) killed_at: Option<Timestamp>,
@@ -85,14 +94,63 @@ pub(super) enum Submission {
     Done(Timestamp),
     /// Slurm refused the job, for this reason.
     Refused(String),
+    /// No job can run the step, for this reason.
+    Invalid(String),
+    /// See [`deferred`](super::deferred).
+    Deferred,
 }
 
 impl Attempt {
     pub(super) fn new(info: &TaskInfo, executor_mib: u64) -> Self {
-        Self {
+        let mut attempt = Self {
             node: info.agent_id.value.clone(),
             amounts: amounts(info, executor_mib),
             ..Self::default()
+        };
+        if let Some(spec) = job::payload(info).map(|it| it.spec) {
+            let name = |rank| spec.task.member(rank).to_string();
+            (attempt.owner, attempt.priority) = (spec.owner.to_string(), spec.priority);
+            match spec.task.rank {
+                0 => attempt.mates = (1..spec.hosts.len() as u32).map(name).collect(),
+                _ => attempt.first = Some(name(0)),
+            }
+        }
+        attempt
+    }
+
+    pub(super) fn is_in_gang(&self) -> bool {
+        self.first.is_some() || !self.mates.is_empty()
+    }
+
+    pub(super) fn is_submitting(&self) -> bool {
+        matches!(self.submission, Submission::Running { .. })
+    }
+
+    /// Returns whether its job was submitted at or after this time, or will be.
+    pub(super) fn is_submitted_since(&self, time: Timestamp) -> bool {
+        match &self.submission {
+            Submission::Running { .. } => true,
+            Submission::Done(at) | Submission::Unsure { at, .. } => *at >= time,
+            Submission::Deferred => self.claim.is_none() && self.job.is_none(),
+            _ => false,
+        }
+    }
+
+    /// Returns whether it waits for its submission, or in Slurm's queue.
+    pub(super) fn waits(&self) -> bool {
+        let is_pending = self
+            .job
+            .as_ref()
+            .is_none_or(|it| it.state == JobState::Pending);
+        is_pending && self.claim.is_none() && !self.closed
+    }
+
+    pub(super) fn location(&self, name: &str) -> Option<Action> {
+        match &self.claim {
+            Some(Claim::Job { host, .. }) if host.len() <= MAX_HOST_BYTES => {
+                Some(Action::Located(name.to_owned(), host.clone()))
+            }
+            _ => None,
         }
     }
 
@@ -110,8 +168,10 @@ impl Attempt {
         content: FolderContent,
         actions: &mut Vec<Action>,
     ) {
-        if content.claim.is_some() {
+        self.has_saved |= content.has_saved;
+        if content.claim.is_some() && content.claim != self.claim {
             self.claim = content.claim;
+            actions.extend(self.location(name));
         }
         for (number, update) in content.updates {
             match update {
@@ -164,7 +224,7 @@ impl Attempt {
             self.remove_folder(name, is_writable, now, actions);
             return;
         }
-        self.report(name, now, actions);
+        self.report(name, listed_at, now, actions);
         let mut updates = self.updates.values();
         if updates.any(|status| status.state.is_terminal()) || !is_writable {
             return;
@@ -194,6 +254,8 @@ impl Attempt {
                     self.end_requested_at = Some(now);
                     actions.push(if now.since(since) >= CANCEL_AFTER {
                         Action::Cancel(job)
+                    } else if self.is_in_gang() {
+                        Action::StopGang(job)
                     } else {
                         Action::Terminate(job)
                     });
@@ -236,13 +298,8 @@ impl Attempt {
         if let Submission::Refused(reason) = &self.submission {
             status.state = TaskState::Dropped;
             status.message = Some(reason.clone());
-        } else if let Some(job) = self.job.as_ref().filter(|job| job.is_node_unavailable()) {
-            status.state = TaskState::Dropped;
-            status.reason = Some(StatusReason::AgentDraining);
-            status.message = Some(format!(
-                "its node is unavailable: Slurm job {} waits for {}",
-                job.id, job.reason
-            ));
+        } else if let Submission::Invalid(reason) = &self.submission {
+            return verdict::invalid(status, reason);
         }
         status
     }
@@ -256,12 +313,13 @@ impl Attempt {
         now: Timestamp,
         actions: &mut Vec<Action>,
     ) {
-        let no_node = self.no_node_since;
-        let no_node = no_node.is_some_and(|since| now.since(since) >= NO_NODE);
-        let refused = matches!(self.submission, Submission::Refused(_));
-        let submitting = matches!(self.submission, Submission::Running { .. });
+        let refused = matches!(
+            self.submission,
+            Submission::Refused(_) | Submission::Invalid(_)
+        );
+        let submitting = self.is_submitting();
         let killed = self.killed_at.is_some();
-        if submitting || !(killed || no_node || refused || is_over) {
+        if submitting || !(killed || refused || is_over) {
             // The claim ensures that only one job runs the attempt, so a second one does no harm.
             if let (Submission::Unsure { tries, at }, None) = (&self.submission, &self.job)
                 && now.since(*at) >= RETRY
@@ -293,7 +351,7 @@ impl Attempt {
         actions.push(Action::Claim(name.to_owned()));
     }
 
-    fn submit_again(&mut self, name: &str, tries: u32, actions: &mut Vec<Action>) {
+    pub(super) fn submit_again(&mut self, name: &str, tries: u32, actions: &mut Vec<Action>) {
         self.submission = Submission::Running { tries: tries + 1 };
         actions.push(Action::Submit {
             task: name.to_owned(),
@@ -307,7 +365,13 @@ impl Attempt {
     }
 
     /// Reports the oldest update, and reports it again if it is not acknowledged for a while.
-    fn report(&mut self, name: &str, now: Timestamp, actions: &mut Vec<Action>) {
+    fn report(
+        &mut self,
+        name: &str,
+        listed_at: Option<Timestamp>,
+        now: Timestamp,
+        actions: &mut Vec<Action>,
+    ) {
         let Some((&number, status)) = self.updates.first_key_value() else {
             return;
         };
@@ -320,12 +384,24 @@ impl Attempt {
         let status = if has_failed && number != OWN_UPDATE {
             let failed_at = *self.failed_at.get_or_insert(now);
             let job_ended = self.no_job_since.is_some();
-            if !job_ended && !killed && now.since(failed_at) < JOB_END {
+            // The other tasks of a gang keep the job running.
+            let goes_on = self.is_in_gang()
+                && listed_at > Some(failed_at)
+                && self
+                    .job
+                    .as_ref()
+                    .is_some_and(|it| it.state == JobState::Running);
+            if !job_ended && !goes_on && !killed && now.since(failed_at) < JOB_END {
                 return;
             }
             verdict::combine(status.clone(), self.job.as_ref(), killed)
         } else {
             status.clone()
+        };
+        let status = if self.has_saved {
+            verdict::after_progress(status)
+        } else {
+            status
         };
         tracing::debug!(task = name, state = %status.state, number, "status update sent to the broker");
         self.reported_at = Some(now);

@@ -4,9 +4,10 @@
 //! The list of jobs and the folders are read at different times, in any order. If something is missing (a job, an update),
 //! conclusions are drawn only from a reading that began after it must have been there.
 //!
-//! * `attempt`: one attempt. * This file: all of them, and commands of the broker.
+//! * `attempt`: one attempt. * `deferred`: attempts that wait for their submission. * This file: all of them, and commands of the broker.
 
 mod attempt;
+mod deferred;
 #[cfg(test)]
 mod tests;
 
@@ -23,6 +24,7 @@ use meson_slurm::{Job, JobId, JobState, SlurmError};
 use self::attempt::{Attempt, RETRY, Submission};
 use super::nodes::plus;
 use super::spool::FolderContent;
+use crate::manager::TaskReport;
 
 /// The number of the update that is written in the place of an executor. It comes after all updates of the executor.
 pub(super) const OWN_UPDATE: u64 = 1 << 40;
@@ -37,6 +39,8 @@ pub(super) enum Action {
     },
     /// Send SIGTERM to the script of this job.
     Terminate(JobId),
+    /// Let the executors of this job stop their tasks.
+    StopGang(JobId),
     /// Let Slurm end this job.
     Cancel(JobId),
     /// Claim the attempt, so that no job can start it any more.
@@ -53,6 +57,10 @@ pub(super) enum Action {
     Remove(String),
     /// Send this update to the broker.
     Report(Box<TaskStatus>),
+    /// Report why the task of this status waits.
+    Queued(Box<TaskStatus>, TaskReport),
+    /// Report the host of the task.
+    Located(String, String),
     /// Send this message of an executor to the broker.
     Message(Vec<u8>),
 }
@@ -62,6 +70,9 @@ pub(super) enum Action {
 pub(super) struct Attempts {
     all: BTreeMap<String, Attempt>,
     executor_mib: u64,
+    launches: u64,
+    /// The owners of which Slurm takes no further job.
+    limits: BTreeMap<String, deferred::Limit>,
     /// When the last list of jobs was requested.
     listed_at: Option<Timestamp>,
     /// When the last reading of the folders began.
@@ -80,6 +91,14 @@ impl Attempts {
         self.all.is_empty()
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.all.len()
+    }
+
+    pub(super) fn any_waits(&self) -> bool {
+        self.all.values().any(|it| it.claim.is_none())
+    }
+
     /// Returns the numbers of the updates that were read already.
     pub(super) fn known_updates(&self) -> BTreeMap<String, BTreeSet<u64>> {
         let numbers = |attempt: &Attempt| attempt.updates.keys().copied().collect();
@@ -88,23 +107,14 @@ impl Attempts {
             .collect()
     }
 
-    /// Returns the resources that pending jobs will use, by node. Slurm does not count it yet.
-    pub(super) fn pending(&self) -> BTreeMap<String, Amounts> {
-        let mut pending = BTreeMap::new();
-        for attempt in self.all.values() {
-            let is_pending = match &attempt.job {
-                Some(job) => job.state == JobState::Pending,
-                None => matches!(
-                    attempt.submission,
-                    Submission::Running { .. } | Submission::Unsure { .. }
-                ),
-            };
-            if is_pending && !attempt.closed {
-                let held: &mut Amounts = pending.entry(attempt.node.clone()).or_default();
-                *held = plus(*held, attempt.amounts);
-            }
+    /// Returns the resources of the attempts, by the node for which the broker counts them.
+    pub(super) fn planned(&self) -> BTreeMap<String, Amounts> {
+        let mut planned = BTreeMap::new();
+        for attempt in self.all.values().filter(|it| !it.closed) {
+            let held: &mut Amounts = planned.entry(attempt.node.clone()).or_default();
+            *held = plus(*held, attempt.amounts);
         }
-        pending
+        planned
     }
 
     pub(super) fn launch(&mut self, info: TaskInfo, actions: &mut Vec<Action>) {
@@ -116,6 +126,8 @@ impl Attempts {
         let mut attempt = Attempt::new(&info, self.executor_mib);
         attempt.submission = Submission::Running { tries: 1 };
         attempt.wanted = true;
+        self.launches += 1;
+        attempt.position = self.launches;
         self.all.insert(name.clone(), attempt);
         actions.push(Action::Submit {
             task: name,
@@ -139,6 +151,7 @@ impl Attempts {
         };
         attempt.submission = match result {
             Ok(id) => {
+                self.limits.remove(&attempt.owner);
                 attempt.job.get_or_insert_with(|| Job {
                     id,
                     state: JobState::Pending,
@@ -149,9 +162,21 @@ impl Attempts {
                 });
                 Submission::Done(now)
             }
+            Err(error) if error.is_not_now() => {
+                self.limits
+                    .insert(attempt.owner.clone(), deferred::Limit::new(&error, now));
+                Submission::Deferred
+            }
             Err(error) if error.is_uncertain() => Submission::Unsure { tries, at: now },
             Err(error) => Submission::Refused(error.to_string()),
         };
+    }
+
+    /// Handles a step that no job can run.
+    pub(super) fn invalid(&mut self, name: &str, reason: String) {
+        if let Some(attempt) = self.all.get_mut(name) {
+            attempt.submission = Submission::Invalid(reason);
+        }
     }
 
     /// Handles a folder that could not be written, so that no job was submitted.
@@ -178,17 +203,24 @@ impl Attempts {
             }
         }
         self.listed_at = Some(asked_at);
+        // The list may not contain a job that was submitted after the request.
+        let newer = self
+            .all
+            .iter()
+            .filter(|(_, it)| it.is_submitted_since(asked_at));
+        let newer: BTreeSet<String> = newer.map(|(name, _)| name.clone()).collect();
         for (name, attempt) in &mut self.all {
-            let jobs = by_name.remove(name).unwrap_or_default();
-            let own = job_of_attempt(&jobs, attempt.claim.as_ref());
-            // The list may not contain a job that was submitted after the request.
-            let submitted_since = match &attempt.submission {
-                Submission::Running { .. } => true,
-                Submission::Done(at) | Submission::Unsure { at, .. } => *at >= asked_at,
-                _ => false,
-            };
+            let first = attempt.first.as_ref().unwrap_or(name);
+            // Release 0.3 has submitted a job for each task of a gang.
+            let jobs = by_name
+                .get(name)
+                .or(by_name.get(first))
+                .map_or(&[][..], Vec::as_slice);
+            let own = job_of_attempt(jobs, attempt.claim.as_ref());
+            let awaits_job = attempt.first.is_some() && attempt.claim.is_none() && own.is_none();
+            let submitted_since = newer.contains(first) || awaits_job;
             // If the attempt was submitted twice, one job is enough.
-            for other in &jobs {
+            for other in jobs {
                 if own.is_some_and(|own| own.id != other.id) && other.state == JobState::Pending {
                     actions.push(Action::Cancel(other.id));
                 }
@@ -196,13 +228,15 @@ impl Attempts {
             if own.is_some() || !submitted_since {
                 attempt.job = own.cloned();
             }
-            let no_node = attempt.job.as_ref().is_some_and(Job::is_node_unavailable);
-            let since = attempt.no_node_since.unwrap_or(asked_at);
-            attempt.no_node_since = no_node.then_some(since);
             let job = attempt.job.as_ref();
             if submitted_since || job.is_some_and(|job| !job.state.has_ended()) {
                 attempt.no_job_since = None;
             } else {
+                if let (None, Some(limit)) =
+                    (attempt.no_job_since, self.limits.get_mut(&attempt.owner))
+                {
+                    limit.try_at = asked_at;
+                }
                 attempt.no_job_since.get_or_insert(asked_at);
             }
         }
@@ -308,7 +342,12 @@ impl Attempts {
 
     /// Reports the state of these attempts, or of all if `names` is empty.
     pub(super) fn reconcile(&mut self, names: &[String], actions: &mut Vec<Action>) {
-        let all: Vec<String> = self.all.keys().cloned().collect();
+        let all: Vec<String> = self
+            .all
+            .keys()
+            .take_while(|_| names.is_empty())
+            .cloned()
+            .collect();
         for name in if names.is_empty() { &all } else { names } {
             let Some(attempt) = self.all.get_mut(name) else {
                 actions.push(Action::ClaimAbsent(name.clone()));
@@ -321,7 +360,11 @@ impl Attempts {
                 continue;
             }
             attempt.wanted |= !names.is_empty();
-            if attempt.updates.is_empty() {
+            actions.extend(attempt.location(name));
+            if attempt.waits() {
+                // `report_waits` answers.
+                attempt.reported_wait = None;
+            } else if attempt.updates.is_empty() {
                 let mut status = attempt.status(name, attempt.state());
                 status.reason = Some(StatusReason::Reconciliation);
                 status.source = Some(StatusSource::Master);
@@ -339,6 +382,7 @@ impl Attempts {
         for (name, attempt) in &mut self.all {
             attempt.decide(name, listed_at, read_at, now, actions);
         }
+        self.submit_deferred(now, actions);
     }
 }
 

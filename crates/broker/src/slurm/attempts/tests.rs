@@ -130,7 +130,7 @@ impl World {
                     )
                 })
                 .collect(),
-            message: None,
+            ..FolderContent::default()
         };
         let contents = [(NAME.to_owned(), content)].into();
         self.attempts
@@ -391,31 +391,51 @@ fn kill_sends_sigterm_and_then_cancels_the_job() {
 }
 
 #[test]
-fn job_for_an_unavailable_node_is_given_up() {
-    let mut world = World::launched();
-    world.submitted(Ok(JobId(7)));
-    let in_vain = Job {
-        reason: "ReqNodeNotAvail, UnavailableNodes:n1".to_owned(),
-        ..job(7, JobState::Pending)
+fn limit_of_submitted_jobs_defers_all_but_one_try() {
+    let full = || SlurmError::Refused {
+        command: "sbatch",
+        message: "QOSMaxSubmitJobPerUserLimit; Batch job submission failed".to_owned(),
     };
-    world.jobs(std::slice::from_ref(&in_vain));
-    world.wait(10_000);
-    // After a restart of the controller, all nodes are unavailable for a moment.
-    world.jobs(&[job(7, JobState::Pending)]);
-    world.jobs(std::slice::from_ref(&in_vain));
-    world.wait(19_000);
-    world.jobs(std::slice::from_ref(&in_vain));
-    assert_eq!(world.actions, []);
-    world.wait(1_000);
-    world.jobs(std::slice::from_ref(&in_vain));
-    assert_eq!(world.actions, [Action::Claim(NAME.to_owned())]);
-    world.actions.clear();
-    world.attempts.claimed(NAME, Claim::Void);
-    world.decide();
-    assert_eq!(world.actions[0], Action::Cancel(JobId(7)));
-    let status = world.own_update();
-    assert_eq!(status.state, TaskState::Dropped);
-    assert!(status.message.unwrap().contains("UnavailableNodes:n1"));
+    let submit = |task: &str| {
+        [Action::Submit {
+            task: task.to_owned(),
+            info: None,
+        }]
+    };
+    let mut world = World::launched();
+    world.submitted(Err(full()));
+    for name in ["r-1.c.1", "r-1.b.1"] {
+        let task_id = TaskId::new(name);
+        world
+            .attempts
+            .launch(TaskInfo { task_id, ..info() }, &mut Vec::new());
+        assert!(world.attempts.must_wait(name));
+        world.attempts.written(name);
+    }
+    for _ in 0..1_000 {
+        world.submitted(Err(full()));
+        world.jobs(&[]);
+        assert_eq!(world.actions, []);
+        world.wait(20_000);
+        world.read_folder(None, &[]);
+        assert_eq!(world.actions, submit(NAME));
+    }
+    world.submitted(Ok(JobId(7)));
+    assert_eq!(world.actions, submit("r-1.c.1"));
+}
+
+#[test]
+fn time_limit_is_a_timeout_only_without_a_new_checkpoint() {
+    for (has_saved, reason) in [
+        (false, Some(StatusReason::MaxCompletionTimeReached)),
+        (true, None),
+    ] {
+        let mut world = World::running();
+        world.attempts.all.get_mut(NAME).unwrap().has_saved = has_saved;
+        world.read_folder(Some(claimed_by(7)), &[(1, TaskState::Killed)]);
+        world.jobs(&[job(7, JobState::Timeout)]);
+        assert_eq!(world.reported()[0].reason, reason);
+    }
 }
 
 #[test]
@@ -506,7 +526,7 @@ fn folder_removed_during_a_reading_stays_removed() {
 }
 
 #[test]
-fn pending_resources_count_until_the_job_runs() {
+fn resources_count_until_the_end_is_acknowledged() {
     let mut world = World::launched();
     let holds = Amounts {
         cpus: 1,
@@ -514,12 +534,13 @@ fn pending_resources_count_until_the_job_runs() {
         gpus: 0,
     };
     let expected = BTreeMap::from([("n1".to_owned(), holds)]);
-    assert_eq!(world.attempts.pending(), expected);
+    assert_eq!(world.attempts.planned(), expected);
     world.submitted(Ok(JobId(7)));
     world.jobs(&[job(7, JobState::Pending)]);
-    assert_eq!(world.attempts.pending(), expected);
-    world.jobs(&[job(7, JobState::Running)]);
-    assert_eq!(world.attempts.pending(), BTreeMap::new());
+    assert_eq!(world.attempts.planned(), expected);
+    world.read_folder(Some(claimed_by(7)), &[(1, TaskState::Finished)]);
+    world.acknowledge(TaskState::Finished);
+    assert_eq!(world.attempts.planned(), BTreeMap::new());
 }
 
 #[test]

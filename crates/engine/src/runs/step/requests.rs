@@ -176,13 +176,14 @@ impl StepActor {
     }
 
     /// Returns the terms for a worker. `None`: the attempt needs a task of its own, because the task has an image, an
-    /// account or ports of the step. A confined attempt too, because a worker may report to any coordinator.
+    /// account, options of `sbatch` or ports of the step. A confined attempt too, because a worker may report to any coordinator.
     fn worker_terms(&self, spec: &LaunchSpec) -> Option<WorkerTerms> {
         let (node, pool) = (&self.seed.node, self.state.pool());
         let life = node.options().brokers.as_ref()?.worker_life(pool)?;
         let is_plain = matches!(spec.kind, LaunchKind::Shell(_) | LaunchKind::Argv(_))
             && spec.gang.is_single()
             && self.seed.residency.is_anywhere()
+            && !spec.env.contains_key(meson_protocol::task::SBATCH)
             && spec.resources.ports == 0;
         let is_known = node.peer_table().version() >= Some(ClusterVersion::V3);
         let pool = pool.to_owned();
