@@ -635,3 +635,33 @@ fn all_ranks_save_when_slurm_ends_their_job() {
         assert_eq!(dev.ended(&id, SOON)["state"], "cancelled");
     }
 }
+
+#[test]
+fn job_of_a_login_node_gets_the_variables_of_the_shell() {
+    let Some(slurm) = Slurm::start(&ONE) else {
+        return;
+    };
+    let script = r#"
+mesond dev --http 127.0.0.1:0 --slurm nope
+echo 'workflow(name = "w", flow = command(name = "s", run = "echo $HF_HOME in job $SLURM_JOB_ID"))' > w.star
+mkfifo ready
+mesond dev --http 127.0.0.1:0 --slurm main > ready &
+exec < ready
+read _ MESON_URL
+export MESON_URL HF_HOME=/models SLURM_JOB_ID=99
+mesonctl logs $(mesonctl run w.star --wait | sed -n 1p)
+kill $!
+wait
+"#;
+    let mut shell = std::process::Command::new("sh");
+    shell
+        .args(["-c", script])
+        .current_dir(slurm.shared())
+        .env("PATH", meson_tests::path())
+        .env("SLURM_CONF", slurm.config());
+    let text = text(&shell.output().unwrap());
+    assert!(
+        text.contains("Partition nope not found") && text.contains("/models in job 1\n"),
+        "{text}"
+    );
+}

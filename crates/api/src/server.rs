@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use actix_web::dev::ServerHandle;
 use actix_web::middleware::from_fn;
+use actix_web::rt::net::TcpStream;
 use actix_web::{App, HttpServer, web};
 use meson_sign_on::Providers;
 use rustls::ServerConfig;
@@ -85,6 +86,12 @@ impl Api {
                 .wrap(from_fn(check_url))
                 .wrap(from_fn(requests::count))
                 .wrap(from_fn(headers::protect))
+        })
+        .on_connect(|connection, data| {
+            // The address of the listener may be 0.0.0.0.
+            if let Some(Ok(own)) = connection.downcast_ref().map(TcpStream::local_addr) {
+                data.insert::<SocketAddr>(own);
+            }
         })
         .workers(2)
         .disable_signals()

@@ -46,6 +46,13 @@ pub fn inherited(
     env
 }
 
+/// Returns whether a variable of a login node would be wrong in a Slurm job.
+pub fn is_of_machine(name: &str) -> bool {
+    name.starts_with("SLURM")
+        || name.ends_with("_VISIBLE_DEVICES")
+        || ["HOSTNAME", "TMPDIR", "XDG_RUNTIME_DIR"].contains(&name)
+}
+
 /// Adds the variables of the user's shell. Programs that only the agent has are still found.
 pub fn add_shell(mut shell: BTreeMap<String, String>, env: &mut BTreeMap<String, String>) {
     if let (Some(path), Some(of_agent)) = (shell.get_mut("PATH"), env.get("PATH")) {

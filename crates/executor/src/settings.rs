@@ -45,7 +45,7 @@ pub struct Settings {
     pub in_pod: bool,
     /// The folder that a Slurm job shares with the coordinator.
     pub task_folder: Option<TaskFolder>,
-    /// The folder with the variables of the user's [shells](shell). Only set if all agents are on the user's machine.
+    /// The folder with the variables of the user's [shells](shell). Only `mesond dev` sets it.
     pub shells: Option<PathBuf>,
 }
 

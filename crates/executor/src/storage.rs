@@ -64,7 +64,7 @@ impl Storage {
         Ok(Self {
             cache: Cache::open(&folder.join("inputs"), user, limit)?,
             is_reused: is_reused.into(),
-            is_beside_store: settings.shells.is_some(),
+            is_beside_store: settings.shells.is_some() && !settings.is_job,
             bundles: folder.join("bundles"),
             bundle_locks: DigestLocks::default(),
         })

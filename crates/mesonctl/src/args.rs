@@ -449,8 +449,12 @@ impl Decided {
 #[derive(Subcommand)]
 pub(crate) enum LocalCommand {
     /// Start the coordinator, unless it is running.
-    Start,
-    /// Stop the coordinator that `mesonctl` has started. Running steps end, and start again with it.
+    Start {
+        /// Run steps as jobs in this Slurm partition, until `mesonctl local stop`.
+        #[arg(long, value_name = "PARTITION")]
+        slurm: Option<String>,
+    },
+    /// Stop the coordinator that `mesonctl` has started. Steps on this machine end, and start again with it. Slurm jobs continue.
     Stop,
 }
 

@@ -21,6 +21,8 @@ use crate::paths::user_folder;
 
 /// The file with the URL of the coordinator, if another user has the usual port. The package for Python reads it too.
 const URL_FILE: &str = "url";
+/// The file with the Slurm partition. After a crash, the next run must not start its steps on the login node.
+const PARTITION_FILE: &str = "partition";
 /// Trainings get this time for their last checkpoint, before the coordinator stops.
 const NOTICE: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(50);
@@ -30,8 +32,13 @@ const LINES: usize = 5;
 pub(crate) async fn run(command: LocalCommand, timeout: Duration) -> Result<(), Failure> {
     let local = Local::new(|name| std::env::var(name).ok());
     match command {
-        LocalCommand::Start => {
-            if !local.start(timeout).await? {
+        LocalCommand::Start { slurm } => {
+            if !local.start(slurm.as_deref(), timeout).await? {
+                if slurm.is_some() && slurm != local.partition() {
+                    return Err(Failure::input(
+                        "cannot use this partition: a coordinator is running without it; run `mesonctl local stop` first",
+                    ));
+                }
                 println!("{} is already running", local.url());
             }
             Ok(())
@@ -50,7 +57,7 @@ pub(crate) async fn run(command: LocalCommand, timeout: Duration) -> Result<(), 
 pub(crate) async fn start_if_needed(target: &Target, timeout: Duration) -> Result<(), Failure> {
     let local = Local::new(|name| std::env::var(name).ok());
     if target.urls == [local.url()] && target.token.is_none() {
-        local.start(timeout).await?;
+        local.start(None, timeout).await?;
     }
     Ok(())
 }
@@ -84,6 +91,10 @@ impl Local {
         std::fs::read_to_string(self.folder.join(URL_FILE)).unwrap_or_else(|_| LOCAL.to_owned())
     }
 
+    fn partition(&self) -> Option<String> {
+        std::fs::read_to_string(self.folder.join(PARTITION_FILE)).ok()
+    }
+
     fn address(&self) -> String {
         self.url().replace("http://", "")
     }
@@ -112,7 +123,7 @@ impl Local {
     }
 
     /// Returns whether this call has started the coordinator.
-    async fn start(&self, timeout: Duration) -> Result<bool, Failure> {
+    async fn start(&self, slurm: Option<&str>, timeout: Duration) -> Result<bool, Failure> {
         let target = Target {
             urls: vec![self.url()],
             ..Target::default()
@@ -128,12 +139,17 @@ impl Local {
             Port::Used => return Ok(false),
             Port::OfOtherUser => self.choose_port()?,
         }
-        let mut mesond = self.spawn()?;
+        let partition = slurm.map(str::to_owned).or_else(|| self.partition());
+        let mut mesond = self.spawn(partition.as_deref())?;
         process
             .set_len(0)
             .and_then(|()| write!(process, "{}", mesond.id()))
             .map_err(|error| self.failure("write", "process", &error))?;
         self.wait_until_ready(&http, &mut mesond, timeout).await?;
+        if let Some(partition) = partition {
+            std::fs::write(self.folder.join(PARTITION_FILE), partition)
+                .map_err(|error| self.failure("write", PARTITION_FILE, &error))?;
+        }
         let url = self.url();
         eprintln!("started {url} on this machine; stop it with `mesonctl local stop`");
         Ok(true)
@@ -151,6 +167,10 @@ impl Local {
             let folder = self.folder.as_os_str().as_encoded_bytes();
             command.split(|byte| *byte == 0).any(|part| part == folder)
         };
+        // Slurm jobs continue, and need the same port later.
+        if std::fs::remove_file(self.folder.join(PARTITION_FILE)).is_err() {
+            let _ = std::fs::remove_file(self.folder.join(URL_FILE));
+        }
         if text.is_empty() || !is_ours() {
             return Ok(false);
         }
@@ -167,7 +187,6 @@ impl Local {
             }
             sleep(POLL).await;
         }
-        let _ = std::fs::remove_file(self.folder.join(URL_FILE));
         Ok(true)
     }
 
@@ -189,7 +208,7 @@ impl Local {
         open().map_err(|error| self.failure("open", "process", &error))
     }
 
-    fn spawn(&self) -> Result<Child, Failure> {
+    fn spawn(&self, partition: Option<&str>) -> Result<Child, Failure> {
         let log = File::create(self.log());
         let log = log.map_err(|error| self.failure("write", "mesond.log", &error))?;
         let errors = log.try_clone();
@@ -198,6 +217,7 @@ impl Local {
         command
             .args(["dev", "--http", &self.address(), "--data"])
             .arg(&self.folder)
+            .args(partition.map(|it| format!("--slurm={it}")))
             .current_dir(&self.folder)
             .stdin(Stdio::null())
             .stdout(log)

@@ -28,8 +28,8 @@ use crate::config::{
     StoreSections, Tls, Traces, worker_life_s,
 };
 use crate::coordinator::Coordinator;
-use crate::system;
 use crate::watchdog::Watchdog;
+use crate::{login_node, system};
 
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Options {
@@ -54,6 +54,10 @@ pub(crate) struct Options {
     /// Serve all users of this machine. Each of them can then run commands as you.
     #[arg(long)]
     all_users: bool,
+    /// Run steps as jobs in this Slurm partition. Its nodes need the data folder and the programs under the same paths. The
+    /// coordinator then also listens in the network, where it needs the token of an attempt.
+    #[arg(long, value_name = "PARTITION", conflicts_with_all = ["agents", "resources", "enforce_memory", "all_users"])]
+    slurm: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -96,38 +100,54 @@ pub(crate) async fn run(mut options: Options) -> anyhow::Result<()> {
     if !options.all_users
         && let Err(error) = meson_http::peer::check()
     {
+        anyhow::ensure!(
+            options.slurm.is_none(),
+            "cannot identify the users of connections: {error}; use `mesond start` with tokens"
+        );
         tracing::warn!(%error, "cannot identify the users of connections; all users of this machine can run commands as you");
         options.all_users = true;
     }
-    let data = prepare(&options.data)?;
-    let master = start_master(&data, options.all_users).await?;
     let (stop, stopped) = watch::channel(false);
-    let agents: Vec<_> = (1..=options.agents)
-        .map(|number| {
-            actix_rt::spawn(supervise_agent(
-                agent_command(&options, &data, &master, number),
-                number,
-                stopped.clone(),
-            ))
-        })
-        .collect();
-    let coordinator = Coordinator::start(config(&options, &data, &master)?).await?;
+    let (config, master, agents) = if let Some(partition) = &options.slurm {
+        // Runs of this machine must not continue on Slurm, nor the reverse.
+        let data = prepare(&options.data.join("slurm"))?;
+        let pool = login_node::pool(partition, &data, &executor()?).await?;
+        let mut config = config(&options, &data, AnyPool::Slurm(pool));
+        login_node::open_to_nodes(&mut config.http)?;
+        (config, None, Vec::new())
+    } else {
+        let data = prepare(&options.data)?;
+        let master = start_master(&data, options.all_users).await?;
+        let agent = |number| {
+            let command = agent_command(&options, &data, &master, number);
+            actix_rt::spawn(supervise_agent(command, number, stopped.clone()))
+        };
+        let agents = (1..=options.agents).map(agent).collect();
+        let pool = AnyPool::Mesos(pool(&options, &data, &master)?);
+        (config(&options, &data, pool), Some(master), agents)
+    };
+    let coordinator = Coordinator::start(config).await?;
     let signal = system::stop_signal()?;
-    println!("ready {}", coordinator.url());
+    println!(
+        "ready {}",
+        coordinator.url().replace("0.0.0.0", "127.0.0.1")
+    );
     println!("open this address in a browser to see your workflows and runs");
 
     let failed = tokio::select! {
         reason = coordinator.failed() => Some(reason),
         () = signal => None,
     };
-    tracing::info!("stopping; running steps end, and start again after the next start");
+    tracing::info!("stopping; steps on this machine end, and start again after the next start");
     let watchdog = Watchdog::start();
     watchdog.enter("stop the agents");
     stop.send_replace(true);
     join_all(agents).await;
     coordinator.stop(&watchdog).await;
     watchdog.enter("stop the Mesos master");
-    master.stop().await;
+    if let Some(master) = master {
+        master.stop().await;
+    }
     watchdog.watch_exit();
     match failed {
         Some(reason) => anyhow::bail!("the coordinator failed: {reason}"),
@@ -302,15 +322,18 @@ async fn stop_agent(child: &mut Child, number: usize) {
     }
 }
 
-fn config(options: &Options, data: &Path, master: &MasterHandle) -> anyhow::Result<Config> {
+fn executor() -> anyhow::Result<PathBuf> {
     let executor = own_binary().with_file_name("meson-executor");
     anyhow::ensure!(
         executor.is_file(),
         "cannot find the executor {}; install meson-executor next to mesond, or build it with `cargo build --bins`",
         executor.display()
     );
-    let variable = |name: &str| Some((name.to_owned(), std::env::var(name).ok()?));
-    Ok(Config {
+    Ok(executor)
+}
+
+fn config(options: &Options, data: &Path, pool: AnyPool) -> Config {
+    Config {
         node: Node {
             id: 1,
             cluster: "dev".to_owned(),
@@ -337,49 +360,7 @@ fn config(options: &Options, data: &Path, master: &MasterHandle) -> anyhow::Resu
             default: StoreConfig::new(format!("file://{}", data.join("store").display())),
             ..StoreSections::default()
         },
-        pools: vec![AnyPool::Mesos(Pool {
-            prices: None,
-            name: "default".to_owned(),
-            region: String::new(),
-            masters: MasterNames(vec![master.url()]),
-            encoding: PoolEncoding::default(),
-            credential: None,
-            tls: None,
-            role: "*".to_owned(),
-            // Steps get the same rights as the user who started this program.
-            user: Some(system::user_name()),
-            users: BTreeMap::new(),
-            container_user: None,
-            mounts: vec!["*".to_owned()],
-            gang_network: Some("host".to_owned()),
-            executor: Executor {
-                command: executor.display().to_string(),
-                uri: None,
-                cpus: EXECUTOR_CPUS,
-                mem: 64,
-                cache: data.join("cache").display().to_string(),
-                cache_size: None,
-                // Without a value, the executor would take the limit of a container around `mesond dev` for
-                // its own.
-                memory: Some(match options.enforce_memory {
-                    Some(MemoryLimit::Steps) => MemoryMode::Enforce,
-                    Some(MemoryLimit::Agents) | None => MemoryMode::Measure,
-                }),
-            },
-            keep_gpus: false,
-            gpus: true,
-            revocable: false,
-            region_aware: true,
-            owner_roles: BTreeMap::new(),
-            constrain_offers: true,
-            vacate_before_s: None,
-            pacing: Pacing::default(),
-            circuit_breaker: CircuitBreaker::default(),
-            packing: Packing::Spread,
-            environment: FOR_EXECUTORS.into_iter().filter_map(variable).collect(),
-            worker_life_s: worker_life_s(),
-            owners: [].into(),
-        })],
+        pools: vec![pool],
         // One machine runs few steps at a time. A large run must not delay the others.
         runs: Runs { attempts: 200 },
         failover: Failover::default(),
@@ -389,6 +370,53 @@ fn config(options: &Options, data: &Path, master: &MasterHandle) -> anyhow::Resu
         machine_cpus: options.resources.is_none().then(processors),
         only_own_user: !options.all_users,
         shells: Some(data.join(SHELLS).display().to_string()),
+    }
+}
+
+fn pool(options: &Options, data: &Path, master: &MasterHandle) -> anyhow::Result<Pool> {
+    let variable = |name: &str| Some((name.to_owned(), std::env::var(name).ok()?));
+    Ok(Pool {
+        prices: None,
+        name: "default".to_owned(),
+        region: String::new(),
+        masters: MasterNames(vec![master.url()]),
+        encoding: PoolEncoding::default(),
+        credential: None,
+        tls: None,
+        role: "*".to_owned(),
+        // Steps get the same rights as the user who started this program.
+        user: Some(system::user_name()),
+        users: BTreeMap::new(),
+        container_user: None,
+        mounts: vec!["*".to_owned()],
+        gang_network: Some("host".to_owned()),
+        executor: Executor {
+            command: executor()?.display().to_string(),
+            uri: None,
+            cpus: EXECUTOR_CPUS,
+            mem: 64,
+            cache: data.join("cache").display().to_string(),
+            cache_size: None,
+            // Without a value, the executor would take the limit of a container around `mesond dev` for
+            // its own.
+            memory: Some(match options.enforce_memory {
+                Some(MemoryLimit::Steps) => MemoryMode::Enforce,
+                Some(MemoryLimit::Agents) | None => MemoryMode::Measure,
+            }),
+        },
+        keep_gpus: false,
+        gpus: true,
+        revocable: false,
+        region_aware: true,
+        owner_roles: BTreeMap::new(),
+        constrain_offers: true,
+        vacate_before_s: None,
+        pacing: Pacing::default(),
+        circuit_breaker: CircuitBreaker::default(),
+        packing: Packing::Spread,
+        environment: FOR_EXECUTORS.into_iter().filter_map(variable).collect(),
+        worker_life_s: worker_life_s(),
+        owners: [].into(),
     })
 }
 

@@ -32,6 +32,7 @@ mod copy_store;
 mod dev;
 mod exit;
 mod interface;
+mod login_node;
 mod notes;
 mod notifier;
 mod pools;

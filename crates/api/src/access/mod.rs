@@ -132,8 +132,11 @@ impl Access {
         request: &HttpRequest,
     ) -> Result<Caller, Refusal> {
         let is_open = !options.access.tokens && permission != Permission::Task;
-        let is_own_user =
-            || peer::is_own_user(request.peer_addr(), request.app_config().local_addr());
+        let is_own_user = || {
+            request
+                .conn_data()
+                .is_some_and(|own| peer::is_own_user(request.peer_addr(), *own))
+        };
         if permission == Permission::Public
             || is_open && (!options.access.only_own_user || is_own_user())
         {

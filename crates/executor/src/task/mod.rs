@@ -99,7 +99,7 @@ pub async fn run(
     mut stop: StopSignal,
     events: EventSender,
 ) {
-    if context.settings.shells.is_some() {
+    if context.settings.shells.is_some() && !context.settings.is_job {
         // The names of the agents of `mesond dev` are not host names.
         payload.spec.hosts.fill("127.0.0.1".to_owned());
     }

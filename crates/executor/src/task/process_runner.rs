@@ -160,7 +160,9 @@ async fn plan(
 ) -> Result<Plan, TaskFailure> {
     let mut env = environment::inherited(std::env::vars(), &context.settings.sandbox);
     if let Some(shells) = &context.settings.shells {
-        environment::add_shell(shell::read(shells, &spec.task.run), &mut env);
+        let mut shell = shell::read(shells, &spec.task.run);
+        shell.retain(|name, _| !context.settings.is_job || !environment::is_of_machine(name));
+        environment::add_shell(shell, &mut env);
     }
     env.extend(environment::for_step(spec, artifacts, layout)?);
     // Spark divides the cores among its own tasks.

@@ -44,7 +44,7 @@ pub(crate) async fn brokers(config: &Config, stores: &Stores) -> Result<Brokers,
                     let checked = commands.check().await;
                     checked.map_err(|error| wrong(error.to_string()))?;
                 }
-                pools.push(Arc::new(slurm_pool(pool)?));
+                pools.push(Arc::new(slurm_pool(pool, config)?));
             }
             #[cfg(feature = "kubernetes")]
             AnyPool::Kubernetes(pool) => {
@@ -144,7 +144,7 @@ fn mesos_pool(pool: &Pool, config: &Config) -> Result<MesosPool, ConfigError> {
     })
 }
 
-fn slurm_pool(pool: &SlurmPool) -> Result<slurm::SlurmPool, ConfigError> {
+fn slurm_pool(pool: &SlurmPool, config: &Config) -> Result<slurm::SlurmPool, ConfigError> {
     let wrong = |(key, problem): (&str, String)| ConfigError::Pool {
         pool: pool.name.clone(),
         reason: format!("{key}: {problem}"),
@@ -157,6 +157,8 @@ fn slurm_pool(pool: &SlurmPool) -> Result<slurm::SlurmPool, ConfigError> {
     let mut settings = settings("*", pool.keep_gpus, pool.packing, &pool.owners, life);
     settings.manager_places = true;
     let users = pool.job_users().map_err(wrong)?;
+    let mut executor_variables = pool.executor.cache_variables().map_err(wrong)?;
+    executor_variables.extend(config.shells.clone().map(|it| (shell::VARIABLE, it)));
     Ok(slurm::SlurmPool {
         name: pool.name.clone(),
         region: pool.region.clone(),
@@ -173,7 +175,7 @@ fn slurm_pool(pool: &SlurmPool) -> Result<slurm::SlurmPool, ConfigError> {
         commands: pool.commands(),
         poll: pool.poll(),
         executor: pool.executor.command.display().to_string(),
-        executor_variables: pool.executor.cache_variables().map_err(wrong)?,
+        executor_variables,
         executor_mib: pool.executor.mem,
         settings,
         seed: system::seed(),
