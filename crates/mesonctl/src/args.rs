@@ -834,6 +834,9 @@ pub(crate) enum ContextCommand {
     Add {
         /// Context name.
         name: String,
+        /// Save an admin token for one day, created from the cluster's secret in this file.
+        #[arg(long, value_name = "FILE")]
+        secret: Option<PathBuf>,
     },
     /// Make a saved context the current one.
     Use {

@@ -14,6 +14,7 @@ use crate::connection::Target;
 use crate::failure::Failure;
 use crate::paths::{user_folder, valid_name};
 use crate::show;
+use crate::tokens::OFFLINE_LIFETIME;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -49,8 +50,11 @@ pub(crate) fn run(
 ) -> Result<(), Failure> {
     let mut contexts = Contexts::read(path)?;
     match command {
-        ContextCommand::Add { name } => {
-            let target = target()?;
+        ContextCommand::Add { name, secret } => {
+            let mut target = target()?;
+            if let Some(file) = secret {
+                target.token = Some(crate::tokens::from_secret(&file, OFFLINE_LIFETIME)?.token);
+            }
             // `Client::new` checks the URLs and the certificate.
             Client::new(&target, std::time::Duration::from_secs(1))?;
             contexts.add(&name, target)?;

@@ -18,14 +18,14 @@ use crate::show;
 const LIFETIME: Lifetime = Lifetime::days(90);
 /// Lifetime of tokens that are created from the cluster's secret. They are for the first steps and for
 /// emergencies.
-const OFFLINE_LIFETIME: Lifetime = Lifetime::days(1);
+pub(crate) const OFFLINE_LIFETIME: Lifetime = Lifetime::days(1);
 
 /// The only output that contains the token itself.
 #[derive(Serialize)]
-struct CreatedToken {
+pub(crate) struct CreatedToken {
     name: String,
     role: Role,
-    token: String,
+    pub(crate) token: String,
     expires_at: Option<String>,
 }
 
@@ -98,7 +98,11 @@ fn create_offline(file: &Path, new: &NewToken) -> Result<CreatedToken, Failure> 
              other tokens",
         ));
     }
-    let Lifetime::Seconds(seconds) = new.expires.unwrap_or(OFFLINE_LIFETIME) else {
+    from_secret(file, new.expires.unwrap_or(OFFLINE_LIFETIME))
+}
+
+pub(crate) fn from_secret(file: &Path, lifetime: Lifetime) -> Result<CreatedToken, Failure> {
+    let Lifetime::Seconds(seconds) = lifetime else {
         return Err(Failure::input(
             "a token from --secret must expire; write --expires 1d",
         ));
