@@ -9,7 +9,19 @@ import sys
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from . import MesonError, flow, left_behind, limits, local_packages, lowering, packages, parameters, syntax, targets
+from . import (
+    MesonError,
+    flow,
+    installed,
+    left_behind,
+    limits,
+    local_packages,
+    lowering,
+    packages,
+    parameters,
+    syntax,
+    targets,
+)
 from .bundle import Bundle
 from .call import module_name
 from .cells import Cells
@@ -19,6 +31,7 @@ from .flow import Call, Recorded
 from .functions import is_step, unwrapped
 from .long import depth, to_text
 from .modules import Module
+from .options import SAME_PACKAGES
 from .pickles import NOTEBOOK, main_name
 from .project import Project, steps_of
 from .recording import record
@@ -130,6 +143,7 @@ def _root(recorded: Recorded) -> str:
         first = module.import_folder or os.path.dirname(module.file)
     calls = _all_calls(recorded)
     files = [file for it in calls for file in [*it.step.files, *(it.step.packages or ())[1:], *_named_files(it.fields)]]
+    files = [file for file in files if file != SAME_PACKAGES]
     around = [folder for folder in (os.getcwd(), os.path.dirname(first)) if first.startswith(os.path.join(folder, ""))]
     for folder in [first, *around]:
         bundle = Bundle(folder)
@@ -244,6 +258,7 @@ class Compiler:
         for reach in reaches:
             targets.refuse_changed_globals(reach)
         local_packages.add(definition, project.bundle)
+        installed.add(definition, project, [module for module, _ in self.uploads.code])
         left_behind.warn_about_files(reaches, project.bundle)
         if self._cells:
             left_behind.warn_about_settings(self._cells.statements(), reaches, "in the notebook")

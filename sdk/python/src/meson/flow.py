@@ -422,10 +422,11 @@ def _check_source(source: Source, flow: list[Block]) -> None:
 class Recording:
     """Collects the calls of a workflow function: `with Recording(workflow, uploads) as flow:`."""
 
-    def __init__(self, workflow: object, uploads: Uploads) -> None:
+    def __init__(self, workflow: object, uploads: Uploads, defaults: dict[str, Any] | None = None) -> None:
         around = _open.get()
         # This workflow, and those of which it is a step.
         self.workflows: list[object] = [*(around.workflows if around else []), workflow]
+        self.defaults = defaults or {}
         self.uploads = uploads
         # The open blocks, the innermost last.
         self.blocks = [Block()]

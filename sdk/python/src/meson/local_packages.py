@@ -12,6 +12,7 @@ from typing import Any
 
 from . import environment, modules
 from .bundle import Bundle
+from .options import SAME_PACKAGES
 from .project import argv_of, steps_of
 
 _BUILD_FILES = ("pyproject.toml", "setup.py", "setup.cfg", "MANIFEST.in")
@@ -26,7 +27,7 @@ def add(definition: dict[str, Any], bundle: Bundle) -> None:
     for step in steps_of(definition):
         argv = argv_of(step)
         if argv[1:3] == ["-I", "-c"] and argv[4:5] in (["requirements"], ["lock"]) and "produces" in step:
-            files = _files(argv[4], argv[5], bundle)
+            files = set() if argv[5] == SAME_PACKAGES else _files(argv[4], argv[5], bundle)
             if files:
                 digests = "".join(f"{path} {bundle.digest(path)}\n" for path in sorted(files))
                 artifact = step["produces"][0]

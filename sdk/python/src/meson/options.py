@@ -29,6 +29,7 @@ if TYPE_CHECKING:
         files: Sequence[str | os.PathLike[str]]
         requirements: str
         lock: str
+        same_packages: bool
         cache: bool
         outputs: Sequence[str]
         produces: Setting | Sequence[Setting]
@@ -67,6 +68,7 @@ if TYPE_CHECKING:
         deadline: str
         notify: Sequence[str] | Mapping[str, Sequence[str]]
         max_runs: int
+        defaults: StepOptions
         triggers: Setting | Sequence[Setting]
 
 
@@ -90,6 +92,8 @@ _AMBIGUOUS = {
     r"\d\s*$": "a number has no unit",
     r"\d\s*(mo|months?|y|years?)\b": "months and years differ in length",
 }
+SAME_PACKAGES = ".meson-packages/requirements.txt"
+_PACKAGES = {"requirements", "lock", "same_packages"}
 _EVENTS = ("failed", "recovered", "late", "stuck", "approval")
 _DEFAULT_RESOURCES = {"cpus": 500, "mem": 256 << 20, "disk": 0, "gpus": 0, "ports": 0, "stated": False}
 
@@ -255,6 +259,23 @@ def _notify(name: str, value: object) -> dict[str, list[str]]:
     return {target: [*_EVENTS] for target in _texts(name, value)}
 
 
+def _defaults(name: str, value: object) -> dict[str, Any]:
+    defaults = _mapping(name, value)
+    for own in {"name", "outputs", "produces"}.intersection(defaults):
+        raise MesonError(f"cannot use {own!r} in `defaults`: it belongs to one step; move it to @step")
+    step_fields(defaults)
+    return {}
+
+
+def missing_defaults(defaults: Mapping[str, Any], given: Mapping[str, Any]) -> dict[str, Any]:
+    """Returns the arguments that a step gets from its workflow."""
+    groups = [group for group in (_PACKAGES, {"warm", "cold"}) if group.intersection(given)]
+    missing = {name: defaults[name] for name in defaults.keys() - set(given).union(*groups)}
+    if defaults.get("env") and given.get("env"):
+        missing["env"] = {**defaults["env"], **given["env"]}
+    return dict(sorted(missing.items()))
+
+
 def _single(field: str, convert: Callable[[str, object], object]) -> Callable[[str, object], dict[str, Any]]:
     return lambda name, value: {field: convert(name, value)}
 
@@ -267,6 +288,7 @@ _STEP: dict[str, Callable[[str, object], dict[str, Any]]] = {
     "files": _single("files", _paths),
     "requirements": _single("packages", lambda name, value: (name, _paths(name, [value])[0])),
     "lock": _single("packages", lambda name, value: (name, _paths(name, [value])[0])),
+    "same_packages": lambda name, value: {"packages": ("requirements", SAME_PACKAGES)} if _truth(name, value) else {},
     "cache": _single("cache", _truth),
     "outputs": _single("outputs", _texts),
     "produces": _single("produces", lambda name, value: _several("artifact", name, value)),
@@ -303,6 +325,7 @@ _WORKFLOW: dict[str, Callable[[str, object], dict[str, Any]]] = {
     "schedule": _single("schedule", _schedule),
     "deadline": _single("deadline", _duration),
     "notify": _single("notify", _notify),
+    "defaults": _defaults,
     "max_runs": _single("max_runs", _integer),
     "triggers": _single("triggers", lambda name, value: _several("trigger", name, value)),
 }
@@ -343,6 +366,8 @@ def step_fields(options: Mapping[str, object]) -> dict[str, Any]:
     """Returns the fields of a step in a definition, and `files`, `packages` and `cache`."""
     if options.get("requirements") and options.get("lock"):
         raise MesonError("a step takes either `requirements` or `lock`, not both; remove one of them")
+    if options.get("same_packages") and (options.get("requirements") or options.get("lock")):
+        raise MesonError("a step takes either `same_packages` or a file with packages, not both; remove one of them")
     fields = _fields("argument of step()", _STEP, options)
     if fields.get("warm") and fields.get("cold"):
         raise MesonError("a step takes either `warm` or `cold`, not both; remove one of them")

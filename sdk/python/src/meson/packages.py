@@ -10,9 +10,9 @@ import hashlib
 import json
 import os
 
-from . import MesonError, environment
+from . import MesonError, environment, installed
 from .flow import Block, Call, Parallel, calls
-from .options import auto
+from .options import SAME_PACKAGES, auto
 from .placeholders import Placeholder, text
 from .steps import Step
 
@@ -83,6 +83,9 @@ def _digest(program: str, argument: str, file: str, content: str, place: dict[st
 
 
 def _add(bundle: Bundle, file: str, what: str) -> str:
+    if file == SAME_PACKAGES:
+        installed.reserve(bundle)
+        return file
     paths = bundle.add(file, what)
     if paths != [bundle.path_of(file)]:
         raise MesonError(f"cannot use {what}: it is a folder; name the file in it")

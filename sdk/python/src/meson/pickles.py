@@ -11,7 +11,7 @@ import io
 import os
 import pickle
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from importlib import import_module
 from types import FunctionType
 from typing import IO, Any
@@ -143,7 +143,18 @@ def dump(encoder: Encoder, value: object, travels: Callable[[str], bool]) -> dic
             spool.file.close()
     encoder.code |= pickler.code
     stored = encoder.file(spool.file.name) if spool.file else to_text(spool.short.getvalue())
-    return {"value": stored, "files": files} if files else {"value": stored}
+    more = {"files": files, "versions": _versions({module.partition(".")[0] for module, _ in pickler.code})}
+    return {"value": stored, **{name: field for name, field in more.items() if field}}
+
+
+def _versions(packages: Iterable[str]) -> dict[str, str]:
+    """Returns the versions of the imported packages that are no part of Python or Meson."""
+    versions = {}
+    for name in sorted(set(packages) - {"meson"}):
+        module = sys.modules.get(name)
+        if "packages" in str(getattr(module, "__file__", "")) and (version := getattr(module, "__version__", None)):
+            versions[name] = str(version)
+    return versions
 
 
 def _dump(pickler: pickle.Pickler, value: object) -> None:
@@ -168,8 +179,19 @@ def load(tag: dict[str, Any]) -> object:
     with io.BytesIO(from_text(stored)) if isinstance(stored, str) else open(stored, "rb") as source:
         try:
             return Unpickler(source, tag.get("files")).load()
-        except (ImportError, AttributeError) as error:
-            raise missing(tag["class"], error) from None
+        except (OSError, MemoryError):
+            raise
+        except Exception as error:
+            written = tag.get("versions", {})
+            own = _versions(written)
+            if others := [f"{it} {written[it]}, and this is {own[it]}" for it in own if own[it] != written[it]]:
+                raise MesonError(
+                    f"cannot read a value of type {tag['class']}: {error}; its writer had {'; '.join(others)}; "
+                    "use the same versions, for example with `same_packages=True`"
+                ) from error
+            if isinstance(error, (ImportError, AttributeError)):
+                raise missing(tag["class"], error) from None
+            raise
 
 
 def load_in_notebook(pickled: str, main: str) -> object:

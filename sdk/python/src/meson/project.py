@@ -82,6 +82,10 @@ class Project:
                 left += self._add(found, finder)
         return self._paths[module] or module.name
 
+    def imports(self) -> set[str]:
+        """Returns the modules that the code in the bundle may import."""
+        return {it.loads for module, _ in self._modules.values() for line in module.statements for it in line.imports}
+
     def add_passed(self, module: Module, name: str) -> None:
         """Adds the class or function of a value that a step may get."""
         self.add_module(module, self.finder())

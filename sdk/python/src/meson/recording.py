@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 def record(workflow: Workflow, declared: parameters.Parameters, uploads: Uploads) -> Recorded:
     _refuse_is_none(workflow, {parameter.name for parameter, _ in declared if parameter.may_be_null})
-    with flow.Recording(workflow.__wrapped__, uploads) as root:
+    with flow.Recording(workflow.__wrapped__, uploads, workflow.defaults) as root:
         value = workflow.__wrapped__(**{parameter.name: Placeholder(parameter) for parameter, _ in declared})
         result = None
         if value is not None:

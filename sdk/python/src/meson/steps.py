@@ -142,9 +142,11 @@ class Step(Generic[Arguments, Result]):
                 return self.__wrapped__(*positional, **{**self._fixed, **named})  # type: ignore[arg-type]
             finally:
                 plain_calls.pop()
+        from .options import missing_defaults
         from .placeholders import Placeholder
 
-        call = flow.Call(self, *self._bind(positional, {**self._fixed, **named}))
+        missing = missing_defaults(flow.recording().defaults, self._given)
+        call = flow.Call(self.with_options(**missing) if missing else self, *self._bind(positional, {**self._fixed, **named}))
         flow.add(call)
         return Placeholder(call)  # type: ignore[return-value]
 

@@ -40,6 +40,7 @@ class Workflow:
         # The fields of requests that start a run.
         self._run = run
         self.name: str = given.get("name", function.__name__)
+        self.defaults: dict[str, Any] = given.get("defaults") or {}
         # An agent only imports the file of the function.
         self._fields = {} if "MESON_VALUES" in os.environ else self._read_options()
 
