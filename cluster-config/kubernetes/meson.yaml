@@ -1,27 +1,28 @@
-# Three coordinators in the namespace `meson`, which run steps as Pods in the same namespace.
-# docs/operations/kubernetes.md explains how to install them.
+# Three coordinators in the namespace `meson`: see docs/operations/kubernetes.md. render.sh generates this file from the chart.
+---
+# Source: meson/templates/coordinators.yaml
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata: { name: meson, namespace: "meson" }
+spec:
+  maxUnavailable: 1
+  selector: { matchLabels: { app: meson } }
+---
+# Source: meson/templates/rights.yaml
 apiVersion: v1
 kind: ServiceAccount
-metadata: { name: meson, namespace: meson }
+metadata: { name: meson, namespace: "meson" }
 ---
-apiVersion: rbac.authorization.k8s.io/v1
-kind: Role
-metadata: { name: meson, namespace: meson }
-rules:
-  - { apiGroups: [""], resources: [pods], verbs: [create, get, list, watch, patch, delete] }
-  - { apiGroups: [""], resources: [secrets], verbs: [create, get, delete] }
-  - { apiGroups: [""], resources: [configmaps], verbs: [create, get, list, watch, patch, delete] }
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: RoleBinding
-metadata: { name: meson, namespace: meson }
-roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: meson }
-subjects: [{ kind: ServiceAccount, name: meson, namespace: meson }]
----
+# Source: meson/templates/config.yaml
 apiVersion: v1
 kind: ConfigMap
-metadata: { name: meson-config, namespace: meson }
+metadata: { name: meson-config, namespace: "meson" }
 data:
+  founded: cluster=example,coordinators=3,ownSecrets=true,store.url=s3://example-bucket/meson
+  test.star: |
+    workflow(name = "helm_test", flow = command(name = "greet", run = "echo hello"))
+  pod.yaml: |
+    {}
   cluster.toml: |
     [node]
     cluster = "example"
@@ -30,7 +31,7 @@ data:
     shards = 8
 
     [http]
-    tls = { names = ["meson", "meson.meson", "meson.meson.svc"] }
+    tls = { names = ["meson","meson.meson","meson.meson.svc"] }
     advertise = ["https://meson.meson.svc:7070"]
 
     [cluster]
@@ -59,42 +60,57 @@ data:
     kind = "kubernetes"
     namespace = "meson"
     image = "registry.example/python:3.13"
-    executor = { image = "registry.example/meson:0.4" }
-
-    # Without this section, the nodes are read from the cluster. That needs a ClusterRole.
+    executor.image = "registry.example/meson:0.4"
+    pull_secrets = []
+    pod_template = "pod.yaml"
     [pool.nodes.general]
     count = 10
     cpus = 3.5
     mem = "14g"
+
 ---
+# Source: meson/templates/rights.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: { name: meson, namespace: "meson" }
+rules:
+  - { apiGroups: [""], resources: [pods], verbs: [create, get, list, watch, patch, delete] }
+  - { apiGroups: [""], resources: [secrets], verbs: [create, get, delete] }
+  - { apiGroups: [""], resources: [configmaps], verbs: [create, get, list, watch, patch, delete] }
+---
+# Source: meson/templates/rights.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: { name: meson, namespace: "meson" }
+roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: meson }
+subjects: [{ kind: ServiceAccount, name: meson, namespace: "meson" }]
+
+---
+# Source: meson/templates/services.yaml
 # The address for users and steps.
 apiVersion: v1
 kind: Service
-metadata: { name: meson, namespace: meson }
+metadata: { name: meson, namespace: "meson" }
 spec:
   selector: { app: meson }
   ports: [{ name: https, port: 7070 }]
 ---
+# Source: meson/templates/services.yaml
 # The names of the coordinators. They need them before they are ready.
 apiVersion: v1
 kind: Service
-metadata: { name: coordinators, namespace: meson }
+metadata: { name: coordinators, namespace: "meson" }
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
   selector: { app: meson }
   ports: [{ name: https, port: 7070 }, { name: quic, port: 7071, protocol: UDP }]
+
 ---
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata: { name: meson, namespace: meson }
-spec:
-  maxUnavailable: 1
-  selector: { matchLabels: { app: meson } }
----
+# Source: meson/templates/coordinators.yaml
 apiVersion: apps/v1
 kind: StatefulSet
-metadata: { name: meson, namespace: meson }
+metadata: { name: meson, namespace: "meson" }
 spec:
   serviceName: coordinators
   replicas: 3
@@ -106,7 +122,10 @@ spec:
   minReadySeconds: 45
   selector: { matchLabels: { app: meson } }
   template:
-    metadata: { labels: { app: meson } }
+    metadata:
+      labels: { app: meson }
+      # A new configuration replaces the Pods.
+      annotations: { checksum/config: "aa01364ebd0270782d584a7c9400e5ffd6fd15d5967ecc18d56349725bbc8725" }
     spec:
       serviceAccountName: meson
       terminationGracePeriodSeconds: 60
@@ -126,14 +145,15 @@ spec:
       containers:
         - name: mesond
           image: registry.example/meson:0.4
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities: { drop: [ALL] }
           command: [/mesond, start, --config, /config/cluster.toml, --node, $(MESON_NODE)]
           env:
             - name: MESON_NODE
               valueFrom: { fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" } }
           ports: [{ containerPort: 7070 }, { containerPort: 7071, protocol: UDP }]
-          resources:
-            requests: { cpu: "1", memory: 1Gi }
-            limits: { memory: 4Gi }
+          resources: {"limits":{"memory":"4Gi"},"requests":{"cpu":"1","memory":"1Gi"}}
           startupProbe:
             httpGet: { path: /livez, port: 7070, scheme: HTTPS }
             failureThreshold: 300
@@ -144,9 +164,6 @@ spec:
           readinessProbe:
             httpGet: { path: /readyz, port: 7070, scheme: HTTPS }
             periodSeconds: 5
-          securityContext:
-            allowPrivilegeEscalation: false
-            capabilities: { drop: [ALL] }
           volumeMounts:
             - { name: data, mountPath: /data }
             - { name: config, mountPath: /config }
@@ -154,7 +171,9 @@ spec:
             - { name: secret, mountPath: /secret }
       volumes:
         - { name: config, configMap: { name: meson-config } }
-        - { name: certificates, secret: { secretName: meson-certificates } }
+        - name: certificates
+          secret:
+            secretName: meson-certificates
         - { name: secret, secret: { secretName: meson-secret } }
   volumeClaimTemplates:
     - metadata: { name: data }

@@ -44,7 +44,7 @@ pub fn python_packages() -> bool {
 }
 
 /// Returns the folder that a variable names, if it contains this program from conda-forge.
-pub(crate) fn from_conda(variable: &str, program: &str) -> Option<PathBuf> {
+pub fn from_conda(variable: &str, program: &str) -> Option<PathBuf> {
     let folder = std::env::var_os(variable).map(PathBuf::from);
     let folder = folder.filter(|it| it.join(program).is_file());
     available(program, folder.is_some());

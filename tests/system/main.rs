@@ -12,6 +12,7 @@ mod explain;
 mod framework;
 mod functions;
 mod gangs;
+mod helm;
 mod interface;
 mod isolation;
 mod kubernetes;

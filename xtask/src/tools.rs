@@ -165,6 +165,17 @@ pub(crate) const FOR_TESTS: &[Tool] = &[
         },
     },
     Tool {
+        names: &["helm"],
+        debian: &[],
+        install: |_| {
+            from_conda(
+                "Helm",
+                setup::conda(setup::HELM, &["kubernetes-helm=4.2"], "helm")?,
+            )
+            .map(drop)
+        },
+    },
+    Tool {
         names: &["weed"],
         debian: &[],
         install: |_| from_conda("SeaweedFS", setup::seaweedfs()?).map(drop),
@@ -262,6 +273,7 @@ impl Tools {
         let programs = |name| setup::conda_folder(name).join("bin");
         let mut all = vec![
             ("MESON_KUBERNETES", programs(setup::KUBERNETES)),
+            ("MESON_HELM", programs(setup::HELM)),
             ("MESON_SEAWEEDFS", programs(setup::SEAWEEDFS)),
         ];
         all.extend(self.ratings().map(|file| ("MESON_TEST_RATINGS", file)));

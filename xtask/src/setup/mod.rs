@@ -33,6 +33,7 @@ const VENV: Need = Need {
 };
 
 pub(crate) const KUBERNETES: &str = "kubernetes-1.34";
+pub(crate) const HELM: &str = "helm-4.2";
 pub(crate) const SEAWEEDFS: &str = "seaweedfs-4.18";
 
 /// Kubernetes itself, from conda-forge. Debian has only a client.

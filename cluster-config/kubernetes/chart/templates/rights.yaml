@@ -1,0 +1,17 @@
+apiVersion: v1
+kind: ServiceAccount
+metadata: { name: meson, namespace: {{ .Release.Namespace | quote }} }
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: { name: meson, namespace: {{ .Release.Namespace | quote }} }
+rules:
+  - { apiGroups: [""], resources: [pods], verbs: [create, get, list, watch, patch, delete] }
+  - { apiGroups: [""], resources: [secrets], verbs: [create, get, delete] }
+  - { apiGroups: [""], resources: [configmaps], verbs: [create, get, list, watch, patch, delete] }
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: { name: meson, namespace: {{ .Release.Namespace | quote }} }
+roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: meson }
+subjects: [{ kind: ServiceAccount, name: meson, namespace: {{ .Release.Namespace | quote }} }]
