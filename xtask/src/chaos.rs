@@ -48,7 +48,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
             .flat_map(|argument| argument.split([',', '=']));
         words.any(|word| word == scenario || word == "all")
     };
-    if wanted("upgrade") {
+    if wanted("upgrade") || wanted("growth") {
         chaos.arg("--previous").arg(previous(release)?);
     }
     let mut tools = Tools::new()?;

@@ -86,7 +86,7 @@ fn trials(release: bool) -> anyhow::Result<Vec<Trial>> {
     let mut trials = Vec::new();
     trials.extend(list("chaos")?.lines().map(|name| Trial {
         name: format!("chaos --scenario {name}"),
-        // `upgrade` finishes the upgrade only after an odd number of rounds.
+        // `upgrade` finishes the upgrade only after an odd number of rounds, and `growth` has five stages.
         arguments: format!(" --shipped-timing --rounds 5 --seed {seed}"),
     }));
     trials.extend(list("sim")?.lines().map(|name| Trial {

@@ -58,7 +58,7 @@ pub struct Options {
     /// Folder with mesond, mesonctl and meson-executor [default: the folder of this program].
     #[arg(long, value_name = "DIR")]
     bin: Option<PathBuf>,
-    /// Folder with mesond of the previous release, for the scenario `upgrade`.
+    /// Folder with mesond of the previous release, for the scenarios `upgrade` and `growth`.
     #[arg(long, value_name = "DIR")]
     previous: Option<PathBuf>,
     /// Use the election timers of the shipped configurations. Otherwise some scenarios use longer ones.

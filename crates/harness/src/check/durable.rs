@@ -1,5 +1,7 @@
 //! Promise 1: an acknowledged run is never lost, and it ends. The workflows of the load fail less often than
-//! their retries allow, so they must succeed.
+//! their retries allow, so they must succeed. A key always returns its first run.
+
+use std::collections::BTreeMap;
 
 use super::{Findings, Promise};
 use crate::history::{History, What};
@@ -27,7 +29,16 @@ pub(super) fn check(history: &History) -> Findings {
             ),
         }
     }
+    let mut keys = BTreeMap::new();
     for entry in &history.entries {
+        if let What::Keyed { key, run } = &entry.what {
+            let first = *keys.entry(key).or_insert(run);
+            if first != run {
+                findings.add(run, format!("has the key {key}, which belongs to {first}"));
+            } else if !history.end.runs.contains_key(run) {
+                findings.add(run, format!("has the key {key}, but no node knows it"));
+            }
+        }
         if let What::Refused { run, reason } = &entry.what {
             findings.add(run, format!("is valid, but was refused: {reason}"));
         }
@@ -39,6 +50,21 @@ pub(super) fn check(history: &History) -> Findings {
 mod tests {
     use super::*;
     use crate::check::samples::{RUN, broken};
+
+    #[test]
+    fn second_run_of_a_key_is_reported() {
+        broken(Promise::Durable, |history| {
+            for run in [RUN, "second"] {
+                let what = What::Keyed {
+                    key: "monday".to_owned(),
+                    run: run.to_owned(),
+                };
+                history
+                    .entries
+                    .push(crate::history::Entry { at: 1_900, what });
+            }
+        });
+    }
 
     #[test]
     fn lost_run_is_reported() {

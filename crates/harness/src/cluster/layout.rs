@@ -1,7 +1,7 @@
 //! Files and addresses of a cluster, and the configurations of its coordinators.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fmt::Write,
     net::{Ipv4Addr, SocketAddr},
     path::{Path, PathBuf},
@@ -61,7 +61,9 @@ pub(super) struct Layout {
     bin: PathBuf,
     folder: PathBuf,
     addresses: Addresses,
-    settings: Settings,
+    pub(super) settings: Settings,
+    /// The members in the configurations, after the first change of the shape. `None`: the founders.
+    pub(super) members: Option<BTreeSet<u64>>,
     /// The ports at which coordinators reach the masters.
     pub(super) pool_ports: Vec<u16>,
     /// How often the cluster was restored from a backup.
@@ -89,6 +91,7 @@ impl Layout {
             folder,
             pool_ports: addresses.masters.clone(),
             restores: 0,
+            members: None,
             addresses,
             settings: settings.clone(),
         })
@@ -225,7 +228,7 @@ impl Layout {
     ) -> Result<String> {
         let text = |path: &Path| format!("{:?}", path.display().to_string());
         let settings = &self.settings;
-        let urls: Vec<String> = (1..=settings.nodes).map(|node| self.url(node)).collect();
+        let is_alone = settings.nodes == 1 || (settings.begins_alone && self.members.is_none());
         let mut toml = format!(
             "[node]\nid = {}\ncluster = {CLUSTER:?}\nregion = {:?}\ndata = {}\nsecret = {}\n",
             self.id(node),
@@ -236,13 +239,13 @@ impl Layout {
         if settings.groups.is_empty() {
             writeln!(toml, "shards = {}", settings.shards)?;
         }
-        if settings.nodes > 1 {
+        if !is_alone {
             toml.push_str("zone = \"a\"\n");
         }
         let listen = self.url(node).replace("http://", "");
         write!(toml, "\n[http]\nlisten = {listen:?}\n")?;
-        if settings.nodes == 1 {
-            writeln!(toml, "advertise = {urls:?}")?;
+        if is_alone {
+            writeln!(toml, "advertise = [{:?}]", self.url(node))?;
         }
         if settings.kubernetes.is_some() {
             // Pods do not reach the loopback address.
@@ -255,7 +258,7 @@ impl Layout {
                 snapshots.every_entries, snapshots.keep_entries
             )?;
         }
-        if settings.nodes > 1 {
+        if !is_alone {
             self.write_mesh(&mut toml, node, network)?;
         }
         let store = format!("file://{}", self.folder.join("store").display());
@@ -305,7 +308,7 @@ impl Layout {
         let timing = self.settings.timing;
         let own = mesh.get(&node).context("the node has no address")?;
         let certificates = self.certificates().join("coordinators");
-        let joins = node > self.settings.founders();
+        let joins = node > self.settings.founders() || self.members.is_some();
         write!(
             toml,
             "\n[cluster]\nlisten = \"{own}\"\ncertificates = {:?}\njoin = {joins}\n\n[cluster.timing]\nheartbeat_ms = {}\n\
@@ -336,8 +339,11 @@ impl Layout {
                 writeln!(toml, "replicas = {replicas}")?;
             }
         }
-        let first = mesh.range(..=self.settings.founders());
-        for (member, address) in first.filter(|_| !joins) {
+        let is_listed = |member: &u64| match &self.members {
+            Some(members) => members.contains(member),
+            None => !joins && *member <= self.settings.founders(),
+        };
+        for (member, address) in mesh.iter().filter(|it| is_listed(it.0)) {
             write!(
                 toml,
                 "\n[[cluster.member]]\nid = {}\naddr = \"{address}\"\nhttp = {:?}\nregion = {:?}\nzone = \"a\"\n",

@@ -6,6 +6,7 @@ use anyhow::{Context, Result, ensure};
 use tokio::process::Command;
 
 use super::{Cluster, READY};
+use crate::settings::Group;
 
 impl Cluster {
     /// Returns the members of the cluster, running or not.
@@ -37,6 +38,33 @@ impl Cluster {
         self.present.remove(&node);
         self.operate("remove", node, &[]).await?;
         self.kill_node(node).await
+    }
+
+    /// Writes another shape into all configurations, and returns the path of one of them.
+    pub(crate) fn configure(
+        &mut self,
+        members: BTreeSet<u64>,
+        groups: Vec<Group>,
+    ) -> Result<String> {
+        self.layout.members = Some(members);
+        self.layout.settings.groups = groups;
+        self.write_configs()?;
+        Ok(self.layout.config(1).display().to_string())
+    }
+
+    /// Ends the nodes that have left with the configured shape, and deletes their data.
+    pub(crate) async fn adopt_configured(&mut self) -> Result<()> {
+        let members = self
+            .layout
+            .members
+            .clone()
+            .context("the shape was not changed")?;
+        for node in &self.present - &members {
+            self.kill_node(node).await?;
+            std::fs::remove_dir_all(self.layout.data(node))?;
+        }
+        self.present = members;
+        Ok(())
     }
 
     pub(crate) async fn operate(&self, command: &str, node: u64, options: &[&str]) -> Result<()> {

@@ -540,12 +540,27 @@ impl Cluster {
     /// # Errors
     /// It is not healthy in time. The error has its problems and the end of its log.
     pub async fn wait_healthy(&mut self, node: u64, limit: Duration) -> Result<()> {
+        self.wait_for_health(node, limit, Answer::is_healthy).await
+    }
+
+    /// Waits until a coordinator takes requests. It may report problems.
+    pub(crate) async fn wait_ready(&mut self, node: u64, limit: Duration) -> Result<()> {
+        self.wait_for_health(node, limit, |it| it.status == 200)
+            .await
+    }
+
+    async fn wait_for_health(
+        &mut self,
+        node: u64,
+        limit: Duration,
+        is_good: fn(&Answer) -> bool,
+    ) -> Result<()> {
         let url = format!("{}/health", self.layout.url(node));
         let deadline = Instant::now() + limit;
         let mut last = "no answer".to_owned();
         loop {
             if let Some(answer) = self.http.get(&url).await {
-                if answer.is_healthy() {
+                if is_good(&answer) {
                     return Ok(());
                 }
                 last = answer.text();

@@ -71,6 +71,8 @@ impl FaultKind {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum What {
+    /// A node has returned this run for an idempotency key.
+    Keyed { key: String, run: String },
     /// A run was submitted to a node. The same run may be submitted to another node again.
     Asked {
         run: String,

@@ -3,10 +3,11 @@
 //! * `run`: starts a cluster under load, injects faults round after round, and checks the history.
 //! * `stage`: the cluster and the random choices of a round.
 //! * `processes`, `networks`, `resources`, `kubernetes`, `regions`, `replace`, `search`, `store`, `training`,
-//!   `upgrades`, `upkeep`, `disks`, `restore`: the rounds.
+//!   `upgrades`, `upkeep`, `disks`, `restore`, `growth`: the rounds.
 
 mod absence;
 mod disks;
+mod growth;
 mod kubernetes;
 mod networks;
 mod processes;
@@ -70,10 +71,11 @@ pub enum Scenario {
     PoolCut,
     StoreCut,
     Restore,
+    Growth,
 }
 
 impl Scenario {
-    pub const ALL: [Self; 35] = [
+    pub const ALL: [Self; 36] = [
         Self::LeaderKill,
         Self::RandomKill,
         Self::KillAll,
@@ -109,6 +111,7 @@ impl Scenario {
         Self::PoolCut,
         Self::StoreCut,
         Self::Restore,
+        Self::Growth,
     ];
 
     /// The faults of [`Self::Failovers`], in their order.
@@ -172,6 +175,7 @@ impl Scenario {
             Self::PoolCut => "pool-cut",
             Self::StoreCut => "store-cut",
             Self::Restore => "restore",
+            Self::Growth => "growth",
         }
     }
 
@@ -279,6 +283,10 @@ impl Scenario {
             Self::Restore => {
                 "new nodes continue from an older backup: trainings go on, and no log shows a lost execution"
             }
+            Self::Growth => {
+                "one node of the previous release grows to three regions and retires the first, with SIGKILL during each \
+                 change: no run is lost or doubled, a training goes on, and old artifacts can be read"
+            }
             Self::Search => {
                 "SIGKILL for the leader of a search, once in 50 trials: no score or decision is lost or changed, and \
                  the result is the best trial"
@@ -345,6 +353,7 @@ impl Scenario {
         if matches!(
             self,
             Self::Upgrade
+                | Self::Growth
                 | Self::Kubernetes
                 | Self::Store
                 | Self::Replace
@@ -357,6 +366,9 @@ impl Scenario {
             timing.election_min_ms = timing.election_min_ms.max(1_000);
             timing.election_max_ms = timing.election_max_ms.max(2_000);
             settings.recover_ms = settings.recover_ms.max(60_000);
+        }
+        if self == Self::Growth {
+            growth::prepare(&mut settings);
         }
         if self == Self::Upgrade {
             // A hundred runs wait under a limit, and run one after the other at the end.
@@ -448,6 +460,7 @@ impl Scenario {
                                 | Self::Mixed
                                 | Self::Failovers
                                 | Self::Restore
+                                | Self::Growth
                                 | Self::DiskSlow
                                 | Self::DiskFull
                                 | Self::LongAbsence
@@ -489,6 +502,11 @@ impl Scenario {
             )
     }
 
+    /// Returns whether the coordinators begin with the previous release.
+    fn needs_previous(self) -> bool {
+        matches!(self, Self::Upgrade | Self::Growth)
+    }
+
     /// Returns why the scenario cannot run on this machine, if so.
     #[must_use]
     pub fn impossible(self, settings: &Settings) -> Option<String> {
@@ -505,7 +523,7 @@ impl Scenario {
                 | Self::DiskStall
                 | Self::DiskSlow
         );
-        if self == Self::Upgrade && settings.previous.is_none() {
+        if self.needs_previous() && settings.previous.is_none() {
             return Some(
                 "it needs the programs of the previous release: name their folder with --previous"
                     .to_owned(),
@@ -531,7 +549,7 @@ impl Scenario {
         if matches!(self, Self::DiskStall | Self::DiskSlow) && !SyncDelay::is_possible() {
             return Some("this system does not allow seccomp filters with a listener".to_owned());
         }
-        if settings.is_copy() && matches!(self, Self::Replace | Self::Kubernetes) {
+        if settings.is_copy() && matches!(self, Self::Replace | Self::Kubernetes | Self::Growth) {
             return Some("it has a topology of its own; leave out --config".to_owned());
         }
         if settings.is_copy() && self == Self::Regions && regions::survivable(settings).is_empty() {
@@ -549,13 +567,7 @@ impl Scenario {
 
 /// Returns groups of shards: one for all regions, and a regional and a global one for each region.
 fn groups(regions: &[String]) -> Vec<Group> {
-    let group = |home: &str, replication| Group {
-        home: home.to_owned(),
-        replication,
-        shards: 1,
-        replicas: None,
-        witnesses: Vec::new(),
-    };
+    let group = |home: &str, replication| Group::new(home, replication, 1);
     let mut groups = vec![group("", Replication::Global)];
     for region in regions {
         groups.push(group(region, Replication::Regional));

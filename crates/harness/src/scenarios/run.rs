@@ -13,6 +13,7 @@ use super::{
     Scenario,
     absence::long_absence,
     disks::{disk_slow, disk_stall},
+    growth::growth,
     kubernetes::kubernetes,
     networks::{flapping, isolate_leader, lossy, one_way, partition_halves},
     processes::{clock_jump, kill_all, leader_kill, majority_kill, pause, random_kill},
@@ -85,7 +86,7 @@ pub struct Outcome {
 /// The cluster does not start, or does not answer at the end. The promises are then neither kept nor broken.
 pub async fn run(plan: &Plan) -> Result<Outcome> {
     let mut settings = plan.scenario.settings(plan.settings.clone());
-    if plan.scenario != Scenario::Upgrade {
+    if !plan.scenario.needs_previous() {
         settings.previous = None;
     }
     std::fs::create_dir_all(&plan.folder)
@@ -95,14 +96,15 @@ pub async fn run(plan: &Plan) -> Result<Outcome> {
         .of_regions(&settings.pool_regions())?
         .choose(&settings.load.workflows)?;
     match plan.scenario {
-        Scenario::Training => workload = workload.with_trainings(1)?,
+        Scenario::Training | Scenario::Growth => workload = workload.with_trainings(1)?,
         Scenario::Search => workload = workload.with_trainings(plan.rounds)?,
         _ => {}
     }
     let disk = (plan.scenario == Scenario::DiskFull).then_some(SMALL_DISK);
     recorder.progress(&format!(
         "starting {} coordinators and {} agents",
-        settings.nodes, settings.agents
+        settings.founders(),
+        settings.agents
     ));
     let cluster = Cluster::start(
         &plan.bin,
@@ -192,6 +194,9 @@ pub async fn run(plan: &Plan) -> Result<Outcome> {
         }
     }
     if plan.scenario == Scenario::Training {
+        training::count_kills(&stage);
+    }
+    if matches!(plan.scenario, Scenario::Training | Scenario::Growth) {
         training::finish(&stage)?;
     }
     if let Err(error) = schedule::end(&http, &directory).await {
@@ -271,6 +276,7 @@ async fn one_round(scenario: Scenario, stage: &mut Stage) -> Result<()> {
         Scenario::DiskSlow => disk_slow(stage).await,
         Scenario::PoolCut => pool_cut(stage).await,
         Scenario::StoreCut => store_cut(stage).await,
+        Scenario::Growth => growth(stage).await,
         Scenario::Restore => restore(stage).await,
         Scenario::Partitions | Scenario::Mixed | Scenario::Failovers => {
             let parts = scenario.parts(&stage.settings).unwrap_or_default();

@@ -23,7 +23,7 @@ const SAVES_WITHIN: Duration = Duration::from_secs(2);
 const DURING: &str = "during a save";
 
 /// The process of one task of a training.
-struct Task {
+pub(super) struct Task {
     run: String,
     pid: i32,
     /// `$MESON_SAVE`.
@@ -69,21 +69,29 @@ pub(super) async fn training(stage: &mut Stage) -> Result<()> {
     Ok(())
 }
 
-/// Lets the trainings end.
-pub(super) fn finish(stage: &Stage) -> Result<()> {
+/// Records how many kills have hit a save.
+pub(super) fn count_kills(stage: &Stage) {
     let count = |part: &str| {
         let has = |what: &What| matches!(what, What::Fault { text, .. } if text.contains(part));
         stage.recorder.count(has)
     };
     let text = format!("{} kills, {} of them {DURING}", count(""), count(DURING));
     stage.recorder.note(What::Measured { text });
+}
+
+/// Lets the trainings end.
+pub(super) fn finish(stage: &Stage) -> Result<()> {
     let enough = beside(&stage.cluster.directory().traces, "enough");
     std::fs::write(&enough, "").with_context(|| format!("write {}", enough.display()))
 }
 
 /// Waits until the newest attempt saves after the first `before` reports, and returns one of its tasks. `None`: it did not, which
 /// breaks a promise.
-async fn progressing(stage: &mut Stage, run: &str, before: usize) -> Result<Option<Task>> {
+pub(super) async fn progressing(
+    stage: &mut Stage,
+    run: &str,
+    before: usize,
+) -> Result<Option<Task>> {
     let traces = stage.cluster.directory().traces;
     let deadline = Instant::now() + Duration::from_millis(stage.settings.recover_ms);
     while Instant::now() < deadline {
@@ -132,7 +140,7 @@ async fn aim(stage: &mut Stage, task: &Task, kind: FaultKind, nodes: &[u64], vic
     stage.fault(kind, nodes, text);
 }
 
-async fn kill_steps(stage: &mut Stage, tasks: &[Task]) {
+pub(super) async fn kill_steps(stage: &mut Stage, tasks: &[Task]) {
     for task in tasks {
         aim(stage, task, FaultKind::Step, &[], "a step").await;
         stage.cluster.kill_process(task.pid);

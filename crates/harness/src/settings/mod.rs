@@ -77,6 +77,9 @@ pub struct Settings {
     /// Names and regions of the pools, if the cluster is the copy of a real one. Scenarios keep its topology and its timers.
     #[serde(skip)]
     pub copied_pools: Vec<(String, String)>,
+    /// Whether the only founder has no `[cluster]` until the first change of the shape. Set by a scenario.
+    #[serde(skip)]
+    pub begins_alone: bool,
     /// Whether the syncs of each coordinator can be delayed. Set by scenarios.
     #[serde(skip)]
     pub slow_disks: bool,
@@ -170,6 +173,18 @@ pub struct Group {
 }
 
 impl Group {
+    /// Returns a group without witnesses, and without a limit on its replicas.
+    #[must_use]
+    pub fn new(home: &str, replication: Replication, shards: u16) -> Self {
+        Self {
+            home: home.to_owned(),
+            replication,
+            shards,
+            replicas: None,
+            witnesses: Vec::new(),
+        }
+    }
+
     fn check(&self, settings: &Settings) -> Result<()> {
         ensure!(
             self.home.is_empty() || settings.regions.contains(&self.home),
@@ -254,6 +269,7 @@ impl Default for Settings {
             previous: None,
             shipped_timing: false,
             copied_pools: Vec::new(),
+            begins_alone: false,
             slow_disks: false,
             own: OwnWorkflows::default(),
             servers: None,
