@@ -95,6 +95,14 @@ impl Topology {
         self.layout.groups().iter().any(|it| it.replicas.is_some())
     }
 
+    /// Returns the shard that should get no runs with generated ids. All `nodes` have a replica of it, so each would pay for
+    /// these runs. `None`: the other shards have as many replicas, or are too few to give each node one to lead.
+    pub(crate) fn spared_shard(&self, nodes: usize) -> Option<ShardId> {
+        let first = self.layout.groups().first()?;
+        let is_spared = usize::from(first.replicas?) < nodes && nodes < usize::from(first.shards);
+        is_spared.then(|| self.shard_of(&ShardKey::cluster()))
+    }
+
     /// Returns whether it was replaced since the founding of the cluster.
     pub(crate) fn has_changed(&self) -> bool {
         self.revision > 1

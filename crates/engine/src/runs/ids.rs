@@ -35,13 +35,18 @@ pub(crate) fn generate_id(
     } else {
         region
     };
-    let (endings, bits) = (
-        node.topology().layout.endings(region, replication),
-        node.random::<u64>(),
-    );
-    let digit = |n: usize| (bits >> (5 * n)) as usize & 31;
-    let start = String::from_iter((0..11).map(|n| char::from(ID_ALPHABET[digit(n)])));
-    id(workflow, &(start + &endings[digit(11) % endings.len()]))
+    let topology = node.topology();
+    let endings = topology.layout.endings(region, replication);
+    let spared = topology.spared_shard(node.consensus().members().borrow().len());
+    loop {
+        let bits = node.random::<u64>();
+        let digit = |n: usize| (bits >> (5 * n)) as usize & 31;
+        let start = String::from_iter((0..11).map(|n| char::from(ID_ALPHABET[digit(n)])));
+        let run = id(workflow, &(start + &endings[digit(11) % endings.len()]))?;
+        if spared.is_none_or(|it| it != topology.shard_of(&ShardKey::run(&run))) {
+            return Ok(run);
+        }
+    }
 }
 
 /// Returns the generation of the layout. Read it before you derive an id, and pass it with the submission.

@@ -170,6 +170,16 @@ fn nine_nodes_share_the_replicas_and_leaders_of_three() {
 }
 
 #[test]
+fn shard_on_all_nodes_is_spared_if_others_suffice() {
+    let model = Model::found(
+        &one_region(1..=3),
+        &[limited(Group::new("", Global, 18), 3)],
+    );
+    let spared = [3, 9, 18].map(|nodes| model.topology.spared_shard(nodes).map(ShardId::get));
+    assert_eq!(spared, [None, Some(model.present().cluster_shard()), None]);
+}
+
+#[test]
 fn hundred_nodes_in_ten_regions_are_balanced() {
     let cluster = |count| nodes((1..=count).map(|id| (id, format!("r{}", id % 10), id / 10 % 3)));
     let regional = (0..10).map(|it| limited(Group::new(&format!("r{it}"), Regional, 20), 3));
