@@ -40,12 +40,19 @@ const ANSWER: Duration = Duration::from_secs(12);
 pub(crate) struct Loss {
     pub(crate) nodes: Vec<u64>,
     pub(crate) pools: Vec<String>,
+    /// All stores.
     pub(crate) store: bool,
+    /// The store of a lost region.
+    pub(crate) regional_store: bool,
     /// The nodes run, but their disks are stalled.
     pub(crate) is_stall: bool,
 }
 
 impl Loss {
+    fn has_any_store(&self) -> bool {
+        self.store || self.regional_store
+    }
+
     pub(crate) fn of(nodes: &[u64]) -> Self {
         Self {
             nodes: nodes.to_vec(),

@@ -37,7 +37,7 @@ impl Trial<'_> {
         let alerts = async || {
             let expected = [
                 ("meson_shards_without_leader", leaderless),
-                ("meson_store_up", usize::from(!self.loss.store)),
+                ("meson_store_up", usize::from(!self.loss.has_any_store())),
             ];
             self.has_metrics(node, &expected).await
         };

@@ -88,7 +88,8 @@ impl Trial<'_> {
             status,
         } in &prober.reads
         {
-            let needs_lost = self.loss.store && IN_STORE.iter().any(|part| route.contains(part));
+            let needs_lost =
+                self.loss.has_any_store() && IN_STORE.iter().any(|part| route.contains(part));
             let read = async || {
                 if route == RUNS {
                     return self.names_missing_shards(&prober.get(node, path).await?);

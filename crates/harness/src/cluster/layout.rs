@@ -84,7 +84,7 @@ impl Layout {
         // Absolute and without links, because processes are recognized by their working directories.
         let folder = folder.canonicalize()?;
         std::fs::write(folder.join("secret"), "a secret for tests only")?;
-        Ok(Self {
+        let layout = Self {
             bin: bin
                 .canonicalize()
                 .with_context(|| format!("cannot find the folder {}", bin.display()))?,
@@ -94,7 +94,11 @@ impl Layout {
             members: None,
             addresses,
             settings: settings.clone(),
-        })
+        };
+        for region in &settings.stores {
+            std::fs::create_dir_all(layout.store(Some(region)))?;
+        }
+        Ok(layout)
     }
 
     /// Returns the path of a program of the current release.
@@ -114,6 +118,19 @@ impl Layout {
 
     pub(super) fn folder(&self) -> &Path {
         &self.folder
+    }
+
+    /// Returns the folder of a region's store. `None`: the default store.
+    pub(super) fn store(&self, region: Option<&str>) -> PathBuf {
+        let region = region.or(self.settings.default_store.as_deref());
+        // The name of a region may not be that of a file.
+        let own = self
+            .settings
+            .stores
+            .iter()
+            .position(|it| Some(it.as_str()) == region);
+        self.folder
+            .join(own.map_or("store".to_owned(), |it| format!("store-{it}")))
     }
 
     pub(super) fn certificates(&self) -> PathBuf {
@@ -261,7 +278,7 @@ impl Layout {
         if !is_alone {
             self.write_mesh(&mut toml, node, network)?;
         }
-        let store = format!("file://{}", self.folder.join("store").display());
+        let url = |region| format!("file://{}", self.store(region).display());
         let user = nix::unistd::User::from_uid(nix::unistd::Uid::effective())?
             .context("this user has no name")?
             .name;
@@ -270,7 +287,10 @@ impl Layout {
                 toml,
                 "\n[retention]\nunused_files = \"1m\"\n[store]\n{store}"
             )?,
-            None => writeln!(toml, "\n[store]\nurl = {store:?}")?,
+            None => writeln!(toml, "\n[store]\nurl = {:?}", url(None))?,
+        }
+        for region in &settings.stores {
+            writeln!(toml, "\n[store.{region:?}]\nurl = {:?}", url(Some(region)))?;
         }
         if settings.pool_per_region || settings.is_copy() {
             writeln!(toml, "\n[failover]\nafter_ms = {}", settings.spill_ms)?;

@@ -74,7 +74,10 @@ impl Cluster {
     }
 
     /// Runs `mesonctl` for this cluster, and returns its output.
-    pub(crate) async fn mesonctl(&self, arguments: &[&str]) -> Result<String> {
+    ///
+    /// # Errors
+    /// The command fails.
+    pub async fn mesonctl(&self, arguments: &[&str]) -> Result<String> {
         let urls: Vec<_> = self.present.iter().map(|it| self.layout.url(*it)).collect();
         self.run(
             "mesonctl",

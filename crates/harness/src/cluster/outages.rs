@@ -29,15 +29,31 @@ impl Cluster {
         Ok(())
     }
 
-    /// Exchanges the folder of the store with a link that leads to itself, so that each access fails. The next call
-    /// brings the store back.
-    pub(crate) fn exchange_store(&self) -> Result<()> {
-        let (store, away) = (
-            self.folder().join("store"),
-            self.folder().join("store-away"),
-        );
+    /// Returns the folder of a region's store. `None`: the default store.
+    #[must_use]
+    pub fn store_folder(&self, region: Option<&str>) -> std::path::PathBuf {
+        self.layout.store(region)
+    }
+
+    /// Takes all stores away, or brings them back.
+    pub(crate) fn exchange_stores(&self) -> Result<()> {
+        let is_in_region = self.settings.default_store.is_some();
+        let regions = self.settings.stores.iter().map(|it| Some(it.as_str()));
+        regions
+            .chain((!is_in_region).then_some(None))
+            .try_for_each(|it| self.exchange_store(it))
+    }
+
+    /// Exchanges the folder of a store with a link that leads to itself, so that each access fails. The next call
+    /// brings the store back. `None`: the default store.
+    ///
+    /// # Errors
+    /// The folder cannot be moved.
+    pub fn exchange_store(&self, region: Option<&str>) -> Result<()> {
+        let store = self.layout.store(region);
+        let away = store.with_extension("away");
         if away.symlink_metadata().is_err() {
-            std::os::unix::fs::symlink("store", &away)?;
+            std::os::unix::fs::symlink(&store, &away)?;
         }
         renameat2(
             AT_FDCWD,

@@ -1,4 +1,4 @@
-//! Loses a region: its coordinators, its resources, or both.
+//! Loses a region: its coordinators, its resources, or both together with its store.
 
 use std::time::Duration;
 
@@ -95,12 +95,22 @@ async fn lose_everything(stage: &mut Stage, region: &Region) -> Result<()> {
         stage.cluster.kill_node(*node).await?;
     }
     kill_resources(stage, region).await?;
+    exchange_store(stage, region)?;
     hold(stage, region, nodes, true).await?;
+    exchange_store(stage, region)?;
     start_resources(stage, region).await?;
     for node in nodes {
         stage.cluster.start_node(*node)?;
     }
     stage.healed(format!("region {name} is back"));
+    Ok(())
+}
+
+/// Does nothing unless the region has its own store.
+fn exchange_store(stage: &Stage, region: &Region) -> Result<()> {
+    if stage.settings.stores.contains(&region.name) {
+        stage.cluster.exchange_store(Some(&region.name))?;
+    }
     Ok(())
 }
 
@@ -140,8 +150,19 @@ async fn hold(
         .filter(|_| has_lost_pools)
         .map(|it| stage.settings.pool_name(*it))
         .collect();
+    let (settings, name) = (&stage.settings, &region.name);
+    let regional_store = has_lost_pools && !nodes.is_empty() && settings.stores.contains(name);
+    // A pool in a region without a store writes to the default one.
+    let store = regional_store
+        && settings.default_store.as_ref() == Some(name)
+        && settings
+            .pools()
+            .iter()
+            .any(|it| !settings.stores.contains(it));
     stage
         .hold_without(&Loss {
+            store,
+            regional_store,
             pools,
             ..Loss::of(nodes)
         })

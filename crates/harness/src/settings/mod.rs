@@ -29,6 +29,10 @@ pub struct Settings {
     pub regions: Vec<String>,
     /// Whether each region that has agents gets a Mesos master of its own. Otherwise all share one.
     pub pool_per_region: bool,
+    /// The regions that have a store of their own. Each is a folder.
+    pub stores: Vec<String>,
+    /// The one of these regions whose store is also the default one. `None`: that is a further folder.
+    pub default_store: Option<String>,
     /// Whether Mesos tasks become workers.
     pub workers: bool,
     /// Milliseconds after which steps leave an unreachable pool for another region.
@@ -249,6 +253,8 @@ impl Default for Settings {
             shards: 4,
             regions: vec!["eu".to_owned()],
             pool_per_region: false,
+            stores: Vec::new(),
+            default_store: None,
             workers: false,
             spill_ms: 30_000,
             groups: Vec::new(),
@@ -320,6 +326,14 @@ impl Settings {
         for group in &settings.groups {
             group.check(&settings)?;
         }
+        ensure!(
+            settings
+                .default_store
+                .iter()
+                .all(|it| settings.stores.contains(it)),
+            "default_store: expected one of {:?}",
+            settings.stores
+        );
         let timing = settings.timing;
         ensure!(
             0 < timing.heartbeat_ms

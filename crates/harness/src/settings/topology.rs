@@ -1,6 +1,6 @@
-//! Copies the topology from a configuration of `mesond`: nodes, regions, groups, pools and timers.
+//! Copies the topology from a configuration of `mesond`: nodes, regions, groups, pools, stores and timers.
 //!
-//! The types here have no field for an address, a path or a secret. So the copy cannot reach the real cluster.
+//! The settings get no address, path or secret. So the copy cannot reach the real cluster.
 
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
@@ -19,6 +19,8 @@ struct File {
     #[serde(alias = "spill")]
     failover: Option<Failover>,
     pool: Vec<Pool>,
+    #[serde(default)]
+    store: toml::Table,
 }
 
 #[derive(Deserialize)]
@@ -99,7 +101,17 @@ pub(crate) fn copy(text: &str) -> Result<Settings> {
         .failover
         .and_then(|it| it.after_ms)
         .unwrap_or(defaults.spill_ms);
+    let stores = file
+        .store
+        .iter()
+        .filter_map(|(region, it)| Some((region.clone(), it.get("url")?)));
+    let stores = Vec::from_iter(stores);
+    let default_store = stores
+        .iter()
+        .find(|(_, url)| file.store.get("url") == Some(url));
     Ok(Settings {
+        stores: stores.iter().map(|(region, _)| region.clone()).collect(),
+        default_store: default_store.map(|(region, _)| region.clone()),
         nodes: members.len() as u64,
         agents: defaults.agents.max(pools.len() as u64),
         shards: file.node.shards.unwrap_or(SHARDS),
@@ -132,6 +144,15 @@ mod tests {
     use super::*;
 
     const REGIONS: &str = include_str!("../../../../cluster-config/three-regions.toml");
+
+    #[test]
+    fn copy_has_the_regions_of_the_stores_and_no_url() {
+        let text = "[node]\n[[pool]]\n[store]\nurl = 's3://eu'\n[store.options]\nregion = 'x'\n[store.eu]\nurl = 's3://eu'\n[store.us]\nurl = 's3://us'";
+        let copy = Settings::parse(text).unwrap();
+        assert_eq!(copy.stores, ["eu", "us"]);
+        assert_eq!(copy.default_store.as_deref(), Some("eu"));
+        assert!(!format!("{copy:?}").contains("s3://"));
+    }
 
     #[test]
     fn copy_has_the_topology_and_no_address() {
