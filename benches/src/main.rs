@@ -49,7 +49,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 #[derive(Parser)]
 struct Options {
     /// Measure only these parts.
-    #[arg(long, value_delimiter = ',', value_parser = ["matching", "offers", "scale", "engine", "launches", "python", "workers", "functions", "graphs", "data", "batches", "training", "torch", "history", "retention", "cluster", "capacity", "memory", "regions", "failover", "interface", "peers"])]
+    #[arg(long, value_delimiter = ',', value_parser = ["matching", "offers", "scale", "engine", "launches", "python", "workers", "functions", "graphs", "data", "batches", "training", "torch", "history", "retention", "cluster", "capacity", "memory", "regions", "distance", "failover", "interface", "peers"])]
     only: Vec<String>,
     /// Show how long each stage of a commit on three coordinators takes, and each stage of a launch. Measures nothing else.
     #[arg(long)]
@@ -154,6 +154,9 @@ fn main() -> anyhow::Result<()> {
     }
     if wanted("regions") {
         cluster::measure_regions(&mut table, &plan)?;
+    }
+    if wanted("distance") {
+        cluster::measure_distance(&mut table, &plan)?;
     }
     if wanted("capacity") {
         cluster::measure_capacity(&mut table, &plan)?;

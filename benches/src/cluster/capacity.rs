@@ -20,11 +20,8 @@ const BALANCED_AFTER: Duration = Duration::from_secs(10);
 /// Returns the processor seconds of the busiest node.
 async fn busiest(plan: &Plan, nodes: u64, seed: u64) -> anyhow::Result<f64> {
     let group = Group {
-        home: String::new(),
-        replication: Replication::Global,
-        shards: SHARDS,
         replicas: Some(3),
-        witnesses: Vec::new(),
+        ..Group::new("", Replication::Global, SHARDS)
     };
     let settings = Settings {
         nodes,
@@ -41,12 +38,16 @@ async fn busiest(plan: &Plan, nodes: u64, seed: u64) -> anyhow::Result<f64> {
     let before = times();
     rig.run(&chain(STEPS), plan.amount(RUNS) as usize).await?;
     let (before, after) = before.zip(times()).context("a coordinator has ended")?;
+    let leaders = rig.cluster.leaders().await;
     rig.stop().await;
     let used = after
         .into_iter()
         .zip(before)
         .map(|(after, before)| after - before);
-    Ok(used.max().unwrap_or_default().as_secs_f64())
+    let used = Vec::from_iter(used);
+    let led = Vec::from_iter((1..=nodes).map(|it| leaders.led_by(it)));
+    println!("round {seed}: {nodes} nodes lead {led:?} shards, and have used {used:.1?}");
+    Ok(used.into_iter().max().unwrap_or_default().as_secs_f64())
 }
 
 pub(super) async fn measure(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {

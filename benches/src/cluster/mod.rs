@@ -6,6 +6,7 @@
 //! * [`capacity`]: three and nine nodes with three replicas.
 //! * [`memory`]: three nodes, idle and under load.
 //! * [`regions`]: three distant regions.
+//! * [`distance`]: process steps in one region, with and without other regions.
 //! * [`failover`]: how long a stalled disk and a lost region interrupt runs.
 //! * [`mod@trace`]: the way of a log entry through three nodes.
 //! * [`interface`]: the pages that a coordinator serves, in a browser.
@@ -13,6 +14,7 @@
 //! All nodes and the load share the processors of one machine. More nodes therefore show only their cost.
 
 mod capacity;
+mod distance;
 mod failover;
 mod growth;
 mod interface;
@@ -75,6 +77,10 @@ pub(crate) fn measure_capacity(table: &mut Table, plan: &Plan) -> anyhow::Result
 
 pub(crate) fn measure_regions(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
     block_on(regions::measure(table, plan))
+}
+
+pub(crate) fn measure_distance(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
+    block_on(distance::measure(table, plan))
 }
 
 pub(crate) fn measure_failover(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {

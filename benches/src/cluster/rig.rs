@@ -9,7 +9,7 @@ use meson_core::definition::Definition;
 use meson_harness::cluster::{Cluster, Http, Reading};
 use meson_harness::history::Recorder;
 use meson_harness::settings::Settings;
-use meson_protocol::api::{ClusterView, Page, RunSummary, SubmitRun};
+use meson_protocol::api::{ClusterView, Page, RunAccepted, RunSummary, SubmitRun};
 use tokio::time::{Instant, sleep};
 
 use super::Plan;
@@ -121,6 +121,24 @@ impl Rig {
             // The checks compete with the load for processors. This pause makes a result late by 5 % at most.
             sleep(CHECK_INTERVAL.max(start.elapsed() / 20)).await;
         }
+    }
+
+    /// Returns the time from the submission of a run to the first node until its success.
+    pub(super) async fn time_of(&self, definition: &Definition) -> anyhow::Result<Duration> {
+        let (url, start) = (format!("{}/v1/runs", self.url()?), Instant::now());
+        let body = serde_json::to_vec(&SubmitRun::new(definition.clone()))?;
+        let answer = self.http.post(&url, body, ACCEPT).await?;
+        let RunAccepted { id } = answer.json().with_context(|| answer.text())?;
+        while start.elapsed() < DEADLINE {
+            let answer = self.http.get(&format!("{url}/{id}")).await;
+            let run: serde_json::Value = answer.and_then(|it| it.json()).unwrap_or_default();
+            match run["state"].as_str() {
+                Some("succeeded") => return Ok(start.elapsed()),
+                Some("running") | None => sleep(CHECK_INTERVAL).await,
+                Some(state) => bail!("the run {id} is {state}: {}", run["error"]),
+            }
+        }
+        bail!("the run {id} does not end")
     }
 
     async fn none_runs(&self) -> bool {

@@ -23,6 +23,9 @@ pub(crate) use self::{
     probe::{BadInput, minority},
     stream::{Load, LoadPlan},
     submit::Submitter,
-    workload::{BATCH, SEARCH, SWEEP, TRAININGS, at_home, compile_text},
+    workload::{BATCH, SEARCH, SWEEP, TRAININGS, at_home},
 };
-pub use self::{schedule::SCHEDULED, workload::Workload};
+pub use self::{
+    schedule::SCHEDULED,
+    workload::{Workload, compile_text},
+};

@@ -250,7 +250,10 @@ fn compile_all() -> Result<BTreeMap<String, Definition>> {
 }
 
 /// Compiles a workflow that the harness has generated. It can load `child.star`, which has no task.
-pub(crate) fn compile_text(text: &str) -> Result<Definition> {
+///
+/// # Errors
+/// The workflow is invalid.
+pub fn compile_text(text: &str) -> Result<Definition> {
     let child = "nothing = noop()\nchild = workflow(name = \"chaos_child\", flow = nothing)\n";
     compile_one(
         "main.star",

@@ -1,0 +1,97 @@
+//! Measures whether process steps with logs and files in one region wait for other regions.
+//!
+//! Only the packets between coordinators are delayed. So the bench also checks that no other store gets the files.
+
+use std::time::Duration;
+
+use anyhow::ensure;
+use meson_core::definition::Replication::{Global, Regional};
+use meson_harness::load::compile_text;
+use meson_harness::settings::{Distance, Group, Settings, Timing};
+
+use super::{Plan, rig::Rig};
+use crate::figures::{Table, quantile};
+use crate::usage::bytes_below;
+
+const STEPS: u32 = 50;
+/// Each file of the chain is larger.
+const FILE_BYTES: u64 = 100_000;
+const ROUND_TRIP_MS: u64 = 120;
+/// Runs in each cluster, for each round.
+const RUNS: u32 = 3;
+
+fn one_region() -> Settings {
+    Settings {
+        agents: 1,
+        pool_per_region: true,
+        stores: vec!["eu".to_owned()],
+        groups: vec![Group::new("eu", Global, 1), Group::new("eu", Regional, 1)],
+        timing: Timing::REGIONS,
+        log: "warn".to_owned(),
+        ..Settings::default()
+    }
+}
+
+/// Another region leads the shard that all regions share.
+fn three_regions() -> Settings {
+    let distance = |between: [&str; 2]| Distance {
+        between: between.map(str::to_owned),
+        one_way_ms: ROUND_TRIP_MS / 2,
+        jitter_ms: 0,
+    };
+    Settings {
+        nodes: 7,
+        regions: ["eu", "eu", "eu", "us", "us", "ap", "ap"]
+            .map(str::to_owned)
+            .to_vec(),
+        stores: ["eu", "us", "ap"].map(str::to_owned).to_vec(),
+        groups: vec![Group::new("us", Global, 1), Group::new("eu", Regional, 1)],
+        distances: [["eu", "us"], ["eu", "ap"], ["us", "ap"]]
+            .map(distance)
+            .to_vec(),
+        ..one_region()
+    }
+}
+
+pub(super) async fn measure(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
+    let near = Rig::start(plan, &one_region(), 1).await?;
+    let far = Rig::start(plan, &three_regions(), 2).await?;
+    far.led_from_home(&three_regions()).await?;
+    let steps = plan.amount(STEPS);
+    for (is_reusable, files, goal) in [
+        ("False", "files", "at most 1.1"),
+        ("True", "reusable artifacts", ""),
+    ] {
+        let chain = compile_text(&format!(
+            "STEPS = {steps}\nIS_REUSABLE = {is_reusable}\n{}",
+            include_str!("distance.star")
+        ))?;
+        let mut times: [Vec<Duration>; 2] = Default::default();
+        // The clusters take turns, so that other load on the machine affects both.
+        for _ in 0..=plan.rounds * RUNS {
+            for (rig, times) in [&near, &far].into_iter().zip(&mut times) {
+                times.push(rig.time_of(&chain).await?);
+            }
+        }
+        // The first run starts the executor.
+        let [near, far] =
+            times.map(|mut it| quantile(&mut it[1..], 0.5).as_secs_f64() * 1e3 / f64::from(steps));
+        table.add(
+            format!("processes with logs and {files}, {ROUND_TRIP_MS} ms from other regions, beside one region"),
+            format!("{:.2} times: {far:.1} and {near:.1} ms for a step", far / near),
+            goal,
+        );
+    }
+    for region in [None, Some("us"), Some("ap")] {
+        let store = far.cluster.store_folder(region);
+        let bytes = bytes_below(&store)?;
+        ensure!(
+            bytes < FILE_BYTES,
+            "{} has {bytes} bytes of a run in another region",
+            store.display()
+        );
+    }
+    near.stop().await;
+    far.stop().await;
+    Ok(())
+}
