@@ -102,7 +102,10 @@ pub fn run(options: &Options, place: Place, json: bool) -> ExitCode {
 }
 
 /// Handles Ctrl-C, SIGTERM and the end of the terminal from now on. The result completes with the first of them.
-fn interruption() -> Result<impl Future<Output = anyhow::Error>> {
+///
+/// # Errors
+/// The handlers cannot be installed.
+pub fn interruption() -> Result<impl Future<Output = anyhow::Error>> {
     let mut signals = [
         signal(SignalKind::interrupt())?,
         signal(SignalKind::terminate())?,

@@ -17,17 +17,23 @@ use crate::web;
 const INTERVAL: Duration = Duration::from_secs(15);
 
 /// Builds Meson, and installs the programs for the steps at the same time.
-pub(super) fn with_tools() -> anyhow::Result<Tools> {
+pub(super) fn with_tools(install: fn() -> anyhow::Result<Tools>) -> anyhow::Result<Tools> {
     let log = cache()?.join("demo-build.log");
     let file = File::create(&log).with_context(|| format!("cannot write {}", log.display()))?;
     std::thread::scope(|scope| {
-        let installing = scope.spawn(Tools::for_demo);
+        let installing = scope.spawn(install);
         web::build()?;
         say("building Meson; the first build takes several minutes");
         let mut build = cargo();
         build.args(["build", "--color", "never", "--profile", PROFILE]);
         build.arg("--no-default-features");
-        for package in ["mesond", "mesonctl", "meson-executor", "minimesos"] {
+        for package in [
+            "mesond",
+            "mesonctl",
+            "meson-executor",
+            "minimesos",
+            "meson-harness",
+        ] {
             build.args(["--package", package]);
         }
         // https://doc.rust-lang.org/cargo/reference/config.html#termprogresswhen

@@ -1,6 +1,6 @@
 //! `cargo xtask demo`: runs the recommendation pipeline on a local coordinator. With `--cluster`, it runs on
 //! three coordinators, one of which is killed meanwhile ([`cluster`]). [`build`] shows the progress of the build, and
-//! [`result`] the errors of the models.
+//! [`result`] the errors of the models. With `--regions`, a program of the harness takes a region away from a training.
 
 mod build;
 mod cluster;
@@ -8,6 +8,7 @@ mod result;
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, IsTerminal};
+use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc;
@@ -38,10 +39,16 @@ pub(crate) struct Options {
     /// starts with empty data.
     #[arg(long, conflicts_with_all = ["fresh", "http"])]
     cluster: bool,
+    /// Use three regions, each with a store and a pool. A training loses its whole region, and finishes in another one.
+    #[arg(long, conflicts_with_all = ["fresh", "http", "cluster", "cohort"])]
+    regions: bool,
 }
 
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
-    let tools = build::with_tools()?;
+    if options.regions {
+        return regions();
+    }
+    let tools = build::with_tools(Tools::for_demo)?;
     if options.cluster {
         return cluster::run(&options.cohort, &tools);
     }
@@ -79,6 +86,22 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     say(end);
     result::print(mesonctl(&coordinator.url), &options.cohort)?;
     serve(&coordinator.url, run)
+}
+
+/// The training needs only Python's standard library.
+fn regions() -> anyhow::Result<()> {
+    build::with_tools(Tools::new)?;
+    let folder = cache()?.join("demo-regions");
+    if folder.exists() {
+        std::fs::remove_dir_all(&folder)?;
+    }
+    let mut demo = program(target(PROFILE).join("demo-regions"));
+    // It replaces this process, so that it alone handles Ctrl-C.
+    let error = demo
+        .arg("examples/regions/training.star")
+        .arg(folder)
+        .exec();
+    Err(error).context("cannot start demo-regions")
 }
 
 /// Prints the address of the run's page. If a person is at the terminal, serves it until Ctrl-C.
