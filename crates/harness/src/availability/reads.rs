@@ -7,7 +7,14 @@ use tokio::time::Instant;
 use super::{Prober, Trial, repeat};
 
 /// Routes with these parts read the store.
-const IN_STORE: [&str; 5] = ["/content", "/files/", "/logs", "/curves", "/report/"];
+const IN_STORE: [&str; 6] = [
+    "/bundles/",
+    "/content",
+    "/files/",
+    "/logs",
+    "/curves",
+    "/report/",
+];
 /// The page of the web interface, which is not in the table.
 const PAGE: &str = "/";
 const RUNS: &str = "/v1/runs";
