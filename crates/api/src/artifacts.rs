@@ -5,6 +5,7 @@ use actix_web::http::header::{HeaderName, HeaderValue};
 use actix_web::web::{Data, Json, Path, Query};
 use actix_web::{HttpRequest, HttpResponse};
 use meson_artifacts::{Digest, Located};
+use meson_core::alias;
 use meson_core::expression::ArtifactRef;
 use meson_core::owner::Owner;
 use meson_core::units::Bytes;
@@ -60,14 +61,26 @@ async fn find(
     (name, id): (String, String),
     query: &OwnerQuery,
 ) -> Result<ArtifactView, Refusal> {
-    let mut found = sight.engine.artifacts_with(&name, &id).await?;
-    if found.is_empty() && id.starts_with('@') {
-        let aliases = sight.engine.aliases().await?.into_iter();
-        for alias in aliases.filter(|it| it.alias == format!("{name}{id}")) {
-            let present = alias.history.first().map_or("", |it| &it.id);
-            let versions = sight.engine.artifacts_with(&name, present).await?;
-            found.extend(versions.into_iter().filter(|it| it.owner == alias.owner));
+    let mut found;
+    if id.starts_with('@') && alias::split(&format!("{name}{id}")).is_some() {
+        found = sight.engine.aliased(&format!("{name}{id}")).await?;
+        // An id like `@champion` counts only for the owner that the caller means, and only without such an alias.
+        let meant = query
+            .owner
+            .clone()
+            .map_or_else(|| caller.chosen_owner(None), Ok)?;
+        if found.iter().all(|it| it.owner != meant) {
+            found.extend(
+                sight
+                    .engine
+                    .artifacts_with(&name, &id)
+                    .await?
+                    .into_iter()
+                    .filter(|it| it.owner == meant),
+            );
         }
+    } else {
+        found = sight.engine.artifacts_with(&name, &id).await?;
     }
     found.retain(|it| sight.engine.shows(&it.owner));
     query.narrow(caller, &mut found, |it| &it.owner);

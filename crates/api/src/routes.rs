@@ -134,7 +134,7 @@ pub(crate) fn table() -> Vec<Endpoint> {
         put("/v1/artifacts/{name}/{id}", AUTHOR, FILTERED, "Register a stored file as an artifact", to(artifacts::register)).takes::<RegisterArtifact>().returns::<ArtifactView>(),
         get("/v1/artifacts/{name}/{id}/content", VIEWER, FILTERED, "Download an artifact; with the header `Range`, a part of it with status 206", to(artifacts::content)).query::<artifacts::ContentQuery>().returns_media(BYTES).also(&[409, 410]),
         get("/v1/aliases", VIEWER, FILTERED, "List the aliases of artifacts, with their histories", to(aliases::list)).lists::<AliasView>(),
-        put("/v1/aliases/{alias}", AUTHOR, NO_OWNER, "Let an alias like `model@champion` name a version of its artifact", to(aliases::set)).takes::<SetAlias>().returns::<Empty>(),
+        put("/v1/aliases/{alias}", AUTHOR, NO_OWNER, "Let an alias like `model@champion` name a version of its artifact", to(aliases::set)).query::<aliases::DigestQuery>().takes::<SetAlias>().returns::<Empty>(),
         delete("/v1/aliases/{alias}", AUTHOR, NO_OWNER, "Delete an alias with its history", to(aliases::delete)).query::<whose::OwnerQuery>().returns::<Empty>(),
         get("/v1/files/{digest}", VIEWER, FILTERED, "Download a file that an output of a step refers to", to(artifacts::file)).returns_media(BYTES).also(&[409, 410]),
         post("/v1/files/{digest}", AUTHOR, FILTERED, "Ask whether a piece of a file needs an upload", to(uploads::argument_target)).query::<uploads::ArgumentQuery>().returns::<UploadPlace>(),

@@ -23,7 +23,7 @@ pub(crate) async fn run(
             show::print(json, &find(client, &alias, owner).await?, history)
         }
         AliasCommand::Set { alias, id, owner } => {
-            set(client, &alias, SetAlias { id, owner }, json).await
+            set(client, &alias, SetAlias { id, owner }, "", json).await
         }
         AliasCommand::Back { alias, owner } => {
             let found = find(client, &alias, owner).await?;
@@ -31,7 +31,14 @@ pub(crate) async fn run(
             let previous = previous
                 .ok_or_else(|| Failure::input(format!("{alias} has had no other version")))?;
             let (id, owner) = (previous.id, Some(found.owner));
-            set(client, &alias, SetAlias { id, owner }, json).await
+            set(
+                client,
+                &alias,
+                SetAlias { id, owner },
+                &format!("?digest={}", previous.digest),
+                json,
+            )
+            .await
         }
         AliasCommand::Delete { alias, owner } => {
             let owner = find(client, &alias, owner).await?.owner;
@@ -74,8 +81,14 @@ async fn find(client: &Client, alias: &str, owner: Option<Owner>) -> Result<Alia
     }
 }
 
-async fn set(client: &Client, alias: &str, request: SetAlias, json: bool) -> Result<(), Failure> {
-    let answer: Value = client.put_json(&path(alias)?, &request).await?;
+async fn set(
+    client: &Client,
+    alias: &str,
+    request: SetAlias,
+    query: &str,
+    json: bool,
+) -> Result<(), Failure> {
+    let answer: Value = client.put_json(&(path(alias)? + query), &request).await?;
     show::print(json, &answer, |_| format!("{alias} is {}", request.id))
 }
 

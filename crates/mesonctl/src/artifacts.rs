@@ -43,6 +43,11 @@ pub(crate) async fn run(
             owner,
         } => {
             let route = path(&name, &id)?;
+            if id.starts_with('@') {
+                eprintln!(
+                    "warning: {id} is only an id here, and moves no alias; choose another id, and run `mesonctl alias set {name}{id} ID`"
+                );
+            }
             let blob = transfers::upload(client, &local, owner.as_ref()).await?;
             let (digest, directory) = (blob.digest.to_string(), blob.is_directory());
             let stored: ArtifactView = client

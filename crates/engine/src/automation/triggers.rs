@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use meson_consensus::ShardId;
+use meson_core::alias;
 use meson_core::automation::news::{NewsEvent, NewsPage, Source};
 use meson_core::automation::triggers::{Cause, EventFacts, Positions};
 use meson_core::owner::{Owner, Owners};
@@ -18,7 +19,7 @@ use crate::machine::{codec, version_of};
 use crate::runs::artifacts::FindArtifact;
 use crate::runs::news::ReadNews;
 use crate::runs::signals::ReadSignals;
-use crate::runs::{Leader, Node, control, owners};
+use crate::runs::{Leader, Node, aliases, control, owners};
 
 /// How long a new trigger waits for the position of a shard. An election is shorter.
 const POSITION_TIMEOUT: Duration = Duration::from_secs(3);
@@ -55,18 +56,28 @@ pub(super) async fn facts(
             (Some(run), Some(values))
         }
         NewsEvent::ArtifactStored { name, id, .. } => {
-            let name = meson_core::alias::artifact_of(&name).to_owned();
-            let (key, owner) = (
-                ShardKey::artifact(&name, &id),
-                Some(cause.trigger.producer(&owner).clone()),
-            );
-            let found = node.call(&key, FindArtifact { name, id, owner }).await?;
-            let parts = found.map(|it| {
+            let (producer, artifact) = (cause.trigger.producer(&owner), alias::artifact_of(&name));
+            let found = if artifact == name {
+                let call = FindArtifact {
+                    name: name.clone(),
+                    id: id.clone(),
+                    owner: Some(producer.clone()),
+                };
+                node.call(&ShardKey::artifact(&name, &id), call)
+                    .await?
+                    .map(|it| (it.run, it.blob))
+            } else {
+                let mut moves = aliases::history(node, producer, &name).await?.into_iter();
+                moves
+                    .find(|it| it.id == id && it.at == cause.news.at)
+                    .map(|it| (it.run, it.blob))
+            };
+            let parts = found.map(|(run, blob)| {
                 let values = [
-                    ("artifact_id".to_owned(), json!(it.id)),
-                    (it.name, it.blob.to_value()),
+                    ("artifact_id".to_owned(), json!(id)),
+                    (artifact.to_owned(), blob.to_value()),
                 ];
-                (it.run, BTreeMap::from(values))
+                (run, BTreeMap::from(values))
             });
             parts.unzip()
         }

@@ -11,7 +11,9 @@ use meson_core::version::ClusterVersion;
 use serde::{Deserialize, Serialize};
 
 use super::call::{Leader, ShardCall, shard_call};
+use super::node::Node;
 use crate::foundation::error::EngineError;
+use crate::foundation::layout::ShardKey;
 use crate::machine::{Change, Entry, require};
 
 /// The number of versions in the history of an alias.
@@ -43,8 +45,21 @@ pub(crate) struct Version {
     pub(crate) at: Timestamp,
 }
 
-pub(crate) fn entry_name(owner: &Owner, alias: &str) -> String {
+fn entry_name(owner: &Owner, alias: &str) -> String {
     format!("{}/{alias}/", owner.key())
+}
+
+/// Returns the versions of an owner's alias, the present one first. Each has its own digest, because a later artifact can have its id.
+pub(crate) async fn history(
+    node: &Node,
+    owner: &Owner,
+    alias: &str,
+) -> Result<Vec<Version>, EngineError> {
+    let prefix = entry_name(owner, alias);
+    let mut found = node
+        .call(&ShardKey::cluster(), ReadAliases { prefix })
+        .await?;
+    Ok(found.pop().map(|it| it.history).unwrap_or_default())
 }
 
 shard_call! {

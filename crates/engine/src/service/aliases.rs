@@ -4,14 +4,14 @@ use meson_core::alias;
 use meson_core::automation::news::Source;
 use meson_core::owner::Owner;
 use meson_core::version::ClusterVersion;
-use meson_protocol::api::{AliasVersion, AliasView};
+use meson_protocol::api::{AliasVersion, AliasView, ArtifactView};
 
 use super::Engine;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::require;
 use crate::runs::ShardCall;
-use crate::runs::aliases::{AliasEntry, MoveAlias, ReadAliases, Version};
+use crate::runs::aliases::{AliasEntry, MoveAlias, ReadAliases, Version, history};
 use crate::runs::artifacts::FindArtifact;
 
 impl Engine {
@@ -20,6 +20,52 @@ impl Engine {
     /// # Errors
     /// The shard of the cluster is unavailable.
     pub async fn aliases(&self) -> Result<Vec<AliasView>, EngineError> {
+        Ok(self
+            .alias_entries()
+            .await?
+            .into_iter()
+            .map(alias_view)
+            .collect())
+    }
+
+    /// Returns the version that an alias names, for each visible owner that has this alias.
+    ///
+    /// # Errors
+    /// A shard is unavailable.
+    pub async fn aliased(&self, alias: &str) -> Result<Vec<ArtifactView>, EngineError> {
+        let (name, mut found) = (alias::artifact_of(alias), Vec::new());
+        for entry in self
+            .alias_entries()
+            .await?
+            .into_iter()
+            .filter(|it| it.alias == alias)
+        {
+            let Some(Version {
+                id, blob, run, at, ..
+            }) = entry.history.into_iter().next()
+            else {
+                continue;
+            };
+            let mut registered = self.artifacts_with(name, &id).await?.into_iter();
+            let same = registered.find(|it| it.owner == entry.owner && it.digest == blob.digest);
+            // If other content has replaced it in the registry, its step is unknown.
+            found.push(same.unwrap_or(ArtifactView {
+                name: name.to_owned(),
+                id,
+                owner: entry.owner,
+                digest: blob.digest,
+                bytes: blob.bytes.0,
+                directory: blob.directory,
+                run,
+                step: String::new(),
+                task: String::new(),
+                created_at: at.to_rfc3339(),
+            }));
+        }
+        Ok(found)
+    }
+
+    async fn alias_entries(&self) -> Result<Vec<AliasEntry>, EngineError> {
         if !self.has_version_3().await? {
             return Ok(Vec::new());
         }
@@ -29,10 +75,11 @@ impl Engine {
             .call(&ShardKey::cluster(), ReadAliases { prefix })
             .await?;
         let visible = all.into_iter().filter(|it| self.shows(&it.owner));
-        Ok(visible.map(alias_view).collect())
+        Ok(visible.collect())
     }
 
-    /// Lets an alias name the artifact with this id, or deletes it. `by` is the name of the token.
+    /// Lets an alias name the artifact with this id, or deletes it. With a `digest`, the version must have this content, and
+    /// can be an earlier one of the alias. `by` is the name of the token.
     ///
     /// # Errors
     /// The alias is invalid, the artifact does not exist, an upgrade is not finished, or a shard is unavailable.
@@ -41,6 +88,7 @@ impl Engine {
         alias: &str,
         owner: Owner,
         id: Option<&str>,
+        digest: Option<&str>,
         by: &str,
     ) -> Result<(), EngineError> {
         let (name, _) = alias::split(alias).ok_or_else(|| EngineError::BadInput {
@@ -53,7 +101,16 @@ impl Engine {
             require(&shard, ClusterVersion::V3).await?;
         }
         let mut to = None;
-        if let Some(id) = id {
+        if let Some((id, digest)) = id.zip(digest) {
+            let mut earlier = history(&self.node, &owner, alias).await?.into_iter();
+            let same = earlier.find(|it| it.id == id && it.blob.digest == digest);
+            to = same.map(|it| Version {
+                by: by.to_owned(),
+                at: self.node.now(),
+                ..it
+            });
+        }
+        if let Some(id) = id.filter(|_| to.is_none()) {
             let (place, name, id) = (ShardKey::artifact(name, id), name.to_owned(), id.to_owned());
             let find = FindArtifact {
                 name: name.clone(),
@@ -62,6 +119,13 @@ impl Engine {
             };
             let entry = self.node.call(&place, find).await?;
             let entry = entry.ok_or(EngineError::ArtifactNotFound { name, id })?;
+            if digest.is_some_and(|it| it != entry.blob.digest) {
+                return Err(EngineError::BadInput {
+                    action: MoveAlias::ACTION,
+                    reason: format!("the id {:?} has other content now", entry.id),
+                    remedy: "look at this version again".to_owned(),
+                });
+            }
             to = Some(Version {
                 id: entry.id,
                 blob: entry.blob,

@@ -155,7 +155,7 @@ interface SetProps {
   onClose: () => void;
 }
 
-function SetAlias({ artifact: { name, id, owner }, aliases, onClose }: SetProps) {
+function SetAlias({ artifact: { name, id, owner, digest }, aliases, onClose }: SetProps) {
   const names = aliases.map(({ alias }) => alias.slice(name.length + 1));
   const [text, setText] = useState(aliases.length === 0 ? "champion" : "");
   const list = useId();
@@ -167,7 +167,7 @@ function SetAlias({ artifact: { name, id, owner }, aliases, onClose }: SetProps)
       title="Set an alias"
       action={present && present !== id ? "Move the alias" : "Set the alias"}
       busy={set.isPending}
-      onConfirm={() => set.mutate({ params: { path: { alias } }, body: { id, owner } })}
+      onConfirm={() => set.mutate({ params: { path: { alias }, query: { digest } }, body: { id, owner } })}
       onClose={onClose}
     >
       <div className="form alias-form">
@@ -221,7 +221,7 @@ function MoveBack({
       title={`Move ${alias} back`}
       action="Move the alias back"
       busy={set.isPending}
-      onConfirm={() => set.mutate({ params: { path: { alias } }, body: { id: to.id, owner } })}
+      onConfirm={() => set.mutate({ params: { path: { alias }, query: { digest: to.digest } }, body: { id: to.id, owner } })}
       onClose={onClose}
     >
       <div className="form alias-form">

@@ -17,7 +17,7 @@ use super::inbox::PendingInput;
 use crate::foundation::error::{EngineError, ErrorKind};
 use crate::foundation::layout::ShardKey;
 use crate::machine::ArtifactEntry;
-use crate::runs::aliases::{MoveAlias, ReadAliases, Version, entry_name};
+use crate::runs::aliases::{MoveAlias, Version, history};
 use crate::runs::artifacts::{ListArtifacts, PutArtifact};
 use crate::runs::call::ShardCall;
 use crate::runs::node::Node;
@@ -84,11 +84,8 @@ impl RunActor {
 }
 
 async fn read(node: &Node, alias: &str, source: &Source) -> Result<Outputs, EngineError> {
-    let prefix = entry_name(&source.owner, alias);
-    let found = node
-        .call(&ShardKey::cluster(), ReadAliases { prefix })
-        .await?;
-    let version = found.first().and_then(|it| it.history.first());
+    let versions = history(node, &source.owner, alias).await?;
+    let version = versions.first();
     Ok(Outputs::from([
         (
             "artifact".to_owned(),
