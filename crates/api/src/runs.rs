@@ -157,7 +157,10 @@ pub(crate) async fn cancel(
     body: Json<CancelRun>,
 ) -> Response {
     let run = check_owner(&state, &caller, &run).await?;
-    state.engine.cancel(&run, &body.reason).await?;
+    match body.force {
+        true => state.engine.force_cancel(&run, &body.reason).await?,
+        false => state.engine.cancel(&run, &body.reason).await?,
+    }
     empty()
 }
 

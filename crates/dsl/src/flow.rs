@@ -106,6 +106,16 @@ impl Chain {
     }
 }
 
+/// Returns whether a sequence has work with a cleanup step. Inside of a longer sequence, that step would also follow earlier work.
+pub(crate) fn is_cleanup_scope(items: &[Child]) -> bool {
+    let is_cleanup =
+        |item: &Child| matches!(&item.flow.kind, FlowKind::Step(step) if step.step.cleanup);
+    items
+        .iter()
+        .position(is_cleanup)
+        .is_some_and(|first| first > 0)
+}
+
 /// The result of `workflow(…)`.
 #[derive(Debug)]
 pub(crate) struct WorkflowDef {
@@ -233,14 +243,19 @@ impl Flow {
             FlowKind::Sequence(chain) => chain.clone(),
             _ => Chain::default().extended([left.clone()]),
         };
+        let mut depth = r.depth;
         let chain = match &r.kind {
             FlowKind::Empty => chain,
+            FlowKind::Sequence(more) if is_cleanup_scope(&more.items()) => {
+                depth += 1;
+                chain.extended([right.clone()])
+            }
             FlowKind::Sequence(more) => chain.extended(more.items()),
             _ => chain.extended([right.clone()]),
         };
         Self::new(
             FlowKind::Sequence(chain),
-            l.depth.max(r.depth),
+            l.depth.max(depth),
             has_start,
             has_end,
         )

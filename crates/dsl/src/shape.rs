@@ -5,11 +5,11 @@ use std::sync::Arc;
 use meson_core::definition::{Command, Join, Step, StepKind};
 use meson_core::expression::Template;
 
-use crate::flow::{Child, FlowKind};
+use crate::flow::{Child, FlowKind, is_cleanup_scope};
 use crate::model::StepDef;
 
-/// A part of a flow in normal form. A sequence does not directly contain a sequence, nor `|` another `|`. Both have
-/// at least two elements. `start` and `end` are removed.
+/// A part of a flow in normal form. A sequence does not directly contain a sequence without a cleanup step, nor `|` another
+/// `|`. Both have at least two elements. `start` and `end` are removed.
 pub(crate) enum Shape {
     One(Child),
     Sequence(Vec<Child>),
@@ -25,7 +25,9 @@ pub(crate) fn shape(child: &Child) -> Shape {
             for item in chain.items() {
                 let shaped = shape(&item);
                 match shaped {
-                    Shape::Sequence(more) => items.extend(more),
+                    Shape::Sequence(more) if items.is_empty() || !is_cleanup_scope(&more) => {
+                        items.extend(more);
+                    }
                     other => {
                         items.push(item);
                         only = Some(other);

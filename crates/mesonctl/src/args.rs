@@ -230,6 +230,9 @@ pub(crate) enum Command {
         /// Cancel all active runs for which this expression is true, like `workflow == 'train'`.
         #[arg(long = "where", value_name = "EXPRESSION")]
         condition: Option<String>,
+        /// Also kill cleanup steps, and start no further one.
+        #[arg(long)]
+        force: bool,
         /// Do not ask for confirmation.
         #[arg(long)]
         yes: bool,

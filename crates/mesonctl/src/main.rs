@@ -242,15 +242,16 @@ async fn run(cli: Cli) -> Result<(), Failure> {
             run,
             condition,
             yes,
+            force,
             reason,
         } => {
-            let client = client()?;
+            let (client, request) = (client()?, CancelRun { force, reason });
             let Some(run) = run else {
-                return runs::change_all(&client, Action::Cancel { reason }, condition, yes, json)
+                return runs::change_all(&client, Action::Cancel(request), condition, yes, json)
                     .await;
             };
             let path = format!("{}/cancel", run_path(&run)?);
-            let answer: Value = client.post(&path, &CancelRun { reason }).await?;
+            let answer: Value = client.post(&path, &request).await?;
             show::print(json, &answer, |_| format!("run {run} is being cancelled"))
         }
         Command::Pause { target, note } => pause::pause(&client()?, target, note, json).await,

@@ -49,17 +49,14 @@ pub(crate) async fn list(
 /// A change to many runs.
 #[derive(Debug, Clone)]
 pub(crate) enum Action {
-    Cancel {
-        /// For the history of the runs.
-        reason: String,
-    },
+    Cancel(CancelRun),
     Retry,
 }
 
 impl Action {
     fn verb(&self) -> &'static str {
         match self {
-            Self::Cancel { .. } => "cancel",
+            Self::Cancel(_) => "cancel",
             Self::Retry => "retry",
         }
     }
@@ -67,7 +64,7 @@ impl Action {
     /// Returns the states in which this is possible.
     fn states(&self) -> &'static str {
         match self {
-            Self::Cancel { .. } => "queued,running,paused,stuck",
+            Self::Cancel(_) => "queued,running,paused,stuck",
             Self::Retry => "failed,cancelled,stuck",
         }
     }
@@ -75,10 +72,7 @@ impl Action {
     async fn apply(&self, client: &Client, run: &str) -> Result<Value, Failure> {
         let path = format!("{}/{}", run_path(run)?, self.verb());
         match self {
-            Self::Cancel { reason } => {
-                let reason = reason.clone();
-                client.post(&path, &CancelRun { reason }).await
-            }
+            Self::Cancel(request) => client.post(&path, request).await,
             Self::Retry => client.post(&path, &RetryRun::default()).await,
         }
     }
@@ -168,8 +162,8 @@ fn text(action: &Action, changed: &Changed) -> String {
         return format!("no runs to {}", action.verb());
     }
     let done = match (action, changed.succeeded.len()) {
-        (Action::Cancel { .. }, 1) => "1 run is being cancelled".to_owned(),
-        (Action::Cancel { .. }, count) => format!("{count} runs are being cancelled"),
+        (Action::Cancel(_), 1) => "1 run is being cancelled".to_owned(),
+        (Action::Cancel(_), count) => format!("{count} runs are being cancelled"),
         (Action::Retry, 1) => "1 run continues".to_owned(),
         (Action::Retry, count) => format!("{count} runs continue"),
     };

@@ -78,6 +78,7 @@ impl TaskPayload {
     pub fn of(task: TaskId, kind: LaunchKind) -> Self {
         Self {
             spec: LaunchSpec {
+                notes: Vec::new(),
                 task,
                 kind,
                 function: String::new(),

@@ -110,6 +110,14 @@ pub enum Piece {
 }
 
 impl Reference {
+    /// Returns the name of the step that it reads, if the workflow has a step with this name.
+    pub(crate) fn step(&self) -> Option<&str> {
+        match self.root.as_str() {
+            "steps" => self.path.first().map(String::as_str),
+            root => Some(root),
+        }
+    }
+
     /// Returns whether this means a type of CEL, like `double` in `type(x) == double`. A field, as in
     /// `double.rmse`, belongs to a step with that name.
     pub fn is_type(&self) -> bool {

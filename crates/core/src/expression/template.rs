@@ -31,6 +31,31 @@ const OPEN: &str = "${{";
 const ESCAPED: &str = "$${{";
 
 impl CompiledTemplate {
+    /// Returns each expression, and whether it is a part of a path: its word has a `/` or `*`.
+    pub(crate) fn words(&self) -> impl Iterator<Item = (&Compiled, bool)> {
+        let text = |index: usize| match self.parts.get(index) {
+            Some(Part::Text(text)) => text.as_str(),
+            _ => "",
+        };
+        let ends_word = |it: char| it.is_whitespace() || ";&|<>()".contains(it);
+        self.parts
+            .iter()
+            .enumerate()
+            .filter_map(move |(index, part)| {
+                let (Part::Expression(compiled) | Part::Raw(compiled)) = part else {
+                    return None;
+                };
+                let around = [
+                    text(index.wrapping_sub(1)).rsplit(ends_word).next(),
+                    text(index + 1).split(ends_word).next(),
+                ];
+                Some((
+                    compiled,
+                    around.iter().flatten().any(|it| it.contains(['/', '*'])),
+                ))
+            })
+    }
+
     pub(super) fn new(source: &str) -> Result<Self, ExpressionError> {
         if source.len() > limits::TEMPLATE_BYTES {
             return Err(ExpressionError::TemplateTooLong {

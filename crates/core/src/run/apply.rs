@@ -199,6 +199,7 @@ pub fn apply(records: &mut dyn RecordsMut, event: &RunEvent) {
             status.cancelling = Some(reason.clone());
             status.paused = None;
         }),
+        RunEvent::CancelForced { .. } => with_status(records, |status| status.is_forced = true),
         RunEvent::FlowEnded { error } => with_status(records, |status| {
             status.flow = Some(error.clone().map_or(FlowEnd::Succeeded, FlowEnd::Failed));
         }),
@@ -561,6 +562,7 @@ fn retry(
         status.state = RunState::Running;
         status.finished_at = None;
         status.cancelling = None;
+        status.is_forced = false;
         status.flow = None;
         status.error = None;
     });

@@ -70,6 +70,9 @@ pub struct ResolvedArtifact {
 /// The description of an attempt for the executor. All expressions are evaluated.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct LaunchSpec {
+    /// Lines for the log of the attempt.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<String>,
     pub task: TaskId,
     pub kind: LaunchKind,
     /// The function of the workflow language that created the step, for display.

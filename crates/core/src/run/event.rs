@@ -292,6 +292,10 @@ pub enum RunEvent {
         reason: String,
         at: Timestamp,
     },
+    /// The cancellation also stops cleanup steps.
+    CancelForced {
+        at: Timestamp,
+    },
     /// The flow ended. Some killed attempts may still be running.
     FlowEnded {
         /// `None`: it succeeded.
@@ -349,6 +353,7 @@ impl RunEvent {
     #[must_use]
     pub fn needs(&self) -> ClusterVersion {
         match self {
+            Self::CancelForced { .. } => ClusterVersion::V4,
             Self::GraphMoved { .. }
             | Self::CheckpointSaved { .. }
             | Self::TrialScored { .. }
@@ -407,6 +412,7 @@ impl RunEvent {
             | Self::CancelRequested { .. }
             | Self::FlowEnded { .. }
             | Self::Retried { .. }
+            | Self::CancelForced { .. }
             | Self::RunEnded { .. } => None,
             Self::Entered { instance, .. }
             | Self::ItemsListed { instance, .. }

@@ -107,6 +107,8 @@ pub enum Input {
         /// For the history.
         reason: String,
     },
+    /// The same, but it also kills cleanup steps, and starts no further one.
+    ForceCancel { reason: String },
     /// A user starts an ended run again.
     Retry {
         /// The step to start from. `None`: every step that did not succeed.
@@ -151,6 +153,7 @@ impl Input {
     #[must_use]
     pub fn needs(&self) -> ClusterVersion {
         match self {
+            Self::ForceCancel { .. } => ClusterVersion::V4,
             Self::Saved { .. } => ClusterVersion::V3,
             Self::RetryIterations { .. }
             | Self::Pause { .. }

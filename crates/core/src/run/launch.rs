@@ -70,6 +70,7 @@ pub fn launch_spec(
         kind,
         function: step.function_name().to_owned(),
         env,
+        notes: resolver.empty_words(step)?,
         uses_secrets: !step.secrets.is_empty(),
         inputs: resolver.inputs(step)?,
         params: batches::params(plan, instance.node, &header),
@@ -199,6 +200,36 @@ impl Resolver<'_> {
         let references = template.references();
         self.scope
             .evaluate(&references, |context| evaluate(template, context))
+    }
+
+    /// Returns a note for each missing output that becomes an empty word in a command or a variable. Fails if it is in a path of a
+    /// cleanup step, because the shorter path names more files.
+    fn empty_words(&self, step: &Step) -> Result<Vec<String>, EvalError> {
+        let mut notes = Vec::new();
+        let texts = step
+            .templates()
+            .into_iter()
+            .filter(|(field, _)| !field.starts_with("inputs."));
+        for (expression, is_in_path) in texts
+            .filter_map(|(_, it)| self.plan.template(it))
+            .flat_map(CompiledTemplate::words)
+        {
+            let Some(missing) = self.scope.missing_step(expression) else {
+                continue;
+            };
+            let note = format!(
+                "`{}` is empty, because step {missing} has not succeeded",
+                expression.source().trim()
+            );
+            if is_in_path && step.cleanup {
+                return Err(EvalError::State(format!(
+                    "cannot complete a path: {note}; to clean up without it, pass it in `env`, and test that variable"
+                )));
+            }
+            notes.push(note);
+        }
+        notes.dedup();
+        Ok(notes)
     }
 
     fn text(&self, template: &Template) -> Result<ResolvedText, EvalError> {

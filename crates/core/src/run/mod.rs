@@ -59,6 +59,7 @@ mod output_cache;
 mod plan;
 pub mod record;
 pub mod records;
+mod released;
 mod reuse;
 mod scope;
 pub mod selection;

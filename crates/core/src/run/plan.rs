@@ -1,9 +1,10 @@
 //! A checked definition with parsed expressions and an index of its nodes. It is created once and
 //! used by every transition.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, OnceLock};
 
+use super::released::{self, Release};
 use super::{limits, scope};
 use crate::definition::{Definition, Graph, Items, Node, NodeKind, Step, StepKind};
 use crate::expression::{Compiled, CompiledTemplate, EvalError, Expression, Template};
@@ -20,6 +21,8 @@ pub struct Plan {
     expressions: HashMap<String, Compiled>,
     templates: HashMap<String, CompiledTemplate>,
     has_cleanups: bool,
+    /// Only a retry needs them.
+    releases: OnceLock<BTreeMap<NodeId, Vec<Release>>>,
 }
 
 /// The position of a node in the tree, and values derived from it.
@@ -65,6 +68,7 @@ impl Plan {
             expressions: HashMap::new(),
             templates: HashMap::new(),
             has_cleanups: definition.steps().any(|(_, step)| step.cleanup),
+            releases: OnceLock::new(),
             definition: Arc::clone(&definition),
         };
         let unreadable = |error: &dyn std::fmt::Display| {
@@ -148,6 +152,15 @@ impl Plan {
 
     pub(super) fn has_cleanups(&self) -> bool {
         self.has_cleanups
+    }
+
+    /// See [`released::by_node`].
+    pub(super) fn releases(&self, node: NodeId) -> &[Release] {
+        let all = self.has_cleanups.then(|| {
+            self.releases
+                .get_or_init(|| released::by_node(&self.definition))
+        });
+        all.and_then(|it| it.get(&node)).map_or(&[], Vec::as_slice)
     }
 
     pub(super) fn is_cleanup(&self, node: NodeId) -> bool {

@@ -224,6 +224,9 @@ pub struct RunStatus {
     /// Why the run failed or was cancelled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
+    /// Whether the cancellation also stops cleanup steps. Needs cluster version 4.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_forced: bool,
     /// Set while the run starts no steps.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paused: Option<Pause>,
@@ -276,6 +279,7 @@ impl Default for RunStatus {
             live: 0,
             todo: 0,
             cancelling: None,
+            is_forced: false,
             flow: None,
             error: None,
             paused: None,

@@ -13,7 +13,7 @@ use super::record::{GroupProgress, ItemsList, Record, RunHeader, StepState};
 use super::records::Records;
 use super::state::{State, header};
 use crate::definition::{Carried, Items, NodeKind, Step};
-use crate::expression::{EvalError, Reference};
+use crate::expression::{Compiled, EvalError, Reference};
 use crate::ids::{Instance, IterPath, NodeId};
 
 /// Iterations of a step that are searched for a skipped one.
@@ -57,10 +57,7 @@ impl<'a> Scope<'a> {
 
     /// Describes that a user has skipped the step of a reference. `None`: no user did.
     fn skipped_step(&self, reference: &Reference) -> Option<String> {
-        let name = match reference.root.as_str() {
-            "steps" => reference.path.first()?,
-            _ => &reference.root,
-        };
+        let name = reference.step()?;
         let plan = self.state.plan;
         let node = plan.step_named(name)?;
         let path = self.at.path.prefix(common_loops(plan, node, self.at.node));
@@ -79,6 +76,35 @@ impl<'a> Scope<'a> {
         Some(format!(
             "step {name} was skipped{by}, so its outputs are null"
         ))
+    }
+
+    /// Returns a step that has not succeeded, if an expression reads it and is null.
+    pub(super) fn missing_step<'c>(&self, expression: &'c Compiled) -> Option<&'c str> {
+        let plan = self.state.plan;
+        let is_missing = |name: &&str| {
+            plan.step_named(name).is_some_and(|node| {
+                let common = common_loops(plan, node, self.at.node);
+                let node = plan.loops(node).get(common).copied().unwrap_or(node);
+                let instance = Instance {
+                    node,
+                    path: self.at.path.prefix(common),
+                };
+                !self.state.is_done(&instance)
+                    || self
+                        .state
+                        .step(&instance)
+                        .is_some_and(|it| it.state == StepState::Skipped)
+            })
+        };
+        let name = expression
+            .references()
+            .iter()
+            .filter_map(Reference::step)
+            .find(is_missing)?;
+        let value = self.evaluate(expression.references(), |context| {
+            expression.evaluate(context)
+        });
+        value.is_ok_and(|it| it.is_null()).then_some(name)
     }
 
     /// Returns an object with the values of these references.

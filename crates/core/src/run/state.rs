@@ -293,9 +293,15 @@ impl<'a> State<'a> {
         status(self.records).is_some_and(|status| status.state == RunState::Running)
     }
 
+    /// Returns whether cleanup steps can run: the run has not ended, and no user has forced its cancellation.
+    pub(super) fn cleans_up(&self) -> bool {
+        status(self.records)
+            .is_some_and(|status| status.state == RunState::Running && !status.is_forced)
+    }
+
     /// Returns whether the instance should run: the flow waits for it, or it is a cleanup step.
     pub(super) fn is_needed(&self, instance: &Instance) -> bool {
-        (self.plan.is_cleanup(instance.node) && self.is_running()) || self.is_awaited(instance)
+        (self.plan.is_cleanup(instance.node) && self.cleans_up()) || self.is_awaited(instance)
     }
 
     /// Returns whether the flow waits for the instance: the run is not ending, and all enclosing nodes are active.

@@ -1,6 +1,7 @@
 //! Steps that run however the steps before them end.
 
-use meson_core::run::{FailureClass, Input, Outcome, RunState};
+use meson_core::ids::Attempt;
+use meson_core::run::{FailureClass, Input, Outcome, RunState, launch_spec};
 use meson_core::validate::validate;
 use meson_core::version::ClusterVersion;
 
@@ -128,5 +129,122 @@ fn cleanup_step_must_follow_other_steps() {
     for flow in [down(), seq([down(), step("a")]), all([step("a"), down()])] {
         let problems = validate(&flow.define()).unwrap_err();
         assert_eq!(problems[0].field, "cleanup");
+    }
+}
+
+/// `down` uses the output of `up`. `mount` uses it too, and `read` does not.
+fn machine(down: &str) -> Flow {
+    let first = all([
+        seq([step("up"), step("mount").shell("mount ${{ up.out }}")]),
+        step("read"),
+    ]);
+    seq([
+        first,
+        step("train"),
+        step("down").shell(down).cleanup(),
+        step("report"),
+    ])
+}
+
+/// Lets all attempts succeed, except that at `failing`. Returns their places, sorted.
+fn finish(world: &mut World, failing: &str) -> String {
+    let mut ran = Vec::new();
+    while let Some(place) = world.live_names().pop() {
+        match place == failing {
+            true => world.fail_with(&place, "no"),
+            false => drop(world.succeed(&place)),
+        }
+        ran.push(place);
+    }
+    world.check();
+    ran.sort();
+    ran.join(" ")
+}
+
+#[test]
+fn retry_repeats_what_a_cleanup_step_has_released() {
+    let flow = || machine("release ${{ up.out }}");
+    for (flow, failing, from, expected) in [
+        (flow(), "train", None, "down mount report train up"),
+        (flow(), "", Some("train"), "down mount report train up"),
+        (flow(), "report", None, "report"),
+        (flow(), "", Some("down"), "down report"),
+        (
+            each("x", numbers(2), flow()),
+            "train:0",
+            None,
+            "down:0 mount:0 report:0 train:0 up:0",
+        ),
+    ] {
+        let mut world = World::begin(flow.define());
+        finish(&mut world, failing);
+        world.feed(Input::Retry {
+            from: from.map(|it| world.node(it)),
+            after: None,
+        });
+        assert_eq!(finish(&mut world, ""), expected, "{failing} {from:?}");
+        assert_eq!(world.state(), RunState::Succeeded);
+    }
+}
+
+#[test]
+fn missing_output_is_noted_or_refused_in_a_path() {
+    for (command, notes) in [
+        ("rm -rf /scratch/${{ up.out }}", None),
+        ("rm -rf \"${{ up.out }}\"/*", None),
+        ("rm -rf job-${{ up.out }}*", None),
+        ("/bin/release --id=${{ up.out }} >/dev/null", Some(1)),
+        (
+            "rm -rf /scratch/${{ up.out == null ? 'none' : up.out }} /scratch/${{ read.out }}",
+            Some(0),
+        ),
+    ] {
+        let mut world = World::begin(machine(command).define());
+        world.fail_with("up", "no");
+        world.succeed("read");
+        let spec = launch_spec(
+            &world.plan,
+            &world.records,
+            &world.instance("down"),
+            Attempt(1),
+        );
+        assert_eq!(spec.ok().map(|it| it.notes.len()), notes, "{command}");
+    }
+}
+
+#[test]
+fn forced_cancel_ends_the_run_from_each_state() {
+    for (steps, is_cancelled) in (0..4).flat_map(|it| [(it, false), (it, true)]) {
+        let flow = seq([
+            step("a"),
+            step("b"),
+            step("c").cleanup(),
+            step("d").cleanup(),
+        ]);
+        let mut world = World::begin(flow.define());
+        for _ in 0..steps {
+            world.succeed(&world.live_names()[0]);
+        }
+        if is_cancelled {
+            cancel(&mut world);
+        }
+        world.feed(Input::ForceCancel {
+            reason: String::new(),
+        });
+        let active = world.live_names().remove(0);
+        assert!(
+            world
+                .step_record(&world.instance(&active))
+                .unwrap()
+                .kill
+                .is_some()
+        );
+        world.end(&active, Outcome::Killed);
+        assert_eq!(world.state(), RunState::Cancelled);
+        world.feed(Input::Retry {
+            from: None,
+            after: None,
+        });
+        assert!(finish(&mut world, "").ends_with('d'));
     }
 }

@@ -27,6 +27,27 @@ const RETRY: Duration = Duration::from_millis(10);
 
 /// Cancels a run. Does nothing if the run is already cancelled.
 pub(crate) async fn cancel(node: &Node, run: &RunId, reason: &str) -> Result<(), EngineError> {
+    let reason = reason.to_owned();
+    end(node, run, Input::Cancel { reason }).await
+}
+
+/// Does the same, and also stops its cleanup steps.
+pub(crate) async fn force_cancel(
+    node: &Node,
+    run: &RunId,
+    reason: &str,
+) -> Result<(), EngineError> {
+    let input = Input::ForceCancel {
+        reason: reason.to_owned(),
+    };
+    // A leader of an earlier release could not read the call.
+    if let Some(shard) = node.shard_at(&ShardKey::cluster()) {
+        machine::require(&shard, input.needs()).await?;
+    }
+    end(node, run, input).await
+}
+
+async fn end(node: &Node, run: &RunId, input: Input) -> Result<(), EngineError> {
     let key = ShardKey::run(run);
     let summary = node.call(&key, ReadSummary { run: run.clone() }).await?;
     if summary.state == RunState::Cancelled.name() {
@@ -40,9 +61,6 @@ pub(crate) async fn cancel(node: &Node, run: &RunId, reason: &str) -> Result<(),
             remedy: "the run has already ended",
         });
     }
-    let input = Input::Cancel {
-        reason: reason.to_owned(),
-    };
     let run = run.clone();
     node.call(&key, ChangeRun { run, input }).await
 }
@@ -67,7 +85,7 @@ impl ShardCall for ChangeRun {
         loop {
             let stuck = leader.read().await?.stuck(&run)?;
             if let Some(stuck) = stuck {
-                let Input::Cancel { reason } = &input else {
+                let (Input::Cancel { reason } | Input::ForceCancel { reason }) = &input else {
                     return Err(EngineError::BadInput {
                         action: Self::ACTION,
                         reason: format!("it is stuck: {}", stuck.reason),

@@ -323,6 +323,11 @@ fn describe(event: &RunEvent) -> (&'static str, Option<Attempt>, String) {
             None,
             format!("cancelling the run: {reason}"),
         ),
+        RunEvent::CancelForced { .. } => (
+            "cancel_forced",
+            None,
+            "the cancellation also stops cleanup steps".to_owned(),
+        ),
         RunEvent::FlowEnded { error: None } => (
             "flow_ended",
             None,

@@ -155,6 +155,14 @@ impl Engine {
         control::cancel(&self.node, run, reason).await
     }
 
+    /// Does the same, and also stops its cleanup steps and those of the workflows that it calls.
+    ///
+    /// # Errors
+    /// See [`cancel`](Self::cancel). It also needs cluster version 4.
+    pub async fn force_cancel(&self, run: &RunId, reason: &str) -> Result<(), EngineError> {
+        control::force_cancel(&self.node, run, reason).await
+    }
+
     /// Continues a run that has ended: runs the steps that did not succeed, or all steps from
     /// `from` on. A stuck run continues where it stopped.
     ///

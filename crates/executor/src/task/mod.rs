@@ -277,7 +277,14 @@ impl Attempt<'_> {
         let progress = self.report_progress(secrets);
         let (folder, masker) = (self.layout.report(), secrets.masker());
         let mut report = Report::new(folder, masker, self.coordinators.clone());
-        if let Some(warning) = self.gpus.warning {
+        for warning in self
+            .payload
+            .spec
+            .notes
+            .iter()
+            .map(String::as_str)
+            .chain(self.gpus.warning)
+        {
             self.logs.stderr.note(warning);
         }
         let training = Training::new(self, secrets.masker(), provided.curves.clone());

@@ -91,6 +91,9 @@ pub struct DrawRunId {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CancelRun {
+    /// Also kill cleanup steps, and start no further one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub force: bool,
     /// For the history.
     #[serde(default)]
     pub reason: String,

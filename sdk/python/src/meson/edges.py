@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from .flow import Block, Call, Parallel, calls, flat, parts_in, uses
+from .flow import Block, Parallel, calls, flat, is_cleanup, parts_in, uses
 from .placeholders import Source, placeholders_in, source_of
 
 if TYPE_CHECKING:
@@ -21,10 +21,6 @@ class Graph(NamedTuple):
     parts: list[Part]
     # For each part: the positions of the parts that it waits for.
     after: list[list[int]]
-
-
-def is_cleanup(part: Part) -> bool:
-    return isinstance(part, Call) and "cleanup" in part.fields
 
 
 def is_graph(block: Parallel) -> bool:

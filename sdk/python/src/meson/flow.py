@@ -482,7 +482,20 @@ def parts_in(part: Part) -> list[Part]:
 
 def flat(parts: list[Part]) -> list[Part]:
     """Returns the parts of a sequence with those of the sequences in it, as a definition has them."""
-    return [inner for part in parts for inner in (flat(part.parts) if type(part) is Block else [part])]
+    found: list[Part] = []
+    for part in parts:
+        inner = flat(part.parts) if type(part) is Block else [part]
+        found += [part] if found and is_cleanup_scope(inner) else inner
+    return found
+
+
+def is_cleanup(part: Part) -> bool:
+    return isinstance(part, Call) and "cleanup" in part.fields
+
+
+def is_cleanup_scope(parts: list[Part]) -> bool:
+    """Returns whether a sequence has work with a cleanup step, which must not follow the work before the sequence."""
+    return any(map(is_cleanup, parts)) and not is_cleanup(parts[0])
 
 
 def uses(part: Part) -> object:

@@ -6,7 +6,7 @@ The flow becomes a tree, stored as a flat list. A parent comes before its childr
 from __future__ import annotations
 
 from . import batch_steps, edges, limits
-from .flow import Block, Call, ForEach, Parallel, Parameter, Repeat, When, free_name, name_calls
+from .flow import Block, Call, ForEach, Parallel, Parameter, Repeat, When, flat, free_name, name_calls
 from .functions import Function
 from .objects import DEFAULT
 from .placeholders import RESERVED, Placeholder, Source, expression, has_placeholder, keys_of, source_of
@@ -35,10 +35,7 @@ def nodes(flow: Block, params: list[Parameter], compiler: Compiler) -> list[dict
 def _normal(part: Part) -> Part:
     """Removes blocks without effect: a sequence in a sequence, and a block with a single part."""
     if type(part) is Block:
-        parts: list[Part] = []
-        for inner in map(_normal, part.parts):
-            parts += inner.parts if type(inner) is Block else [inner]
-        return _with_parts(Block(), parts)
+        return _with_parts(Block(), flat([_normal(inner) for inner in part.parts]))
     if isinstance(part, Parallel):
         branches: list[Part] = []
         for inner in map(_normal, part.parts):

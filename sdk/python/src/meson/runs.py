@@ -97,9 +97,9 @@ class Run:
             raise RunFailed(f"run {self.id} {view['state']}: {view['error'] or 'see its page'}\n{self.url}")
         return self
 
-    def cancel(self, reason: str = "") -> None:
-        """Cancels the run, and kills its tasks."""
-        self._client.post(path("runs", self.id, "cancel"), {"reason": reason})
+    def cancel(self, reason: str = "", *, force: bool = False) -> None:
+        """Cancels the run, and kills its tasks. With `force`, also its cleanup steps."""
+        self._client.post(path("runs", self.id, "cancel"), {"reason": reason, **({"force": True} if force else {})})
 
     def __getitem__(self, step: str) -> StepResult:
         views = {view["name"]: view for view in self._view()["steps"]}

@@ -10,8 +10,9 @@ use super::{NodeResult, Transition};
 use crate::definition::{Graph, NodeKind};
 use crate::ids::{Instance, NodeId};
 use crate::run::key::{Family, Scan};
-use crate::run::record::{GroupState, Record, RunState};
+use crate::run::record::{GroupState, Record, RunState, StepState};
 use crate::run::records::Records;
+use crate::run::released::Release;
 use crate::run::state::status;
 
 impl Transition<'_> {
@@ -42,6 +43,28 @@ impl Transition<'_> {
         let state = self.state();
         let is_repeated = |work: &Instance| state.is_current(work);
         self.is_pending_cleanup(instance) && self.work_before(instance).iter().any(is_repeated)
+    }
+
+    /// Returns whether a cleanup step has released a result in this node, and a retry repeats work that came before that cleanup.
+    pub(super) fn was_released(&self, instance: &Instance) -> bool {
+        let state = self.state();
+        let is_released = |release: &Release| {
+            let cleanup = instance.at(release.cleanup);
+            let (Some(step), Some(ran)) = (
+                state.step(&instance.at(release.step)),
+                self.step_record(&cleanup),
+            ) else {
+                return false;
+            };
+            let is_repeated = |work: &Instance| !state.is_done(work) || state.is_current(work);
+            ran.attempt.0 > 0
+                && [ran.state, step.state]
+                    .iter()
+                    .all(|it| *it != StepState::Skipped)
+                && (step.generation..state.generation()).contains(&ran.generation)
+                && self.work_before(&cleanup).iter().any(is_repeated)
+        };
+        state.generation() > 0 && self.plan.releases(instance.node).iter().any(is_released)
     }
 
     /// Starts the next cleanup step behind an instance that the flow does not wait for, if nothing before it is active.
@@ -124,6 +147,7 @@ impl Transition<'_> {
     fn is_pending_cleanup(&self, instance: &Instance) -> bool {
         let state = self.state();
         self.plan.is_cleanup(instance.node)
+            && state.cleans_up()
             && !state.is_current(instance)
             && state
                 .step(instance)

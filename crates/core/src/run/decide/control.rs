@@ -99,6 +99,21 @@ impl Transition<'_> {
         Ok(())
     }
 
+    /// Cancels the run together with its cleanup steps.
+    pub(super) fn force_cancel(
+        &mut self,
+        status: &RunStatus,
+        reason: &str,
+    ) -> Result<(), Rejected> {
+        if status.state == RunState::Running && !status.is_forced {
+            self.emit(RunEvent::CancelForced { at: self.now });
+            if status.is_ending() {
+                self.kill_below(&self.plan.root(), KillReason::Cancelled, None, None, false);
+            }
+        }
+        self.cancel(status, reason)
+    }
+
     /// Kills active steps below `top`, except for the branch `spare`. The number per transition is
     /// limited. `remembered`: a [`Todo`] record asked for this.
     pub(super) fn kill_below(
@@ -114,7 +129,12 @@ impl Transition<'_> {
             let spared = self.plan.subtree(spare);
             nodes.retain(|node| !spared.contains(node));
         }
-        nodes.retain(|&node| self.plan.step(node).is_some_and(|step| !step.cleanup));
+        let cleans_up = self.state().cleans_up();
+        nodes.retain(|&node| {
+            self.plan
+                .step(node)
+                .is_some_and(|step| !(step.cleanup && cleans_up))
+        });
         nodes.sort_unstable();
         let mut killed = 0;
         let mut last = after.cloned();

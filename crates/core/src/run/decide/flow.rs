@@ -20,7 +20,10 @@ impl Transition<'_> {
         if !state.is_needed(&instance) {
             return;
         }
-        if state.is_done(&instance) && !self.must_clean_up_again(&instance) {
+        if state.is_done(&instance)
+            && !self.must_clean_up_again(&instance)
+            && !self.was_released(&instance)
+        {
             return self.queue.push_back(Task::Ended(instance, Ok(())));
         }
         let plan = self.plan;

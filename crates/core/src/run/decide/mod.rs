@@ -148,6 +148,7 @@ impl Transition<'_> {
             Input::Continue if status.started_at.is_none() => self.start(&status),
             Input::Continue => self.proceed(&status),
             Input::Cancel { reason } => self.cancel(&status, reason)?,
+            Input::ForceCancel { reason } => self.force_cancel(&status, reason)?,
             Input::Retry { from, after } => self.retry(&status, *from, *after)?,
             Input::RetryIterations {
                 selection,

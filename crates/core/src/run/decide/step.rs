@@ -29,8 +29,9 @@ impl Transition<'_> {
         {
             return;
         }
+        let force = header(&self.records).is_some_and(|header| header.force)
+            || self.was_released(&instance);
         self.reset_training(&instance);
-        let force = header(&self.records).is_some_and(|header| header.force);
         if (step.produces.is_empty() && step.cache.is_none()) || force {
             return self.start_attempt(instance);
         }

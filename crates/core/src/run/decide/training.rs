@@ -3,7 +3,7 @@
 use super::Transition;
 use crate::ids::{Attempt, Instance};
 use crate::run::event::RunEvent;
-use crate::run::record::StepPhase;
+use crate::run::record::{StepPhase, StepState};
 use crate::run::training::{SavedFolder, Training};
 use crate::search::Score;
 
@@ -69,7 +69,12 @@ impl Transition<'_> {
         let has_any = self
             .step_record(instance)
             .is_some_and(|it| it.training.is_some());
-        if has_any && self.state().step(instance).is_none() {
+        if has_any
+            && self
+                .state()
+                .step(instance)
+                .is_none_or(|it| it.state == StepState::Succeeded)
+        {
             let instance = instance.clone();
             self.emit(RunEvent::TrainingReset { instance });
         }

@@ -313,6 +313,7 @@ impl LoadedRun {
             }),
             bundle: self.header.bundle.clone(),
             force: self.header.force,
+            is_forced: status(&self.records).is_some_and(|it| it.is_forced),
             date_of_children: self.header.date_of_children(),
             kill: step.kill.is_some(),
         })

@@ -52,6 +52,8 @@ pub(in crate::runs) struct AttemptDetails {
     pub(in crate::runs) spec: Result<Box<LaunchSpec>, Failure>,
     /// Digest of the run's bundle.
     pub(in crate::runs) bundle: Option<String>,
+    /// Whether the cancellation of the run also stops cleanup steps.
+    pub(in crate::runs) is_forced: bool,
     /// Whether steps run even if their artifacts exist.
     pub(in crate::runs) force: bool,
     /// A part of the id of the child run, if the step runs a workflow.

@@ -97,9 +97,14 @@ impl ChildRunActor {
                 return;
             };
             let reason = format!("its parent {} was stopped", seed.task);
-            loop {
-                match control::cancel(&seed.node, &run, &reason).await {
-                    Ok(()) => return,
+            // A user can force the cancellation later, while the child runs its cleanup steps.
+            while let Ok(Some(details)) = seed.workflow.send(describe(&seed)).await {
+                let cancelled = match details.is_forced {
+                    true => control::force_cancel(&seed.node, &run, &reason).await,
+                    false => control::cancel(&seed.node, &run, &reason).await,
+                };
+                match cancelled {
+                    Ok(()) => tokio::time::sleep(CHECK_STUCK).await,
                     // The child run has already ended.
                     Err(error) if error.kind() == ErrorKind::Conflict => return,
                     // It may not exist yet.
