@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use meson_core::definition::{
-    Cache, Definition, FORMAT, Graph, Items, Node, NodeKind, Param, SIGNAL, Step, StepKind,
+    Cache, Carried, Definition, FORMAT, Graph, Items, Node, NodeKind, Param, SIGNAL, Step, StepKind,
 };
 use meson_core::expression::{Expression, ExpressionError, Reference, Template};
 use meson_core::ids::NodeId;
@@ -19,7 +19,7 @@ use crate::diagnostic::Diagnostic;
 use crate::fault::{Fault, Focus};
 use crate::flow::{Child, Flow, FlowKind, WorkflowDef};
 use crate::locate::{into_diagnostic, locate};
-use crate::model::{ParamDef, StepDef, fill, placeholder_id};
+use crate::model::{ParamDef, StepDef, fill, placeholder_id, takes_arguments};
 use crate::names::check_name;
 use crate::order::order;
 use crate::scope::Scope;
@@ -366,6 +366,7 @@ impl Lowering<'_, '_> {
                 self.scope.enter_repeat();
                 self.scope.enter_loop(carry.iter().map(|it| &it.name));
                 let body = self.visit(body, Some(id));
+                self.pass_carried(body, &carry);
                 let until = self.expression(until, site, "until");
                 for carried in &mut carry {
                     carried.next = self.expression(&carried.next.0, site, "carry");
@@ -386,6 +387,20 @@ impl Lowering<'_, '_> {
             // `shape` never returns these as `Shape::One`.
             FlowKind::Empty | FlowKind::Sequence(_) | FlowKind::Parallel(..) => {
                 self.push(parent, NodeKind::Sequence(Vec::new()))
+            }
+        }
+    }
+
+    /// Adds the variables of a `repeat` to the inputs of the functions in its body, which get their arguments by name.
+    fn pass_carried(&mut self, body: NodeId, carry: &[Carried]) {
+        for node in &mut self.nodes[body.0 as usize..] {
+            if let NodeKind::Step(step) = &mut node.kind
+                && takes_arguments(step)
+            {
+                for Carried { name, .. } in carry {
+                    let value = || Template(["${{ ", name, " }}"].concat());
+                    step.inputs.entry(name.clone()).or_insert_with(value);
+                }
             }
         }
     }

@@ -1,6 +1,7 @@
 //! Reads records, and ignores those that a retry has invalidated.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
 use super::key::RecordKey;
 use super::plan::Plan;
@@ -33,6 +34,8 @@ pub(super) struct State<'a> {
     generation: u32,
     resets: Option<Cow<'a, Record>>,
     partial_retries: Option<Cow<'a, Record>>,
+    /// Set for an earlier round of a `repeat`: the generation in which it has ended.
+    as_of: Option<u32>,
 }
 
 pub(super) fn header(records: &dyn Records) -> Option<Cow<'_, RunHeader>> {
@@ -127,6 +130,7 @@ impl<'a> State<'a> {
             plan,
             records,
             generation,
+            as_of: None,
             resets: of_retries(RecordKey::Resets),
             partial_retries: of_retries(RecordKey::PartialRetries),
         }
@@ -139,7 +143,8 @@ impl<'a> State<'a> {
         match state.is_current(body) {
             true => state,
             false => Self {
-                resets: None,
+                as_of: (group(records, body).map(|it| it.generation))
+                    .or_else(|| Some(step_record(records, body)?.generation)),
                 partial_retries: None,
                 ..state
             },
@@ -157,13 +162,48 @@ impl<'a> State<'a> {
         self.generation
     }
 
-    pub(super) fn validity(&self, instance: &Instance, written: u32) -> RecordValidity {
-        let reset = match self.resets.as_deref() {
-            Some(Record::Resets(resets)) => {
-                resets.0.get(&instance.node).copied().unwrap_or_default()
-            }
-            _ => Reset::default(),
+    fn resets(&self) -> &BTreeMap<NodeId, Reset> {
+        static NONE: BTreeMap<NodeId, Reset> = BTreeMap::new();
+        match self.resets.as_deref() {
+            Some(Record::Resets(resets)) => &resets.0,
+            _ => &NONE,
+        }
+    }
+
+    fn reset(&self, node: NodeId) -> Reset {
+        let of = |node| self.resets().get(&node).copied().unwrap_or_default();
+        let Some(as_of) = self.as_of else {
+            return of(node);
         };
+        // A later retry may have replaced the reset of this node, but not that of the nodes around it.
+        let upwards =
+            std::iter::successors(Some(node), |it| self.plan.definition().node(*it).parent);
+        let earlier = upwards
+            .map(|it| of(it).fresh_below)
+            .filter(|it| *it <= as_of);
+        Reset {
+            fresh_below: earlier.max().unwrap_or(0),
+            reopen_below: 0,
+        }
+    }
+
+    /// Returns whether a user has named this step in the last retry that discarded its result. Such a retry discards no earlier
+    /// node, and reopens only the nodes around the step.
+    pub(super) fn is_named_by_retry(&self, instance: &Instance) -> bool {
+        let (step, generation) = (instance.node, self.reset(instance.node).fresh_below);
+        let fits = |(&node, reset): (&NodeId, &Reset)| {
+            (reset.fresh_below != generation || node >= step)
+                && (reset.reopen_below != generation || self.plan.child_with(node, step).is_some())
+        };
+        let names = |retry: &PartialRetry| {
+            retry.fresh.first() == Some(&step) && retry.selection.contains(instance)
+        };
+        (generation > 0 && self.resets().iter().all(fits))
+            || self.partial_retries().iter().any(names)
+    }
+
+    pub(super) fn validity(&self, instance: &Instance, written: u32) -> RecordValidity {
+        let reset = self.reset(instance.node);
         let of_iteration = self
             .partial_retries()
             .iter()

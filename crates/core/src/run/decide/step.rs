@@ -32,7 +32,10 @@ impl Transition<'_> {
         let force = header(&self.records).is_some_and(|header| header.force)
             || self.was_released(&instance);
         self.reset_training(&instance);
-        if (step.produces.is_empty() && step.cache.is_none()) || force {
+        if (step.produces.is_empty() && step.cache.is_none())
+            || force
+            || self.state().is_named_by_retry(&instance)
+        {
             return self.start_attempt(instance);
         }
         match result_key(self.plan, &self.records, &instance) {
