@@ -72,6 +72,9 @@ pub fn depth(tags: &BTreeMap<String, String>) -> u32 {
     tagged.unwrap_or_else(|| tags.contains_key(CAUSE).into())
 }
 
+/// The tag of a called workflow's run with the [`depth`] of its caller. It is missing if the caller is the run of a file.
+pub const CALLER_DEPTH: &str = "caller_depth";
+
 impl Trigger {
     /// Returns the name of this trigger in a workflow: its topic, the workflow, and the key of a named owner. Two
     /// triggers of a workflow must not have the same name.

@@ -45,7 +45,7 @@ pub enum NewsEvent {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Source {
     pub owner: Owner,
-    /// Its [depth](crate::trigger::depth). `None`: it is a run of a file, or a step of another run.
+    /// Its [depth](crate::trigger::depth). `None`: it is a run of a file, or a step of such a run.
     pub depth: Option<u32>,
 }
 

@@ -86,5 +86,5 @@ pub use record::{
 pub use records::{MemoryRecords, RecordOverlay, Records, RecordsMut};
 pub use reuse::{ResultKey, Reuse, result_key};
 pub use selection::{SelectError, Selection, select};
-pub use state::{status, step_record, summary};
+pub use state::{continues_since, status, step_record, summary};
 pub use training::{SavedFolder, Training};

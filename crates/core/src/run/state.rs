@@ -84,6 +84,19 @@ pub fn step_record<'a>(
     }
 }
 
+/// Returns the oldest generation whose child run the newest attempt of a step continues. `None`: the attempt starts a new run,
+/// because it uses one of the step's own `retries`, or because a cleanup step is involved.
+pub fn continues_since(plan: &Plan, records: &dyn Records, instance: &Instance) -> Option<u32> {
+    let state = State::new(plan, records);
+    let oldest = (0..state.generation).find(|it| state.is_valid(instance, *it))?;
+    let is_first = step_record(records, instance)?
+        .failures
+        .iter()
+        .all(|it| *it == 0);
+    (is_first && !plan.is_cleanup(instance.node) && plan.releases(instance.node).is_empty())
+        .then_some(oldest)
+}
+
 pub(super) fn group<'a>(
     records: &'a dyn Records,
     instance: &Instance,

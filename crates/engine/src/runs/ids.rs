@@ -145,7 +145,7 @@ pub(crate) fn deriving_workflow(run: &RunId) -> Option<&str> {
 /// Returns the id of the run that an attempt starts: a hash of its task id and
 /// [`RunHeader::date_of_children`](meson_core::run::RunHeader::date_of_children). It has the `ending` of the parent's id, so both runs
 /// are in the same group of shards.
-pub(super) fn child_run_id(
+pub(crate) fn child_run_id(
     workflow: &str,
     task: &TaskId,
     ending: &str,

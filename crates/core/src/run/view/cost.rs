@@ -69,6 +69,35 @@ pub struct RunCost {
     pub unused_cost: Option<f64>,
 }
 
+impl RunCost {
+    /// Adds the cost of a workflow that `step` has called. Its steps get names like `step/inner`.
+    pub fn add_called(&mut self, step: &str, called: Self) {
+        let plus = |a: Option<f64>, b: Option<f64>| a.into_iter().chain(b).reduce(|a, b| a + b);
+        (self.cost, self.unused_cost) = (
+            plus(self.cost, called.cost),
+            plus(self.unused_cost, called.unused_cost),
+        );
+        for mut inner in called.steps {
+            inner.step = format!("{step}/{}", inner.step);
+            let Some(sum) = self
+                .steps
+                .iter_mut()
+                .find(|it| it.step == inner.step && it.pool == inner.pool)
+            else {
+                self.steps.push(inner);
+                continue;
+            };
+            sum.attempts += inner.attempts;
+            sum.reserved = sum.reserved.combined(inner.reserved, |a, b| a + b);
+            sum.unused = sum.unused.combined(inner.unused, |a, b| a + b);
+            (sum.cost, sum.unused_cost) = (
+                plus(sum.cost, inner.cost),
+                plus(sum.unused_cost, inner.unused_cost),
+            );
+        }
+    }
+}
+
 /// An attempt that has not ended.
 struct Open {
     resources: Resources,

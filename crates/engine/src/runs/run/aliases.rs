@@ -44,8 +44,8 @@ impl RunActor {
             owner: header.owner.clone(),
             depth: header.depth(),
         };
-        // The move of an alias is news also in the run of a file. A child run has no depth that could end a circle.
-        let depth = source.depth.or(header.parent.is_none().then_some(0));
+        // The move of an alias is news also in the run of a file.
+        let depth = source.depth.or(Some(0));
         let work = async move {
             let spec = details.spec?;
             loop {

@@ -16,8 +16,8 @@ use meson_core::run::record::{StepPhase, StepRecord, Work};
 use meson_core::run::{
     Allocation, AttemptPlacement, Effect, Failure, FailureClass, Family, Gate, Input, LaunchSpec,
     MemoryRecords, Outcome, Plan, Record, Records, Rejected, ResultKey, RunEvent, RunHeader,
-    RunState, Scan, StepState, allocation, apply, decide, effects, gate, launch_spec, recover,
-    result_key, status, step_record,
+    RunState, Scan, StepState, allocation, apply, continues_since, decide, effects, gate,
+    launch_spec, recover, result_key, status, step_record,
 };
 use meson_core::units::Timestamp;
 use meson_core::version::ClusterVersion;
@@ -28,6 +28,7 @@ use crate::runs::call::Leader;
 use crate::runs::limits::Claim;
 use crate::runs::node::Node;
 use crate::runs::step::AttemptDetails;
+use crate::runs::step::lineage::Lineage;
 
 pub(super) struct LoadedRun {
     header: RunHeader,
@@ -313,6 +314,12 @@ impl LoadedRun {
             }),
             bundle: self.header.bundle.clone(),
             force: self.header.force,
+            lineage: Lineage {
+                depth: self.header.depth(),
+                retries: self.generation(),
+                continues_since: continues_since(&self.plan, &self.records, instance),
+                is_running: step.started_at.is_some(),
+            },
             is_forced: status(&self.records).is_some_and(|it| it.is_forced),
             date_of_children: self.header.date_of_children(),
             kill: step.kill.is_some(),

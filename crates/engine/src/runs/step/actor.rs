@@ -15,6 +15,7 @@ use meson_core::version::ClusterVersion;
 use tokio_stream::wrappers::WatchStream;
 
 use super::events::{Action, Event};
+use super::lineage::Lineage;
 use super::state::StepState;
 use crate::pools::{Decision, Reachability, Route};
 use crate::runs::limits::{Claim, Hold};
@@ -54,6 +55,7 @@ pub(in crate::runs) struct AttemptDetails {
     pub(in crate::runs) bundle: Option<String>,
     /// Whether the cancellation of the run also stops cleanup steps.
     pub(in crate::runs) is_forced: bool,
+    pub(in crate::runs) lineage: Lineage,
     /// Whether steps run even if their artifacts exist.
     pub(in crate::runs) force: bool,
     /// A part of the id of the child run, if the step runs a workflow.

@@ -7,14 +7,17 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use meson_actors::{ChildSpec, Restart, Scope};
-use meson_core::ids::{NodeId, RunId};
+use meson_core::ids::{NodeId, RunId, TaskId};
 use meson_core::run::{Failure, FailureClass, Input, LaunchKind, Outcome, RunState};
+use meson_core::version::ClusterVersion;
 use tokio::sync::watch;
 use tracing::warn;
 
 use super::actor::{KillStep, StepSeed};
-use crate::foundation::error::ErrorKind;
+use super::lineage;
+use crate::foundation::error::{EngineError, ErrorKind};
 use crate::foundation::layout::ShardKey;
+use crate::machine::require;
 use crate::runs::control::{self, AwaitEnd, RunEnd};
 use crate::runs::ids::child_run_id;
 use crate::runs::limits::{Claim, Hold};
@@ -105,8 +108,8 @@ impl ChildRunActor {
                 };
                 match cancelled {
                     Ok(()) => tokio::time::sleep(CHECK_STUCK).await,
-                    // The child run has already ended.
-                    Err(error) if error.kind() == ErrorKind::Conflict => return,
+                    // The child run has ended, but its retry may be on the way.
+                    Err(error) if error.kind() == ErrorKind::Conflict => {}
                     // It may not exist yet.
                     Err(error) => warn!(%run, %error, "cannot cancel the child run, trying again"),
                 }
@@ -124,7 +127,8 @@ pub(super) fn describe(seed: &StepSeed) -> DescribeAttempt {
     }
 }
 
-/// Returns the child run and its id. `None`: the attempt has ended, or it was failed because its
+/// Returns the id of the child run, and the submission that starts a new one. If the submission has another id, the attempt
+/// continues an earlier run. `None`: the attempt has ended, or it was failed because its
 /// definition is invalid.
 async fn submission(seed: &StepSeed) -> Option<(RunId, Submission)> {
     let details = seed.workflow.send(describe(seed)).await.ok()??;
@@ -141,23 +145,42 @@ async fn submission(seed: &StepSeed) -> Option<(RunId, Submission)> {
         return None;
     };
     let ending = seed.node.topology().ending_of(&seed.task.run);
-    match child_run_id(
-        &definition.name,
-        &seed.task,
-        ending,
-        details.date_of_children,
-    ) {
+    let id_of =
+        |task: &TaskId| child_run_id(&definition.name, task, ending, details.date_of_children);
+    let earlier = loop {
+        match details
+            .lineage
+            .continued(&seed.node, &seed.task, |it| id_of(it).ok())
+            .await
+        {
+            Ok(earlier) => break earlier,
+            Err(error) => {
+                warn!(task = %seed.task, %error, "cannot find the child run, trying again")
+            }
+        }
+        tokio::time::sleep(RETRY).await;
+    };
+    // A leader of an earlier release would repeat the submission without them.
+    let mut tags = details.lineage.tags();
+    if !tags.is_empty()
+        && let Some(shard) = seed.node.shard_at(&ShardKey::run(&seed.task.run))
+        && require(&shard, ClusterVersion::V4).await.is_err()
+    {
+        tags.clear();
+    }
+    match id_of(&seed.task) {
         Ok(run) => {
             let submission = Submission {
                 id: Some(run.clone()),
                 params,
+                tags,
                 bundle: details.bundle,
                 force: details.force,
                 owner: Some(spec.owner),
                 parent: Some(seed.task.clone()),
                 ..Submission::new(*definition)
             };
-            Some((run, submission))
+            Some((earlier.unwrap_or(run), submission))
         }
         Err(error) => {
             report_end(seed, Outcome::Failed(step_failure(error.to_string()))).await;
@@ -201,6 +224,30 @@ async fn has_child(seed: &StepSeed) -> bool {
     }
 }
 
+/// Submits a new child run, or retries an earlier one.
+async fn start(seed: &StepSeed, run: &RunId, submission: Submission) -> Result<(), EngineError> {
+    let Ok(Some(details)) = seed.workflow.send(describe(seed)).await else {
+        return Ok(());
+    };
+    if submission.id.as_ref() != Some(run) {
+        return match details.kill || details.lineage.is_running {
+            true => Ok(()),
+            false => lineage::resume(&seed.node, run).await,
+        };
+    }
+    // Before cluster version 4, the same run was submitted without tags.
+    let plain = (!submission.tags.is_empty()).then(|| Submission {
+        tags: Default::default(),
+        ..submission.clone()
+    });
+    match (Box::pin(submit(&seed.node, submission)).await, plain) {
+        (Err(error), Some(plain)) if error.code() == "run_exists" => {
+            Box::pin(submit(&seed.node, plain)).await.map(drop)
+        }
+        (result, _) => result.map(drop),
+    }
+}
+
 /// Submits the child run, waits for it, and reports its end. Returns false if the end is unknown.
 async fn run_child(seed: &StepSeed) -> bool {
     let (run, last_step) = loop {
@@ -208,8 +255,8 @@ async fn run_child(seed: &StepSeed) -> bool {
             return false;
         };
         let last_step = submission.definition.last_step().map(|(node, _)| node);
-        match submit(&seed.node, submission).await {
-            Ok(_) => break (run, last_step),
+        match start(seed, &run, submission).await {
+            Ok(()) => break (run, last_step),
             Err(error) if error.is_transient() => {
                 warn!(%run, %error, "cannot submit a child run, trying again");
                 tokio::time::sleep(RETRY).await;

@@ -20,6 +20,7 @@ mod child_run;
 mod events;
 #[cfg(test)]
 mod gang_tests;
+pub(super) mod lineage;
 mod phase;
 mod requests;
 mod result;
