@@ -151,6 +151,15 @@ impl Broker {
             return;
         }
         let payload = self.with_threads(&task, &payload).unwrap_or(payload);
+        if !self.workers.free_id(&task) {
+            for member in members {
+                self.forget(&member);
+                let state =
+                    failed("it was not started, because a task of a deleted run still has its id");
+                out.push(Output::Signal(member, TaskSignal::state(state)));
+            }
+            return;
+        }
         if let Some(worker) = self.tasks.get(&task).and_then(|it| it.worker.clone()) {
             return self.confirm_in_worker(&worker, &task, payload, now, out);
         }

@@ -6,8 +6,8 @@
 //! * Between requests of one owner: the highest priority, the earliest deadline, then the oldest request.
 //!
 //! So an owner cannot use deadlines or priorities to get more than its fair share. Only a request that has displaced
-//! tasks comes first, so that it gets their room. An owner that has reached its quota gets nothing until some of its
-//! tasks have ended.
+//! tasks comes first, so that it gets their room. A preemptible request comes after those that could displace it.
+//! An owner that has reached its quota gets nothing until some of its tasks have ended.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -61,8 +61,29 @@ impl<'a> Queue<'a> {
     /// Returns the next request. Then call [`placed`](Self::placed) or
     /// [`passed_over`](Self::passed_over), so that the owner's next request gets its turn.
     pub(super) fn next(&mut self) -> Option<usize> {
-        let Reverse((_, _, owner)) = self.heap.pop()?;
-        self.waiting[owner].pop()
+        let mut later = Vec::new();
+        loop {
+            let turn @ Reverse((_, _, owner)) = self.heap.pop()?;
+            if !self.would_be_displaced(owner) {
+                self.heap.extend(later);
+                return self.waiting[owner].pop();
+            }
+            later.push(turn);
+        }
+    }
+
+    /// Returns whether the next request of another owner could displace the next one of this owner.
+    fn would_be_displaced(&self, owner: usize) -> bool {
+        let next = |owner: usize| {
+            let request = &self.requests[*self.waiting[owner].last()?];
+            Some(&self.classes[request.class].shape)
+        };
+        let mut others = self
+            .heap
+            .iter()
+            .filter_map(|Reverse((_, _, other))| next(*other));
+        next(owner)
+            .is_some_and(|own| own.preemptible && others.any(|it| it.priority > own.priority))
     }
 
     /// Returns whether the quota of the request's owner allows this additional amount.

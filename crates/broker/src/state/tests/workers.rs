@@ -304,3 +304,16 @@ fn attempt_fails_if_an_earlier_broker_did_not_pass_it_on() {
     let out = World::idle().adopt_in_worker(2);
     assert_eq!(failure(&out), Some(FailureClass::Infrastructure));
 }
+
+#[test]
+fn attempt_with_the_id_of_a_living_worker_fails_before_its_start() {
+    let mut world = World::idle();
+    world.request(task(1), "ada", 1);
+    let out = world.confirm([1]);
+    assert_eq!(receivers(&out), [task(1)]);
+    assert!(
+        !answers(&out)
+            .iter()
+            .any(|it| matches!(it, WorkerAnswer::Run(_)))
+    );
+}

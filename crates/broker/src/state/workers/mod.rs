@@ -120,6 +120,19 @@ impl Workers {
         self.next_due
     }
 
+    /// Forgets an ended worker with the id of a new attempt. Returns false if that worker can still get updates.
+    /// A run that is deleted and started again has the same ids.
+    pub(super) fn free_id(&mut self, id: &TaskId) -> bool {
+        if self
+            .all
+            .get(id)
+            .is_some_and(|it| it.phase == Phase::Ended(None))
+        {
+            self.all.remove(id);
+        }
+        !self.all.contains_key(id)
+    }
+
     /// Returns the numbers of workers that run an attempt, and of those that wait for one.
     pub(super) fn count(&self) -> (usize, usize) {
         let count = |phase| self.all.values().filter(|it| it.phase == phase).count();

@@ -285,3 +285,18 @@ fn next_call_continues_after_the_work_limit() {
         "fifty classes on ten offers are more than a hundred pairs"
     );
 }
+
+#[test]
+fn preemptible_request_waits_for_one_that_would_displace_it() {
+    for (preemptible, first) in [(true, 1), (false, 0)] {
+        let mut case = Case::new(
+            vec![class(1, 1), class(1, 1)],
+            vec![request(0, 0, 0), request(1, 1, 1)],
+            vec![agent("a", 1, 8)],
+        );
+        case.classes[0].shape.preemptible = preemptible;
+        case.classes[1].shape.priority = 1;
+        case.owners[1].held = amount(1, 1);
+        assert_eq!(owners(&case), [first]);
+    }
+}
