@@ -41,6 +41,7 @@ pub(crate) async fn save(
     let (task, SaveTraining { checkpoint, score }) = (task_id(&task)?, body.into_inner());
     let score = score.map(|it| it.parse().map(Score)).transpose();
     let score = score.map_err(|_| Refusal::bad_request("the score is not a number", ""))?;
+    let epochs = checkpoint.as_ref().and_then(|it| it.epochs);
     let mut folder = None;
     if let Some(checkpoint) = checkpoint {
         let digest = digest(&checkpoint.digest)?;
@@ -59,7 +60,12 @@ pub(crate) async fn save(
         let (hash, bytes) = (digest.to_hex(), Bytes(found.blob.bytes));
         folder = Some((checkpoint.number, SavedFolder { hash, bytes }));
     }
-    Ok(HttpResponse::Ok().json(state.engine.save_training(task, folder, score).await?))
+    Ok(HttpResponse::Ok().json(
+        state
+            .engine
+            .save_training(task, folder, score, epochs)
+            .await?,
+    ))
 }
 
 pub(crate) async fn put_summary(place: Place, task: Path<String>, body: Payload) -> Response {

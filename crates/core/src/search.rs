@@ -71,14 +71,16 @@ impl Trial {
 }
 
 impl Search {
-    /// Returns whether a trial reaches a rung with this number of checkpoints.
-    pub fn is_rung(&self, checkpoints: u32) -> bool {
+    /// Returns how many rungs a trial has reached after these epochs.
+    #[must_use]
+    pub fn rungs_within(&self, epochs: u32) -> usize {
         let next = |rung: &u32| rung.checked_mul(self.reduction).filter(|it| it > rung);
-        std::iter::successors(Some(self.first_rung), next).any(|rung| rung == checkpoints)
+        let rungs = std::iter::successors(Some(self.first_rung), next);
+        rungs.take_while(|rung| (1..=epochs).contains(rung)).count()
     }
 
     /// The better score is less. Of equal ones, that of the earlier trial is.
-    fn compare(&self, a: (usize, Score), b: (usize, Score)) -> Ordering {
+    pub(crate) fn compare(&self, a: (usize, Score), b: (usize, Score)) -> Ordering {
         let loss = |score: Score| match () {
             () if score.has_diverged() => f64::INFINITY,
             () if self.maximize => -score.0,
@@ -171,7 +173,11 @@ mod tests {
 
     #[test]
     fn rungs_grow_by_the_reduction() {
-        let rungs = |search: Search| Vec::from_iter((1..30).filter(|it| search.is_rung(*it)));
+        let rungs = |search: Search| {
+            Vec::from_iter(
+                (1..30).filter(|it| search.rungs_within(*it) > search.rungs_within(it - 1)),
+            )
+        };
         assert_eq!(rungs(search(false)), [1, 3, 9, 27]);
         let never = Search {
             first_rung: 0,

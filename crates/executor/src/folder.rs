@@ -39,11 +39,13 @@ impl Folder {
     }
 
     /// Copies files, folders and links to the new folder `target`, with their times. Blocks the thread.
-    pub(crate) fn copy_to(&self, target: &Path) -> io::Result<()> {
-        self.copy_within(target, MAX_DEPTH)
+    /// Absolute links below `seen_as`, the step's path of this folder, become relative.
+    pub(crate) fn copy_to(&self, target: &Path, seen_as: &Path) -> io::Result<()> {
+        self.copy_within(target, seen_as, MAX_DEPTH)
     }
 
-    fn copy_within(&self, target: &Path, depth: usize) -> io::Result<()> {
+    fn copy_within(&self, target: &Path, seen_as: &Path, depth: usize) -> io::Result<()> {
+        let root = PathBuf::from(format!("./{}", "../".repeat(MAX_DEPTH - depth)));
         let depth = depth
             .checked_sub(1)
             .ok_or_else(|| io::Error::other(format!("it has more than {MAX_DEPTH} levels")))?;
@@ -56,9 +58,11 @@ impl Folder {
                 entry.file_type()?,
             );
             if kind.is_dir() {
-                Self::open(&from)?.copy_within(&to, depth)?;
+                Self::open(&from)?.copy_within(&to, seen_as, depth)?;
             } else if kind.is_symlink() {
-                symlink(fs::read_link(&from)?, &to)?;
+                let link = fs::read_link(&from)?;
+                let relative = link.strip_prefix(seen_as).map(|it| root.join(it));
+                symlink(relative.unwrap_or(link), &to)?;
             } else if kind.is_file() {
                 let (mut from, mut to) = (open_file(&from)?, File::create_new(&to)?);
                 io::copy(&mut from, &mut to)?;
@@ -83,12 +87,13 @@ mod tests {
         fs::create_dir_all(at("own/sub")).unwrap();
         fs::write(at("own/sub/weights"), "1").unwrap();
         symlink("/etc", at("own/link")).unwrap();
+        symlink("/seen/sub/weights", at("own/sub/latest")).unwrap();
         assert!(Folder::open(&at("own/link")).is_err());
         Folder::open(&at("own"))
             .unwrap()
-            .copy_to(&at("copy"))
+            .copy_to(&at("copy"), Path::new("/seen"))
             .unwrap();
-        assert_eq!(fs::read(at("copy/sub/weights")).unwrap(), b"1");
+        assert_eq!(fs::read(at("copy/sub/latest")).unwrap(), b"1");
         assert!(at("copy/link").is_symlink());
     }
 }

@@ -39,6 +39,7 @@ mod curve_names;
 pub mod docker;
 pub mod downloads;
 pub mod environment;
+mod epochs;
 pub mod failure;
 #[cfg(test)]
 mod fixtures;

@@ -15,6 +15,7 @@ use meson_protocol::files::open_file;
 
 use crate::coordinators::Coordinators;
 use crate::curve_names::CurveNames;
+use crate::epochs::Epochs;
 use crate::folder::Folder;
 use crate::layout::{Layout, METRICS};
 use crate::logs::Logs;
@@ -27,7 +28,16 @@ const READ_BYTES: usize = 64 << 10;
 /// A summary is sent again later if its upload takes longer.
 const SEND_WITHIN: Duration = Duration::from_secs(5);
 
+/// What a checkpoint keeps of the metrics.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct SavedCurves {
+    pub(crate) names: CurveNames,
+    /// `None`: the step is no trial, or its checkpoint is of an executor that did not count them.
+    pub(crate) epochs: Option<Epochs>,
+}
+
 pub(crate) struct Metrics {
+    epochs: Option<Epochs>,
     training: Arc<Folder>,
     /// The bytes of `MESON_METRICS` that were read.
     offset: u64,
@@ -93,12 +103,13 @@ impl Metrics {
         logs: &Logs,
         masker: Masker,
         now: SystemTime,
-        names: CurveNames,
+        SavedCurves { names, epochs }: SavedCurves,
     ) -> Self {
         let since = now
             .duration_since(SystemTime::UNIX_EPOCH)
             .unwrap_or_default();
         Self {
+            epochs,
             training,
             offset: 0,
             roots: [layout.work(), layout.checkpoint()],
@@ -116,8 +127,29 @@ impl Metrics {
         }
     }
 
-    pub(crate) fn names(&self) -> CurveNames {
-        self.events.names.clone()
+    /// Returns the state for the checkpoint after `committed` others. `metric` is that of the step's search.
+    pub(crate) fn save(&mut self, metric: Option<&str>, committed: u32) -> SavedCurves {
+        if let Some(metric) = metric {
+            let before = self.epochs.unwrap_or(Epochs {
+                count: committed,
+                step: None,
+            });
+            let epochs = before.with(self.values.summary.0.get(metric).map(|it| it.last.0));
+            if epochs.step.is_none() {
+                self.values.note("no score", || {
+                    format!("the search cannot compare this trial until it logs {metric:?}")
+                });
+            } else if epochs.step < before.step {
+                self.values.note("back", || {
+                    format!("the step of {metric:?} went back, and the search counts a further epoch; continue from the saved epoch")
+                });
+            }
+            self.epochs = Some(epochs);
+        }
+        SavedCurves {
+            names: self.events.names.clone(),
+            epochs: self.epochs,
+        }
     }
 
     /// Reads everything that the step has written since the last call. Blocks the thread.

@@ -79,6 +79,7 @@ impl TaskPayload {
         Self {
             spec: LaunchSpec {
                 notes: Vec::new(),
+                resumes_trial: false,
                 task,
                 kind,
                 function: String::new(),
@@ -223,6 +224,9 @@ pub struct StoredCheckpoint {
     /// Counts the checkpoints of all attempts, from 1.
     pub number: u32,
     pub digest: String,
+    /// For a trial: how many of its checkpoints have a new step of its metric. Without it, all count.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub epochs: Option<u32>,
 }
 
 /// The response to `POST /v1/tasks/{task}/training`.
@@ -236,6 +240,9 @@ pub struct TrainingState {
     pub checkpoints: u32,
     /// Whether the search has stopped the trial.
     pub is_paused: bool,
+    /// A task of the gang that has succeeded without saving the next checkpoint.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ended_rank: Option<u32>,
 }
 
 /// The response to `GET /v1/tasks/{task}/secrets`.

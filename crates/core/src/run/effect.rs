@@ -73,6 +73,9 @@ pub struct LaunchSpec {
     /// Lines for the log of the attempt.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
+    /// Whether the attempt continues a trial of a search, and no failure of it has used a retry.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub resumes_trial: bool,
     pub task: TaskId,
     pub kind: LaunchKind,
     /// The function of the workflow language that created the step, for display.

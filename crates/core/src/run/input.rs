@@ -87,6 +87,9 @@ pub enum Input {
         /// With the number of the checkpoint, from 1.
         folder: Option<(u32, SavedFolder)>,
         score: Option<Score>,
+        /// How many checkpoints of a trial have a new step of its metric. `None`: all count.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        epochs: Option<u32>,
     },
     /// The attempt ended.
     Ended {

@@ -70,6 +70,9 @@ pub fn launch_spec(
         kind,
         function: step.function_name().to_owned(),
         env,
+        resumes_trial: step.search.is_some()
+            && super::step_record(records, instance)
+                .is_some_and(|it| it.training.is_some() && it.failures.iter().all(|it| *it == 0)),
         notes: resolver.empty_words(step)?,
         uses_secrets: !step.secrets.is_empty(),
         inputs: resolver.inputs(step)?,

@@ -39,6 +39,7 @@ impl World {
             rank,
             folder: Some((number, folder)),
             score: score.map(Score),
+            epochs: None,
         })
     }
 

@@ -11,7 +11,7 @@ use super::attempts::StepOf;
 use super::call::{Leader, ShardCall, shard_call};
 use super::control::ChangeRun;
 use super::copies::Copier;
-use super::step::IsUnwanted;
+use super::step::{DescribeGang, GangState};
 use crate::foundation::error::EngineError;
 
 shard_call! {
@@ -20,6 +20,8 @@ shard_call! {
         pub(crate) task: TaskId,
         pub(crate) folder: Option<(u32, SavedFolder)>,
         pub(crate) score: Option<Score>,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub(crate) epochs: Option<u32>,
     } -> TrainingState as Training;
 }
 
@@ -31,12 +33,18 @@ impl ShardCall for Save {
             task,
             folder,
             score,
+            epochs,
         } = self;
         let current = async || {
             let found = StepOf::find(&leader, &leader.read().await?, &task)?;
             Ok::<_, EngineError>(found.filter(|it| {
                 it.record.attempt == task.attempt && it.record.phase == StepPhase::Attempt
             }))
+        };
+        // Before the record, which then has all saves of the tasks that have succeeded.
+        let gang = match leader.step(&task).await {
+            Some(step) => step.send(DescribeGang).await.unwrap_or_default(),
+            None => GangState::default(),
         };
         let mut found = current().await?;
         if let (Some(step), Some((_, folder))) = (&found, &folder)
@@ -81,6 +89,7 @@ impl ShardCall for Save {
                     rank: task.rank,
                     folder,
                     score,
+                    epochs,
                 },
             };
             let run = task.run.clone();
@@ -90,14 +99,14 @@ impl ShardCall for Save {
         let Some(StepOf { record, .. }) = found else {
             return Ok(TrainingState::default());
         };
-        let is_unwanted = match leader.step(&task).await {
-            Some(step) => step.send(IsUnwanted).await.unwrap_or(false),
-            None => false,
-        };
         let training = record.training.unwrap_or_default();
         Ok(TrainingState {
             is_current: true,
-            is_wanted: record.kill.is_none() && !is_unwanted,
+            is_wanted: record.kill.is_none() && !gang.is_unwanted,
+            ended_rank: gang
+                .succeeded
+                .into_iter()
+                .find(|it| !training.next.contains_key(it)),
             checkpoints: training.checkpoints,
             is_paused: training.is_paused,
         })

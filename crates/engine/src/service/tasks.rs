@@ -73,7 +73,7 @@ impl Engine {
         self.node.call(&key, MarkReport { task }).await
     }
 
-    /// Commits the folder of a task for the checkpoint with this number, and the score of a trial.
+    /// Commits the folder of a task for the checkpoint with this number, and the score and the epochs of a trial.
     ///
     /// # Errors
     /// An upgrade is not finished, or the run's shard is unavailable.
@@ -82,6 +82,7 @@ impl Engine {
         task: TaskId,
         folder: Option<(u32, SavedFolder)>,
         score: Option<Score>,
+        epochs: Option<u32>,
     ) -> Result<TrainingState, EngineError> {
         let key = ShardKey::run(&task.run);
         if let Some(shard) = self.node.shard_at(&ShardKey::cluster()) {
@@ -94,6 +95,7 @@ impl Engine {
                     task,
                     folder,
                     score,
+                    epochs,
                 },
             )
             .await

@@ -145,7 +145,9 @@ impl Reuse {
     pub fn may_fork(&self, payload: &TaskPayload, program: &Program) -> bool {
         let spec = &payload.spec;
         let is_cold = program.env.contains_key(COLD) || self.keep.is_zero();
-        Python::of(spec).is_some() && spec.task.attempt.0 <= 1 && spec.hosts.len() <= 1 && !is_cold
+        // A paused trial has not failed.
+        let is_first = spec.task.attempt.0 <= 1 || spec.resumes_trial;
+        Python::of(spec).is_some() && is_first && spec.hosts.len() <= 1 && !is_cold
     }
 
     /// Starts an attempt from a template. Returns `None` if it must start cold.

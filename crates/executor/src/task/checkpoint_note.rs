@@ -10,6 +10,8 @@ use meson_protocol::files::open_file;
 use serde::{Deserialize, Serialize};
 
 use crate::curve_names::CurveNames;
+use crate::epochs::Epochs;
+use crate::metrics::SavedCurves;
 
 /// It is sorted after most names, so its changing size moves no other file within the pieces.
 const NAME: &str = "~meson-note.json";
@@ -21,24 +23,29 @@ struct Note {
     /// Since 1970, by path. The store keeps no times, but libraries find their newest checkpoint by them.
     modified: BTreeMap<String, Duration>,
     curves: CurveNames,
+    epochs: Option<Epochs>,
 }
 
 /// Adds the note to a copy of the checkpoint's folder. Blocks the thread.
-pub(super) fn write(folder: &Path, curves: CurveNames) -> io::Result<()> {
+pub(super) fn write(folder: &Path, saved: SavedCurves) -> io::Result<()> {
     let mut modified = BTreeMap::new();
     for (name, path) in entries(folder)? {
         let time = path.metadata()?.modified()?;
         let time = time.duration_since(SystemTime::UNIX_EPOCH);
         modified.insert(name, time.unwrap_or_default());
     }
-    let note = serde_json::to_vec(&Note { modified, curves })?;
+    let note = serde_json::to_vec(&Note {
+        modified,
+        curves: saved.names,
+        epochs: saved.epochs,
+    })?;
     File::create_new(folder.join(NAME))?.write_all(&note)
 }
 
 /// Removes the note from a restored folder, and sets the times. Blocks the thread.
-pub(super) fn apply(folder: &Path) -> io::Result<CurveNames> {
+pub(super) fn apply(folder: &Path) -> io::Result<SavedCurves> {
     let file = match open_file(&folder.join(NAME)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(CurveNames::default()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(SavedCurves::default()),
         file => file?,
     };
     let note: Note = serde_json::from_reader(BufReader::new(file.take(MAX_BYTES)))?;
@@ -49,7 +56,10 @@ pub(super) fn apply(folder: &Path) -> io::Result<CurveNames> {
             File::open(path)?.set_modified(time)?;
         }
     }
-    Ok(note.curves)
+    Ok(SavedCurves {
+        names: note.curves,
+        epochs: note.epochs,
+    })
 }
 
 /// Returns the files and folders below `root`, each with its relative name. Leaves out links.

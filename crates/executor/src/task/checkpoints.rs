@@ -14,11 +14,11 @@ use meson_protocol::task::{SaveTraining, StoredCheckpoint, TrainingState};
 use super::prepare::remove_old;
 use super::{Attempt, checkpoint_note};
 use crate::coordinators::{Coordinators, REQUEST_TIMEOUT, short_body};
-use crate::curve_names::CurveNames;
 use crate::downloads::Inputs;
 use crate::failure::TaskFailure;
 use crate::folder::Folder;
 use crate::layout::CHECKPOINT;
+use crate::metrics::SavedCurves;
 use crate::retry::Retry;
 use crate::storage::blocking;
 use crate::uploads::Outputs;
@@ -28,7 +28,7 @@ const RETRY_FOR: Duration = Duration::from_secs(90 * 60);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
 /// Downloads the checkpoint at which an attempt starts.
-pub(super) async fn restore(attempt: &Attempt<'_>) -> Result<CurveNames, TaskFailure> {
+pub(super) async fn restore(attempt: &Attempt<'_>) -> Result<SavedCurves, TaskFailure> {
     let (spec, layout) = (&attempt.payload.spec, attempt.layout);
     if spec.task.rank > 0 {
         // Most libraries save on rank 0, and load on all ranks.
@@ -52,13 +52,13 @@ async fn restore_rank(
     attempt: &Attempt<'_>,
     rank: u32,
     path: PathBuf,
-) -> Result<CurveNames, TaskFailure> {
+) -> Result<SavedCurves, TaskFailure> {
     let spec = &attempt.payload.spec;
     let saved = spec.checkpoint.as_ref();
     let Some((number, folder)) =
         saved.and_then(|it| Some((it.number, it.folders.get(rank as usize)?)))
     else {
-        return Ok(CurveNames::default());
+        return Ok(SavedCurves::default());
     };
     let failed = |cause: String| {
         TaskFailure::infrastructure(format!(
@@ -81,13 +81,18 @@ async fn restore_rank(
 pub(super) struct Snapshot(PathBuf);
 
 impl Snapshot {
-    pub(super) async fn take(training: Arc<Folder>, path: PathBuf) -> Result<Self, String> {
+    /// `seen_as` is the value of `MESON_CHECKPOINT`.
+    pub(super) async fn take(
+        training: Arc<Folder>,
+        seen_as: PathBuf,
+        path: PathBuf,
+    ) -> Result<Self, String> {
         let copied = blocking(move || {
             let snapshot = Self(path);
             remove_old(&snapshot.0)?;
             std::fs::create_dir_all(snapshot.0.parent().unwrap_or(Path::new("")))?;
             Folder::open(&training.entry(CHECKPOINT))?
-                .copy_to(&snapshot.0)
+                .copy_to(&snapshot.0, &seen_as)
                 .map(|()| snapshot)
         });
         copied.await.map_err(|failure| failure.0.message)?.map_err(|error| match error.kind() {
@@ -104,9 +109,9 @@ impl Snapshot {
         coordinators: &Coordinators,
         number: u32,
         score: Option<f64>,
-        curves: CurveNames,
+        curves: SavedCurves,
     ) -> Result<TrainingState, String> {
-        let folder = self.0.clone();
+        let (folder, epochs) = (self.0.clone(), curves.epochs.map(|it| it.count));
         blocking(move || checkpoint_note::write(&folder, curves))
             .await
             .map_err(|failure| failure.0.message)?
@@ -117,7 +122,11 @@ impl Snapshot {
         let digest = sent.map_err(|error| error.to_string())?.digest.to_string();
         // Each try sends all of it, because a restored cluster may lack an earlier one.
         let request = SaveTraining {
-            checkpoint: Some(StoredCheckpoint { number, digest }),
+            checkpoint: Some(StoredCheckpoint {
+                number,
+                digest,
+                epochs,
+            }),
             score: score.map(|it| it.to_string()),
         };
         let mut pause = Retry::new(LONGEST_PAUSE);
@@ -127,6 +136,14 @@ impl Snapshot {
                     return Err("a later attempt has replaced this one".to_owned());
                 }
                 state if state.checkpoints >= number => return Ok(state),
+                TrainingState {
+                    ended_rank: Some(rank),
+                    ..
+                } => {
+                    return Err(format!(
+                        "rank {rank} of the gang has ended without it; each task must commit each checkpoint, also if only rank 0 writes files"
+                    ));
+                }
                 _ => drop(pause.wait().await),
             }
         }

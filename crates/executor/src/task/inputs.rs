@@ -11,10 +11,10 @@ use meson_core::expression::ArtifactRef;
 use meson_core::run::{LaunchKind, LaunchSpec};
 
 use super::{Attempt, external, parts};
-use crate::curve_names::CurveNames;
 use crate::downloads::Inputs;
 use crate::failure::TaskFailure;
 use crate::meter::Direction;
+use crate::metrics::SavedCurves;
 use crate::process::sys::can_protect_folders;
 use crate::python;
 use crate::render::{LocalArtifacts, key};
@@ -32,7 +32,7 @@ const READ_BY_LIBRARY: [&str; 2] = [".array.npy", ".table.parquet"];
 pub(super) struct Provided {
     pub(super) local: LocalArtifacts,
     /// From the restored checkpoint.
-    pub(super) curves: CurveNames,
+    pub(super) curves: SavedCurves,
     /// The entries of the cache that the step reads. They must be kept until the end of its process.
     shared: Vec<Cached>,
 }

@@ -21,13 +21,12 @@ use tokio_util::sync::CancellationToken;
 
 use super::Attempt;
 use super::checkpoints::{Snapshot, tell};
-use crate::curve_names::CurveNames;
 use crate::failure::TaskFailure;
 use crate::folder::Folder;
 use crate::layout::{NOTICE, NOTICE_FOLLOWS, SAVE};
 use crate::machine::DEFAULT_GRACE;
 use crate::masking::Masker;
-use crate::metrics::Metrics;
+use crate::metrics::{Metrics, SavedCurves};
 use crate::runner::StopSignal;
 use crate::storage::{blocking, now};
 
@@ -83,7 +82,7 @@ impl<'a> Training<'a> {
     pub(super) fn new(
         attempt: &'a Attempt<'a>,
         masker: Masker,
-        curves: CurveNames,
+        curves: SavedCurves,
     ) -> Result<(Self, StopSignal), TaskFailure> {
         let folder = Folder::open(&attempt.layout.training()).map(Arc::new);
         let folder = folder.map_err(|error| {
@@ -252,6 +251,7 @@ impl<'a> Training<'a> {
             payload,
             coordinators,
             context,
+            layout,
             logs,
             events,
             ..
@@ -275,7 +275,12 @@ impl<'a> Training<'a> {
                 continue;
             }
             let copy = context.settings.sandbox.join("saving").join(events.task());
-            let snapshot = Snapshot::take(Arc::clone(&self.folder), copy).await;
+            let snapshot = Snapshot::take(
+                Arc::clone(&self.folder),
+                layout.for_step(&layout.checkpoint()),
+                copy,
+            )
+            .await;
             let is_answered = !waits && snapshot.is_ok();
             if is_answered {
                 answer(None);
@@ -283,7 +288,11 @@ impl<'a> Training<'a> {
             // The curves reach the checkpoint, even if the agent is lost right after it.
             self.update_metrics().await;
             let commit = async {
-                let curves = self.metrics.lock().await.names();
+                let curves = self
+                    .metrics
+                    .lock()
+                    .await
+                    .save(spec.metric.as_deref(), committed);
                 snapshot?
                     .commit(coordinators, committed + 1, self.score().await, curves)
                     .await

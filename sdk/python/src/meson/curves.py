@@ -20,7 +20,7 @@ def rows(values: list[Value], fixed: dict[str, Any]) -> Iterator[dict[str, Any]]
     found: list[dict[str, float]] = []
     newest: dict[int, dict[str, float]] = {}
     for step, metric, value in values:
-        name = "step (metric)" if metric == "step" else metric
+        name = f"{metric} (metric)" if metric == "step" or metric in fixed else metric
         if step not in newest or name in newest[step]:
             newest[step] = {"step": step}
             found.append(newest[step])

@@ -20,7 +20,11 @@ class Trial(Attempt):
         super().__init__()
         self.number = number
         self.params = params
-        self.checkpoints = 0
+        # The number of its checkpoints with a new step of the metric, and that step in the last one.
+        self.epochs = 0
+        self.step: int | None = None
+        # Whether it has continued after a pause, and saved nothing since.
+        self.has_resumed = False
         # Its score at each rung, and its newest one.
         self.rungs: list[float] = []
         self.score: float | None = None
@@ -30,7 +34,7 @@ class Trial(Attempt):
         self._continues = continues
 
     def commit(self) -> None:
-        self.checkpoints += 1
+        self.has_resumed = False
         self.is_paused = not self._continues(self)
         if self.is_paused:
             raise Paused
@@ -57,7 +61,7 @@ class Search:
             if not paused and not new:
                 return
             trial = paused[0] if paused else new.pop()
-            trial.is_paused = False
+            trial.has_resumed, trial.is_paused = trial.is_paused, False
             yield trial
 
     def finish(self, trial: Trial, outputs: dict[str, Any]) -> None:
@@ -65,11 +69,16 @@ class Search:
         returned = outputs.get(self._metric, result.get(self._metric) if isinstance(result, dict) else None)
         self._read_score(trial)
         if isinstance(returned, dict) and FLOAT in returned:
-            trial.score = math.nan
-        elif isinstance(returned, (int, float)) and not isinstance(returned, bool):
-            trial.score = float(returned)
+            returned = math.nan
+        if isinstance(returned, (int, float)) and not isinstance(returned, bool):
+            is_poor = returned == 0 or self._loss(returned) > self._loss(trial.score)
+            if not (trial.has_resumed and is_poor):
+                trial.score = float(returned)
         if trial.score is None:
-            raise self._not_logged("at all")
+            raise MesonError(
+                f'the search needs the metric "{self._metric}", but the trial has not logged it at all; log it with '
+                "meson.log(), or correct the name"
+            )
         trial.outputs = outputs
 
     def result(self) -> dict[str, Any]:
@@ -91,21 +100,20 @@ class Search:
             **(best.outputs or {}),
         }
 
-    def _read_score(self, trial: Trial) -> None:
-        trial.score = next((value for _, name, value in reversed(trial.values) if name == self._metric), None)
-
-    def _not_logged(self, when: str) -> MesonError:
-        return MesonError(
-            f'the search needs the metric "{self._metric}", but the trial has not logged it {when}; log it with '
-            "meson.log(), or correct the name"
-        )
+    def _read_score(self, trial: Trial) -> int | None:
+        """Returns the step of the score."""
+        logged = ((step, value) for step, name, value in reversed(trial.values) if name == self._metric)
+        step, trial.score = next(logged, (None, None))
+        return step
 
     def _continues(self, trial: Trial) -> bool:
-        self._read_score(trial)
-        if trial.checkpoints not in self._rungs:
-            return trial.score is None or trial.has_score()
+        step = self._read_score(trial)
         if trial.score is None:
-            raise self._not_logged("before its checkpoint")
+            return True
+        is_new, trial.step = step != trial.step, step
+        trial.epochs += is_new
+        if not is_new or trial.epochs not in self._rungs:
+            return trial.has_score()
         trial.rungs.append(trial.score)
         return trial.has_score() and trial in self._leaders(len(trial.rungs) - 1, 0)
 

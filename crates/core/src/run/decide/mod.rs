@@ -211,9 +211,10 @@ impl Transition<'_> {
                 rank,
                 folder,
                 score,
+                epochs,
             } => {
                 self.check(instance, *attempt)?;
-                self.saved(instance, *attempt, *rank, folder.as_ref(), *score);
+                self.saved(instance, *attempt, *rank, folder.as_ref(), *score, *epochs);
             }
             Input::Ended {
                 instance,

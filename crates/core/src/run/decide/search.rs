@@ -73,9 +73,9 @@ impl Transition<'_> {
     }
 
     /// Decides whether a trial continues after a checkpoint.
-    pub(super) fn rate_trial(&mut self, instance: &Instance, search: &Search) {
+    pub(super) fn rate_trial(&mut self, instance: &Instance, search: &Search, epochs: u32) {
         let (training, instance) = (self.training(instance), instance.clone());
-        let is_rung = search.is_rung(training.checkpoints);
+        let is_rung = search.rungs_within(epochs) > training.rungs.len();
         // Without a score it pauses, and then fails.
         let mut continues = training.score.map_or(!is_rung, |it| !it.has_diverged());
         if is_rung && training.score.is_some() {
@@ -123,13 +123,14 @@ impl Transition<'_> {
         step: &Step,
         outputs: &Outputs,
     ) -> Result<(), Failure> {
-        let Some(Search { metric, .. }) = &step.search else {
+        let Some(search @ Search { metric, .. }) = &step.search else {
             return Ok(());
         };
         let returned = (outputs.get(metric)).or_else(|| outputs.get("result")?.get(metric));
         // Functions return NaN and infinity as objects.
         let number = |it: &Value| it.as_f64().or_else(|| it.get("$float").map(|_| f64::NAN));
         match returned.and_then(number).map(Score) {
+            Some(score) if self.is_left_from_start(instance, search, score) => Ok(()),
             Some(score) => {
                 let instance = instance.clone();
                 self.emit(RunEvent::TrialScored { instance, score });
@@ -138,6 +139,19 @@ impl Transition<'_> {
             None if self.training(instance).score.is_some() => Ok(()),
             None => Err(not_logged(metric, "at all")),
         }
+    }
+
+    /// A trial that continues after its last epoch skips its loop, so it returns the first value of its variable.
+    /// Returns whether the attempt has saved nothing, and returns 0 or a worse score than the logged one.
+    fn is_left_from_start(&self, instance: &Instance, search: &Search, returned: Score) -> bool {
+        let training = self.training(instance);
+        let started_at = self.step_record(instance).and_then(|it| it.started_at);
+        let has_not_saved = training
+            .saved_at
+            .is_some_and(|saved| started_at.is_none_or(|it| saved < it));
+        let is_poor =
+            |logged| returned.0 == 0.0 || search.compare((0, returned), (0, logged)).is_gt();
+        has_not_saved && training.score.is_some_and(is_poor)
     }
 
     /// Continues up to `most` paused trials of a loop.

@@ -21,6 +21,7 @@ impl Transition<'_> {
         rank: u32,
         folder: Option<&(u32, SavedFolder)>,
         score: Option<Score>,
+        epochs: Option<u32>,
     ) {
         let record = self.step_record(instance);
         let is_current =
@@ -35,6 +36,12 @@ impl Transition<'_> {
                 && !known.next.contains_key(&rank)
         };
         if known.is_paused || rank >= tasks || folder.is_some_and(|(number, _)| !is_next(*number)) {
+            return;
+        }
+        let is_last = known.next.len() + 1 >= tasks as usize;
+        // Only rank 0 knows the epochs, so its folder completes the checkpoint. Its executor repeats the request.
+        let epochs = epochs.filter(|_| rank == 0);
+        if epochs.is_some() && !is_last {
             return;
         }
         if let Some(score) =
@@ -55,12 +62,8 @@ impl Transition<'_> {
             folder,
             at: self.now,
         });
-        if let Some(search) = step
-            .search
-            .as_ref()
-            .filter(|_| known.next.len() + 1 >= tasks as usize)
-        {
-            self.rate_trial(instance, search);
+        if let Some(search) = step.search.as_ref().filter(|_| is_last) {
+            self.rate_trial(instance, search, epochs.unwrap_or(number));
         }
     }
 

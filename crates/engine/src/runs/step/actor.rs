@@ -252,16 +252,27 @@ impl Handler<Signal> for StepActor {
     }
 }
 
-/// Asks whether the attempt has to stop, for example because a task of its gang has failed.
+/// Asks whether the tasks of the attempt can still commit a checkpoint together.
 #[derive(Debug, Clone, Copy, Message)]
-#[rtype(result = "bool")]
-pub(in crate::runs) struct IsUnwanted;
+#[rtype(result = "GangState")]
+pub(in crate::runs) struct DescribeGang;
 
-impl Handler<IsUnwanted> for StepActor {
-    type Result = bool;
+#[derive(Debug, Default)]
+pub(in crate::runs) struct GangState {
+    /// Whether the attempt has to stop, for example because a task has failed.
+    pub(in crate::runs) is_unwanted: bool,
+    /// The ranks of the tasks that have succeeded.
+    pub(in crate::runs) succeeded: Vec<u32>,
+}
 
-    fn handle(&mut self, _: IsUnwanted, _: &mut Self::Context) -> bool {
-        self.state.is_unwanted()
+impl Handler<DescribeGang> for StepActor {
+    type Result = MessageResult<DescribeGang>;
+
+    fn handle(&mut self, _: DescribeGang, _: &mut Self::Context) -> Self::Result {
+        MessageResult(GangState {
+            is_unwanted: self.state.is_unwanted(),
+            succeeded: self.state.succeeded_ranks(),
+        })
     }
 }
 

@@ -32,7 +32,7 @@ mod state_tests;
 #[cfg(test)]
 pub(super) use self::actor::PanicStep;
 pub(super) use self::actor::{
-    AttemptDetails, IsUnwanted, Join, KillStep, StepActor, StepSeed, child,
+    AttemptDetails, DescribeGang, GangState, Join, KillStep, StepActor, StepSeed, child,
 };
 pub(super) use self::child_run::{ChildRunActor, child_run};
 pub use self::events::{Action, Event};

@@ -106,6 +106,14 @@ impl StepState {
         self.killed || self.failing
     }
 
+    pub(super) fn succeeded_ranks(&self) -> Vec<u32> {
+        let Phase::Launched { tasks, .. } = &self.phase else {
+            return Vec::new();
+        };
+        let succeeded = (0..).zip(tasks).filter(|(_, task)| task.has_succeeded());
+        succeeded.map(|(rank, _)| rank).collect()
+    }
+
     /// Returns whether the attempt waits for resources.
     pub(super) fn is_waiting(&self) -> bool {
         matches!(self.phase, Phase::Waiting { .. })

@@ -49,7 +49,7 @@ impl TaskStatus {
         self.end.is_some()
     }
 
-    fn has_succeeded(&self) -> bool {
+    pub(super) fn has_succeeded(&self) -> bool {
         self.end
             .as_ref()
             .is_some_and(|end| matches!(end.outcome, Outcome::Succeeded { .. }))

@@ -1,0 +1,169 @@
+"""Features together with a retry, a pause or each other."""
+
+import math
+
+import pytest
+from test_training import ctl, run, until
+
+import meson
+from meson import step, workflow
+from meson.curves import rows
+
+OFFSETS = [0.5, 0.1, 0.6, 0.7, 0.8, 0.2, 0.9, 0.95, 0.99]
+
+
+@step
+def offsets():
+    return OFFSETS
+
+
+@step
+def trial(offset, epochs, habit):
+    file, loss = meson.checkpoint_dir() / "epoch", math.inf
+    for epoch in range(int(file.read_text()) if file.exists() else 0, epochs):
+        if habit == "also before":
+            meson.checkpoint()
+        loss = offset + 10 / (epoch + 1)
+        meson.log(step=epoch, loss=loss)
+        file.write_text(str(epoch if habit == "repeats its epoch" else epoch + 1))
+        for _ in range(2 if habit == "twice" else 1):
+            meson.checkpoint()
+    return {"loss": loss}
+
+
+@pytest.mark.parametrize("epochs", range(1, 31))
+def test_further_saves_and_pauses_change_no_score(epochs):
+    @workflow
+    def flow(habit: str):
+        return trial.partial(epochs=epochs, habit=habit).search({"offset": offsets()}, minimize="loss").scores
+
+    plain = flow.local(habit="once").result
+    assert min(plain) == plain[1] == 0.1 + 10 / epochs
+    for habit in ("twice", "also before", "repeats its epoch"):
+        assert flow.local(habit=habit).result == plain
+
+
+@pytest.mark.parametrize("tasks", [1, 2])
+def test_coordinator_counts_epochs_and_keeps_the_last_score(project, tasks):
+    code = f"""
+@step(retries=0, gang=gang(tasks={tasks}), resources=dict(cpus=0.1))
+def train(width):
+    accuracy = 0.0
+    for epoch in epochs(3):
+        meson.checkpoint()
+        accuracy = width * (epoch + 1)
+        meson.log(step=epoch, accuracy=accuracy)
+    return dict(accuracy=accuracy)
+
+@workflow
+def flow():
+    return train.search(dict(width=[1, 2, 3]), maximize="accuracy", trials=3, max_parallel=1).scores
+
+if __name__ == "__main__":
+    print(*map(int, sorted(flow.submit().result)))
+"""
+    assert run(project, code) == "1 2 9"
+
+
+def test_checkpoint_fails_if_a_task_of_the_gang_has_ended(project):
+    code = """
+@step(retries=0, gang=gang(tasks=2), resources=dict(cpus=0.1))
+def train():
+    meson.checkpoint()
+    try:
+        return os.environ["RANK"] == "0" and meson.checkpoint()
+    except MesonError as error:
+        return str(error)
+
+@workflow
+def flow():
+    return train()
+
+if __name__ == "__main__":
+    print(flow.submit().result)
+"""
+    assert "cannot save checkpoint 2: rank 1 of the gang has ended" in run(project, code)
+
+
+def test_metric_does_not_replace_a_setting():
+    assert list(rows([(1, "lr", 0.3)], {"lr": 3})) == [{"lr": 3, "step": 1, "lr (metric)": 0.3}]
+
+
+def state_at_end(project, id):
+    return until(lambda: {"succeeded", "failed", "cancelled"} & {ctl(project, "status", id)["state"]}).pop()
+
+
+def test_alias_keeps_its_content_when_the_id_is_stored_again(project):
+    def store(id, text):
+        work = f'command("printf {text} > $MESON_ARTIFACT_KEPT", produces = artifact("kept", id = "{id}"))'
+        project.write({"flow.star": f'work = {work}\nworkflow(name = "keeps", flow = work)'})
+        project.run("mesonctl", "run", "flow.star", "--force", "--wait")
+
+    def champion(file):
+        project.run("mesonctl", "artifacts", "fetch", "kept", "@champion", "--to", file)
+        return (project.folder / file).read_text()
+
+    store("may", "approved")
+    project.run("mesonctl", "alias", "set", "kept@champion", "may")
+    store("may", "untested")
+    assert champion("first") == "approved"
+    project.run("mesonctl", "alias", "set", "kept@champion", "may")
+    assert champion("second") == "untested"
+    project.run("mesonctl", "alias", "back", "kept@champion")
+    assert champion("third") == "approved"
+
+
+def test_called_workflow_is_a_part_of_its_caller(project):
+    code = """
+@step(retries=0)
+def train():
+    for epoch in epochs(2):
+        assert epoch == 0 or os.environ["MESON_ATTEMPT"] == "2"
+    return "weights"
+
+@workflow
+def inner():
+    meson.promote(train(), "called@champion")
+
+@workflow
+def outer():
+    inner()
+
+if __name__ == "__main__":
+    print(outer.submit().id)
+"""
+    flow = 'flow = command("true", name = "work")'
+    project.write({"serve.star": f'workflow(name = "serve_called", triggers = on_artifact("called@champion"), {flow})'})
+    project.run("mesonctl", "deploy", "serve.star")
+    id = run(project, code)
+    assert state_at_end(project, id) == "failed"
+    project.run("mesonctl", "retry", id)
+    assert state_at_end(project, id) == "succeeded"
+    assert "inner/train" in project.run("mesonctl", "cost", id)
+    until(lambda: ctl(project, "runs", "--workflow", "serve_called")["items"])
+
+
+def test_cache_ignores_settings_and_yields_to_a_retry(project):
+    trace = project.folder / "trace"
+    for settings in ("", ", one_log = True, read_only_inputs = True"):
+        work = f'command("printf x >> {trace}", cache = True{settings})'
+        project.write({"flow.star": f'work = {work}\nworkflow(name = "cached_once", flow = work)'})
+        id = project.run("mesonctl", "run", "flow.star")
+        assert (state_at_end(project, id), trace.read_text()) == ("succeeded", "x")
+    project.run("mesonctl", "retry", id, "--from", "work")
+    assert (state_at_end(project, id), trace.read_text()) == ("succeeded", "xx")
+
+
+def test_function_gets_carried_values_and_cleanup_waits_for_its_sequence(project):
+    trace = project.folder / "trace"
+    flow = f"""
+double = python(call = "steps.py:double", outputs = ["size"])
+stop = command("printf ${{{{ double.size }}}} >> {trace}; false", retries = 0)
+rent = command("true")
+release = command("printf released >> {trace}", cleanup = True)
+rounds = repeat(double, until = "round >= 2", carry = dict(count = (3, double.size)))
+workflow(name = "carries", flow = rounds >> stop >> (rent >> release))
+"""
+    project.write({"flow.star": flow, "steps.py": "def double(count=0):\n    return count * 2\n"})
+    assert state_at_end(project, project.run("mesonctl", "run", "flow.star")) == "failed"
+    assert trace.read_text() == "12"
