@@ -108,6 +108,10 @@ fn global_training_survives_its_region_and_its_store() {
             .contains("are missing")
     );
 
+    // New code needs no answer of the lost store.
+    site.write("train.py", &format!("{TRAIN}\n# changed"));
+    site.run("mesonctl deploy train.star");
+
     // The region of this store lives, so a result waits for it. The wait is visible, and a cancel ends it.
     us.freeze(true);
     let [waiting, cancelled] = [(); 2].map(|()| start(&site, "note.star"));

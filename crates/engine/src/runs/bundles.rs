@@ -30,7 +30,7 @@ pub(crate) async fn put(node: &Node, digest: &str, bytes: Bytes) -> Result<(), E
             found,
         });
     }
-    if exists(node, digest).await? {
+    if is_in_shard(node, digest).await? {
         return Ok(());
     }
     let length = bytes.len() as u64;
@@ -56,13 +56,14 @@ pub(crate) async fn put(node: &Node, digest: &str, bytes: Bytes) -> Result<(), E
 
 /// Returns whether a bundle is stored completely.
 pub(crate) async fn exists(node: &Node, digest: &str) -> Result<bool, EngineError> {
+    Ok(is_in_shard(node, digest).await? || confined(node, digest).await?.is_some())
+}
+
+async fn is_in_shard(node: &Node, digest: &str) -> Result<bool, EngineError> {
     let call = HasBundle {
         digest: digest.to_owned(),
     };
-    Ok(
-        node.call(&ShardKey::bundle(digest), call).await?
-            || confined(node, digest).await?.is_some(),
-    )
+    node.call(&ShardKey::bundle(digest), call).await
 }
 
 /// Finds the bundle of a confined workflow. It is in the store of its region, because all regions have the shards of bundles.
