@@ -191,9 +191,10 @@ mod tests {
 
     #[test]
     fn result_names_runs_that_were_not_changed() {
-        let cancel = Action::Cancel {
+        let cancel = Action::Cancel(CancelRun {
+            force: false,
             reason: String::new(),
-        };
+        });
         let changed = Changed {
             succeeded: vec!["w-1".to_owned()],
             failed: vec![NotChanged {

@@ -139,7 +139,7 @@ if __name__ == "__main__":
     assert state_at_end(project, id) == "failed"
     project.run("mesonctl", "retry", id)
     assert state_at_end(project, id) == "succeeded"
-    assert "inner/train" in project.run("mesonctl", "cost", id)
+    assert "inner/train" in [it["step"] for it in ctl(project, "cost", id)["steps"]]
     until(lambda: ctl(project, "runs", "--workflow", "serve_called")["items"])
 
 

@@ -221,7 +221,9 @@ function MoveBack({
       title={`Move ${alias} back`}
       action="Move the alias back"
       busy={set.isPending}
-      onConfirm={() => set.mutate({ params: { path: { alias }, query: { digest: to.digest } }, body: { id: to.id, owner } })}
+      onConfirm={() =>
+        set.mutate({ params: { path: { alias }, query: { digest: to.digest } }, body: { id: to.id, owner } })
+      }
       onClose={onClose}
     >
       <div className="form alias-form">

@@ -25,7 +25,13 @@ export function Regions({ cluster }: { cluster: ClusterView }): ReactNode {
                 <Node key={node.id} node={node} shards={cluster.shards} />
               ))}
             <Store region={region} stores={cluster.stores ?? []} />
-            {regions.length > 1 && <Loss region={region} files={whatIsUnreadable(cluster, region)} stops={whatStops(cluster, pools, region)} />}
+            {regions.length > 1 && (
+              <Loss
+                region={region}
+                files={whatIsUnreadable(cluster, region)}
+                stops={whatStops(cluster, pools, region)}
+              />
+            )}
           </section>
         ))}
       </div>
@@ -86,7 +92,7 @@ function Loss({ region, stops, files }: { region: string; files: string | undefi
         </p>
       ))}
       {files && <p>{files}</p>}
-<p className="muted">Steps that need a pool there wait.</p>
+      <p className="muted">Steps that need a pool there wait.</p>
     </div>
   );
 }

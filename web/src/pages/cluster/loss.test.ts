@@ -46,7 +46,13 @@ test("nodes that are down count as lost too", () => {
 });
 
 test("files of global runs survive a region only with another store", () => {
-  const withStore = (region: string, state: string): ClusterView => ({ ...cluster(), stores: [{ region, state }, { region: "eu", state: "up" }] });
+  const withStore = (region: string, state: string): ClusterView => ({
+    ...cluster(),
+    stores: [
+      { region, state },
+      { region: "eu", state: "up" },
+    ],
+  });
   expect(whatIsUnreadable(withStore("us", "up"), "eu")).toContain("second copy");
   expect(whatIsUnreadable(withStore("us", "down"), "eu")).toContain("no other store");
   expect(whatIsUnreadable(withStore("us", "up"), "witness")).toBeUndefined();

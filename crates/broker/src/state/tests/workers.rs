@@ -306,7 +306,7 @@ fn attempt_fails_if_an_earlier_broker_did_not_pass_it_on() {
 }
 
 #[test]
-fn attempt_with_the_id_of_a_living_worker_fails_before_its_start() {
+fn attempt_with_the_id_of_a_living_worker_does_not_start() {
     let mut world = World::idle();
     world.request(task(1), "ada", 1);
     let out = world.confirm([1]);
