@@ -167,3 +167,13 @@ workflow(name = "carries", flow = rounds >> stop >> (rent >> release))
     project.write({"flow.star": flow, "steps.py": "def double(count=0):\n    return count * 2\n"})
     assert state_at_end(project, project.run("mesonctl", "run", "flow.star")) == "failed"
     assert trace.read_text() == "12"
+
+
+def test_deleted_run_starts_again_and_runs_each_step_once(project):
+    trace = project.folder / "trace"
+    steps = [f'command("printf {it} >> {trace}", name = "{it}", retries = 0, unreachable = "wait")' for it in "ab"]
+    project.write({"flow.star": f'workflow(name = "pays", flow = {" >> ".join(steps)})'})
+    for count in (1, 2, 3):
+        id = until(lambda: project.start("mesonctl", "run", "flow.star", "--key", "nightly").stdout.strip())
+        assert (state_at_end(project, id), trace.read_text()) == ("succeeded", "ab" * count)
+        project.run("mesonctl", "delete", id)

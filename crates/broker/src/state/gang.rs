@@ -151,6 +151,7 @@ impl Broker {
             return;
         }
         let payload = self.with_threads(&task, &payload).unwrap_or(payload);
+        members.iter().for_each(|it| self.recent.forget(it));
         if !self.workers.free_id(&task) {
             for member in members {
                 self.forget(&member);

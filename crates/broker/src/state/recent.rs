@@ -27,6 +27,13 @@ impl RecentAcknowledgements {
         }
     }
 
+    /// Must be called before a launch. The task of a deleted run can have had the same id, and the same ids of updates.
+    pub(super) fn forget(&mut self, task: &TaskId) {
+        if let Some(uuid) = self.uuids.get_mut(task) {
+            uuid.clear();
+        }
+    }
+
     pub(super) fn contains(&self, task: &TaskId, uuid: &[u8]) -> bool {
         self.uuids.get(task).is_some_and(|known| known == uuid)
     }
