@@ -224,10 +224,12 @@ impl Claim {
         })
         .await?;
         let (stored, view) = (
-            self.stores.ask(store, store.blobs.marker()).await?,
+            timeout(CHECK_EVERY, store.blobs.marker()).await??,
             engine.cluster(),
         );
-        if stored.is_none() && self.has_marked(store) {
+        let is_emptied = stored.is_none() && self.has_marked(store);
+        store.set_emptied(is_emptied && self.stores.are_several());
+        if is_emptied {
             return Ok(None);
         }
         let nodes = view.nodes.into_iter().map(|it| (it.id, it.addr));

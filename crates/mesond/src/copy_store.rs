@@ -41,6 +41,12 @@ pub(crate) async fn run(
             refuse("--from and --to name the same store; change one of them".to_owned()).into(),
         );
     }
+    for store in [from, to] {
+        if store.blobs.marker().await?.is_none() {
+            let section = store.section();
+            return Err(refuse(format!("[{section}] has no file cluster.json; mount or restore it, or start the cluster with it first")).into());
+        }
+    }
     let OnlyCopies { free, confined } = Box::pin(from.copy_to(to)).await?;
     println!(
         "copied {free} objects from [{}] to [{}]",

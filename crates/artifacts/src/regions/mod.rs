@@ -12,6 +12,7 @@ mod moving;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
 use futures::StreamExt;
@@ -41,6 +42,7 @@ pub struct Store {
     pub region: String,
     pub blobs: BlobStore,
     is_up: watch::Sender<bool>,
+    is_emptied: Arc<AtomicBool>,
 }
 
 /// A blob, and the store that has it.
@@ -66,6 +68,7 @@ impl Store {
             region: region.to_owned(),
             blobs,
             is_up: watch::Sender::new(true),
+            is_emptied: Arc::default(),
         }
     }
 
@@ -96,7 +99,16 @@ impl Store {
 
     /// Records the result of a periodic check. Only this ends an outage.
     pub fn set_up(&self, is_up: bool) {
-        self.is_up.send_replace(is_up);
+        self.is_up
+            .send_replace(is_up && !self.is_emptied.load(Ordering::Relaxed));
+    }
+
+    /// Records whether its content has vanished, as with a lost mount. It then counts as down, so it gets no second copies.
+    pub fn set_emptied(&self, is_emptied: bool) {
+        self.is_emptied.store(is_emptied, Ordering::Relaxed);
+        if is_emptied {
+            self.set_up(false);
+        }
     }
 
     /// Completes when the store counts as down.

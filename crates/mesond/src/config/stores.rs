@@ -54,10 +54,9 @@ impl StoreSections {
     /// `regions` are those of the nodes and pools in the file.
     pub(super) fn check(&self, regions: &BTreeSet<&str>) -> Result<(), (&'static str, String)> {
         for (region, store) in &self.regional {
-            let same = self
-                .regional
-                .iter()
-                .find(|(other, it)| *other < region && it.is_same(store));
+            let same = self.regional.iter().find(|(other, it)| {
+                *other < region && (it.is_same(store) || share_a_folder(it, store))
+            });
             let problem = if !is_name(region) {
                 "the name of its region must have only letters, digits, `_` and `-`".to_owned()
             } else if !regions.contains(region.as_str()) {
@@ -71,4 +70,15 @@ impl StoreSections {
         }
         Ok(())
     }
+}
+
+/// Returns whether one store is a folder in the other one, or a link to it.
+fn share_a_folder(a: &StoreConfig, b: &StoreConfig) -> bool {
+    let folder = |store: &StoreConfig| {
+        let path = Path::new(store.url.strip_prefix("file://")?);
+        Some(path.canonicalize().unwrap_or_else(|_| path.to_owned()))
+    };
+    folder(a)
+        .zip(folder(b))
+        .is_some_and(|(a, b)| a.starts_with(&b) || b.starts_with(&a))
 }
