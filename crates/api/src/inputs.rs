@@ -64,16 +64,16 @@ async fn locate(
     let found = sight
         .locate(&state.stores, place, &digest, &owner_of(caller))
         .await?;
-    if let Some(area) = found
-        .as_ref()
-        .map(Found::area)
-        .filter(|it| !it.allows(&place.store.region))
-    {
+    if let Some(area) = found.as_ref().map(Found::area).filter(|it| {
+        !place
+            .residency
+            .is_within(&it.regions().into_iter().collect())
+    }) {
         return Err(Refusal::new(
             StatusCode::CONFLICT,
             "confined_file",
             format!("the file is confined to {}", area.regions().join(",")),
-            "run the step there",
+            "give the workflow this `residency`",
         ));
     }
     found.ok_or_else(|| {

@@ -9,8 +9,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use meson_artifacts::{BlobRef, BlobSink, Digest, Error, Links, PIECE_BYTES, PendingUpload};
-use meson_core::definition::Definition;
+use meson_core::definition::{Definition, StepKind};
 use meson_core::owner::Owner;
+use meson_core::residency::Residency;
 use meson_protocol::task::UploadPlace;
 use reqwest::header::RANGE;
 use reqwest::{Body, Method, StatusCode};
@@ -89,7 +90,7 @@ pub(crate) fn place_of(definition: &Definition) -> Vec<(&'static str, String)> {
     let mut place = vec![
         ("owner", definition.owner.to_string()),
         ("region", definition.region.clone()),
-        ("residency", definition.residency.to_string()),
+        ("residency", residency_of_files(definition).to_string()),
     ];
     place.retain(|(_, value)| !value.is_empty());
     place
@@ -286,6 +287,18 @@ async fn append(
             )));
         }
     }
+}
+
+/// Returns the regions that a workflow and its called workflows allow. Their files arrive before the cluster checks the run.
+fn residency_of_files(definition: &Definition) -> Residency {
+    let mut residency = definition.residency.clone();
+    for (_, step) in definition.steps() {
+        if let StepKind::Workflow { definition, .. } = &step.kind {
+            let called = residency_of_files(definition);
+            residency = residency.and(&called).unwrap_or(called);
+        }
+    }
+    residency
 }
 
 #[cfg(test)]

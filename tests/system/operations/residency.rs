@@ -148,7 +148,7 @@ fn refuses_what_it_cannot_keep(site: &Site) {
     site.write(
         "reader.star",
         "best = alias('model@champion')\nread = command(argv = ['cat', best.artifact], retries = 0)\n\
-         workflow(name = 'reader', region = 'us', flow = read)",
+         workflow(name = 'reader', region = 'eu', flow = read)",
     );
     assert!(
         site.run("! mesonctl run reader.star --wait")

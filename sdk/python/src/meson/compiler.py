@@ -73,13 +73,13 @@ class Compiled(NamedTuple):
                 "cannot run steps that use each other in `with parallel():`: the cluster needs version 3 for them; "
                 "ask its operator to run `mesonctl cluster upgrade`, or use the results after the block"
             )
-        if cluster.get("version", 4) < 4 and _is_confined(self.definition):
+        if cluster.get("version", 4) < 4 and _residency(self.definition):
             raise MesonError(
                 "cannot keep the data in its regions: the cluster needs version 4 for `residency`; ask its operator to "
                 "run `mesonctl cluster upgrade`"
             )
         owner, region = self.definition.get("owner", ""), self.definition.get("region", "")
-        place = {"owner": owner, "region": region, "residency": ",".join(self.definition.get("residency", ()))}
+        place = {"owner": owner, "region": region, "residency": ",".join(sorted(_residency(self.definition)))}
         place = {name: value for name, value in place.items() if value}
         for file_digest, file in files.items():
             client.put_file(file_digest, file, **place)
@@ -108,9 +108,13 @@ def compile(workflow: Workflow, given: dict[str, object]) -> Compiled:
     return Compiled(definition, compiler.project.bundle, uploads, params, nulls)
 
 
-def _is_confined(definition: dict[str, Any]) -> bool:
-    inner = [step["kind"]["workflow"]["definition"] for step in steps_of(definition) if "workflow" in step["kind"]]
-    return any("residency" in it for it in [definition, *inner])
+def _residency(definition: dict[str, Any]) -> set[str]:
+    """Returns the regions that a workflow and its called workflows allow. Empty: all."""
+    regions = set(definition.get("residency", ()))
+    for step in steps_of(definition):
+        if "workflow" in step["kind"] and (called := _residency(step["kind"]["workflow"]["definition"])):
+            regions = regions & called or called
+    return regions
 
 
 def _has_graph(definition: dict[str, Any]) -> bool:
