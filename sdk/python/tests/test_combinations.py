@@ -7,6 +7,7 @@ from test_training import ctl, run, until
 
 import meson
 from meson import step, workflow
+from meson.compiler import steps_of
 from meson.curves import rows
 
 OFFSETS = [0.5, 0.1, 0.6, 0.7, 0.8, 0.2, 0.9, 0.95, 0.99]
@@ -177,3 +178,14 @@ def test_deleted_run_starts_again_and_runs_each_step_once(project):
         id = until(lambda: project.start("mesonctl", "run", "flow.star", "--key", "nightly").stdout.strip())
         assert (state_at_end(project, id), trace.read_text()) == ("succeeded", "ab" * count)
         project.run("mesonctl", "delete", id)
+
+
+def test_added_steps_can_leave_a_lost_region():
+    @workflow(region="eu", replication="global")
+    def flow():
+        found = offsets.with_options(region=["eu", "us"])()
+        meson.promote(found, "offsets@best")
+        return found
+
+    programs = [it for it in steps_of(flow.definition()) if "command" in it["kind"]]
+    assert [it["regions"] for it in programs] == [["eu", "us"]] * 3

@@ -29,7 +29,18 @@ def record(workflow: Workflow, declared: parameters.Parameters, uploads: Uploads
             result = passing_step(NAME, {NAME: value})
             flow.add(result)
         add_choices(root)
+    _follow_regions(root)
     return Recorded(workflow, declared, root, result)
+
+
+def _follow_regions(root: flow.Block) -> None:
+    """Lets the steps that Meson adds leave a lost region, if a step of the user can."""
+    calls = [part for part in flow.parts_in(root) if isinstance(part, flow.Call)]
+    lists = [call.fields.get("regions", ()) for call in calls]
+    regions = list(dict.fromkeys(region for it in lists if len(it) > 1 for region in it))
+    for call in calls:
+        if regions and call.is_passing:
+            call.fields["regions"] = regions
 
 
 def _refuse_is_none(workflow: Workflow, names: set[str]) -> None:
