@@ -204,14 +204,14 @@ fn confined_data_stays_in_its_regions() {
     site.until(&format!("{}; {}", copy("us"), retire(&site, "us")), "");
     assert!(site.run(&copy("eu")).contains("confined to other regions"));
     site.refuses(&copy("europe"), "no [store.europe]");
-    site.run("mv store-asia store-unmounted");
+    site.run("rm store-asia/cluster.json");
     site.refuses(&copy("us"), "[store.asia] has no file cluster.json");
     site.until("mesonctl cluster status", "asia (down)");
 
     (1..=7).for_each(|node| site.stop_node(node, SIGKILL));
     (1..=7).for_each(|node| decode(&site, node));
     site.write("search.py", SEARCH);
-    let outside = site.run("python3 search.py data/[3-6] node-[3-6].log store store-us store-unmounted agent-[12] cache-[12] master-[12]");
+    let outside = site.run("python3 search.py data/[3-6] node-[3-6].log store store-us store-asia agent-[12] cache-[12] master-[12]");
     let inside = site.run("python3 search.py data/[127] store-eu");
     let kinds = |found: &str, mark: &str| {
         BTreeSet::from_iter(
