@@ -392,12 +392,20 @@ impl Lowering<'_, '_> {
     }
 
     /// Adds the variables of a `repeat` to the inputs of the functions in its body, which get their arguments by name.
+    /// Leaves out those that the author passes, because a further input can break a function with `**kwargs`.
     fn pass_carried(&mut self, body: NodeId, carry: &[Carried]) {
-        for node in &mut self.nodes[body.0 as usize..] {
+        let nodes = &mut self.nodes[body.0 as usize..];
+        let mut unused = Vec::from_iter(carry.iter().map(|it| &it.name));
+        for node in nodes.iter() {
+            if let NodeKind::Step(step) = &node.kind {
+                unused.retain(|name| step.references().iter().all(|it| it.root != **name));
+            }
+        }
+        for node in nodes {
             if let NodeKind::Step(step) = &mut node.kind
                 && takes_arguments(step)
             {
-                for Carried { name, .. } in carry {
+                for &name in &unused {
                     let value = || Template(["${{ ", name, " }}"].concat());
                     step.inputs.entry(name.clone()).or_insert_with(value);
                 }
