@@ -1,6 +1,9 @@
 """Features together with a retry, a pause or each other."""
 
 import math
+import os
+import subprocess
+import sys
 
 import pytest
 from test_training import ctl, run, until
@@ -189,3 +192,13 @@ def test_added_steps_can_leave_a_lost_region():
 
     programs = [it for it in steps_of(flow.definition()) if "command" in it["kind"]]
     assert [it["regions"] for it in programs] == [["eu", "us"]] * 3
+
+
+def test_script_that_is_stopped_in_a_checkpoint_cleans_up(tmp_path):
+    code = "import meson\ntry:\n    meson.checkpoint()\nfinally:\n    print('closed')"
+    files = {"MESON_CHECKPOINT": str(tmp_path), "MESON_SAVE": str(tmp_path / "save")}
+    env = {**os.environ, **files, "PYTHONPATH": os.path.dirname(meson.__path__[0])}
+    with subprocess.Popen([sys.executable, "-c", code], env=env, stdout=subprocess.PIPE) as script:
+        until((tmp_path / "save").exists)
+        script.terminate()
+        assert script.stdout.read() == b"closed\n"

@@ -46,6 +46,8 @@ const READ_EVERY: Duration = Duration::from_secs(1);
 const SUMMARY_BYTES_PER_SECOND: f64 = 100_000.0;
 /// After the end of the step, its last summary must be uploaded within this time.
 const FINISH_WITHIN: Duration = Duration::from_secs(30);
+/// The time for the `finally` blocks of a paused trial. It is short, because some libraries ignore the signal.
+const PAUSE_GRACE: Duration = Duration::from_secs(2);
 /// After this time, the log says why a task of a gang waits.
 const GANG_PATIENCE: Duration = Duration::from_secs(60);
 
@@ -310,7 +312,7 @@ impl<'a> Training<'a> {
                         "the search has stopped this trial; it continues if later trials are worse",
                     );
                     self.is_paused.store(true, Ordering::Relaxed);
-                    self.stop.send_replace(Some(Duration::ZERO));
+                    self.stop.send_replace(Some(PAUSE_GRACE));
                     return self.has_ended.cancelled().await;
                 }
                 Ok(_) if is_last => {

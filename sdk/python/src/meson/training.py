@@ -6,6 +6,7 @@ On an agent they use the files that docs/guides/training.md describes. In `local
 from __future__ import annotations
 
 import os
+import sys
 import time
 
 from . import MesonError
@@ -92,15 +93,31 @@ def checkpoint(*, wait: bool = True) -> None:
         return
     save = os.environ["MESON_SAVE"]
     request = save if wait else f"{save}.background"
-    with open(request, "wb"):
-        pass
-    while os.path.exists(request):
-        time.sleep(0.005)
+    _request(request)
     if os.path.exists(f"{save}.error"):
         with open(f"{save}.error", encoding="utf-8") as file:
             message = file.read()
         os.remove(f"{save}.error")
         raise MesonError(message)
+
+
+def _request(file: str) -> None:
+    """Creates a file, and waits until the executor deletes it. A stop in this time runs the `finally` blocks."""
+    import signal
+    import threading
+
+    is_main = threading.current_thread() is threading.main_thread()
+    is_unhandled = is_main and signal.getsignal(signal.SIGTERM) == signal.SIG_DFL
+    if is_unhandled:
+        signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
+    try:
+        with open(file, "wb"):
+            pass
+        while os.path.exists(file):
+            time.sleep(0.005)
+    finally:
+        if is_unhandled:
+            signal.signal(signal.SIGTERM, signal.SIG_DFL)
 
 
 def must_stop() -> bool:
