@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import warnings
 from typing import TYPE_CHECKING, Any
 
 from .client import Client, path
@@ -34,7 +35,10 @@ def download(client: Client, run: str, step: str, iterations: list[str] | None) 
     chosen = [{"iterations": ",".join((iterations or [])[at : at + _ITERATIONS_PER_REQUEST])} for at in starts]
     found: dict[str, list[Value]] = {}
     for query in [{}] if iterations is None else chosen:
-        for task in client.get(path("runs", run, "curves"), {"step": step, "name": "", **query})["tasks"]:
+        curves = client.get(path("runs", run, "curves"), {"step": step, "name": "", **query})
+        if curves.get("missing"):
+            warnings.warn(curves["missing"], stacklevel=2)
+        for task in curves["tasks"]:
             iteration = task.removeprefix(f"{run}.{step}.").rpartition(".")[0]
             values = list(_values(client, task))
             first: dict[str, int] = {}
