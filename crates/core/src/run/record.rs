@@ -139,9 +139,10 @@ impl RunHeader {
 
     /// Returns the [depth](crate::trigger::depth) of the run. `None`: it is not of a registered workflow.
     pub fn depth(&self) -> Option<u32> {
-        match self.parent {
-            Some(_) => self.tags.get(crate::trigger::CALLER_DEPTH)?.parse().ok(),
-            None => self.version.map(|_| crate::trigger::depth(&self.tags)),
+        match (self.version, &self.parent) {
+            (Some(_), _) => Some(crate::trigger::depth(&self.tags)),
+            (None, Some(_)) => self.tags.get(crate::trigger::CALLER_DEPTH)?.parse().ok(),
+            (None, None) => None,
         }
     }
 
