@@ -28,6 +28,8 @@ const BALANCE_INTERVAL: Duration = Duration::from_secs(5);
 const DRAIN_INTERVAL: Duration = Duration::from_millis(500);
 /// Interval at which a single node looks for its version after its start. Its first steps need it to get workers.
 const FIRST_VERSION_INTERVAL: Duration = Duration::from_millis(25);
+/// A replica that waits for a stalled disk answers nothing. That must not keep this node from giving up its other shards.
+const REPLICA_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs until the engine shuts down.
 pub(crate) async fn run(cluster: Cluster) {
@@ -51,7 +53,7 @@ async fn follow_peers(cluster: Cluster) {
             _ = fetch.tick() => {
                 fetch_states(&cluster).await;
                 cluster.leaders().observe(cluster.shards());
-                update_versions(&cluster).await;
+                let _ = tokio::time::timeout(REPLICA_TIMEOUT, update_versions(&cluster)).await;
                 if cluster.peer_table().version().is_none() && other_nodes(&cluster).is_empty() {
                     fetch.reset_after(FIRST_VERSION_INTERVAL);
                 } else if cluster.topology().change.is_some() {
@@ -62,7 +64,7 @@ async fn follow_peers(cluster: Cluster) {
             Ok(()) = disk.changed() => balance_at = Instant::now(),
             () = tokio::time::sleep_until(balance_at) => {
                 let drains = *draining.borrow();
-                balance(&cluster, drains).await;
+                let _ = tokio::time::timeout(REPLICA_TIMEOUT, balance(&cluster, drains)).await;
                 let is_urgent = drains || cluster.peer_table().is_stalled();
                 balance_at = Instant::now() + if is_urgent { DRAIN_INTERVAL } else { BALANCE_INTERVAL };
             }
