@@ -82,6 +82,14 @@ impl Leader {
     }
 
     pub(crate) async fn propose(&self, command: &Command) -> Result<Response, EngineError> {
+        // Without its version, a new shard would apply commands as release 0.1 does, and mix the data of owners.
+        machine::begin(
+            &self.shard,
+            self.term,
+            self.node.options().newest_version,
+            false,
+        )
+        .await?;
         machine::propose(&self.shard, self.term, command).await
     }
 
