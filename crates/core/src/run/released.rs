@@ -44,7 +44,8 @@ pub(super) fn by_node(definition: &Definition) -> BTreeMap<NodeId, Vec<Release>>
             .into_iter()
             .filter(|it| loop_around(*it) == loop_around(cleanup))
         {
-            let is_plain = |node: &NodeId| !definition.node(*node).kind.is_loop();
+            // A finished node with the cleanup step inside stays finished, even if it has a branch that lost a race.
+            let is_plain = |node: &NodeId| upwards(cleanup).all(|it| it != *node);
             for node in upwards(step).take_while(is_plain) {
                 found
                     .entry(node)

@@ -248,3 +248,22 @@ fn forced_cancel_ends_the_run_from_each_state() {
         assert!(finish(&mut world, "").ends_with('d'));
     }
 }
+
+#[test]
+fn retry_does_not_clean_up_after_a_lost_race_again() {
+    let loser = seq([
+        step("up").with(|it| it.outputs = vec!["id".to_owned()]),
+        step("down").shell("echo ${{ up.id }}").cleanup(),
+    ]);
+    let mut world =
+        World::begin(seq([any([loser, step("fast")]), step("report").retries(0)]).define());
+    world.succeed("fast");
+    world.end("up", Outcome::Killed);
+    world.succeed("down");
+    world.fail("report", FailureClass::Step);
+    world.feed(Input::Retry {
+        from: None,
+        after: None,
+    });
+    assert_eq!(world.live_names(), ["report"]);
+}
