@@ -19,6 +19,8 @@ const POLL: Duration = Duration::from_millis(250);
 /// The command stops following a change if no coordinator answers for this time. A restart is shorter.
 const GIVE_UP_AFTER: Duration = Duration::from_secs(120);
 
+const NO_ANSWER: &str = "no answer; if this node has left the cluster, repeat the command with the URL of a node that stays";
+
 /// The part of a configuration of `mesond` that describes the shape.
 #[derive(Serialize, Deserialize)]
 struct File {
@@ -120,6 +122,9 @@ pub(crate) async fn apply(
             &shape,
         )
         .await?;
+    if shape.members.is_empty() {
+        eprintln!("note: the file has no [[cluster.member]], so the nodes stay as they are");
+    }
     for warning in &plan.warnings {
         eprintln!("warning: {warning}");
     }
@@ -174,6 +179,9 @@ async fn follow(client: &Client, id: u64) -> Result<(), Failure> {
                 return Err(Failure::unreachable(format!(
                     "{reason}\nhelp: the change goes on; to follow it, repeat this command with the URL of a node that stays"
                 )));
+            }
+            Err(Failure::Unreachable(_)) if last.problem.as_deref() != Some(NO_ANSWER) => {
+                eprintln!("  waiting: {}", last.problem.insert(NO_ANSWER.to_owned()));
             }
             Err(Failure::Unreachable(_)) => {}
             Err(other) => return Err(other),
