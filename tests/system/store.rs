@@ -257,7 +257,11 @@ fn log_of_a_lost_executor_says_that_its_end_may_be_missing() {
         r#"workflow(name = "lost", flow = command(run = "echo up; sleep 999", name = "talk"))"#;
     let run = start(&pool, flow, &[]);
     wait_for("the first line", DEADLINE, || {
-        (pool.mesonctl(&["logs", &run]).ok()? == "up\n").then_some(())
+        let is_running = pool
+            .mesonctl(&["history", &run])
+            .ok()?
+            .contains("talk: running");
+        (is_running && pool.mesonctl(&["logs", &run]).ok()? == "up\n").then_some(())
     });
     pool.left("meson-executor")
         .into_iter()
