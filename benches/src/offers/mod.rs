@@ -16,6 +16,7 @@ use meson_broker::state::{Input, Output, TaskSignal};
 use meson_broker::{ExecutorTemplate, ReleaseReason, Settings, StepUsers};
 use meson_core::ids::TaskId;
 use meson_core::resources::{MilliCpus, Resources};
+use meson_core::run::Seat;
 use meson_core::units::{Bytes, Duration, Timestamp};
 use meson_mesos::scheduler::{Call, Event as MesosEvent, Subscribe};
 use meson_mesos::types::{
@@ -40,9 +41,9 @@ enum Event {
     Arrive,
     Confirm {
         task: TaskId,
-        agents: Vec<String>,
+        agents: Vec<Seat>,
     },
-    Acknowledge(TaskId, String, Vec<u8>),
+    Acknowledge(TaskId, Seat, Vec<u8>),
     Report {
         agent: AgentId,
         task: String,

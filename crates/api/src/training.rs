@@ -38,10 +38,26 @@ pub(crate) async fn save(
     task: Path<String>,
     body: Json<SaveTraining>,
 ) -> Response {
-    let (task, SaveTraining { checkpoint, score }) = (task_id(&task)?, body.into_inner());
-    let score = score.map(|it| it.parse().map(Score)).transpose();
-    let score = score.map_err(|_| Refusal::bad_request("the score is not a number", ""))?;
-    let epochs = checkpoint.as_ref().and_then(|it| it.epochs);
+    let (
+        task,
+        SaveTraining {
+            checkpoint,
+            score,
+            logged,
+        },
+    ) = (task_id(&task)?, body.into_inner());
+    let number = |text: String| {
+        text.parse()
+            .map(Score)
+            .map_err(|_| Refusal::bad_request("the score is not a number", ""))
+    };
+    let score = score.map(number).transpose()?;
+    let logged = logged.map(|all| {
+        all.into_iter()
+            .map(|it| number(it.score).map(|score| (it.step, score)))
+            .collect()
+    });
+    let logged = logged.transpose()?;
     let mut folder = None;
     if let Some(checkpoint) = checkpoint {
         let digest = digest(&checkpoint.digest)?;
@@ -63,7 +79,7 @@ pub(crate) async fn save(
     Ok(HttpResponse::Ok().json(
         state
             .engine
-            .save_training(task, folder, score, epochs)
+            .save_training(task, folder, score, logged)
             .await?,
     ))
 }

@@ -123,7 +123,7 @@ async fn stopping_broker_sends_its_last_launches() {
     // The second task is not confirmed, so the first one waits for it.
     link.confirm.do_send(Confirm {
         task: task(1),
-        agents: vec!["a".to_owned()],
+        agents: vec!["a".into()],
         payload: Default::default(),
     });
     tokio::time::sleep(Duration::from_millis(20)).await;

@@ -56,6 +56,7 @@ use meson_core::ids::TaskId;
 use meson_core::matching::{Agent, Outage, Shape};
 use meson_core::resources::{MilliCpus, Resources};
 use meson_core::run::FailureClass;
+use meson_core::run::Seat;
 use tokio::sync::mpsc;
 
 /// A system that has agents and runs tasks on them.
@@ -172,7 +173,7 @@ pub enum Command {
     /// Confirms that the content of an update is stored. The manager may forget it.
     Acknowledge {
         task: TaskId,
-        agent: String,
+        agent: Seat,
         uuid: Vec<u8>,
     },
     /// Asks for the state of these tasks, each with its agent if that is known. An empty list asks for all tasks.
@@ -281,7 +282,7 @@ pub struct Capacity {
 #[derive(Debug, Clone, PartialEq)]
 pub struct TaskUpdate {
     pub task: TaskId,
-    pub agent: Option<String>,
+    pub agent: Option<Seat>,
     /// Identifies the update, to acknowledge it. `None`: it needs no acknowledgement and is not repeated.
     pub uuid: Option<Vec<u8>>,
     pub report: TaskReport,

@@ -26,6 +26,7 @@ use actix::prelude::*;
 use bytes::Bytes;
 use meson_core::ids::TaskId;
 use meson_core::matching::Shape;
+use meson_core::run::Seat;
 use meson_core::run::{Allocation, FailureClass, TaskPlacement};
 use meson_core::sizing::Usage;
 use meson_core::units::Timestamp;
@@ -59,7 +60,7 @@ pub struct Enqueue {
 pub struct Confirm {
     pub task: TaskId,
     /// The committed agents, by rank.
-    pub agents: Vec<String>,
+    pub agents: Vec<Seat>,
     /// An encoded [`TaskPayload`](meson_protocol::task::TaskPayload). It may contain 100 KB of parameters, so it is
     /// not sent while thousands of attempts wait.
     pub payload: Bytes,
@@ -72,7 +73,7 @@ pub struct Confirm {
 pub struct Adopt {
     pub task: TaskId,
     /// The committed agent.
-    pub agent: String,
+    pub agent: Seat,
     /// The resources that the attempt holds there. `None`: unknown, and not counted.
     pub claim: Option<Box<Allocation>>,
     /// See [`Enqueue::term`].
@@ -88,7 +89,7 @@ pub struct Adopt {
 pub struct Kill {
     pub task: TaskId,
     /// The agent of the task, if it is known.
-    pub agent: Option<String>,
+    pub agent: Option<Seat>,
 }
 
 /// Reports that the content of an update is committed, so that the resource manager may forget it.
@@ -97,7 +98,7 @@ pub struct Kill {
 pub struct Acknowledge {
     pub task: TaskId,
     /// The agent that sent the update.
-    pub agent: String,
+    pub agent: Seat,
     /// The id of the update.
     pub uuid: Vec<u8>,
 }
@@ -174,7 +175,7 @@ pub enum Signal {
         task: TaskId,
         pool: String,
         /// The agent's id.
-        agent: String,
+        agent: Seat,
         /// The agent's host name.
         host: String,
         /// Places of the other tasks of a gang, by rank from 1.
@@ -217,7 +218,7 @@ impl Signal {
 pub struct Update {
     pub task: TaskId,
     /// The agent's id, if the update contains it.
-    pub agent: Option<String>,
+    pub agent: Option<Seat>,
     /// The id of the update, to acknowledge it after the commit. `None`: it needs no acknowledgement.
     pub uuid: Option<Vec<u8>>,
     pub state: AttemptState,

@@ -37,7 +37,7 @@ pub fn is_name(text: &str) -> bool {
         && bytes.all(|b| b.is_ascii_alphanumeric() || b == b'_' || b == b'-')
 }
 
-/// The id of a run: `{workflow}-{suffix}`. It is never used again.
+/// The id of a run: `{workflow}-{suffix}`. After a delete, an idempotency key gives the same id again.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema)]
 #[serde(transparent)]
 #[schema(pattern = "^[A-Za-z0-9_][A-Za-z0-9_-]*$", max_length = 91)]

@@ -1,12 +1,16 @@
 //! Searches: loops whose iterations are trials with a score.
 //!
 //! Bad trials stop early by asynchronous successive halving (ASHA, <https://arxiv.org/abs/1810.05934>). A trial reaches a
-//! *rung* with its checkpoints 1, 3, 9 and so on. It continues only while it is in the best third of all trials that have
+//! *rung* after 1, 3, 9 and more epochs. It continues only while it is in the best third of all trials that have
 //! reached this rung. Otherwise it pauses, and may continue when later trials are worse.
+//!
+//! An epoch is a checkpoint with a higher step of the metric. Only the first trial at a rung counts them. Its step then
+//! is the place of the rung for all others, so they may save more or less often.
 //!
 //! `meson.halving` in the Python package has the same rules, for `local()`.
 
 use std::cmp::Ordering;
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -20,10 +24,28 @@ pub struct Search {
     /// The metric with the score of a trial.
     pub metric: String,
     pub maximize: bool,
-    /// The number of checkpoints at the first rung. 0: no trial stops early.
+    /// The number of epochs at the first rung. 0: no trial stops early.
     pub first_rung: u32,
-    /// One of this many trials continues at a rung. The next rung has this many times the checkpoints.
+    /// One of this many trials continues at a rung. The next rung has this many times the epochs.
     pub reduction: u32,
+    /// Whether each logged step is an epoch, and a stopped trial never continues. Needs cluster version 4.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub without_checkpoints: bool,
+}
+
+/// A step of the metric, and its value there.
+pub type Logged = (i64, Score);
+
+/// How far a trial has come. Needs cluster version 4.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Course {
+    pub epochs: u32,
+    /// The highest step of the metric.
+    pub step: Option<i64>,
+    /// The steps of the rungs that it has reached, by their numbers.
+    pub rungs: BTreeMap<usize, i64>,
+    /// Whether it logs an epoch after its checkpoint. Then it stops before its next one, so that no epoch lacks its score.
+    pub logs_late: bool,
 }
 
 /// A value of the metric. A trial has diverged if it is not finite.
@@ -106,7 +128,10 @@ impl Search {
         let rung = trials
             .get(trial)
             .and_then(|it| it.rungs.len().checked_sub(1));
-        rung.is_none_or(|rung| self.leaders(trials, rung, 0).contains(&trial))
+        rung.is_none_or(|rung| {
+            self.leaders(trials, rung, self.without_checkpoints.into())
+                .contains(&trial)
+        })
     }
 
     /// Returns the paused trials that continue now, those of the highest rung first.
@@ -114,6 +139,9 @@ impl Search {
     /// With `is_last`, no trial runs and none is left to start. Then the best trial of each rung continues, however few
     /// have reached it, and the search goes on until one has finished.
     pub fn promoted(&self, trials: &[Trial], is_last: bool) -> Vec<usize> {
+        if self.without_checkpoints {
+            return Vec::new();
+        }
         let rungs = trials.iter().map(|it| it.rungs.len()).max().unwrap_or(0);
         let waiting = |at_least: usize| -> Vec<usize> {
             let of_rung = |rung: usize| {
@@ -153,6 +181,7 @@ mod tests {
             maximize,
             first_rung: 1,
             reduction: 3,
+            without_checkpoints: false,
         }
     }
 

@@ -10,7 +10,7 @@ use meson_core::expression::{Expression, Template};
 use meson_core::ids::NodeId;
 use meson_core::run::limits::PAGES;
 
-use crate::model::{StepDef, calls_function};
+use crate::model::StepDef;
 use crate::scope::step_name;
 
 /// Names these steps after their function, unless the file has named them.
@@ -79,10 +79,9 @@ fn refuse_tuples(nodes: &mut [Node], name: &str, concat: usize) {
         && loops_around(source) == loops_around(concat) + 1
         && let NodeKind::Step(step) = &mut nodes[source].kind
         && step.outputs.len() + step.produces.len() == 1
-        && calls_function(&step.kind)
-        && let StepKind::Command(Command::Argv(words)) = &mut step.kind
+        && let StepKind::Command(Command::Function(words)) = &mut step.kind
         // Another `concat` may have added the options.
-        && words.len() == 4
+        && words.len() == 1
     {
         words.push(Template(r#"{"joined": true}"#.to_owned()));
     }

@@ -8,7 +8,7 @@ use std::fmt;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
-use meson_core::definition::{Batching, Command, ParamType, Step, StepKind};
+use meson_core::definition::{Command, ParamType, Step, StepKind};
 use serde_json::Value;
 
 use crate::source::CallSite;
@@ -136,13 +136,7 @@ pub(crate) fn fill<'a>(text: &str, name: impl Fn(&str, u32) -> Option<&'a str>) 
 pub(crate) fn takes_arguments(step: &Step) -> bool {
     let calls_r = matches!(&step.kind, StepKind::Command(Command::Argv(words))
         if words.iter().any(|it| it.0.ends_with("meson_call(commandArgs(TRUE))")));
-    (calls_function(&step.kind) || calls_r) && Batching::of(step).is_none()
-}
-
-/// Returns whether the prelude has made this step from `python(call = …)`.
-pub(crate) fn calls_function(kind: &StepKind) -> bool {
-    matches!(kind, StepKind::Command(Command::Argv(words))
-        if words.get(2).is_some_and(|it| it.0 == "meson.call"))
+    calls_r || matches!(step.kind, StepKind::Command(Command::Function(_)))
 }
 
 #[cfg(test)]

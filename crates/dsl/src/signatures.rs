@@ -61,6 +61,7 @@ pub(crate) const SEARCH: &[&str] = &[
     "reduction",
     "max_parallel",
     "max_failures",
+    "without_checkpoints",
 ];
 pub(crate) const RANGE: &[&str] = &["low", "high"];
 pub(crate) const BEST_TRIAL: &[&str] = &["search", "name", "title"];

@@ -6,6 +6,7 @@
 //! * `unused-step`, `unused-param`: the file defines them, but the workflow does not use them.
 //! * `resources-unstated`: a step gets the default resources, but similar steps request more, or its earlier runs used
 //!   more.
+//! * `repeated-trials`: a search runs the same settings more than once.
 //! * `publish-unvalidated`: a step seems to publish a model (see [`PUBLISH`]) that was not checked. These count as a
 //!   check:
 //!   - a `when` around the publishing step,
@@ -17,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use meson_core::definition::{
-    Batching, Command, Definition, Graph, NodeKind, PYTHON_ENVIRONMENT, Step, StepKind,
+    Batching, Command, Definition, Graph, Items, NodeKind, PYTHON_ENVIRONMENT, Step, StepKind,
 };
 use meson_core::expression::Template;
 use meson_core::ids::NodeId;
@@ -58,6 +59,7 @@ pub(crate) fn warnings(
     unused_params(session, entry, workflow, &mut found);
     unstated_resources(session, lowered, &mut found);
     unvalidated_models(session, lowered, &mut found);
+    repeated_trials(session, lowered, &mut found);
     found.sort_by(|a, b| (&a.file, a.offset, a.code).cmp(&(&b.file, b.offset, b.code)));
     found
 }
@@ -111,6 +113,41 @@ fn renamed_arguments(session: &Session<'_>) -> Vec<Warning> {
         }
     }
     by_place.into_values().flatten().collect()
+}
+
+fn repeated_trials(session: &Session<'_>, lowered: &Lowered, found: &mut Vec<Warning>) {
+    let literal = |(_, items): &(String, Items)| match items {
+        Items::Literal(values) => Some(values.clone()),
+        Items::Computed(_) => None,
+    };
+    for node in &lowered.definition.nodes {
+        if let NodeKind::ForEach { over, body, .. } = &node.kind
+            && let Some(step) = lowered
+                .definition
+                .step(*body)
+                .filter(|it| it.search.is_some())
+            && let Some(site) = lowered.sites.get(&step.name)
+            && let Some(lists) = over.iter().map(literal).collect::<Option<Vec<_>>>()
+        {
+            let trials = lists.iter().map(Vec::len).min().unwrap_or(0);
+            let point = |trial: usize| Vec::from_iter(lists.iter().map(|it| it[trial].to_string()));
+            let points = BTreeSet::from_iter((0..trials).map(point)).len();
+            if points < trials {
+                let message = format!(
+                    "the {trials} trials of `{}` have only {points} different settings",
+                    step.name
+                );
+                warn(
+                    session,
+                    site,
+                    "repeated-trials",
+                    message,
+                    format!("write trials = {points}, or add values to the space"),
+                    found,
+                );
+            }
+        }
+    }
 }
 
 fn unused_steps(session: &Session<'_>, entry: &Path, lowered: &Lowered, found: &mut Vec<Warning>) {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use meson_artifacts::Digest;
+use meson_core::definition::ProcessOptions;
 use meson_core::run::LaunchSpec;
 use meson_protocol::report::MAIN;
 use meson_protocol::task::THREADS;
@@ -260,6 +261,8 @@ pub fn for_step(
         let path = path_for_step(&layout.artifact(&artifact.name));
         env.insert(format!("MESON_ARTIFACT_{}", variable(&artifact.name)), path);
     }
+    spec.options
+        .add_to(&mut env, &ProcessOptions::ON.to_owned());
     for (name, text) in &spec.env {
         let value = render(text, Quoting::Plain, local, layout)?;
         if name.is_empty() || name.contains(['=', '\0']) || value.contains('\0') {

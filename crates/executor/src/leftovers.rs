@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use meson_core::definition::WARM;
 use meson_core::run::LaunchSpec;
 
 /// The folders in which every user can create files.
@@ -32,7 +31,7 @@ impl Leftovers {
 
     /// Deletes all new entries between two attempts, unless a process that stays may use them.
     pub(crate) async fn delete(&self, last: &LaunchSpec, next: &LaunchSpec) {
-        if last.env.contains_key(WARM) && next.env.contains_key(WARM) {
+        if last.options.warm && next.options.warm {
             return;
         }
         let this = self.clone();

@@ -39,7 +39,6 @@ mod curve_names;
 pub mod docker;
 pub mod downloads;
 pub mod environment;
-mod epochs;
 pub mod failure;
 #[cfg(test)]
 mod fixtures;
@@ -65,6 +64,7 @@ pub mod report;
 pub mod retry;
 pub mod reuse;
 pub mod runner;
+mod scores;
 pub mod secrets;
 pub mod settings;
 pub mod spark;

@@ -12,15 +12,16 @@ use std::time::{Duration, SystemTime};
 
 use meson_protocol::curves::{MAX_METRICS, MAX_NAME_BYTES, Point, Summary, parse_line};
 use meson_protocol::files::open_file;
+use meson_protocol::task::SaveTraining;
 
 use crate::coordinators::Coordinators;
 use crate::curve_names::CurveNames;
-use crate::epochs::Epochs;
 use crate::folder::Folder;
 use crate::layout::{Layout, METRICS};
 use crate::logs::Logs;
 use crate::logs::capture::Log;
 use crate::masking::Masker;
+use crate::scores::Scores;
 use crate::tensorboard::EventFiles;
 
 /// The size of one read. No line may be longer.
@@ -32,12 +33,11 @@ const SEND_WITHIN: Duration = Duration::from_secs(5);
 #[derive(Debug, Clone, Default)]
 pub(crate) struct SavedCurves {
     pub(crate) names: CurveNames,
-    /// `None`: the step is no trial, or its checkpoint is of an executor that did not count them.
-    pub(crate) epochs: Option<Epochs>,
+    /// The newest step of the metric of a trial.
+    pub(crate) step: Option<i64>,
 }
 
 pub(crate) struct Metrics {
-    epochs: Option<Epochs>,
     training: Arc<Folder>,
     /// The bytes of `MESON_METRICS` that were read.
     offset: u64,
@@ -48,6 +48,11 @@ pub(crate) struct Metrics {
 }
 
 struct Values {
+    /// Of a trial: the metric of its search.
+    metric: Option<String>,
+    scores: Scores,
+    /// See [`SavedCurves::step`].
+    step: Option<i64>,
     summary: Summary,
     has_changed: bool,
     /// The lines for `stream` since the last flush.
@@ -65,6 +70,16 @@ impl Values {
             curve.add(point);
             self.has_changed = true;
             let _ = writeln!(self.lines, "{} {name} {:?}", point.0, point.1);
+            if self.metric.as_deref() == Some(name) {
+                self.scores.add(point);
+                if self
+                    .step
+                    .replace(point.0)
+                    .is_some_and(|last| point.0 < last)
+                {
+                    self.note("back", || format!("the step of {name:?} went back, and the search counts only higher steps; continue from the saved epoch"));
+                }
+            }
             return;
         }
         let clean = self.masker.mask(name).replace(char::is_control, " ");
@@ -103,19 +118,22 @@ impl Metrics {
         logs: &Logs,
         masker: Masker,
         now: SystemTime,
-        SavedCurves { names, epochs }: SavedCurves,
+        SavedCurves { names, step }: SavedCurves,
+        metric: Option<String>,
     ) -> Self {
         let since = now
             .duration_since(SystemTime::UNIX_EPOCH)
             .unwrap_or_default();
         Self {
-            epochs,
             training,
             offset: 0,
             roots: [layout.work(), layout.checkpoint()],
             // Some writers round the time down.
             events: EventFiles::new(since.as_secs() as f64, names),
             values: Values {
+                metric,
+                step,
+                scores: Scores::default(),
                 summary: Summary::default(),
                 has_changed: false,
                 lines: String::new(),
@@ -127,28 +145,17 @@ impl Metrics {
         }
     }
 
-    /// Returns the state for the checkpoint after `committed` others. `metric` is that of the step's search.
-    pub(crate) fn save(&mut self, metric: Option<&str>, committed: u32) -> SavedCurves {
-        if let Some(metric) = metric {
-            let before = self.epochs.unwrap_or(Epochs {
-                count: committed,
-                step: None,
+    /// Returns the state for a checkpoint.
+    pub(crate) fn save(&mut self) -> SavedCurves {
+        let values = &mut self.values;
+        if let Some(metric) = values.metric.clone().filter(|_| values.step.is_none()) {
+            values.note("no score", || {
+                format!("the search cannot compare this trial until it logs {metric:?}")
             });
-            let epochs = before.with(self.values.summary.0.get(metric).map(|it| it.last.0));
-            if epochs.step.is_none() {
-                self.values.note("no score", || {
-                    format!("the search cannot compare this trial until it logs {metric:?}")
-                });
-            } else if epochs.step < before.step {
-                self.values.note("back", || {
-                    format!("the step of {metric:?} went back, and the search counts a further epoch; continue from the saved epoch")
-                });
-            }
-            self.epochs = Some(epochs);
         }
         SavedCurves {
             names: self.events.names.clone(),
-            epochs: self.epochs,
+            step: values.step,
         }
     }
 
@@ -204,9 +211,12 @@ impl Metrics {
         Ok(())
     }
 
-    /// Returns the newest value of a metric.
-    pub(crate) fn last(&self, name: &str) -> Option<f64> {
-        self.values.summary.0.get(name).map(|it| it.last.1)
+    /// Returns a request with the scores of a trial since the last call.
+    pub(crate) fn take_scores(&mut self) -> SaveTraining {
+        match self.values.metric {
+            Some(_) => self.values.scores.take(),
+            None => SaveTraining::default(),
+        }
     }
 
     /// Uploads the summary if it has changed, and returns the number of sent bytes.

@@ -9,6 +9,7 @@ use meson_broker::manager::{LaunchTask, TaskFailure, TaskReport, TaskUpdate};
 use meson_core::ids::TaskId;
 use meson_core::resources::Resources;
 use meson_core::run::FailureClass;
+use meson_core::run::Seat;
 use meson_core::units::{Duration, Timestamp};
 use meson_protocol::pod::PodResult;
 
@@ -401,7 +402,7 @@ impl Attempt {
         let uuid = self.uid.clone().unwrap_or_else(|| task.to_string());
         self.end = Some(TaskUpdate {
             task: task.clone(),
-            agent: Some(self.place.clone()),
+            agent: Some(Seat::on(&self.place)),
             uuid: Some(uuid.into_bytes()),
             report,
             container: None,
@@ -413,7 +414,7 @@ impl Attempt {
 fn report(task: &TaskId, attempt: Option<&Attempt>, report: TaskReport) -> Action {
     Action::Report(TaskUpdate {
         task: task.clone(),
-        agent: attempt.map(|attempt| attempt.place.clone()),
+        agent: attempt.map(|attempt| Seat::on(&attempt.place)),
         uuid: None,
         report,
         container: None,

@@ -12,12 +12,14 @@
 
 use std::collections::BTreeMap;
 
+use meson_core::definition::ProcessOptions;
 use meson_core::ids::TaskId;
 use meson_core::matching::Gang;
 use meson_core::resources::Resources;
 use meson_core::run::{Failure, LaunchKind, LaunchSpec, limits};
 pub use meson_core::sizing::Usage;
 use meson_core::units::Duration;
+use meson_core::units::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
@@ -80,6 +82,8 @@ impl TaskPayload {
             spec: LaunchSpec {
                 notes: Vec::new(),
                 resumes_trial: false,
+                reports_at_once: false,
+                options: ProcessOptions::default(),
                 task,
                 kind,
                 function: String::new(),
@@ -208,7 +212,7 @@ pub struct GangHosts {
     pub hosts: Vec<String>,
 }
 
-/// The body of `POST /v1/tasks/{task}/training`. Without both fields, it only asks for the [`TrainingState`].
+/// The body of `POST /v1/tasks/{task}/training`. Without any field, it only asks for the [`TrainingState`].
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 pub struct SaveTraining {
     #[serde(default)]
@@ -216,6 +220,15 @@ pub struct SaveTraining {
     /// The newest score of a trial. It is a text, because JSON has no NaN.
     #[serde(default)]
     pub score: Option<String>,
+    /// The steps and the values of its metric since the last request. Without it, each checkpoint is an epoch.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub logged: Option<Vec<LoggedScore>>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct LoggedScore {
+    pub step: i64,
+    pub score: String,
 }
 
 /// The uploaded folder of one task.
@@ -224,9 +237,6 @@ pub struct StoredCheckpoint {
     /// Counts the checkpoints of all attempts, from 1.
     pub number: u32,
     pub digest: String,
-    /// For a trial: how many of its checkpoints have a new step of its metric. Without it, all count.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub epochs: Option<u32>,
 }
 
 /// The response to `POST /v1/tasks/{task}/training`.
@@ -240,6 +250,9 @@ pub struct TrainingState {
     pub checkpoints: u32,
     /// Whether the search has stopped the trial.
     pub is_paused: bool,
+    /// Whether the trial logs each epoch after its checkpoint.
+    #[serde(default)]
+    pub logs_late: bool,
     /// A task of the gang that has succeeded without saving the next checkpoint.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended_rank: Option<u32>,
@@ -275,6 +288,9 @@ pub struct TaskResult {
     /// The attempt with this result, if the task is a [worker](crate::worker) and has the id of an earlier one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub attempt: Option<TaskId>,
+    /// The time in the [token](crate::token::ClusterSecret::token_at) of the attempt.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub entered_at: Option<Timestamp>,
 }
 
 /// A message from a running executor. Messages may be lost. The one with the highest sequence

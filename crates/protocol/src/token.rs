@@ -5,7 +5,7 @@
 //! | of a user or program | `meson_NAME_SECRET` | the cluster stores its digest |
 //! | from a sign-on | `meson_PERSON.ID_SECRET` | the cluster stores its digest |
 //! | created offline from the cluster's secret | `meson_offline-EXPIRY-NONCE_HMAC` | it has not expired |
-//! | of an attempt | an HMAC of the task id | the attempt is active |
+//! | of an attempt | an HMAC of the task id and of the time at which its step was entered | the attempt is active |
 //!
 //! HMACs are HMAC-SHA256 (RFC 2104) with the secret that all coordinators share. So each
 //! coordinator can check them alone.
@@ -81,23 +81,32 @@ impl ClusterSecret {
 
     /// Returns the token of an attempt. All tasks of a gang use the same one.
     pub fn token(&self, task: &TaskId) -> String {
-        self.token_at(task, &DataPlace::default())
+        self.token_at(task, &DataPlace::default(), None)
     }
 
-    /// Returns the token of an attempt whose data belongs to `place`, like `MAC.eu.eu.eu-west`. Any other than the default place
-    /// needs cluster version 4.
-    pub fn token_at(&self, task: &TaskId, place: &DataPlace) -> String {
+    /// Returns the token of an attempt whose data belongs to `place`, like `MAC~1795449600000.eu.eu.eu-west`.
+    ///
+    /// After a delete or a restore, another execution can have the same task id. `entered_at`, the time at which the run has reached the
+    /// step, tells them apart. It needs cluster version 4, like any other than the default place.
+    pub fn token_at(
+        &self,
+        task: &TaskId,
+        place: &DataPlace,
+        entered_at: Option<Timestamp>,
+    ) -> String {
         let names = std::iter::once(&place.store).chain(place.residency.iter());
-        let suffix = match *place == DataPlace::default() {
-            true => String::new(),
-            false => names.flat_map(|it| [".", it]).collect(),
-        };
+        let mut suffix = entered_at
+            .map(|it| format!("~{}", it.0))
+            .unwrap_or_default();
+        if *place != DataPlace::default() {
+            suffix.extend(names.flat_map(|it| [".", it]));
+        }
         hex::encode(self.attempt(task, &suffix).finalize().into_bytes()) + &suffix
     }
 
     /// Checks the token of an attempt, in constant time. `None`: it is invalid.
     pub fn verify(&self, task: &TaskId, token: &str) -> Option<DataPlace> {
-        let (mac, suffix) = token.split_at(token.find('.').unwrap_or(token.len()));
+        let (mac, suffix) = token.split_at(token.find(['.', '~']).unwrap_or(token.len()));
         self.attempt(task, suffix)
             .verify_slice(&hex::decode(mac).ok()?)
             .ok()?;
@@ -106,6 +115,19 @@ impl ClusterSecret {
             store: names.next().unwrap_or_default().to_owned(),
             residency: names.collect(),
         })
+    }
+
+    /// Returns the time in the token of an attempt. It does not check the token.
+    #[must_use]
+    pub fn entered_at(token: &str) -> Option<Timestamp> {
+        token
+            .split('.')
+            .next()?
+            .split_once('~')?
+            .1
+            .parse()
+            .ok()
+            .map(Timestamp)
     }
 
     /// Returns the permission for an attempt to read the artifact with this digest.
@@ -303,7 +325,9 @@ mod tests {
             store: "eu".into(),
             residency: "eu,eu-west".into(),
         };
-        let placed = secret.token_at(&task, &place);
+        let placed = secret.token_at(&task, &place, Some(Timestamp(7)));
+        assert_eq!(ClusterSecret::entered_at(&placed), Some(Timestamp(7)));
+        assert_eq!(secret.verify(&task, &placed.replace("~7", "~8")), None);
         assert_eq!(secret.verify(&task, &placed), Some(place));
         assert_eq!(
             secret.verify(&task, &placed.replace(".eu-west", ".us")),

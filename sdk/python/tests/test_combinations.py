@@ -25,12 +25,14 @@ def offsets():
 def trial(offset, epochs, habit):
     file, loss = meson.checkpoint_dir() / "epoch", math.inf
     for epoch in range(int(file.read_text()) if file.exists() else 0, epochs):
-        if habit == "also before":
+        if habit == "only before":
+            file.write_text(str(epoch + 1))
+        if habit.endswith("before"):
             meson.checkpoint()
         loss = offset + 10 / (epoch + 1)
         meson.log(step=epoch, loss=loss)
         file.write_text(str(epoch if habit == "repeats its epoch" else epoch + 1))
-        for _ in range(2 if habit == "twice" else 1):
+        for _ in range({"twice": 2, "only before": 0}.get(habit, 1)):
             meson.checkpoint()
     return {"loss": loss}
 
@@ -43,7 +45,7 @@ def test_further_saves_and_pauses_change_no_score(epochs):
 
     plain = flow.local(habit="once").result
     assert min(plain) == plain[1] == 0.1 + 10 / epochs
-    for habit in ("twice", "also before", "repeats its epoch"):
+    for habit in ("twice", "also before", "only before", "repeats its epoch"):
         assert flow.local(habit=habit).result == plain
 
 
@@ -67,6 +69,72 @@ if __name__ == "__main__":
     print(*map(int, sorted(flow.submit().result)))
 """
     assert run(project, code) == "1 2 9"
+
+
+@pytest.mark.parametrize("start", ["local", "submit"])
+@pytest.mark.parametrize("logs_rarely", [False, True])
+def test_trials_are_compared_at_equal_steps(project, start, logs_rarely):
+    code = f"""
+@step
+def habits():
+    return [1, 4, 1]
+
+@step(retries=0, resources=dict(cpus=0.1))
+def train(every):
+    file = meson.checkpoint_dir() / "epoch"
+    for epoch in range(int(file.read_text()) + 1 if file.exists() else 1, 7):
+        if epoch % every == 0 or not {logs_rarely}:
+            meson.log(step=epoch, loss=100 - 10 * epoch + every)
+        if epoch % every == 0:
+            file.write_text(str(epoch))
+            meson.checkpoint()
+
+@workflow
+def flow():
+    return train.search(dict(every=habits()), minimize="loss", max_parallel=1).score
+
+if __name__ == "__main__":
+    print(int(flow.{start}().result))
+"""
+    assert run(project, code) == "41"
+
+
+@pytest.mark.parametrize("start", ["local", "submit"])
+def test_trials_that_never_save_are_stopped_on_request(project, start):
+    code = f"""
+import time
+
+@step
+def offsets():
+    return [2, 3, 1]
+
+@step(retries=0, resources=dict(cpus=0.1))
+def train(offset):
+    for epoch in range(1, 5):
+        meson.log(step=epoch, loss=100 - 10 * epoch + offset)
+        while offset == 3:
+            time.sleep(1)
+
+@workflow
+def flow():
+    return train.search(dict(offset=offsets()), minimize="loss", max_parallel=1, without_checkpoints=True).scores
+
+if __name__ == "__main__":
+    print(*map(int, flow.{start}().result))
+"""
+    assert run(project, code) == "62 93 61"
+
+
+def test_search_warns_if_it_repeats_points(project):
+    @workflow
+    def flow():
+        trial.partial(epochs=1, habit="once").search({"offset": [1, 2, 3]}, minimize="loss")
+
+    with pytest.warns(UserWarning, match="20 trials have only 3 different settings"):
+        flow.definition()
+    search = 'search({"a": [1, 2, 3]}, command("true", name = "fit"), minimize = "loss")'
+    project.write({"flow.star": f'workflow(name = "small", flow = {search})'})
+    assert "only 3 different settings" in project.start("mesonctl", "check", "flow.star").stderr
 
 
 def test_checkpoint_fails_if_a_task_of_the_gang_has_ended(project):
@@ -115,6 +183,7 @@ def test_alias_keeps_its_content_when_the_id_is_stored_again(project):
     assert champion("second") == "untested"
     project.run("mesonctl", "alias", "back", "kept@champion")
     assert champion("third") == "approved"
+    assert "is an alias" in project.start("mesonctl", "alias", "set", "kept@prod", "@champion").stderr
 
 
 def test_called_workflow_is_a_part_of_its_caller(project):
@@ -178,8 +247,20 @@ def test_deleted_run_starts_again_and_runs_each_step_once(project):
     steps = [f'command("printf {it} >> {trace}", name = "{it}", retries = 0, unreachable = "wait")' for it in "ab"]
     project.write({"flow.star": f'workflow(name = "pays", flow = {" >> ".join(steps)})'})
     for count in (1, 2, 3):
-        id = until(lambda: project.start("mesonctl", "run", "flow.star", "--key", "nightly").stdout.strip())
+        id = project.run("mesonctl", "run", "flow.star", "--key", "nightly")
         assert (state_at_end(project, id), trace.read_text()) == ("succeeded", "ab" * count)
+        project.run("mesonctl", "delete", id)
+
+
+def test_deleted_run_promotes_its_new_model(project):
+    work = 'command("printf $MESON_PARAM_TEXT > $MESON_ARTIFACT_AGAIN", produces = artifact("again"), cache = True)'
+    flow = 'params = [param("text")], flow = promote(work.again, "again@best", name = "crown")'
+    project.write({"flow.star": f'work = {work}\nworkflow(name = "crowns", {flow})'})
+    for text in ("first", "second"):
+        id = project.run("mesonctl", "run", "flow.star", "--key", "nightly", "--param", f"text={text}")
+        assert state_at_end(project, id) == "succeeded"
+        project.run("mesonctl", "artifacts", "fetch", "again", "@best", "--to", text)
+        assert (project.folder / text).read_text() == text
         project.run("mesonctl", "delete", id)
 
 

@@ -6,6 +6,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use meson_core::ids::TaskId;
+use meson_core::units::Timestamp;
 use meson_engine::{AttemptAccess, Engine};
 use meson_protocol::token::DataPlace;
 use tokio::time::{Instant, timeout};
@@ -20,8 +21,16 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of cached attempts.
 const MAX_CACHED: usize = 20_000;
 
-/// The results of checks, by the task and by whether the request was for a log.
-type Known = HashMap<(TaskId, bool), (Instant, Option<AttemptAccess>)>;
+/// The results of checks, by the task and the time in its token.
+type Known = HashMap<(TaskId, Option<Timestamp>, Purpose), (Instant, Option<AttemptAccess>)>;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum Purpose {
+    Any,
+    Log,
+    /// A worker outlasts the attempt of its token.
+    Worker,
+}
 
 /// Refuses a token that was not made for this task.
 pub(super) fn verify(engine: &Engine, task: &TaskId, token: &str) -> Result<DataPlace, Refusal> {
@@ -42,26 +51,36 @@ impl Attempts {
         &self,
         engine: &Engine,
         task: TaskId,
-        for_log: bool,
+        entered_at: Option<Timestamp>,
+        purpose: Purpose,
     ) -> Result<Option<AttemptAccess>, Refusal> {
         let task = task.first();
         let now = Instant::now();
         // An attempt with all its rights may also append to its log.
-        for checked in [false, for_log] {
-            if let Some((at, access)) = self.lock().get(&(task.clone(), checked))
+        for checked in [Purpose::Any, purpose] {
+            if let Some((at, access)) = self.lock().get(&(task.clone(), entered_at, checked))
                 && now.duration_since(*at) < CACHE_TIME
             {
                 return Ok(access.clone());
             }
         }
         let lookup = async {
-            match for_log {
+            match purpose == Purpose::Log {
                 true => engine.attempt_for_log(&task).await,
                 false => engine.attempt(&task).await,
             }
         };
         let access = match timeout(LOOKUP_TIMEOUT, lookup).await {
+            Ok(Ok(Some(AttemptAccess {
+                entered: Some(times),
+                ..
+            }))) if entered_at.is_some_and(|it| !times.contains(&it)) => {
+                return Err(forbidden(format!(
+                    "attempt {task} has ended; after a delete or a restore, another one has its name"
+                )));
+            }
             Ok(Ok(Some(access))) => Some(access),
+            Ok(Ok(None)) if purpose == Purpose::Worker => None,
             Ok(Ok(None)) => return Err(forbidden(format!("attempt {task} has ended"))),
             Ok(Err(error)) => {
                 tracing::debug!(%task, %error, "cannot look up an attempt");
@@ -74,7 +93,7 @@ impl Attempts {
             known.retain(|_, (at, _)| now.duration_since(*at) < CACHE_TIME);
         }
         if known.len() < MAX_CACHED {
-            known.insert((task, for_log), (now, access.clone()));
+            known.insert((task, entered_at, purpose), (now, access.clone()));
         }
         Ok(access)
     }

@@ -40,7 +40,7 @@ use meson_engine::{AttemptAccess, Engine, Submitter, TokenError};
 use meson_http::peer;
 use meson_protocol::api::COORDINATORS_HEADER;
 use meson_protocol::api::{Identity, Role};
-use meson_protocol::token::NamedToken;
+use meson_protocol::token::{ClusterSecret, NamedToken};
 use tokio::sync::Semaphore;
 
 use self::attempts::Attempts;
@@ -158,14 +158,17 @@ impl Access {
             request
                 .extensions_mut()
                 .insert(Place::of_attempt(options, place)?);
-            if matches!(
-                request.match_pattern().as_deref(),
-                Some(WORKER_ROUTE | URLS_ROUTE)
-            ) {
-                return Ok(Caller::Task(None));
-            }
-            let for_log = request.match_info().get("stream").is_some();
-            let access = self.attempts.check(&options.engine, task, for_log).await?;
+            let purpose = match request.match_pattern().as_deref() {
+                Some(URLS_ROUTE) => return Ok(Caller::Task(None)),
+                Some(WORKER_ROUTE) => attempts::Purpose::Worker,
+                _ if request.match_info().get("stream").is_some() => attempts::Purpose::Log,
+                _ => attempts::Purpose::Any,
+            };
+            let entered_at = ClusterSecret::entered_at(credential);
+            let access = self
+                .attempts
+                .check(&options.engine, task, entered_at, purpose)
+                .await?;
             return Ok(Caller::Task(access));
         };
         let known = self.verify(&options.engine, &token).await?;

@@ -7,6 +7,8 @@ use meson_artifacts::LogKey;
 use meson_core::definition::{Command, NodeKind, StepKind};
 use meson_core::expression::Template;
 use meson_core::ids::TaskId;
+use meson_core::units::Timestamp;
+use meson_protocol::token::DataPlace;
 
 use super::access::workflow;
 use super::server::{Server, secret};
@@ -65,6 +67,31 @@ async fn run_names_steps_with_a_report() {
             .body("# Loss");
         assert_eq!(sent.send().await.unwrap().status(), 204);
         assert_eq!(has_report().await, expected, "{file}");
+    }
+    // Of the same attempt in a deleted run, and in this one.
+    let own = *server
+        .engine
+        .attempt(&task)
+        .await
+        .unwrap()
+        .unwrap()
+        .entered
+        .unwrap()
+        .end();
+    for (entered_at, status) in [(Timestamp(own.0 - 1), 403), (own, 204)] {
+        let token = secret().token_at(&task, &DataPlace::default(), Some(entered_at));
+        let sent = server
+            .client
+            .put(format!("{}/v1/tasks/{task}/report/report.md", server.url));
+        assert_eq!(
+            sent.bearer_auth(token)
+                .body("# Loss")
+                .send()
+                .await
+                .unwrap()
+                .status(),
+            status
+        );
     }
     server.stop().await;
 }

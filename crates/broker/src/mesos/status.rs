@@ -4,6 +4,7 @@
 
 use bytes::Bytes;
 use meson_core::ids::TaskId;
+use meson_core::run::Seat;
 use meson_core::run::{Failure, FailureClass};
 use meson_mesos::types::{StatusReason, StatusSource, TaskState, TaskStatus};
 use meson_protocol::task::Started;
@@ -19,7 +20,7 @@ pub(crate) fn update(task: TaskId, status: &TaskStatus) -> TaskUpdate {
     let container = container.and_then(|container| container.container_id.as_ref());
     TaskUpdate {
         task,
-        agent: status.agent_id.as_ref().map(|id| id.as_str().to_owned()),
+        agent: status.agent_id.as_ref().map(|id| Seat::on(id.as_str())),
         uuid: status.uuid.as_ref().map(|uuid| uuid.0.to_vec()),
         report: report(status),
         container: container.map(|id| id.value.clone()),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use meson_core::ids::TaskId;
 use meson_core::matching::Shape;
+use meson_core::run::Seat;
 use meson_core::units::{Duration, Timestamp};
 use meson_mesos::scheduler::{
     Acknowledge, Call, Decline, Event as MesosEvent, Failure, InverseOfferAnswer, InverseOffers,
@@ -315,7 +316,7 @@ impl Translator {
             })),
             Command::Acknowledge { task, agent, uuid } => {
                 out.calls.push(Call::Acknowledge(Acknowledge {
-                    agent_id: AgentId::new(agent),
+                    agent_id: AgentId::new(agent.id),
                     task_id: task_id(&task),
                     uuid: Data(uuid.into()),
                 }));
@@ -361,7 +362,7 @@ impl Translator {
                 let problem = "the offer was withdrawn before the launch, or has no room for the task's executor";
                 out.events.push(Event::Update(TaskUpdate {
                     task: task.task,
-                    agent: Some(on.agent.clone()),
+                    agent: Some(Seat::on(&on.agent)),
                     uuid: None,
                     report: TaskReport::Failed(TaskFailure::infrastructure(problem)),
                     container: None,

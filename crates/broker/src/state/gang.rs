@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use meson_core::ids::TaskId;
+use meson_core::run::Seat;
 use meson_core::run::{FailureClass, TaskPlacement};
 use meson_core::units::Timestamp;
 use meson_protocol::task::TaskPayload;
@@ -121,7 +122,7 @@ impl Broker {
     pub(super) fn confirm(
         &mut self,
         task: TaskId,
-        agents: &[String],
+        agents: &[Seat],
         payload: Bytes,
         now: Timestamp,
         out: &mut Vec<Output>,
@@ -150,18 +151,20 @@ impl Broker {
             // A repeated message: no task is launched before all are confirmed.
             return;
         }
-        let payload = self.with_threads(&task, &payload).unwrap_or(payload);
+        let worker = self.tasks.get(&task).and_then(|it| it.worker.clone());
         members.iter().for_each(|it| self.recent.forget(it));
-        if !self.workers.free_id(&task) {
+        if !self.workers.free_id(&task, worker.as_deref()) {
             for member in members {
                 self.forget(&member);
-                let state =
-                    failed("it was not started, because a task of a deleted run still has its id");
+                let state = failed(
+                    "an attempt was left out, because a task of a deleted run still had its id",
+                );
                 out.push(Output::Signal(member, TaskSignal::state(state)));
             }
             return;
         }
-        if let Some(worker) = self.tasks.get(&task).and_then(|it| it.worker.clone()) {
+        let payload = self.with_threads(&task, &payload).unwrap_or(payload);
+        if let Some(worker) = worker {
             return self.confirm_in_worker(&worker, &task, payload, now, out);
         }
         match self.payloads(&members, payload) {

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use meson_core::ids::TaskId;
 use meson_core::matching::Shape;
+use meson_core::run::Seat;
 use meson_core::run::{Allocation, TaskPlacement};
 use meson_core::sizing::Usage;
 use meson_core::units::Timestamp;
@@ -34,24 +35,24 @@ pub enum Input {
     /// See [`Confirm`](crate::messages::Confirm).
     Confirm {
         task: TaskId,
-        agents: Vec<String>,
+        agents: Vec<Seat>,
         payload: Bytes,
     },
     /// See [`Adopt`](crate::messages::Adopt).
     Adopt {
         task: TaskId,
-        agent: String,
+        agent: Seat,
         claim: Option<Box<Allocation>>,
     },
     /// See [`Kill`](crate::messages::Kill).
     Kill {
         task: TaskId,
-        agent: Option<String>,
+        agent: Option<Seat>,
     },
     /// See [`Acknowledge`](crate::messages::Acknowledge).
     Acknowledge {
         task: TaskId,
-        agent: String,
+        agent: Seat,
         uuid: Vec<u8>,
     },
     /// The step actor of this task has ended.
@@ -102,13 +103,13 @@ pub enum Output {
 pub enum TaskSignal {
     Queued,
     Placed {
-        agent: String,
+        agent: Seat,
         host: String,
         /// Places of the other tasks of a gang.
         mates: Vec<TaskPlacement>,
     },
     State {
-        agent: Option<String>,
+        agent: Option<Seat>,
         /// Identifies the update if it needs an acknowledgement.
         uuid: Option<Vec<u8>>,
         state: AttemptState,

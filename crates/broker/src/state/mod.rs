@@ -74,7 +74,6 @@ use self::recent::RecentAcknowledgements;
 use self::reconciler::Reconciler;
 use self::role::RoleState;
 use self::tasks::Tasks;
-pub use self::workers::Seat;
 use self::workers::Workers;
 use crate::manager::TaskUpdate;
 use crate::messages::Waiting;

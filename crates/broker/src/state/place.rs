@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use meson_core::matching::Offer;
 use meson_core::resources::Resources;
-use meson_core::run::TaskPlacement;
+use meson_core::run::{Seat, TaskPlacement};
 use meson_core::units::Timestamp;
 
 use super::agents::HeldPlace;
@@ -159,12 +159,12 @@ impl Broker {
             return;
         }
         let seat = |place: &OfferPlace| TaskPlacement {
-            agent: agent_of(place).id().to_owned(),
+            agent: Seat::on(agent_of(place).id()),
             host: self.settings.planned_host(agent_of(place).hostname()),
         };
         let seats: Vec<TaskPlacement> = places.iter().map(seat).collect();
         let ports = role.agents.choose_ports(
-            seats.iter().map(|seat| seat.agent.as_str()),
+            seats.iter().map(|seat| seat.agent.id.as_str()),
             request.shape.resources.ports,
             &mut self.random,
         );
@@ -176,12 +176,12 @@ impl Broker {
             self.launch_limit.take();
             *held = held.plus(&place.resources);
             let member = task.member(rank);
-            if let Some(agent) = role.agents.get_mut(&seat.agent) {
+            if let Some(agent) = role.agents.get_mut(&seat.agent.id) {
                 let payload = None;
                 let place = HeldPlace { payload, ports };
                 agent.places.insert(member.clone(), place);
             }
-            role.agents.hold(&seat.agent, &place.resources);
+            role.agents.hold(&seat.agent.id, &place.resources);
             let stage = Stage::Placed {
                 request: Box::new(request.clone()),
                 revocable: place.revocable,

@@ -3,12 +3,12 @@
 use meson_core::ids::TaskId;
 use meson_core::resources::Resources;
 use meson_core::run::Allocation;
+use meson_core::run::Seat;
 use meson_core::units::Timestamp;
 
 use super::queue::QueuedRequest;
 use super::task::TrackedTask;
 use super::updates::{acknowledge, failed};
-use super::workers::Seat;
 use super::{Broker, Output, TaskSignal};
 use crate::manager::Command;
 
@@ -82,7 +82,7 @@ impl Broker {
     pub(super) fn adopt(
         &mut self,
         task: TaskId,
-        agent: String,
+        agent: Seat,
         claim: Option<&Allocation>,
         now: Timestamp,
         out: &mut Vec<Output>,
@@ -94,7 +94,7 @@ impl Broker {
                 // The earlier step actor ended between commit and confirmation. The new one receives the placement
                 // again, and confirms it.
                 let role = self.role_of(&known.owner);
-                if !role.is_some_and(|role| role.agents.is_confirmed(Some(&agent), &task)) {
+                if !role.is_some_and(|role| role.agents.is_confirmed(Some(&agent.id), &task)) {
                     let members = self.members(&task);
                     self.enqueued_again(&task, members, now, out);
                 }
@@ -109,8 +109,8 @@ impl Broker {
                 }
             }
         }
-        let (seat, mut kept) = (Seat::parse(&agent), Vec::new());
-        if !self.adopt_in_worker(&seat, &task, &mut kept) && !self.has_result(&task) {
+        let mut kept = Vec::new();
+        if !self.adopt_in_worker(&agent, &task, &mut kept) && !self.has_result(&task) {
             self.forget(&task);
             let state = failed("the attempt has not reached its worker");
             return out.push(Output::Signal(task, TaskSignal::state(state)));
@@ -128,7 +128,7 @@ impl Broker {
         }
         // The earlier step actor may not have committed the last update that it received.
         let sent = self.unacknowledged.remove(&task);
-        self.reconciler.ask(task.clone(), Some(seat.agent), now);
+        self.reconciler.ask(task.clone(), Some(agent.id), now);
         for update in sent.into_iter().chain(kept) {
             match update.task == task {
                 true => self.update(update, now, out),
@@ -146,7 +146,7 @@ impl Broker {
     pub(super) fn kill(
         &mut self,
         task: TaskId,
-        agent: Option<String>,
+        agent: Option<Seat>,
         now: Timestamp,
         out: &mut Vec<Output>,
     ) {
@@ -186,7 +186,7 @@ impl Broker {
     pub(super) fn acknowledge(
         &mut self,
         task: TaskId,
-        agent: String,
+        agent: Seat,
         uuid: Vec<u8>,
         out: &mut Vec<Output>,
     ) {
@@ -270,7 +270,7 @@ impl Broker {
     pub(super) fn forget(&mut self, task: &TaskId) -> Option<TrackedTask> {
         let known = self.tasks.remove(task)?;
         self.reconciler.answered(task);
-        let worker = known.worker.as_ref().unwrap_or(task);
+        let worker = known.worker.as_deref().unwrap_or(task);
         self.left_worker(worker, task, known.is_launched());
         if let Some(held) = self.held.get_mut(&known.owner) {
             *held = held.minus(&known.resources);

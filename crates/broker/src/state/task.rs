@@ -2,10 +2,10 @@
 
 use meson_core::ids::TaskId;
 use meson_core::resources::Resources;
+use meson_core::run::Seat;
 use meson_core::units::{Duration, Timestamp};
 
 use super::queue::QueuedRequest;
-use super::workers::Seat;
 use crate::manager::TaskUpdate;
 
 /// First time between two kill commands for a task. Most tasks end after the first one. The time doubles each time.
@@ -20,7 +20,7 @@ const MAX_KEPT: usize = 8;
 pub(super) struct TrackedTask {
     pub(super) agent: Option<String>,
     /// The task that runs this attempt. `None`: it has its own.
-    pub(super) worker: Option<TaskId>,
+    pub(super) worker: Option<Box<TaskId>>,
     /// Resources that are counted for the task. Zero if another broker has launched it and its claim is unknown.
     pub(super) resources: Resources,
     pub(super) owner: String,
@@ -98,7 +98,7 @@ pub(super) enum Due {
 
 impl TrackedTask {
     /// Returns a task that capacity is held for.
-    pub(super) fn placed(seat: String, resources: Resources, owner: String, stage: Stage) -> Self {
+    pub(super) fn placed(seat: Seat, resources: Resources, owner: String, stage: Stage) -> Self {
         Self {
             resources,
             owner,
@@ -109,11 +109,10 @@ impl TrackedTask {
     }
 
     /// Returns a task that another broker has launched.
-    pub(super) fn found(seat: Option<String>) -> Self {
-        let seat = seat.as_deref().map(Seat::parse);
+    pub(super) fn found(seat: Option<Seat>) -> Self {
         Self {
             worker: seat.as_ref().and_then(|seat| seat.worker.clone()),
-            agent: seat.map(|seat| seat.agent),
+            agent: seat.map(|seat| seat.id),
             resources: Resources::ZERO,
             owner: String::new(),
             stage: Stage::Launched,
@@ -139,16 +138,15 @@ impl TrackedTask {
         }
     }
 
-    /// Returns the text of its [`Seat`].
-    pub(super) fn seat(&self) -> Option<String> {
-        let (agent, worker) = (self.agent.clone()?, self.worker.clone());
-        Some(Seat { agent, worker }.to_string())
+    pub(super) fn seat(&self) -> Option<Seat> {
+        let (id, worker) = (self.agent.clone()?, self.worker.clone());
+        Some(Seat { id, worker })
     }
 
     /// Sets its [`Seat`], unless that is known.
-    pub(super) fn found_at(&mut self, seat: Option<&str>) {
-        if let (None, Some(seat)) = (&self.agent, seat.map(Seat::parse)) {
-            (self.agent, self.worker) = (Some(seat.agent), seat.worker);
+    pub(super) fn found_at(&mut self, seat: Option<&Seat>) {
+        if let (None, Some(seat)) = (&self.agent, seat.cloned()) {
+            (self.agent, self.worker) = (Some(seat.id), seat.worker);
         }
     }
 

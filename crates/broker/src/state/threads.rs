@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use meson_core::definition::WARM;
 use meson_core::expression::{Piece, ResolvedText};
 use meson_core::ids::{RunId, TaskId};
 use meson_core::resources::Resources;
@@ -38,7 +37,7 @@ impl Broker {
         let mut payload = TaskPayload::decode(payload).ok()?;
         let env = &mut payload.spec.env;
         // A warm process would start again for each new share.
-        if env.contains_key(WARM) {
+        if payload.spec.options.warm {
             return None;
         }
         env.insert(

@@ -108,7 +108,7 @@ impl Broker {
             next_action: Some(check_at),
             ..TrackedTask::found(None)
         });
-        known.found_at(update.agent.as_deref());
+        known.found_at(update.agent.as_ref());
         if !known.killing {
             known.keep_update(update);
             return;
@@ -133,7 +133,7 @@ impl Broker {
         let Some(known) = self.tasks.get_mut(&task) else {
             return;
         };
-        known.found_at(update.agent.as_deref());
+        known.found_at(update.agent.as_ref());
         if update.container.is_some() {
             known.container.clone_from(&update.container);
         }

@@ -1,8 +1,7 @@
 //! The steps that the compilers add for `batches` and `concat`. Their program is in `sdk/python/src/meson/batching`.
 
 use super::{Command, Step, StepKind};
-
-const PROGRAM: [&str; 3] = ["python3", "-m", "meson.batching"];
+use crate::expression::Template;
 
 /// What such a step does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,21 +21,21 @@ impl Batching {
         }
     }
 
-    fn argument(self) -> &'static str {
-        match self {
+    pub(crate) fn argv(self) -> Vec<Template> {
+        let job = match self {
             Self::Divide => "divide",
             Self::Join => "join",
-        }
+        };
+        ["python3", "-m", "meson.batching", job]
+            .map(Template::literal)
+            .into()
     }
 
     /// `None`: it is another step.
     pub fn of(step: &Step) -> Option<Self> {
-        let StepKind::Command(Command::Argv(words)) = &step.kind else {
-            return None;
-        };
-        [Self::Divide, Self::Join].into_iter().find(|it| {
-            let expected = PROGRAM.into_iter().chain([it.argument()]);
-            words.iter().map(|word| word.0.as_str()).eq(expected)
-        })
+        match step.kind {
+            StepKind::Command(Command::Batches(job)) => Some(job),
+            _ => None,
+        }
     }
 }

@@ -10,10 +10,12 @@
 
 mod batches;
 mod builtin;
+mod command;
 mod confine;
 mod downgrade;
 mod graph;
 mod notify;
+mod options;
 mod templates;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,8 +26,11 @@ use utoipa::ToSchema;
 
 pub use self::batches::Batching;
 pub use self::builtin::Builtin;
+pub(crate) use self::command::CALL_FUNCTION;
+pub use self::command::Command;
 pub use self::graph::Graph;
 pub use self::notify::NotifyOn;
+pub use self::options::ProcessOptions;
 use crate::expression::{Expression, Template};
 use crate::ids::NodeId;
 use crate::matching::{Gang, Spread};
@@ -237,6 +242,7 @@ pub enum Items {
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(remote = "Self")]
 pub struct Step {
     /// Unique within the workflow.
     pub name: String,
@@ -251,6 +257,8 @@ pub struct Step {
     /// Additional environment variables.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub env: BTreeMap<String, Template>,
+    #[serde(skip)]
+    pub options: ProcessOptions,
     /// Environment variables with the values of secrets: the name of the secret, by variable. A
     /// definition never contains the value.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -340,6 +348,13 @@ impl Step {
 
     fn needs(&self) -> ClusterVersion {
         let of_kind = match &self.kind {
+            _ if self
+                .search
+                .as_ref()
+                .is_some_and(|it| it.without_checkpoints) =>
+            {
+                ClusterVersion::V4
+            }
             _ if self.cleanup || Batching::of(self).is_some() => ClusterVersion::V3,
             _ if self.priority != 0 || self.search.is_some() => ClusterVersion::V3,
             StepKind::Builtin(_) => ClusterVersion::V3,
@@ -366,6 +381,7 @@ impl Step {
             kind,
             function: String::new(),
             env: BTreeMap::new(),
+            options: ProcessOptions::default(),
             secrets: BTreeMap::new(),
             inputs: BTreeMap::new(),
             outputs: Vec::new(),
@@ -471,6 +487,7 @@ pub struct Cache {
 pub enum StepKind {
     /// Succeeds at once and uses no resources.
     Noop,
+    #[schema(value_type = command::Stored)]
     Command(Command),
     /// A container.
     Docker {
@@ -519,14 +536,6 @@ pub enum StepKind {
     Builtin(Builtin),
 }
 
-/// The variable of a step that does not change its inputs. The executor then shares them instead of copying them.
-pub const READ_ONLY_INPUTS: &str = "MESON_READ_ONLY_INPUTS";
-/// The variable of a step whose stderr is a part of its stdout.
-pub const ONE_LOG: &str = "MESON_ONE_LOG";
-/// The variable of a Python function whose process serves several attempts.
-pub const WARM: &str = "MESON_WARM";
-/// The variable of a Python step whose attempts all start a new interpreter.
-pub const COLD: &str = "MESON_COLD";
 /// The input with the packages of a Python step. The executor adds them to the environment of the step.
 pub const PYTHON_ENVIRONMENT: &str = "python_environment";
 /// The step that reports the interpreter for these packages. For further packages, a number follows.
@@ -535,15 +544,6 @@ pub const PYTHON_PROBE: &str = "python_for_packages";
 pub const SIGNAL: &str = "signal";
 /// The outputs of an approval: the answer, the name of the token, a note, and the time.
 pub const APPROVAL_OUTPUTS: [&str; 4] = ["choice", "by", "note", "at"];
-
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum Command {
-    /// Text for `sh -c`. Artifacts in it are replaced by their quoted local paths.
-    Shell(Template),
-    /// A program and its arguments, without a shell.
-    Argv(Vec<Template>),
-}
 
 impl NodeKind {
     /// Returns the direct children, in order.

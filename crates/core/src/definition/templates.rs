@@ -17,7 +17,8 @@ impl Step {
                 .map(|produces| (format!("produces.{}", produces.name), &produces.id)),
         );
         match &self.kind {
-            StepKind::Noop | StepKind::Builtin(_) => {}
+            StepKind::Noop | StepKind::Builtin(_) | StepKind::Command(Command::Batches(_)) => {}
+            StepKind::Command(Command::Function(call)) => all.extend(numbered("call", call)),
             StepKind::Command(Command::Shell(text)) => all.push(("run".to_owned(), text)),
             StepKind::Command(Command::Argv(argv)) => all.extend(numbered("argv", argv)),
             StepKind::Docker {

@@ -136,6 +136,9 @@ pub fn apply(records: &mut dyn RecordsMut, event: &RunEvent) {
         RunEvent::TrialScored { instance, score } => {
             with_training(records, instance, |it| it.score = Some(*score));
         }
+        RunEvent::TrialAdvanced { instance, course } => {
+            with_training(records, instance, |it| it.course = Some(course.clone()));
+        }
         RunEvent::RungReached { instance } => {
             with_training(records, instance, |it| it.rungs.extend(it.score))
         }

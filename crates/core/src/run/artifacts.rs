@@ -36,7 +36,7 @@ impl LaunchKind {
     fn texts(&self) -> Vec<&ResolvedText> {
         match self {
             Self::Shell(text) => vec![text],
-            Self::Argv(words) => words.iter().collect(),
+            Self::Argv(words) | Self::Function(words) => words.iter().collect(),
             Self::Docker {
                 args,
                 entrypoint,

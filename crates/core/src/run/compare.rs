@@ -209,6 +209,16 @@ fn settings(step: &Step) -> BTreeMap<String, String> {
     let mut settings: BTreeMap<String, String> = templates
         .map(|(name, template)| (name, value_text(&Value::String(template.0.clone()))))
         .collect();
+    let mut options = BTreeMap::new();
+    step.options.add_to(
+        &mut options,
+        &value_text(&crate::definition::ProcessOptions::ON.into()),
+    );
+    settings.extend(
+        options
+            .into_iter()
+            .map(|(name, value)| (format!("env.{name}"), value)),
+    );
     if let Ok(Value::Object(fields)) = serde_json::to_value(step) {
         for (name, value) in fields {
             let name = match name.as_str() {

@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use super::record::AttemptPlacement;
 use super::reuse::ResultKey;
-use crate::definition::Definition;
+use crate::definition::{Definition, ProcessOptions};
 use crate::expression::{ArtifactRef, Expression, ResolvedText};
 use crate::ids::{Attempt, Instance, TaskId};
 use crate::matching::{Gang, Spread};
@@ -69,6 +69,7 @@ pub struct ResolvedArtifact {
 
 /// The description of an attempt for the executor. All expressions are evaluated.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub struct LaunchSpec {
     /// Lines for the log of the attempt.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -83,6 +84,8 @@ pub struct LaunchSpec {
     pub function: String,
     /// Additional environment variables.
     pub env: BTreeMap<String, ResolvedText>,
+    #[serde(skip)]
+    pub options: ProcessOptions,
     /// Whether the step has further variables with the values of secrets. The executor fetches them,
     /// because the resource manager may show this description.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -119,6 +122,9 @@ pub struct LaunchSpec {
     /// The metric with the score, if the step is a trial of a search.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metric: Option<String>,
+    /// Whether the search needs each value of the metric soon, and not only with a checkpoint.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub reports_at_once: bool,
     /// How to distribute the iterations of the step.
     pub spread: Option<Spread>,
     pub gang: Gang,
@@ -153,6 +159,7 @@ pub struct Checkpoint {
 /// The program that the executor runs.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[serde(remote = "Self")]
 pub enum LaunchKind {
     /// Text for `sh -c`. The executor inserts the quoted local paths of artifacts.
     Shell(ResolvedText),
@@ -186,4 +193,7 @@ pub enum LaunchKind {
         #[serde(with = "crate::json")]
         params: BTreeMap<String, Value>,
     },
+    /// See [`Command::Function`](crate::definition::Command::Function).
+    #[serde(skip)]
+    Function(Vec<ResolvedText>),
 }

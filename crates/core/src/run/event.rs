@@ -15,10 +15,11 @@ use super::record::{
     TaskPlacement, Todo,
 };
 use super::reuse::Reuse;
+use super::seat::Seat;
 use super::training::SavedFolder;
 use crate::ids::{Attempt, Instance, NodeId};
 use crate::resources::MilliCpus;
-use crate::search::Score;
+use crate::search::{Course, Score};
 use crate::sizing::{MeasuredEnd, SizedRequest, Usage};
 use crate::units::{Bytes, Timestamp};
 use crate::version::ClusterVersion;
@@ -136,7 +137,7 @@ pub enum RunEvent {
         /// The pool of the agent. Later messages about the attempt go to this pool.
         pool: String,
         /// The id that the resource manager gave the agent.
-        agent: String,
+        agent: Seat,
         host: String,
         /// The locations of the other tasks of a gang, by rank from 1.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -194,6 +195,11 @@ pub enum RunEvent {
         tasks: u32,
         folder: SavedFolder,
         at: Timestamp,
+    },
+    /// A trial has logged further steps of its metric.
+    TrialAdvanced {
+        instance: Instance,
+        course: Course,
     },
     /// A trial has a new score.
     TrialScored {
@@ -353,7 +359,7 @@ impl RunEvent {
     #[must_use]
     pub fn needs(&self) -> ClusterVersion {
         match self {
-            Self::CancelForced { .. } => ClusterVersion::V4,
+            Self::CancelForced { .. } | Self::TrialAdvanced { .. } => ClusterVersion::V4,
             Self::GraphMoved { .. }
             | Self::CheckpointSaved { .. }
             | Self::TrialScored { .. }
@@ -436,6 +442,7 @@ impl RunEvent {
             | Self::CheckpointSaved { instance, .. }
             | Self::TrialScored { instance, .. }
             | Self::RungReached { instance }
+            | Self::TrialAdvanced { instance, .. }
             | Self::TrialPaused { instance }
             | Self::TrainingReset { instance }
             | Self::AttemptFailed { instance, .. }

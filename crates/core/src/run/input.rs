@@ -7,10 +7,11 @@ use serde_json::Value;
 
 use super::record::TaskPlacement;
 use super::reuse::Reuse;
+use super::seat::Seat;
 use super::selection::Selection;
 use super::training::SavedFolder;
 use crate::ids::{Attempt, Instance, IterPath, NodeId};
-use crate::search::Score;
+use crate::search::{Logged, Score};
 use crate::sizing::Usage;
 use crate::units::Timestamp;
 use crate::version::ClusterVersion;
@@ -55,7 +56,7 @@ pub enum Input {
         attempt: Attempt,
         pool: String,
         /// The id that the resource manager gave the agent. Reconciliation needs it.
-        agent: String,
+        agent: Seat,
         host: String,
         /// The locations of the other tasks of a gang, by rank from 1.
         mates: Vec<TaskPlacement>,
@@ -87,9 +88,9 @@ pub enum Input {
         /// With the number of the checkpoint, from 1.
         folder: Option<(u32, SavedFolder)>,
         score: Option<Score>,
-        /// How many checkpoints of a trial have a new step of its metric. `None`: all count.
+        /// What a trial has logged since its last report. `None`: only `score` is known, and each checkpoint is an epoch.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        epochs: Option<u32>,
+        logged: Option<Vec<Logged>>,
     },
     /// The attempt ended.
     Ended {

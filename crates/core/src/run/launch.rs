@@ -70,6 +70,11 @@ pub fn launch_spec(
         kind,
         function: step.function_name().to_owned(),
         env,
+        options: step.options,
+        reports_at_once: step
+            .search
+            .as_ref()
+            .is_some_and(|it| it.without_checkpoints),
         resumes_trial: step.search.is_some()
             && super::step_record(records, instance)
                 .is_some_and(|it| it.training.is_some() && it.failures.iter().all(|it| *it == 0)),
@@ -359,6 +364,8 @@ impl Resolver<'_> {
                 LaunchKind::Shell(text)
             }
             StepKind::Command(Command::Argv(argv)) => LaunchKind::Argv(self.list(argv)?),
+            StepKind::Command(Command::Function(call)) => LaunchKind::Function(self.list(call)?),
+            StepKind::Command(Command::Batches(job)) => LaunchKind::Argv(self.list(&job.argv())?),
             StepKind::Docker {
                 image,
                 args,

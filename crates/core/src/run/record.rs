@@ -12,6 +12,7 @@ pub use super::codec::{CodecError, FORMAT};
 use super::codec::{counters, decode, encode};
 use super::input::{Failure, FailureClass};
 use super::reuse::Reuse;
+use super::seat::Seat;
 use super::selection::Selection;
 use super::training::Training;
 use crate::definition::Definition;
@@ -517,7 +518,7 @@ pub struct AttemptPlacement {
     /// first choice.
     pub pool: String,
     /// The id that the resource manager gave the agent. Empty: the attempt has no agent yet.
-    pub agent: String,
+    pub agent: Seat,
     pub host: String,
     /// A page with details about the process.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -531,7 +532,7 @@ pub struct AttemptPlacement {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct TaskPlacement {
     /// The id that the resource manager gave the agent.
-    pub agent: String,
+    pub agent: Seat,
     pub host: String,
 }
 

@@ -26,7 +26,7 @@ use super::plan::Plan;
 use super::record::RunHeader;
 use super::records::Records;
 use super::scope::Scope;
-use crate::definition::{COLD, Cache, ONE_LOG, READ_ONLY_INPUTS, Step, WARM};
+use crate::definition::{Cache, Step};
 use crate::expression::EvalError;
 use crate::ids::Instance;
 
@@ -158,13 +158,7 @@ impl Resolver<'_> {
         for (name, value) in &self.inputs(step)? {
             add(format!("input {name}"), digest(value));
         }
-        // These settings change the speed or the log, and not the result.
-        let is_setting = |name: &str| [READ_ONLY_INPUTS, ONE_LOG, WARM, COLD].contains(&name);
-        for (name, text) in self
-            .texts(&step.env)?
-            .iter()
-            .filter(|(name, _)| !is_setting(name))
-        {
+        for (name, text) in &self.texts(&step.env)? {
             add(format!("variable {name}"), digest(text));
         }
         for (name, secret) in &step.secrets {

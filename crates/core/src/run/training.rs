@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::definition::Step;
 use crate::expression::ArtifactRef;
-use crate::search::Score;
+use crate::search::{Course, Score};
 use crate::units::{Bytes, Timestamp};
 
 /// The stored folder of one task.
@@ -43,6 +43,9 @@ pub struct Training {
     pub rungs: Vec<Score>,
     /// Whether the search has stopped the trial.
     pub is_paused: bool,
+    /// `None`: it has not reported the steps of its metric.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub course: Option<Course>,
 }
 
 impl Training {

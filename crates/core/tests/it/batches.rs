@@ -13,7 +13,7 @@ use crate::world::World;
 fn helper(job: &str, (input, value): (&str, &str), outputs: &[&str]) -> Flow {
     step(job).with(|step| {
         let argv = ["python3", "-m", "meson.batching", job];
-        step.kind = StepKind::Command(Command::Argv(argv.map(Template::literal).into()));
+        step.kind = StepKind::Command(Command::from_argv(argv.map(Template::literal).into()));
         step.inputs = [(input.to_owned(), Template(value.to_owned()))].into();
         step.outputs = outputs.iter().map(ToString::to_string).collect();
     })

@@ -129,7 +129,7 @@ impl World {
                         instance,
                         attempt,
                         pool: "p1".to_owned(),
-                        agent: "a1".to_owned(),
+                        agent: "a1".into(),
                         host: "h1".to_owned(),
                         mates: Vec::new(),
                     },

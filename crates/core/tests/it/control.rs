@@ -266,7 +266,7 @@ fn recovery_returns_all_pending_effects() {
         instance: at(1, &[]),
         attempt: Attempt(1),
         pool: "us".to_owned(),
-        agent: "s7".to_owned(),
+        agent: "s7".into(),
         host: "h".to_owned(),
         mates: Vec::new(),
     };
@@ -282,7 +282,7 @@ fn recovery_returns_all_pending_effects() {
                 Effect::SetTimer { at, .. },
                 Effect::LookUpArtifacts { artifacts, .. },
                 Effect::StartAttempt { place: None, .. },
-            ] if (place.pool.as_str(), place.agent.as_str()) == ("us", "s7") && *at == due && artifacts[0].id == "m-1"
+            ] if (place.pool.as_str(), place.agent.id.as_str()) == ("us", "s7") && *at == due && artifacts[0].id == "m-1"
         ),
         "{effects:#?}"
     );
@@ -297,14 +297,14 @@ fn recovery_returns_all_pending_effects() {
 fn recovery_knows_the_location_of_every_gang_task() {
     let mut world = World::begin(step("a").with(|step| step.gang.tasks = 3).define());
     let seat = |agent: &str| TaskPlacement {
-        agent: agent.to_owned(),
+        agent: agent.into(),
         host: format!("{agent}.host"),
     };
     let placed = |last: &str| Input::Launching {
         instance: at(0, &[]),
         attempt: Attempt(1),
         pool: "us".to_owned(),
-        agent: "s1".to_owned(),
+        agent: "s1".into(),
         host: "s1.host".to_owned(),
         mates: vec![seat("s2"), seat(last)],
     };
@@ -325,7 +325,7 @@ fn recovery_knows_the_location_of_every_gang_task() {
         panic!("{effects:#?}")
     };
     assert_eq!(
-        (place.agent.as_str(), &place.mates[..]),
+        (place.agent.id.as_str(), &place.mates[..]),
         ("s1", &[seat("s2"), seat("s4")][..])
     );
     assert_eq!(

@@ -41,7 +41,7 @@ fn launching(instance: Instance, attempt: Attempt) -> Input {
         instance,
         attempt,
         pool: "p1".to_owned(),
-        agent: "a1".to_owned(),
+        agent: "a1".into(),
         host: "h1".to_owned(),
         mates: Vec::new(),
     }

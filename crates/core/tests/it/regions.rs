@@ -23,7 +23,7 @@ fn launching(attempt: u32, pool: &str) -> Input {
         instance: at(0, &[]),
         attempt: Attempt(attempt),
         pool: pool.to_owned(),
-        agent: format!("{pool}-1"),
+        agent: format!("{pool}-1").into(),
         host: "h".to_owned(),
         mates: Vec::new(),
     }
@@ -41,7 +41,7 @@ fn pool_lost(attempt: u32) -> Input {
 fn place(world: &World) -> (String, String) {
     let record = world.step_record(&at(0, &[])).unwrap();
     let place = record.place.unwrap_or_default();
-    (place.pool, place.agent)
+    (place.pool, place.agent.id)
 }
 
 #[test]

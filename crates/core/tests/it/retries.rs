@@ -247,7 +247,7 @@ fn repeated_update_adds_no_event() {
         instance: instance.clone(),
         attempt,
         pool: "eu".to_owned(),
-        agent: "1".to_owned(),
+        agent: "1".into(),
         host: "h".to_owned(),
         mates: Vec::new(),
     };

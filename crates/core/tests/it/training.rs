@@ -39,7 +39,7 @@ impl World {
             rank,
             folder: Some((number, folder)),
             score: score.map(Score),
-            epochs: None,
+            logged: None,
         })
     }
 
@@ -128,6 +128,7 @@ fn search(trials: usize, at_once: u32) -> Definition {
         maximize: false,
         first_rung: 1,
         reduction: 3,
+        without_checkpoints: false,
     };
     let trial = step("a").with(|it| it.search = Some(settings));
     let best = noop("best").with(|it| {
@@ -254,7 +255,7 @@ fn cost_counts_every_attempt_from_its_launch() {
             instance: at(0, &[]),
             attempt: Attempt(attempt),
             pool: "gpu".to_owned(),
-            agent: "1".to_owned(),
+            agent: "1".into(),
             host: String::new(),
             mates: Vec::new(),
         });

@@ -3,11 +3,9 @@
 use std::sync::OnceLock;
 
 use meson_core::definition::{
-    COLD, DEFAULT_RETRIES, ONE_LOG, ProducedArtifact, READ_ONLY_INPUTS, Step, StepKind,
-    UnreachablePolicy, WARM,
+    Command, DEFAULT_RETRIES, ProcessOptions, ProducedArtifact, Step, StepKind, UnreachablePolicy,
 };
 use meson_core::expression::Expression;
-use meson_core::expression::Template;
 use meson_core::matching::{Gang, PRIORITIES, Spread};
 use meson_core::units::Duration;
 use starlark::eval::Evaluator;
@@ -22,7 +20,7 @@ use super::secrets;
 use super::site;
 use crate::arguments::{Arguments, list, strip_braces};
 use crate::fault::{Fault, Focus};
-use crate::model::{Extras, StepDef, calls_function};
+use crate::model::{Extras, StepDef};
 use crate::names::check_name;
 use crate::session::context;
 use crate::suggest;
@@ -126,19 +124,13 @@ pub(super) fn step(
         regions,
         pool,
         owner: args.string("owner")?.unwrap_or_default().into(),
+        options: ProcessOptions {
+            read_only_inputs: args.boolean("read_only_inputs")?,
+            one_log: args.boolean("one_log")?,
+            warm: args.boolean("warm")?,
+            cold: args.boolean("cold")?,
+        },
     };
-    // As variables, they need no new field in a definition.
-    for (argument, variable) in [
-        ("read_only_inputs", READ_ONLY_INPUTS),
-        ("one_log", ONE_LOG),
-        ("warm", WARM),
-        ("cold", COLD),
-    ] {
-        if args.boolean(argument)? {
-            step.env
-                .insert(variable.to_owned(), Template("1".to_owned()));
-        }
-    }
     let files = session.named.take();
     let extras = Extras {
         environment: environment(&args, &mut step, eval)?,
@@ -177,7 +169,7 @@ fn priority(args: &Arguments<'_>) -> Result<i32, Fault> {
 fn refuse_warm(args: &Arguments<'_>, gang: &Gang, kind: &StepKind) -> Result<(), Fault> {
     let (reason, help) = if !args.boolean("warm")? {
         return Ok(());
-    } else if !calls_function(kind) {
+    } else if !matches!(kind, StepKind::Command(Command::Function(_))) {
         (
             "only a function of Python can run again in its process",
             "write python(call = \"steps.py:function\"), or remove `warm`",

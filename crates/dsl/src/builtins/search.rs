@@ -132,6 +132,7 @@ fn settings(args: &Arguments<'_>) -> Result<Search, Fault> {
         maximize,
         first_rung: args.integer("first_rung", 0)?.unwrap_or(1),
         reduction: args.integer("reduction", 2)?.unwrap_or(3),
+        without_checkpoints: args.boolean("without_checkpoints")?,
     })
 }
 

@@ -49,7 +49,7 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
         let argv = args.templates("argv")?;
         let command = match (run, argv) {
             (Some(run), None) if !run.0.trim().is_empty() => Command::Shell(run),
-            (None, Some(argv)) if !argv.is_empty() => Command::Argv(argv),
+            (None, Some(argv)) if !argv.is_empty() => Command::from_argv(argv),
             (Some(_), Some(_)) => {
                 return Err(
                     Fault::new("arguments", "command() takes either `run` or `argv`, not both")

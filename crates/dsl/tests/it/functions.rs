@@ -1,6 +1,6 @@
 //! Steps that call a function in a Python or R file.
 
-use meson_core::definition::{Command, StepKind};
+use meson_core::definition::StepKind;
 
 use crate::support::{assert_error, check_place, files, one, try_with, unmark};
 
@@ -27,7 +27,9 @@ fn function_becomes_a_command_with_its_modules() {
     );
     let step = |name: &str| compiled.definition.step_named(name).unwrap().1;
     let argv = |name: &str| match &step(name).kind {
-        StepKind::Command(Command::Argv(argv)) => argv.iter().map(|word| word.0.clone()).collect(),
+        StepKind::Command(command) => {
+            serde_json::from_value(serde_json::json!(command)["argv"].take()).unwrap()
+        }
         other => panic!("{other:?}"),
     };
     let python: Vec<String> = argv("x");

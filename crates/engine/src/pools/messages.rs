@@ -8,6 +8,7 @@ use meson_broker::messages::Signal;
 use meson_core::ids::TaskId;
 use meson_core::matching::Shape;
 use meson_core::run::Allocation;
+use meson_core::run::Seat;
 use meson_core::units::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -30,14 +31,14 @@ pub(super) enum ToBroker {
     Enqueue(Box<Request>),
     Confirm {
         task: TaskId,
-        agents: Vec<String>,
+        agents: Vec<Seat>,
         /// Missing in release 0.1, which sends it with the request.
         #[serde(default)]
         payload: Bytes,
     },
     Adopt {
         task: TaskId,
-        agent: String,
+        agent: Seat,
         claim: Option<Box<Allocation>>,
         /// Missing in release 0.1, as in [`Request`].
         #[serde(default)]
@@ -45,11 +46,11 @@ pub(super) enum ToBroker {
     },
     Kill {
         task: TaskId,
-        agent: Option<String>,
+        agent: Option<Seat>,
     },
     Acknowledge {
         task: TaskId,
-        agent: String,
+        agent: Seat,
         uuid: Vec<u8>,
     },
     /// The attempt has no step actor on this coordinator any more.

@@ -92,6 +92,9 @@ shard_call! {
         pub(crate) to: Option<Version>,
         /// Whether a step moves it. The step may repeat the call after a later move, which then stays.
         pub(crate) is_step: bool,
+        /// When the run has reached that step. An earlier move with the same task id is of a deleted run.
+        #[serde(default)]
+        pub(crate) entered_at: Timestamp,
     };
 }
 
@@ -132,7 +135,9 @@ impl MoveAlias {
         let is_present = history
             .first()
             .is_some_and(|it| it.id == to.id && it.blob == to.blob);
-        if is_present || (self.is_step && history.iter().any(|it| it.by == to.by)) {
+        let is_own =
+            |it: &Version| it.by == to.by && it.blob == to.blob && it.at >= self.entered_at;
+        if is_present || (self.is_step && history.iter().any(is_own)) {
             return Ok(true);
         }
         history.insert(0, to.clone());

@@ -1,6 +1,7 @@
 //! Calls about the attempts of a run.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -76,6 +77,9 @@ pub struct AttemptAccess {
     /// The owner of the run.
     #[serde(default)]
     pub owner: Owner,
+    /// The times that its token can have. Another time is that of an execution before a delete or a restore.
+    #[serde(default)]
+    pub entered: Option<RangeInclusive<Timestamp>>,
 }
 
 shard_call! {
@@ -112,7 +116,14 @@ impl ShardCall for ReadAccess {
             let next = task.attempt.0.saturating_add(1);
             record.attempt.0 == next && recent(record.started_at) && recent(record.ended_at)
         };
+        // An earlier attempt may be from before a retry.
+        let earliest = if record.attempt == task.attempt {
+            record.entered_at
+        } else {
+            header.created_at.min(record.entered_at)
+        };
         Ok(is_live.then_some(AttemptAccess {
+            entered: Some(earliest..=record.entered_at),
             bundle: header.bundle,
             owner: header.owner,
         }))

@@ -309,7 +309,7 @@ impl ShardCall for CreateRun {
     const ACTION: &'static str = "create the run";
 
     async fn serve(mut self, leader: Leader) -> Result<(), EngineError> {
-        let run = self.header.id.clone();
+        let (run, created_at) = (self.header.id.clone(), self.header.created_at);
         let version = version_of(&leader.shard).await?;
         // The user has not asked for these fields, so they must not prevent the run.
         if version < ClusterVersion::V3 {
@@ -339,8 +339,21 @@ impl ShardCall for CreateRun {
                     leader.node.metrics().runs_submitted.inc();
                 }
                 // If the actor cannot start now, the shard's next leader starts it.
-                leader.actor(&run).await;
+                if let Some(actor) = leader
+                    .actor(&run)
+                    .await
+                    .filter(|_| response == Response::Done)
+                {
+                    let _ = actor.try_send(super::run::RunCreated(created_at));
+                }
                 Ok(())
+            }
+            Response::Conflict if leader.read().await?.header(&run)?.is_none() => {
+                Err(EngineError::Unavailable {
+                    action: Self::ACTION,
+                    reason: "the logs of a deleted run with this id are still being removed"
+                        .to_owned(),
+                })
             }
             Response::Conflict => Err(EngineError::RunExists { run }),
             Response::FormerLayout => Err(EngineError::Unavailable {

@@ -4,7 +4,8 @@ use meson_artifacts::Digest;
 use meson_core::ids::{Instance, TaskId};
 use meson_core::run::record::StepPhase;
 use meson_core::run::{Failure, FailureClass, Input, Outcome, SavedFolder};
-use meson_core::search::Score;
+use meson_core::search::{Logged, Score};
+use meson_core::version::ClusterVersion;
 use meson_protocol::task::TrainingState;
 
 use super::attempts::StepOf;
@@ -13,6 +14,7 @@ use super::control::ChangeRun;
 use super::copies::Copier;
 use super::step::{DescribeGang, GangState};
 use crate::foundation::error::EngineError;
+use crate::machine::require;
 
 shard_call! {
     /// See [`Input::Saved`]. Needs cluster version 3.
@@ -21,7 +23,7 @@ shard_call! {
         pub(crate) folder: Option<(u32, SavedFolder)>,
         pub(crate) score: Option<Score>,
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        pub(crate) epochs: Option<u32>,
+        pub(crate) logged: Option<Vec<Logged>>,
     } -> TrainingState as Training;
 }
 
@@ -33,8 +35,10 @@ impl ShardCall for Save {
             task,
             folder,
             score,
-            epochs,
+            logged,
         } = self;
+        let has_version = require(&leader.shard, ClusterVersion::V4).await.is_ok();
+        let logged = logged.filter(|_| has_version);
         let current = async || {
             let found = StepOf::find(&leader, &leader.read().await?, &task)?;
             Ok::<_, EngineError>(found.filter(|it| {
@@ -89,7 +93,7 @@ impl ShardCall for Save {
                     rank: task.rank,
                     folder,
                     score,
-                    epochs,
+                    logged,
                 },
             };
             let run = task.run.clone();
@@ -109,6 +113,7 @@ impl ShardCall for Save {
                 .find(|it| !training.next.contains_key(it)),
             checkpoints: training.checkpoints,
             is_paused: training.is_paused,
+            logs_late: training.course.is_some_and(|it| it.logs_late),
         })
     }
 }

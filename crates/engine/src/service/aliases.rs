@@ -111,6 +111,17 @@ impl Engine {
             });
         }
         if let Some(id) = id.filter(|_| to.is_none()) {
+            if id.starts_with('@')
+                && !history(&self.node, &owner, &format!("{name}{id}"))
+                    .await?
+                    .is_empty()
+            {
+                return Err(EngineError::BadInput {
+                    action: MoveAlias::ACTION,
+                    reason: format!("{name}{id} is an alias, and not an id"),
+                    remedy: format!("name the id that `mesonctl alias history {name}{id}` shows"),
+                });
+            }
             let (place, name, id) = (ShardKey::artifact(name, id), name.to_owned(), id.to_owned());
             let find = FindArtifact {
                 name: name.clone(),
@@ -143,6 +154,7 @@ impl Engine {
             },
             to,
             is_step: false,
+            entered_at: self.node.now(),
         };
         self.node.call(&key, call).await
     }

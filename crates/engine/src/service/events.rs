@@ -272,6 +272,14 @@ fn describe(event: &RunEvent) -> (&'static str, Option<Attempt>, String) {
         RunEvent::TrialScored { score, .. } => {
             ("trial_scored", None, format!("has the score {}", score.0))
         }
+        RunEvent::TrialAdvanced { course, .. } => {
+            let text = course.step.map(|it| format!("has logged step {it}"));
+            (
+                "trial_advanced",
+                None,
+                text.unwrap_or_else(|| "saves before it logs its metric".to_owned()),
+            )
+        }
         RunEvent::RungReached { .. } => (
             "rung_reached",
             None,

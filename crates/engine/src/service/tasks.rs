@@ -6,7 +6,7 @@ use meson_broker::messages::Signal;
 use meson_core::ids::TaskId;
 use meson_core::residency::Residency;
 use meson_core::run::SavedFolder;
-use meson_core::search::Score;
+use meson_core::search::{Logged, Score};
 use meson_core::version::ClusterVersion;
 use meson_protocol::task::{ExecutorMessage, TrainingState};
 
@@ -82,7 +82,7 @@ impl Engine {
         task: TaskId,
         folder: Option<(u32, SavedFolder)>,
         score: Option<Score>,
-        epochs: Option<u32>,
+        logged: Option<Vec<Logged>>,
     ) -> Result<TrainingState, EngineError> {
         let key = ShardKey::run(&task.run);
         if let Some(shard) = self.node.shard_at(&ShardKey::cluster()) {
@@ -95,7 +95,7 @@ impl Engine {
                     task,
                     folder,
                     score,
-                    epochs,
+                    logged,
                 },
             )
             .await

@@ -255,7 +255,7 @@ impl ScriptedBroker {
         let placed = Signal::Placed {
             task: task.clone(),
             pool: self.context.pool.clone(),
-            agent: "agent-1".to_owned(),
+            agent: "agent-1".into(),
             host: "host-1".to_owned(),
             mates: Vec::new(),
         };
@@ -266,7 +266,7 @@ impl ScriptedBroker {
         let update = Update {
             host: None,
             task: task.clone(),
-            agent: Some("agent-1".to_owned()),
+            agent: Some("agent-1".into()),
             uuid: Some(uuid_of(&state)),
             state,
         };
@@ -281,7 +281,7 @@ impl ScriptedBroker {
                 let update = Update {
                     host: None,
                     task: task.clone(),
-                    agent: Some("agent-1".to_owned()),
+                    agent: Some("agent-1".into()),
                     uuid: None,
                     state: AttemptState::Failed {
                         class: FailureClass::Infrastructure,
@@ -421,7 +421,7 @@ impl Handler<Adopt> for ScriptedBroker {
     type Result = ();
 
     fn handle(&mut self, adopt: Adopt, ctx: &mut Context<Self>) {
-        assert_eq!(adopt.agent, "agent-1");
+        assert_eq!(adopt.agent.id, "agent-1");
         let is_known = adopt.claim.is_some() || self.cluster.tasks().allows_unknown_claims;
         assert!(is_known, "its resources are unknown");
         self.watched.insert(adopt.task.clone(), adopt.observer);

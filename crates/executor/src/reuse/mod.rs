@@ -80,8 +80,10 @@ pub enum Python {
 impl Python {
     /// Returns `None` for all other programs.
     pub fn of(spec: &LaunchSpec) -> Option<Self> {
-        let LaunchKind::Argv(words) = &spec.kind else {
-            return None;
+        let words = match &spec.kind {
+            LaunchKind::Function(_) => return Some(Self::Function),
+            LaunchKind::Argv(words) => words,
+            _ => return None,
         };
         let word = |index: usize| match words.get(index) {
             Some(ResolvedText(pieces)) => match &pieces[..] {
@@ -90,9 +92,8 @@ impl Python {
             },
             None => "",
         };
-        match (word(0), word(1), word(2)) {
-            ("python3", "-m", "meson.call") if words.len() > 3 => Some(Self::Function),
-            ("python3", file, _) if file.ends_with(".py") && !file.starts_with(['-', '/']) => {
+        match (word(0), word(1)) {
+            ("python3", file) if file.ends_with(".py") && !file.starts_with(['-', '/']) => {
                 Some(Self::Script)
             }
             _ => None,

@@ -15,7 +15,6 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-use meson_core::definition::COLD;
 use meson_core::resources::Resources;
 use meson_protocol::task::TaskPayload;
 use nix::unistd::Uid;
@@ -142,9 +141,9 @@ impl Drop for Lease {
 
 impl Reuse {
     /// Returns whether [`Self::fork`] is worth a try. A further attempt starts cold, in case the fork was the cause.
-    pub fn may_fork(&self, payload: &TaskPayload, program: &Program) -> bool {
+    pub fn may_fork(&self, payload: &TaskPayload) -> bool {
         let spec = &payload.spec;
-        let is_cold = program.env.contains_key(COLD) || self.keep.is_zero();
+        let is_cold = spec.options.cold || self.keep.is_zero();
         // A paused trial has not failed.
         let is_first = spec.task.attempt.0 <= 1 || spec.resumes_trial;
         Python::of(spec).is_some() && is_first && spec.hosts.len() <= 1 && !is_cold

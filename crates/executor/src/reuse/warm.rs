@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use meson_artifacts::External;
-use meson_core::definition::{COLD, PYTHON_ENVIRONMENT, WARM};
+use meson_core::definition::PYTHON_ENVIRONMENT;
 use meson_core::resources::Resources;
 use meson_protocol::task::TaskPayload;
 use nix::unistd::Uid;
@@ -53,7 +53,7 @@ impl Reuse {
     /// Returns the folder for an attempt of a warm step, with an idle process if there is one.
     pub fn home(&self, payload: &TaskPayload, sandbox: &Path) -> Option<Box<Home>> {
         let spec = &payload.spec;
-        let is_wanted = spec.env.contains_key(WARM) && !spec.env.contains_key(COLD);
+        let is_wanted = spec.options.warm && !spec.options.cold;
         let is_possible = Python::of(spec) == Some(Python::Function) && spec.hosts.len() <= 1;
         if !is_wanted || !is_possible || self.keep.is_zero() {
             return None;
@@ -65,7 +65,14 @@ impl Reuse {
         let mut external = spec.artifacts();
         external.retain(|it| it.name.ends_with(External::ENDING));
         let versions: BTreeSet<_> = external.iter().map(|it| &it.digest).collect();
-        let key = Key::of(&(WARM, &spec.owner, code, settings, versions));
+        let key = Key::of(&(
+            "warm",
+            spec.options.one_log,
+            &spec.owner,
+            code,
+            settings,
+            versions,
+        ));
         Some(self.idle.take(key).unwrap_or_else(|| {
             let id = uuid::Uuid::new_v4().simple().to_string();
             let files = Files {

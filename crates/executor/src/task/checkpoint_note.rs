@@ -10,7 +10,6 @@ use meson_protocol::files::open_file;
 use serde::{Deserialize, Serialize};
 
 use crate::curve_names::CurveNames;
-use crate::epochs::Epochs;
 use crate::metrics::SavedCurves;
 
 /// It is sorted after most names, so its changing size moves no other file within the pieces.
@@ -23,7 +22,7 @@ struct Note {
     /// Since 1970, by path. The store keeps no times, but libraries find their newest checkpoint by them.
     modified: BTreeMap<String, Duration>,
     curves: CurveNames,
-    epochs: Option<Epochs>,
+    step: Option<i64>,
 }
 
 /// Adds the note to a copy of the checkpoint's folder. Blocks the thread.
@@ -37,7 +36,7 @@ pub(super) fn write(folder: &Path, saved: SavedCurves) -> io::Result<()> {
     let note = serde_json::to_vec(&Note {
         modified,
         curves: saved.names,
-        epochs: saved.epochs,
+        step: saved.step,
     })?;
     File::create_new(folder.join(NAME))?.write_all(&note)
 }
@@ -58,7 +57,7 @@ pub(super) fn apply(folder: &Path) -> io::Result<SavedCurves> {
     }
     Ok(SavedCurves {
         names: note.curves,
-        epochs: note.epochs,
+        step: note.step,
     })
 }
 

@@ -103,15 +103,15 @@ impl Snapshot {
         })
     }
 
-    /// Returns when the checkpoint with this number is committed.
+    /// Returns when the checkpoint with this number is committed, or the search has stopped the trial.
     pub(super) async fn commit(
         self,
         coordinators: &Coordinators,
         number: u32,
-        score: Option<f64>,
+        scores: SaveTraining,
         curves: SavedCurves,
     ) -> Result<TrainingState, String> {
-        let (folder, epochs) = (self.0.clone(), curves.epochs.map(|it| it.count));
+        let folder = self.0.clone();
         blocking(move || checkpoint_note::write(&folder, curves))
             .await
             .map_err(|failure| failure.0.message)?
@@ -122,12 +122,8 @@ impl Snapshot {
         let digest = sent.map_err(|error| error.to_string())?.digest.to_string();
         // Each try sends all of it, because a restored cluster may lack an earlier one.
         let request = SaveTraining {
-            checkpoint: Some(StoredCheckpoint {
-                number,
-                digest,
-                epochs,
-            }),
-            score: score.map(|it| it.to_string()),
+            checkpoint: Some(StoredCheckpoint { number, digest }),
+            ..scores
         };
         let mut pause = Retry::new(LONGEST_PAUSE);
         loop {
@@ -135,7 +131,7 @@ impl Snapshot {
                 state if !state.is_current => {
                     return Err("a later attempt has replaced this one".to_owned());
                 }
-                state if state.checkpoints >= number => return Ok(state),
+                state if state.checkpoints >= number || state.is_paused => return Ok(state),
                 TrainingState {
                     ended_rank: Some(rank),
                     ..

@@ -6,7 +6,6 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use meson_artifacts::{BlobRef, BlobSource, Cached, Digest, Error, External, Wanted, fetch_input};
-use meson_core::definition::READ_ONLY_INPUTS;
 use meson_core::expression::ArtifactRef;
 use meson_core::run::{LaunchKind, LaunchSpec};
 
@@ -276,8 +275,7 @@ fn only_reads(spec: &LaunchSpec, path: &Path) -> bool {
         }
         false => name.ends_with(ending),
     };
-    spec.env.contains_key(READ_ONLY_INPUTS)
-        || (calls_function && READ_BY_LIBRARY.iter().any(is_value))
+    spec.options.read_only_inputs || (calls_function && READ_BY_LIBRARY.iter().any(is_value))
 }
 
 /// Returns the name of an artifact if it is a file name. The name may come from a step, so it must not lead to another

@@ -14,6 +14,7 @@ mod collect;
 mod external;
 mod inputs;
 mod line_endings;
+mod notice;
 mod parts;
 pub mod prepare;
 mod process_runner;
@@ -27,10 +28,10 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use meson_core::definition::ONE_LOG;
 use meson_core::run::{LaunchKind, limits};
 use meson_core::units::Duration as CoreDuration;
 use meson_protocol::task::{TaskPayload, TaskResult, Usage};
+use meson_protocol::token::ClusterSecret;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
@@ -154,6 +155,7 @@ pub async fn run(
             let late_log = logs.close(matches!(outcome, Outcome::Killed(_))).await;
             if let Outcome::Completed(result) = &mut outcome {
                 result.late_log = late_log;
+                result.entered_at = ClusterSecret::entered_at(payload.token.expose());
             }
             outcome
         }
@@ -197,7 +199,7 @@ fn open(
                 layout.map_or(logs_folder, Layout::root).display()
             ))
         })?;
-    let is_one = payload.spec.env.contains_key(ONE_LOG);
+    let is_one = payload.spec.options.one_log;
     let (settings, uploads) = (&context.settings, &context.log_uploads);
     let logs = Logs::create(logs_folder, settings, &coordinators, uploads, is_one);
     Ok((coordinators, logs))
@@ -209,6 +211,10 @@ fn failed(failure: TaskFailure, usage: Usage) -> Outcome {
         usage,
         ..TaskResult::default()
     }))
+}
+
+fn has_succeeded(result: &Result<RunResult, TaskFailure>) -> bool {
+    matches!(result, Ok(RunResult { cause: EndCause::Exited { exit, .. }, .. }) if from_exit(*exit, "").is_none())
 }
 
 fn killed(usage: Usage) -> Outcome {
@@ -295,7 +301,7 @@ impl Attempt<'_> {
         let step = Box::pin(self.run_step(&provided.local, secrets, &mut stop_process));
         let step = self.gpus.measure(step);
         let ((result, gpu), interruption) = tokio::select! {
-            served = Box::pin(training.serve(step, stop)) => served,
+            served = Box::pin(training.serve(step, stop, |it| has_succeeded(&it.0))) => served,
             never = report.follow() => match never {},
         };
         drop(progress);
@@ -350,8 +356,8 @@ impl Attempt<'_> {
                     collect::outputs(self, secrets).await
                 };
                 let collected = tokio::select! {
-                    collected = collect => collected,
-                    _ = stop.requested() => return killed(usage),
+                                    collected = collect => collected,
+                                    () = training.ends_uploads(stop) => return killed(usage),
                 };
                 match collected {
                     Ok(outputs) => Outcome::Completed(Box::new(TaskResult {

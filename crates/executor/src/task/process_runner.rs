@@ -9,7 +9,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use meson_core::definition::ONE_LOG;
 use meson_core::run::{LaunchKind, LaunchSpec};
 use meson_protocol::shell;
 use meson_protocol::task::Started;
@@ -84,7 +83,7 @@ pub(super) async fn run(
     if Python::of(spec).is_some() {
         program.env.insert(START.to_owned(), "cold".to_owned());
     }
-    let may_fork = context.reuse.may_fork(payload, &program);
+    let may_fork = context.reuse.may_fork(payload);
     let mut forked = None;
     if may_fork {
         // The imports of a template count as those of the attempt.
@@ -180,6 +179,12 @@ async fn plan(
         env.insert("PATH".to_owned(), path);
         set_spark_home(&spark, &mut env);
     }
+    let plain = |words: &[_]| -> Result<_, _> {
+        words
+            .iter()
+            .map(|word| render(word, Quoting::Plain, artifacts, layout))
+            .collect()
+    };
     let argv = match &spec.kind {
         LaunchKind::Shell(text) => {
             vec![
@@ -188,10 +193,8 @@ async fn plan(
                 render(text, Quoting::Shell, artifacts, layout)?,
             ]
         }
-        LaunchKind::Argv(words) => words
-            .iter()
-            .map(|word| render(word, Quoting::Plain, artifacts, layout))
-            .collect::<Result<_, _>>()?,
+        LaunchKind::Argv(words) => plain(words)?,
+        LaunchKind::Function(call) => plain(&LaunchKind::argv_of_function(call))?,
         LaunchKind::Spark { version, .. } => {
             let spark = find_spark(version.clone(), &env, log).await?;
             let port = spark::submit::free_port().map_err(|error| {
@@ -227,7 +230,7 @@ async fn plan(
             secrets: BTreeMap::new(),
             directory: layout.work(),
             read_only: artifacts.read_only.clone(),
-            has_one_pipe: spec.env.contains_key(ONE_LOG),
+            has_one_pipe: spec.options.one_log,
         },
         spark_port,
     })

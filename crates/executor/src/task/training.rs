@@ -19,11 +19,11 @@ use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::Attempt;
 use super::checkpoints::{Snapshot, tell};
+use super::{Attempt, notice};
 use crate::failure::TaskFailure;
 use crate::folder::Folder;
-use crate::layout::{NOTICE, NOTICE_FOLLOWS, SAVE};
+use crate::layout::{NOTICE_FOLLOWS, SAVE};
 use crate::machine::DEFAULT_GRACE;
 use crate::masking::Masker;
 use crate::metrics::{Metrics, SavedCurves};
@@ -57,7 +57,7 @@ const ERROR: &str = "save.error";
 /// Why a step has ended, apart from its exit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Interruption {
-    /// A stop was requested. A step that exits after the notice has not finished its work.
+    /// A stop was requested. A step that has seen its notice may exit before its work is done.
     Stopped,
     /// The step has ended after a notice about the end of its job.
     Warned,
@@ -69,6 +69,8 @@ pub(super) struct Training<'a> {
     attempt: &'a Attempt<'a>,
     folder: Arc<Folder>,
     metrics: Arc<Mutex<Metrics>>,
+    /// Held while scores are on their way, so that the end of the step does not lose them.
+    reporting: Mutex<()>,
     /// Stops the process.
     stop: watch::Sender<Option<Duration>>,
     has_ended: CancellationToken,
@@ -97,6 +99,7 @@ impl<'a> Training<'a> {
             masker,
             now(),
             curves,
+            attempt.payload.spec.metric.clone(),
         );
         let (stop, signal) = StopSignal::new();
         let training = Self {
@@ -104,6 +107,7 @@ impl<'a> Training<'a> {
             folder,
             metrics: Arc::new(Mutex::new(metrics)),
             stop,
+            reporting: Mutex::default(),
             has_ended: CancellationToken::new(),
             has_checkpoint: attempt.payload.spec.checkpoint.is_some().into(),
             has_notice: false.into(),
@@ -120,15 +124,21 @@ impl<'a> Training<'a> {
         &self,
         step: impl Future<Output = T>,
         stop: &mut StopSignal,
+        has_succeeded: impl Fn(&T) -> bool,
     ) -> (T, Option<Interruption>) {
         let step = async {
             let result = step.await;
             self.has_ended.cancel();
-            result
+            // Another task of a gang may have seen its notice, and told this one.
+            let is_alone = self.attempt.payload.spec.gang.is_single();
+            (
+                result,
+                is_alone && self.stop.borrow().is_none() && notice::is_unseen(&self.folder),
+            )
         };
         let store = async {
             tokio::select! {
-                () = self.save_on_request() => {}
+                () = async { self.save_on_request().await; drop(self.reporting.lock().await); } => {}
                 never = self.follow_metrics() => match never {},
             }
             let _ = timeout(FINISH_WITHIN, self.finish_metrics()).await;
@@ -139,8 +149,9 @@ impl<'a> Training<'a> {
                 () = self.pass_on(stop) => {}
             }
         };
-        let (result, ()) = tokio::join!(step, beside);
+        let ((result, is_undisturbed), ()) = tokio::join!(step, beside);
         let interruption = match () {
+            () if is_undisturbed && has_succeeded(&result) => None,
             () if self.is_stopped.load(Ordering::Relaxed) => Some(Interruption::Stopped),
             () if self.is_paused.load(Ordering::Relaxed) => Some(Interruption::Paused),
             () => self
@@ -151,24 +162,70 @@ impl<'a> Training<'a> {
         (result, interruption)
     }
 
+    /// Returns when a stop request ends the upload of the outputs. A step that would get a notice has that time.
+    pub(super) async fn ends_uploads(&self, stop: &mut StopSignal) {
+        if !self.is_stopped.load(Ordering::Relaxed) {
+            stop.requested().await;
+        }
+        if self.may_save() {
+            sleep(NOTICE_TIME).await;
+        }
+    }
+
     /// Commits the last score of a trial that has succeeded.
     pub(super) async fn commit_score(&self) -> Result<(), TaskFailure> {
-        let Some(score) = self.score().await else {
+        let mut request = self.metrics.lock().await.take_scores();
+        if request.score.is_none() {
             return Ok(());
-        };
-        let request = SaveTraining {
-            checkpoint: None,
-            score: Some(score.to_string()),
-        };
+        }
+        // Its work is done, so the search must not stop it. Without checkpoints, later trials need its rungs.
+        request
+            .logged
+            .take_if(|_| !self.attempt.payload.spec.reports_at_once);
         let told = tell(self.attempt.coordinators, &request).await;
         told.map(drop).map_err(|error| {
             TaskFailure::infrastructure(format!("cannot commit the score: {error}"))
         })
     }
 
-    async fn score(&self) -> Option<f64> {
-        let metric = self.attempt.payload.spec.metric.as_ref()?;
-        self.metrics.lock().await.last(metric)
+    /// Sends the new scores of a trial without a checkpoint. Returns whether there were any.
+    async fn report_scores(&self) -> bool {
+        let request = self.metrics.lock().await.take_scores();
+        let has_news = request.logged.as_ref().is_some_and(|it| !it.is_empty());
+        if has_news
+            && tell(self.attempt.coordinators, &request)
+                .await
+                .is_ok_and(|it| it.is_paused)
+        {
+            self.pause();
+        }
+        has_news
+    }
+
+    /// Waits until a trial has logged the epoch of its last checkpoint, or will not do so.
+    async fn await_late_score(&self) {
+        loop {
+            let is_over = timeout(READ_EVERY, self.next_request()).await.is_ok();
+            self.update_metrics().await;
+            if self.report_scores().await || is_over {
+                return;
+            }
+        }
+    }
+
+    fn pause(&self) {
+        if !self.is_paused.swap(true, Ordering::Relaxed) {
+            self.attempt
+                .logs
+                .stderr
+                .note(match self.attempt.payload.spec.reports_at_once {
+                    true => "the search has stopped this trial, because others are better",
+                    false => {
+                        "the search has stopped this trial; it continues if later trials are worse"
+                    }
+                });
+            self.stop.send_replace(Some(PAUSE_GRACE));
+        }
     }
 
     /// Passes stop requests on to the process, after the notice. Returns when the time for uploads is over too.
@@ -230,7 +287,7 @@ impl<'a> Training<'a> {
         )
         .await;
         let is_wanted = state.map_or(true, |it| it.is_ok_and(|it| it.is_wanted));
-        let is_given = is_wanted && self.create(NOTICE, "").is_ok();
+        let is_given = is_wanted && notice::give(&self.folder).is_ok();
         if is_given {
             let note = format!(
                 "the step must stop, and has {} seconds to save a checkpoint",
@@ -290,13 +347,12 @@ impl<'a> Training<'a> {
             // The curves reach the checkpoint, even if the agent is lost right after it.
             self.update_metrics().await;
             let commit = async {
-                let curves = self
-                    .metrics
-                    .lock()
-                    .await
-                    .save(spec.metric.as_deref(), committed);
+                let (curves, scores) = {
+                    let mut metrics = self.metrics.lock().await;
+                    (metrics.save(), metrics.take_scores())
+                };
                 snapshot?
-                    .commit(coordinators, committed + 1, self.score().await, curves)
+                    .commit(coordinators, committed + 1, scores, curves)
                     .await
             };
             let saved = tokio::select! {
@@ -308,14 +364,14 @@ impl<'a> Training<'a> {
             }
             let error = match saved {
                 Ok(state) if state.is_paused => {
-                    logs.stderr.note(
-                        "the search has stopped this trial; it continues if later trials are worse",
-                    );
-                    self.is_paused.store(true, Ordering::Relaxed);
-                    self.stop.send_replace(Some(PAUSE_GRACE));
+                    self.pause();
                     return self.has_ended.cancelled().await;
                 }
-                Ok(_) if is_last => {
+                Ok(state) if is_last => {
+                    if state.logs_late && spec.gang.is_single() {
+                        answer(None);
+                        self.await_late_score().await;
+                    }
                     self.has_saved_after_notice.cancel();
                     return self.has_ended.cancelled().await;
                 }
@@ -384,6 +440,10 @@ impl<'a> Training<'a> {
             sleep(pause).await;
             let sent = self.update_metrics().await;
             is_used |= sent > 0;
+            if self.attempt.payload.spec.reports_at_once {
+                let _turn = self.reporting.lock().await;
+                self.report_scores().await;
+            }
             pause = match is_used {
                 true => {
                     READ_EVERY + Duration::from_secs_f64(sent as f64 / SUMMARY_BYTES_PER_SECOND)

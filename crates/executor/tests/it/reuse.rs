@@ -4,7 +4,6 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use meson_artifacts::bundle::{self, Packing};
-use meson_core::definition::WARM;
 use meson_core::run::{FailureClass, LaunchKind};
 use meson_core::units::Bytes;
 use meson_mesos::types::TaskState;
@@ -83,8 +82,7 @@ impl Steps {
         spec.resources.mem = Bytes::from_mib(128);
         let pid_file = text(&self.pid_file().to_string_lossy());
         spec.env.insert("PID_FILE".to_owned(), pid_file);
-        spec.env
-            .extend(self.is_warm.then(|| (WARM.to_owned(), text("1"))));
+        spec.options.warm = self.is_warm;
         payload
     }
 

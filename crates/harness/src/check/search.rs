@@ -100,7 +100,7 @@ impl Replay {
     /// Applies the history of a run, and returns its problems.
     fn events(&mut self, events: &[EventView]) -> Vec<String> {
         let problems = events.iter().enumerate().filter_map(|(index, event)| {
-            let problem = self.apply(event, &events[index + 1..])?;
+            let problem = self.apply(&events[..index], event, &events[index + 1..])?;
             Some(format!("event {} ({}): {problem}", event.seq, event.text))
         });
         problems.collect()
@@ -116,8 +116,13 @@ impl Replay {
         better.count() < (all.len() / REDUCTION).max(at_least)
     }
 
-    /// Returns the problem of an event. `later` are the events after it.
-    fn apply(&mut self, event: &EventView, later: &[EventView]) -> Option<String> {
+    /// Returns the problem of an event.
+    fn apply(
+        &mut self,
+        earlier: &[EventView],
+        event: &EventView,
+        later: &[EventView],
+    ) -> Option<String> {
         let number: u32 = event.iteration.as_ref()?.parse().ok()?;
         let trial = self.trials.entry(number).or_default();
         let epoch = trial.checkpoints;
@@ -134,8 +139,18 @@ impl Replay {
                 let pauses = is_rung && !self.leads(number, epoch, 0);
                 let expected = [("rung_reached", is_rung), ("trial_paused", pauses)];
                 let expected = expected.iter().filter(|it| it.1).map(|it| it.0);
-                let found = later.iter().map(|it| it.kind.as_str());
-                let found = found.take_while(|it| ["rung_reached", "trial_paused"].contains(it));
+                // The decision comes before the checkpoint, or below cluster version 4 after it.
+                let is_decision = |it: &&EventView| {
+                    it.iteration == event.iteration
+                        && ["rung_reached", "trial_paused", "trial_advanced"]
+                            .contains(&it.kind.as_str())
+                };
+                let before = &earlier
+                    [earlier.len() - earlier.iter().rev().take_while(is_decision).count()..];
+                let found = before.iter().chain(later.iter().take_while(is_decision));
+                let found = found
+                    .map(|it| it.kind.as_str())
+                    .filter(|it| *it != "trial_advanced");
                 if pauses {
                     self.pauses.insert((number, epoch), event.attempt);
                 }

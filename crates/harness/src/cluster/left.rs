@@ -48,8 +48,8 @@ pub(super) fn kill_one(pid: i32, folder: &Path) {
     }
 }
 
-/// Sends SIGKILL to everything that [`find`] returns. Returns whether there was any.
-pub(super) fn kill_now(folder: &Path, word: &str) -> bool {
+/// Sends SIGKILL to the processes that work below `folder` and have `word` in their command lines. Returns whether there was any.
+pub fn kill_now(folder: &Path, word: &str) -> bool {
     let found = find(folder, word);
     for pid in &found {
         kill_one(*pid, folder);

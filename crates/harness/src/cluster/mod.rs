@@ -53,6 +53,7 @@ pub use self::{
     disk::SmallDisk,
     http::{Answer, Http},
     layout::Directory,
+    left::kill_now as kill_processes_in,
     ports::free as free_ports,
     reading::Reading,
     view::Leaders,

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterator
+import shutil
+from collections.abc import Iterator
 from typing import Any
 
 from . import MesonError
@@ -16,13 +17,17 @@ class Paused(BaseException):
 
 
 class Trial(Attempt):
-    def __init__(self, number: int, params: dict[str, Any], continues: Callable[[Trial], bool]) -> None:
+    def __init__(self, number: int, params: dict[str, Any], search: Search) -> None:
         super().__init__()
         self.number = number
         self.params = params
-        # The number of its checkpoints with a new step of the metric, and that step in the last one.
+        # The number of its checkpoints with a higher step of the metric, and that step in the last one.
         self.epochs = 0
         self.step: int | None = None
+        # The steps and the values of the metric that the search has not seen.
+        self.logged: list[tuple[int, float]] = []
+        # If it logs each epoch after its checkpoint: a copy of the last one. It continues from there after a pause.
+        self.earlier: Attempt | None = None
         # Whether it has continued after a pause, and saved nothing since.
         self.has_resumed = False
         # Its score at each rung, and its newest one.
@@ -31,13 +36,33 @@ class Trial(Attempt):
         self.is_paused = False
         # None until it has finished.
         self.outputs: dict[str, Any] | None = None
-        self._continues = continues
+        self._search = search
+
+    def log(self, values: list[tuple[int, str, float]]) -> None:
+        super().log(values)
+        self.logged += [(step, value) for step, name, value in values if name == self._search.metric]
+        if self._search.without_checkpoints and not self._search.continues(self):
+            raise Paused
 
     def commit(self) -> None:
+        if self.step is None and not self.logged:
+            self.earlier = self.earlier or Attempt()
+        elif self.earlier and self.logged and self.logged[-1][0] == self.step:
+            self.earlier.close()
+            self.earlier = None
         self.has_resumed = False
-        self.is_paused = not self._continues(self)
+        self.is_paused = not self._search.continues(self)
+        if self.earlier:
+            source, target = (self.earlier, self) if self.is_paused else (self, self.earlier)
+            shutil.rmtree(target.folder())
+            shutil.copytree(source.folder(), target.folder(), symlinks=True)
         if self.is_paused:
             raise Paused
+
+    def close(self) -> None:
+        super().close()
+        if self.earlier:
+            self.earlier.close()
 
     def has_score(self) -> bool:
         return self.score is not None and math.isfinite(self.score)
@@ -45,11 +70,14 @@ class Trial(Attempt):
 
 class Search:
     def __init__(self, settings: dict[str, Any], params: list[dict[str, Any]]) -> None:
-        self._metric: str = settings["metric"]
+        self.metric: str = settings["metric"]
         self._sign = -1 if settings["maximize"] else 1
         self._reduction: int = settings["reduction"]
-        self._rungs = {settings["first_rung"] * self._reduction**power for power in range(32)}
-        self.trials = [Trial(number, it, self._continues) for number, it in enumerate(params)]
+        self._first_rung: int = settings["first_rung"]
+        self.without_checkpoints: bool = settings.get("without_checkpoints", False)
+        # The step of each rung, from the first trial there.
+        self._steps: list[int] = []
+        self.trials = [Trial(number, it, self) for number, it in enumerate(params)]
 
     def order(self) -> Iterator[Trial]:
         """Returns the trial that runs next, when the one before has paused or ended."""
@@ -66,8 +94,9 @@ class Search:
 
     def finish(self, trial: Trial, outputs: dict[str, Any]) -> None:
         result = outputs.get("result")
-        returned = outputs.get(self._metric, result.get(self._metric) if isinstance(result, dict) else None)
-        self._read_score(trial)
+        returned = outputs.get(self.metric, result.get(self.metric) if isinstance(result, dict) else None)
+        if trial.logged:
+            trial.score = trial.logged[-1][1]
         if isinstance(returned, dict) and FLOAT in returned:
             returned = math.nan
         if isinstance(returned, (int, float)) and not isinstance(returned, bool):
@@ -76,8 +105,8 @@ class Search:
                 trial.score = float(returned)
         if trial.score is None:
             raise MesonError(
-                f'the search needs the metric "{self._metric}", but the trial has not logged it at all; log it with '
-                "meson.log(), or correct the name"
+                f'the search needs the metric "{self.metric}", but the trial has not logged it at all; log it with '
+                "meson.log(), or correct the name; local() reads no files of TensorBoard"
             )
         trial.outputs = outputs
 
@@ -88,7 +117,7 @@ class Search:
         best = self._best()
         if best is None:
             raise MesonError(
-                f'none of the {len(self.trials)} trials has finished with a finite value of "{self._metric}"; look at '
+                f'none of the {len(self.trials)} trials has finished with a finite value of "{self.metric}"; look at '
                 "their curves, and change the space"
             )
         scores = [it.score if it.has_score() else None for it in self.trials]
@@ -100,22 +129,23 @@ class Search:
             **(best.outputs or {}),
         }
 
-    def _read_score(self, trial: Trial) -> int | None:
-        """Returns the step of the score."""
-        logged = ((step, value) for step, name, value in reversed(trial.values) if name == self._metric)
-        step, trial.score = next(logged, (None, None))
-        return step
-
-    def _continues(self, trial: Trial) -> bool:
-        step = self._read_score(trial)
-        if trial.score is None:
+    def continues(self, trial: Trial) -> bool:
+        """Compares a trial with the others after an epoch."""
+        logged, trial.logged = trial.logged, []
+        if not logged:
             return True
-        is_new, trial.step = step != trial.step, step
-        trial.epochs += is_new
-        if not is_new or trial.epochs not in self._rungs:
-            return trial.has_score()
-        trial.rungs.append(trial.score)
-        return trial.has_score() and trial in self._leaders(len(trial.rungs) - 1, 0)
+        step, before, is_leader = logged[-1][0], trial.score, True
+        if trial.step is None or step > trial.step:
+            trial.epochs, trial.step = trial.epochs + 1, step
+        is_beyond = all(it < step for it in self._steps)
+        if is_beyond and 0 < self._first_rung * self._reduction ** len(self._steps) <= trial.epochs:
+            self._steps.append(step)
+        for at in [it for it in self._steps[len(trial.rungs) :] if it <= step]:
+            there = next((value for number, value in reversed(logged) if number <= at), before)
+            trial.rungs.append(math.nan if there is None else there)
+            is_leader = there is None or trial in self._leaders(len(trial.rungs) - 1, int(self.without_checkpoints))
+        trial.score = logged[-1][1]
+        return is_leader and trial.has_score()
 
     def _loss(self, score: float | None) -> float:
         return self._sign * score if score is not None and math.isfinite(score) else math.inf

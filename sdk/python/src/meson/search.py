@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import warnings
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
@@ -53,6 +54,7 @@ def _settings(options: dict[str, Any]) -> dict[str, object]:
         "maximize": options["maximize"] is not None,
         "first_rung": _integer(options, "first_rung", 0),
         "reduction": _integer(options, "reduction", 2),
+        **({"without_checkpoints": True} if options["without_checkpoints"] else {}),
     }
 
 
@@ -64,7 +66,11 @@ def _values(space: Mapping[str, Any], options: dict[str, Any]) -> dict[str, obje
         raise MesonError(f'unknown sampler {options["sampler"]!r}; write "quasi-random" or "random"')
     trials, seed = _integer(options, "trials", 1, _MAX_TRIALS), _integer(options, "seed", 0)
     ranges = {name: _range(name, it) for name, it in space.items() if not isinstance(it, Placeholder)}
-    return {**space, **dict(zip(ranges, sample(list(ranges.values()), options["sampler"], seed, trials)))}
+    sampled = sample(list(ranges.values()), options["sampler"], seed, trials)
+    if len(ranges) == len(space) and (points := len(set(map(repr, zip(*sampled))))) < trials:
+        remedy = f"write trials={points}, or add values to the space"
+        warnings.warn(f"the {trials} trials have only {points} different settings; {remedy}", stacklevel=4)
+    return {**space, **dict(zip(ranges, sampled))}
 
 
 def _range(name: str, values: Any) -> Range:

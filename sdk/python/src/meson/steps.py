@@ -189,6 +189,7 @@ class Step(Generic[Arguments, Result]):
         reduction: int = 3,
         max_parallel: int | None = None,
         max_failures: float | str = 0.0,
+        without_checkpoints: bool = False,
     ) -> Any:
         """Runs the step for several points of a space, and stops bad trials at their checkpoints.
 
@@ -198,8 +199,9 @@ class Step(Generic[Arguments, Result]):
         Args:
             space: For each argument a range, a list to choose from, or the result of a step with a value for each trial.
             minimize: The metric with the score, if lower is better. Otherwise use `maximize`.
-            first_rung: The number of checkpoints after which trials are compared first. With 0, none stops early.
-            reduction: One of this many trials continues, until it has this many times the checkpoints.
+            first_rung: The number of epochs after which trials are compared first. With 0, none stops early.
+            reduction: One of this many trials continues, until it has this many times the epochs.
+            without_checkpoints: For trials that never save: each logged step is an epoch, and a stop is final.
         """
         from .search import add_search
 

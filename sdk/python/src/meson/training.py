@@ -37,6 +37,9 @@ class Attempt:
         self._folder = self._folder or TemporaryDirectory(prefix="meson-checkpoint-")
         return self._folder.name
 
+    def log(self, values: list[tuple[int, str, float]]) -> None:
+        self.values += values
+
     def commit(self) -> None:
         """Does nothing: a step in this process does not start again."""
 
@@ -133,7 +136,7 @@ def log(values: Mapping[str, SupportsFloat] | None = None, /, *, step: SupportsI
         raise MesonError(f"cannot log at step={step!r}: it must be an integer, like the number of the epoch") from None
     found = [(number, name, _number(name, value)) for name, value in {**(values or {}), **named}.items()]
     if attempt := _attempt():
-        attempt.values += found
+        attempt.log(found)
         return
     file = os.open(os.environ["MESON_METRICS"], os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o666)
     try:

@@ -21,7 +21,7 @@ impl World {
     fn adopt_with(&mut self, task: TaskId, claim: Allocation) -> Vec<Output> {
         self.input(Input::Adopt {
             task,
-            agent: "a".to_owned(),
+            agent: "a".into(),
             claim: Some(Box::new(claim)),
         })
     }

@@ -64,7 +64,7 @@ impl World {
     fn kill_member(&mut self, rank: u32, agent: Option<&str>) -> Vec<Output> {
         self.input(Input::Kill {
             task: member(rank),
-            agent: agent.map(str::to_owned),
+            agent: agent.map(Into::into),
         })
     }
 }
@@ -81,13 +81,13 @@ fn gang_is_placed_completely_or_not_at_all() {
     assert!(placed(&world.report("a", 4)).is_empty());
     let out = world.report_all(&[("a", 4), ("b", 3)]);
     let seat = |agent: &str| TaskPlacement {
-        agent: agent.to_owned(),
+        agent: agent.into(),
         host: format!("{agent}.example"),
     };
     let signal = Output::Signal(
         task(1),
         TaskSignal::Placed {
-            agent: "a".to_owned(),
+            agent: "a".into(),
             host: "a.example".to_owned(),
             mates: vec![seat("a"), seat("b")],
         },
@@ -221,7 +221,7 @@ fn gang_with_an_invalid_payload_is_a_step_failure() {
     assert_eq!(placed(&world.report("a", 4)), [task(1)]);
     let out = world.input(Input::Confirm {
         task: task(1),
-        agents: vec!["a".to_owned(); TASKS as usize],
+        agents: vec!["a".into(); TASKS as usize],
         payload: Bytes::from_static(b"no payload"),
     });
     assert_eq!(failure(&out), Some(FailureClass::Step));

@@ -36,7 +36,7 @@ fn at_most_1000_tasks_are_killed_per_second() {
     for n in 0..25_000 {
         let kill = Input::Kill {
             task: task(n),
-            agent: Some(format!("a{}", n % 500)),
+            agent: Some(format!("a{}", n % 500).into()),
         };
         let mut out = Vec::new();
         world.broker.handle(kill, world.now, &mut out);

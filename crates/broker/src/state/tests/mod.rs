@@ -193,7 +193,7 @@ impl World {
     fn adopt(&mut self, task: TaskId) -> Vec<Output> {
         self.input(Input::Adopt {
             task,
-            agent: "a".to_owned(),
+            agent: "a".into(),
             claim: None,
         })
     }
@@ -217,7 +217,7 @@ const FINISHED: TaskReport = TaskReport::Finished {
 fn update(task: TaskId, agent: &str, report: TaskReport, uuid: Option<&[u8]>) -> Event {
     Event::Update(TaskUpdate {
         task,
-        agent: Some(agent.to_owned()),
+        agent: Some(agent.into()),
         uuid: uuid.map(<[u8]>::to_vec),
         report,
         container: None,

@@ -182,7 +182,7 @@ impl Pool {
                 agent: at,
                 cpus,
             } => Input::Adopt {
-                agent: agent(at),
+                agent: agent(at).into(),
                 claim: cpus.map(|cpus| {
                     let IterPath(path) = &task.path;
                     Box::new(Allocation {
@@ -199,7 +199,7 @@ impl Pool {
             },
             Step::Kill { task, agent: at } => Input::Kill {
                 task,
-                agent: at.map(agent),
+                agent: at.map(agent).map(Into::into),
             },
             Step::Unobserved { task: n } => Input::Unobserved(task(n)),
             Step::Wanted { task: n, wanted } => Input::Wanted {
@@ -330,13 +330,20 @@ impl Pool {
     fn end_all(&mut self) {
         let tasks: Vec<TaskId> = self.world.broker.tasks.keys().cloned().collect();
         for task in tasks {
+            let own = self
+                .world
+                .broker
+                .tasks
+                .get(&task)
+                .and_then(|it| it.agent.as_deref());
+            let agent = AGENTS.iter().position(|it| Some(*it) == own).unwrap_or(0);
             self.step(Step::Kill {
                 task: task.clone(),
                 agent: None,
             });
             self.step(Step::Update {
                 task,
-                agent: 0,
+                agent,
                 report: TaskReport::Killed(TaskFailure::infrastructure("killed")),
                 needs_acknowledgement: true,
             });

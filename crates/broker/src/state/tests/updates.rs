@@ -8,7 +8,7 @@ use super::*;
 fn acknowledge(n: u32, uuid: &[u8]) -> Input {
     Input::Acknowledge {
         task: task(n),
-        agent: "a".to_owned(),
+        agent: "a".into(),
         uuid: uuid.to_vec(),
     }
 }
@@ -192,7 +192,7 @@ fn only_the_task_that_used_its_memory_is_out_of_memory() {
     for n in 1..=3 {
         world.event(Event::Update(TaskUpdate {
             task: task(n),
-            agent: Some("a".to_owned()),
+            agent: Some("a".into()),
             uuid: Some(b"1".to_vec()),
             report: RUNNING,
             container: Some("c".to_owned()),
@@ -219,4 +219,13 @@ fn only_the_task_that_used_its_memory_is_out_of_memory() {
     let classes: Vec<FailureClass> = classes.collect();
     let (platform, memory) = (FailureClass::Infrastructure, FailureClass::OutOfMemory);
     assert_eq!(classes, [platform, memory, platform]);
+}
+
+#[test]
+fn result_of_a_namesake_on_another_agent_is_ignored() {
+    let mut world = World::running(1);
+    let out = world.event(update(task(1), "returned", FINISHED, Some(b"2")));
+    assert_eq!(count(&out, is_acknowledge), 1);
+    assert!(!out.iter().any(|it| matches!(it, Output::Signal(..))));
+    assert_eq!(world.broker.live(), 1);
 }

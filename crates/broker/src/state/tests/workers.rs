@@ -112,7 +112,7 @@ impl World {
         };
         self.input(Input::Adopt {
             task: task(n),
-            agent: SEAT.to_owned(),
+            agent: SEAT.into(),
             claim: Some(Box::new(claim)),
         })
     }
@@ -123,7 +123,7 @@ fn worker_gets_an_attempt_after_both_commits() {
     let mut world = World::full(1);
     world.request(task(2), "ada", 1);
     let ended = world.succeed(1, 1);
-    let seat = |output: &Output| matches!(output, Output::Signal(_, TaskSignal::Placed { agent, .. }) if agent == SEAT);
+    let seat = |output: &Output| matches!(output, Output::Signal(_, TaskSignal::Placed { agent, .. }) if *agent == SEAT.into());
     assert!(ended.iter().any(seat), "{ended:?}");
     let out = world.confirm([2]);
     assert_eq!((answers(&out), launched(&out)), (vec![], vec![]));
@@ -197,7 +197,7 @@ fn worker_leaves_for_a_task_that_cannot_start() {
 #[test]
 fn kill_of_an_attempt_ends_its_worker() {
     let mut world = World::busy();
-    let agent = Some(SEAT.to_owned());
+    let agent = Some(SEAT.into());
     let out = world.input(Input::Kill {
         task: task(2),
         agent,
@@ -225,7 +225,7 @@ fn last_result_is_acknowledged_after_its_commit() {
     );
     let acknowledge = Command::Acknowledge {
         task: task(1),
-        agent: "a".to_owned(),
+        agent: "a".into(),
         uuid: b"end".to_vec(),
     };
     assert!(commands(&world.commit(&out)).contains(&&acknowledge));

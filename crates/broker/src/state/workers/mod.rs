@@ -11,7 +11,7 @@
 //! The resource manager knows only the worker. While the worker runs an attempt, its state is the state of that attempt,
 //! and a kill of the attempt ends the worker. So workers need no heartbeats, and a lost one is noticed like any task.
 //!
-//! The committed agent of an attempt names its worker ([`Seat`]). This is how the next broker finds the attempt.
+//! The committed agent of an attempt names its worker ([`meson_core::run::Seat`]). This is how the next broker finds the attempt.
 //!
 //! * `placing`: the room of idle workers in the matching.
 //! * `requests`: requests of workers.
@@ -19,7 +19,6 @@
 
 mod placing;
 mod requests;
-mod seat;
 mod translation;
 
 use std::collections::BTreeMap;
@@ -32,7 +31,6 @@ use meson_core::units::{Duration, Timestamp};
 use meson_protocol::worker::WorkerAnswer;
 
 pub(super) use self::placing::Room;
-pub use self::seat::Seat;
 use super::{Broker, Output, TaskSignal};
 use crate::manager::Command;
 use crate::messages::AttemptState;
@@ -120,9 +118,10 @@ impl Workers {
         self.next_due
     }
 
-    /// Forgets an ended worker with the id of a new attempt. Returns false if that worker can still get updates.
+    /// Forgets an ended worker with the id of a new attempt. Returns false if that worker can still get updates,
+    /// or if the attempt's own `worker` has just reported this id: its next report would look like a repetition.
     /// A run that is deleted and started again has the same ids.
-    pub(super) fn free_id(&mut self, id: &TaskId) -> bool {
+    pub(super) fn free_id(&mut self, id: &TaskId, worker: Option<&TaskId>) -> bool {
         if self
             .all
             .get(id)
@@ -130,7 +129,8 @@ impl Workers {
         {
             self.all.remove(id);
         }
-        !self.all.contains_key(id)
+        let last = worker.and_then(|it| self.all.get(it)?.succeeded.as_ref());
+        !self.all.contains_key(id) && last != Some(id)
     }
 
     /// Returns the numbers of workers that run an attempt, and of those that wait for one.

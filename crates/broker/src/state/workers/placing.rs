@@ -7,10 +7,11 @@ use bytes::Bytes;
 use meson_core::ids::TaskId;
 use meson_core::matching::Shape;
 use meson_core::resources::Resources;
+use meson_core::run::Seat;
 use meson_core::run::TaskPlacement;
 use meson_core::units::Timestamp;
 
-use super::{Phase, Seat, Worker};
+use super::{Phase, Worker};
 use crate::state::gang::placed;
 use crate::state::queue::QueuedRequest;
 use crate::state::task::{Stage, TrackedTask};
@@ -84,7 +85,7 @@ impl Broker {
             role.agents.hold(&agent, &resources);
         }
         let seat = TaskPlacement {
-            agent: Seat::text(&agent, id, &task),
+            agent: Seat::in_worker(&agent, id, &task),
             host: host.unwrap_or_else(|| self.settings.planned_host(&self.host_of(&agent))),
         };
         let stage = Stage::Placed {

@@ -3,10 +3,11 @@
 
 use bytes::Bytes;
 use meson_core::ids::TaskId;
+use meson_core::run::Seat;
 use meson_core::units::{Duration, Timestamp};
 use meson_protocol::worker::WorkerAnswer;
 
-use super::{Phase, Seat, Worker};
+use super::{Phase, Worker};
 use crate::manager::{TaskReport, TaskUpdate};
 use crate::state::{Broker, Output};
 
@@ -48,7 +49,7 @@ impl Broker {
             return;
         }
         let update = TaskUpdate {
-            agent: Some(Seat::text(&agent, &id, &task)),
+            agent: Some(Seat::in_worker(&agent, &id, &task)),
             task: task.clone(),
             uuid: Some(OWN_UPDATE.to_vec()),
             report: TaskReport::Finished { result },
@@ -104,7 +105,7 @@ impl Broker {
         task: &TaskId,
         kept: &mut Vec<TaskUpdate>,
     ) -> bool {
-        let id = seat.worker.as_ref().unwrap_or(task);
+        let id = seat.worker.as_deref().unwrap_or(task);
         if let Some(worker) = self.workers.all.get_mut(id) {
             // This broker knows what a worker runs that it has heard from.
             if worker.succeeded.is_none() && !worker.attempts.contains(task) {
@@ -115,7 +116,7 @@ impl Broker {
         if id == task {
             return true;
         }
-        let mut worker = Worker::new(seat.agent.clone());
+        let mut worker = Worker::new(seat.id.clone());
         worker.attempts.push(task.clone());
         match self.tasks.get(id).map(|first| first.observed) {
             Some(true) => worker.attempts.push(id.clone()),

@@ -3,11 +3,12 @@
 use bytes::Bytes;
 use meson_core::ids::TaskId;
 use meson_core::run::FailureClass;
+use meson_core::run::Seat;
 use meson_core::units::Timestamp;
 use meson_protocol::task::TaskResult;
 
+use super::Phase;
 use super::requests::OWN_UPDATE;
-use super::{Phase, Seat};
 use crate::manager::{Command, TaskFailure, TaskReport, TaskUpdate};
 use crate::state::updates::acknowledge;
 use crate::state::{Broker, Output};
@@ -46,6 +47,9 @@ impl Broker {
         now: Timestamp,
         out: &mut Vec<Output>,
     ) {
+        if self.is_of_namesake(&update) {
+            return out.extend(acknowledge(&update));
+        }
         let id = update.task.clone();
         let worker = self.workers.all.get(&id);
         let Some(worker) = worker.filter(|_| update.uuid.as_deref() != Some(OWN_UPDATE)) else {
@@ -57,7 +61,7 @@ impl Broker {
             worker.attempts.iter().cloned().partition(is_launched);
         let of = |task: &TaskId, report, uuid| TaskUpdate {
             task: task.clone(),
-            agent: Some(Seat::text(&agent, &id, task)),
+            agent: Some(Seat::in_worker(&agent, &id, task)),
             uuid,
             report,
             container: update.container.clone(),
@@ -110,25 +114,40 @@ impl Broker {
         }
     }
 
+    /// Returns whether an update is of an execution before a delete or a restore, whose agent has come back. Only Mesos can have two
+    /// tasks with one id, and only on different agents.
+    fn is_of_namesake(&self, update: &TaskUpdate) -> bool {
+        let worker = self.workers.all.get(&update.task).map(|it| &it.agent);
+        let own = worker.or_else(|| {
+            self.tasks
+                .get(&update.task)
+                .filter(|it| it.observed && it.is_launched())?
+                .agent
+                .as_ref()
+        });
+        let is_other = own
+            .zip(update.agent.as_ref())
+            .is_some_and(|(own, seat)| !seat.is_empty() && *own != seat.id);
+        is_other && !self.settings.manager_places
+    }
+
     /// Addresses the commands from `start` on to the workers of their attempts.
     pub(in crate::state) fn address_workers(&mut self, out: &mut Vec<Output>, start: usize) {
         for mut output in out.split_off(start) {
             match &mut output {
                 Output::Command(Command::Kill { task, .. }) => *task = self.task_of(task),
                 Output::Command(Command::Reconcile(tasks)) => {
-                    for (task, agent) in tasks {
+                    for (task, _) in tasks {
                         *task = self.task_of(task);
-                        *agent = agent.as_deref().map(|it| Seat::parse(it).agent);
                     }
                 }
                 Output::Command(Command::Acknowledge { task, agent, uuid }) => {
-                    let seat = Seat::parse(agent);
-                    let id = seat.worker.unwrap_or_else(|| task.clone());
+                    let id = agent.worker.take().map_or_else(|| task.clone(), |it| *it);
                     if uuid == OWN_UPDATE {
                         self.worker_committed(&id, task, out);
                         continue;
                     }
-                    (*task, *agent) = (id, seat.agent);
+                    *task = id;
                 }
                 _ => {}
             }
@@ -138,7 +157,7 @@ impl Broker {
 
     /// Returns the task of the resource manager that runs an attempt.
     fn task_of(&self, attempt: &TaskId) -> TaskId {
-        let worker = self.tasks.get(attempt).and_then(|it| it.worker.as_ref());
+        let worker = self.tasks.get(attempt).and_then(|it| it.worker.as_deref());
         worker.unwrap_or(attempt).clone()
     }
 }

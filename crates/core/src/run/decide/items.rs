@@ -70,7 +70,7 @@ impl Lists {
                 let lists = over.iter().zip(&self.index);
                 let lists = lists.map(|((name, _), list)| format!("{name} has {}", list.len));
                 return Err(format!(
-                    "zip needs lists of the same length, but {} values; correct the step that computes them",
+                    "zip needs lists of the same length, but {} values; correct the step that computes them, or `trials` of a search",
                     lists.collect::<Vec<_>>().join(" and ")
                 ));
             }

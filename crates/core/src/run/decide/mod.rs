@@ -21,6 +21,7 @@ mod items;
 mod outputs;
 mod pause;
 mod repeat;
+mod rungs;
 mod search;
 mod sizing;
 mod step;
@@ -211,10 +212,17 @@ impl Transition<'_> {
                 rank,
                 folder,
                 score,
-                epochs,
+                logged,
             } => {
                 self.check(instance, *attempt)?;
-                self.saved(instance, *attempt, *rank, folder.as_ref(), *score, *epochs);
+                self.saved(
+                    instance,
+                    *attempt,
+                    *rank,
+                    folder.as_ref(),
+                    *score,
+                    logged.as_deref(),
+                );
             }
             Input::Ended {
                 instance,
@@ -255,6 +263,11 @@ impl Transition<'_> {
     }
 
     fn emit(&mut self, event: RunEvent) {
+        debug_assert_eq!(
+            super::invariants::broken_by(&self.records, &event),
+            None,
+            "{event:?}"
+        );
         apply(&mut self.records, &event);
         self.events.push(event);
     }

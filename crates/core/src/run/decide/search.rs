@@ -34,7 +34,7 @@ fn not_logged(metric: &str, when: &str) -> Failure {
     ))
 }
 
-fn iteration(around: &Instance, body: NodeId, index: usize) -> Instance {
+pub(super) fn iteration(around: &Instance, body: NodeId, index: usize) -> Instance {
     Instance {
         node: body,
         path: around.path.child(u32::try_from(index).unwrap_or(u32::MAX)),
@@ -63,33 +63,12 @@ impl Transition<'_> {
         all.map(Option::unwrap_or_default).collect()
     }
 
-    fn all_trials(&self, around: &Instance, body: NodeId) -> Vec<Trial> {
+    pub(super) fn all_trials(&self, around: &Instance, body: NodeId) -> Vec<Trial> {
         match self.state().group(around).map(|it| it.kind.clone()) {
             Some(GroupProgress::ForEach(progress)) => {
                 self.trials(around, body, progress.total.unwrap_or(0))
             }
             _ => Vec::new(),
-        }
-    }
-
-    /// Decides whether a trial continues after a checkpoint.
-    pub(super) fn rate_trial(&mut self, instance: &Instance, search: &Search, epochs: u32) {
-        let (training, instance) = (self.training(instance), instance.clone());
-        let is_rung = search.rungs_within(epochs) > training.rungs.len();
-        // Without a score it pauses, and then fails.
-        let mut continues = training.score.map_or(!is_rung, |it| !it.has_diverged());
-        if is_rung && training.score.is_some() {
-            let reached = instance.clone();
-            self.emit(RunEvent::RungReached { instance: reached });
-            if let (Some(around), Some(index)) =
-                (self.plan.parent(&instance), instance.path.0.last())
-            {
-                continues &=
-                    search.continues(&self.all_trials(&around, instance.node), *index as usize);
-            }
-        }
-        if !continues {
-            self.emit(RunEvent::TrialPaused { instance });
         }
     }
 

@@ -5,7 +5,7 @@ use crate::ids::{Attempt, Instance};
 use crate::run::event::RunEvent;
 use crate::run::record::{StepPhase, StepState};
 use crate::run::training::{SavedFolder, Training};
-use crate::search::Score;
+use crate::search::{Logged, Score};
 
 impl Transition<'_> {
     pub(super) fn training(&self, instance: &Instance) -> Training {
@@ -21,7 +21,7 @@ impl Transition<'_> {
         rank: u32,
         folder: Option<&(u32, SavedFolder)>,
         score: Option<Score>,
-        epochs: Option<u32>,
+        logged: Option<&[Logged]>,
     ) {
         let record = self.step_record(instance);
         let is_current =
@@ -39,18 +39,19 @@ impl Transition<'_> {
             return;
         }
         let is_last = known.next.len() + 1 >= tasks as usize;
-        // Only rank 0 knows the epochs, so its folder completes the checkpoint. Its executor repeats the request.
-        let epochs = epochs.filter(|_| rank == 0);
-        if epochs.is_some() && !is_last {
-            return;
+        let search = step.search.as_ref();
+        match search.zip(logged.filter(|_| rank == 0)) {
+            // Only rank 0 logs, so its folder completes the checkpoint. Its executor repeats the request.
+            Some(_) if folder.is_some() && !is_last => return,
+            Some((search, logged)) => self.follow_trial(instance, search, logged, folder.is_some()),
+            None if search.is_some() && rank == 0 => self.set_score(instance, score),
+            None => {}
         }
-        if let Some(score) =
-            score.filter(|it| rank == 0 && step.search.is_some() && known.score != Some(*it))
-        {
-            let instance = instance.clone();
-            self.emit(RunEvent::TrialScored { instance, score });
-        }
-        let Some((number, folder)) = folder.cloned() else {
+        let Training {
+            is_paused, course, ..
+        } = self.training(instance);
+        let is_ahead = is_paused && course.is_some_and(|it| it.logs_late);
+        let Some((number, folder)) = folder.cloned().filter(|_| !is_ahead) else {
             return;
         };
         self.emit(RunEvent::CheckpointSaved {
@@ -62,8 +63,8 @@ impl Transition<'_> {
             folder,
             at: self.now,
         });
-        if let Some(search) = step.search.as_ref().filter(|_| is_last) {
-            self.rate_trial(instance, search, epochs.unwrap_or(number));
+        if let Some(search) = search.filter(|_| is_last && logged.is_none()) {
+            self.rate_trial(instance, search, number);
         }
     }
 

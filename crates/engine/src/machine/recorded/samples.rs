@@ -341,7 +341,7 @@ fn beginning() -> Vec<RunEvent> {
     let (root, each) = (at(0, &[]), at(1, &[]));
     let (first, second) = (at(3, &[0]), at(3, &[1]));
     let seat = |number: u32| TaskPlacement {
-        agent: format!("agent-{number}"),
+        agent: format!("agent-{number}").into(),
         host: format!("host-{number}"),
     };
     let started = |instance: &Instance, attempt: u32| RunEvent::AttemptStarted {
@@ -426,7 +426,7 @@ fn beginning() -> Vec<RunEvent> {
             instance: first.clone(),
             attempt: Attempt(1),
             pool: "us".to_owned(),
-            agent: "agent-1".to_owned(),
+            agent: "agent-1".into(),
             host: "host-1".to_owned(),
             mates: vec![seat(2), seat(3)],
             at: now,

@@ -10,6 +10,7 @@ use meson_core::definition::Builtin;
 use meson_core::expression::ArtifactRef;
 use meson_core::ids::{Attempt, Instance};
 use meson_core::run::{Failure, FailureClass, Input, LaunchSpec, Outcome};
+use meson_core::units::Timestamp;
 use serde_json::{Value, json};
 
 use super::RunActor;
@@ -50,7 +51,9 @@ impl RunActor {
             let spec = details.spec?;
             loop {
                 let done = match &builtin {
-                    Builtin::Promote(alias) => promote(&node, alias, &source, depth, &spec).await,
+                    Builtin::Promote(alias) => {
+                        promote(&node, alias, &source, depth, &spec, details.entered_at).await
+                    }
                     Builtin::Alias(alias) => read(&node, alias, &source).await,
                     Builtin::BestTrial => Ok(Outputs::new()),
                 };
@@ -101,6 +104,7 @@ async fn promote(
     source: &Source,
     depth: Option<u32>,
     spec: &LaunchSpec,
+    entered_at: Timestamp,
 ) -> Result<Outputs, EngineError> {
     let blob = spec
         .inputs
@@ -153,9 +157,10 @@ async fn promote(
             blob,
             run: entry.run,
             by: task.to_string(),
-            at: node.now(),
+            at: node.now().max(entered_at),
         }),
         is_step: true,
+        entered_at,
     };
     node.call(&ShardKey::cluster(), call)
         .await

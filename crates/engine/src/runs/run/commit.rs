@@ -210,6 +210,11 @@ impl RunActor {
                 reply_all(replies, Err(ReportError::NotCommitted));
                 ctx.stop();
             }
+            // The run has ended, and was deleted and created again.
+            Ok(Response::OutOfSequence { expected: 1 }) if self.ended_since.is_some() => {
+                reply_all(replies, Err(ReportError::NotCommitted));
+                self.abandon(ctx);
+            }
             // The records in memory differ from the stored ones. The next actor loads the stored ones.
             Ok(other) => crash(format!("unexpected state of run {run}: {other:?}")),
             // A new term has started, the coordinator shuts down, or the majority is unreachable.

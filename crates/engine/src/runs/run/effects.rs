@@ -141,6 +141,10 @@ impl RunActor {
             return self.end_attempt(instance, attempt, Outcome::Failed(failure));
         }
         let seed = StepSeed {
+            entered_at: self
+                .run
+                .live(instance, task.attempt)
+                .map(|it| it.entered_at),
             node: node.clone(),
             workflow: ctx.address(),
             task,

@@ -190,7 +190,7 @@ impl LoadedRun {
     }
 
     /// Returns the record of an attempt that is the newest of its step and has not ended.
-    fn live(&self, instance: &Instance, attempt: Attempt) -> Option<StepRecord> {
+    pub(super) fn live(&self, instance: &Instance, attempt: Attempt) -> Option<StepRecord> {
         self.step_record(instance)
             .filter(|step| step.attempt == attempt && step.phase == StepPhase::Attempt)
     }
@@ -306,6 +306,7 @@ impl LoadedRun {
         let step = self.live(instance, attempt)?;
         let spec = launch_spec(&self.plan, &self.records, instance, attempt);
         Some(AttemptDetails {
+            entered_at: step.entered_at,
             place: step.place.clone(),
             spec: spec.map(Box::new).map_err(|error| Failure {
                 class: FailureClass::Step,

@@ -41,6 +41,7 @@ use meson_actors::{BoxError, ChildSpec, Restart, Scope, Supervisor, SupervisorOp
 use meson_consensus::{Shard, Term};
 use meson_core::ids::{Attempt, Instance, RunId, TaskId};
 use meson_core::run::{AttemptPlacement, Input};
+use meson_core::units::Timestamp;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::Instant;
 use tracing::{debug, info, warn};
@@ -160,6 +161,11 @@ pub(super) struct StopAttempt {
     /// Where it was launched.
     pub(super) place: Box<AttemptPlacement>,
 }
+
+/// Reports that a run with this id was created at this time. The actor of a deleted run then makes room for a new one.
+#[derive(Debug, Clone, Copy, Message)]
+#[rtype(result = "()")]
+pub(super) struct RunCreated(pub(super) Timestamp);
 
 /// Makes the actor panic.
 #[cfg(test)]
@@ -300,6 +306,16 @@ impl Handler<DescribeAttempt> for RunActor {
             details.kill = attempt.is_some_and(|(task, _)| self.killing.contains(&task));
         }
         MessageResult(details)
+    }
+}
+
+impl Handler<RunCreated> for RunActor {
+    type Result = ();
+
+    fn handle(&mut self, RunCreated(at): RunCreated, ctx: &mut Self::Context) {
+        if self.run.header().created_at != at {
+            self.abandon(ctx);
+        }
     }
 }
 

@@ -11,12 +11,15 @@ use meson_consensus::Term;
 use meson_core::ids::{Instance, TaskId};
 use meson_core::residency::Residency;
 use meson_core::run::{Allocation, AttemptPlacement, Failure, Input, LaunchSpec, TaskPlacement};
+use meson_core::units::Timestamp;
 use meson_core::version::ClusterVersion;
 use tokio_stream::wrappers::WatchStream;
 
 use super::events::{Action, Event};
 use super::lineage::Lineage;
 use super::state::StepState;
+use crate::foundation::layout::ShardKey;
+use crate::machine::require;
 use crate::pools::{Decision, Reachability, Route};
 use crate::runs::limits::{Claim, Hold};
 use crate::runs::node::Node;
@@ -26,6 +29,8 @@ use crate::runs::run::{DescribeAttempt, Report, ReportError, RunActor};
 /// The data to create the actor of an attempt.
 #[derive(Clone)]
 pub(in crate::runs) struct StepSeed {
+    /// When the run has reached the step. `None`: the attempt is not live, or the cluster lacks version 4.
+    pub(in crate::runs) entered_at: Option<Timestamp>,
     pub(in crate::runs) node: Node,
     pub(in crate::runs) workflow: Addr<RunActor>,
     pub(in crate::runs) task: TaskId,
@@ -51,6 +56,8 @@ pub(in crate::runs) struct AttemptDetails {
     pub(in crate::runs) place: Option<Box<AttemptPlacement>>,
     /// The evaluated definition of the step, or why it cannot be evaluated.
     pub(in crate::runs) spec: Result<Box<LaunchSpec>, Failure>,
+    /// When the run has reached the step.
+    pub(in crate::runs) entered_at: Timestamp,
     /// Digest of the run's bundle.
     pub(in crate::runs) bundle: Option<String>,
     /// Whether the cancellation of the run also stops cleanup steps.
@@ -59,7 +66,7 @@ pub(in crate::runs) struct AttemptDetails {
     /// Whether steps run even if their artifacts exist.
     pub(in crate::runs) force: bool,
     /// A part of the id of the child run, if the step runs a workflow.
-    pub(in crate::runs) date_of_children: Option<meson_core::units::Timestamp>,
+    pub(in crate::runs) date_of_children: Option<Timestamp>,
     /// Whether the attempt has to stop.
     pub(in crate::runs) kill: bool,
 }
@@ -121,10 +128,15 @@ pub(in crate::runs) fn child(
 }
 
 async fn build(
-    seed: StepSeed,
+    mut seed: StepSeed,
     mut place: Option<Box<AttemptPlacement>>,
     incarnation: u64,
 ) -> Result<StepActor, BoxError> {
+    if let Some(shard) = seed.node.shard_at(&ShardKey::run(&seed.task.run))
+        && require(&shard, ClusterVersion::V4).await.is_err()
+    {
+        seed.entered_at = None;
+    }
     let mut kill = false;
     if incarnation > 1 {
         // Reports of the previous incarnation may have changed the state of the attempt.
@@ -244,7 +256,8 @@ impl StreamHandler<Reachability> for StepActor {
 impl Handler<Signal> for StepActor {
     type Result = ();
 
-    fn handle(&mut self, signal: Signal, ctx: &mut Self::Context) {
+    fn handle(&mut self, mut signal: Signal, ctx: &mut Self::Context) {
+        super::result::discard_if_foreign(&mut signal, self.seed.entered_at);
         if let Some((task, end)) = super::result::late_log(&signal) {
             self.seed.node.cleanup().log_is_short(task, end);
         }

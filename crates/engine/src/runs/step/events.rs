@@ -2,6 +2,7 @@
 
 use meson_broker::messages::Signal;
 use meson_core::run::Input;
+use meson_core::run::Seat;
 use meson_core::sizing::Usage;
 
 /// Something that happened.
@@ -40,20 +41,20 @@ pub enum Action {
     /// Use the broker of another pool from now on.
     Move { pool: String },
     /// Ask the broker for the state of a launched task.
-    Adopt { rank: u32, agent: String },
+    Adopt { rank: u32, agent: Seat },
     /// Let the broker launch the tasks, because their placement on these agents is committed.
     Confirm {
         /// Agent ids by rank.
-        agents: Vec<String>,
+        agents: Vec<Seat>,
     },
     /// Ask the broker to kill a task, or with rank 0 and no agent to remove the attempt from its queue.
-    Kill { rank: u32, agent: Option<String> },
+    Kill { rank: u32, agent: Option<Seat> },
     /// Report an input to the run. [`Event::Committed`] follows, in the order of the reports.
     Report(Input),
     /// Acknowledge a status update, so that the agent does not repeat it.
     Acknowledge {
         rank: u32,
-        agent: String,
+        agent: Seat,
         uuid: Vec<u8>,
     },
     /// Start the timer for [`Event::LaunchTimeout`], or start it again.

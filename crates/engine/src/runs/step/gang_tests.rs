@@ -22,7 +22,7 @@ fn task() -> TaskId {
 fn seats() -> Vec<TaskPlacement> {
     (0..TASKS)
         .map(|rank| TaskPlacement {
-            agent: format!("a{rank}"),
+            agent: format!("a{rank}").into(),
             host: format!("h{rank}"),
         })
         .collect()
@@ -52,7 +52,7 @@ fn update(rank: u32, state: AttemptState, uuid: Option<u8>) -> Event {
     Event::Signal(Signal::Update(Box::new(Update {
         host: None,
         task: task().member(rank),
-        agent: Some(format!("a{rank}")),
+        agent: Some(format!("a{rank}").into()),
         uuid: uuid.map(|n| vec![n]),
         state,
     })))
@@ -93,7 +93,7 @@ fn killed(rank: u32) -> Event {
 fn ack(rank: u32, uuid: u8) -> Action {
     Action::Acknowledge {
         rank,
-        agent: format!("a{rank}"),
+        agent: format!("a{rank}").into(),
         uuid: vec![uuid],
     }
 }
@@ -101,7 +101,7 @@ fn ack(rank: u32, uuid: u8) -> Action {
 fn kill(rank: u32) -> Action {
     Action::Kill {
         rank,
-        agent: Some(format!("a{rank}")),
+        agent: Some(format!("a{rank}").into()),
     }
 }
 
@@ -147,7 +147,7 @@ fn placement_of_all_tasks_is_committed_first() {
     let [Input::Launching { agent, mates, .. }] = reports(&actions)[..] else {
         panic!("{actions:?}")
     };
-    assert_eq!((agent.as_str(), &mates[..]), ("a0", &seats()[1..]));
+    assert_eq!((agent.id.as_str(), &mates[..]), ("a0", &seats()[1..]));
     assert_eq!(
         step.on(Event::Committed),
         [
@@ -273,7 +273,7 @@ fn all_tasks_of_a_placed_gang_are_adopted() {
     let mut step = gang(seats());
     let adopt = |rank| Action::Adopt {
         rank,
-        agent: format!("a{rank}"),
+        agent: format!("a{rank}").into(),
     };
     assert_eq!(
         step.on(Event::BrokerAvailable),

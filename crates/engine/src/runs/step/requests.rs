@@ -9,6 +9,7 @@ use meson_broker::BrokerLink;
 use meson_broker::messages::{Acknowledge, Adopt, Confirm, Enqueue, Kill};
 use meson_core::expression::{Piece, ResolvedText};
 use meson_core::matching::Shape;
+use meson_core::run::Seat;
 use meson_core::run::{Failure, FailureClass, Input, LaunchKind, LaunchSpec, Outcome};
 use meson_core::version::ClusterVersion;
 use meson_protocol::task::{StoreLocation, TaskPayload, WorkerTerms};
@@ -39,7 +40,7 @@ impl StepActor {
         }
     }
 
-    pub(super) fn adopt(&mut self, rank: u32, agent: String, ctx: &mut Context<Self>) {
+    pub(super) fn adopt(&mut self, rank: u32, agent: Seat, ctx: &mut Context<Self>) {
         let adopt = Adopt {
             task: self.state.task().member(rank),
             agent,
@@ -50,7 +51,7 @@ impl StepActor {
         self.send(|broker| &broker.adopt, adopt, ctx);
     }
 
-    pub(super) fn kill(&mut self, rank: u32, agent: Option<String>, ctx: &mut Context<Self>) {
+    pub(super) fn kill(&mut self, rank: u32, agent: Option<Seat>, ctx: &mut Context<Self>) {
         let task = self.state.task().member(rank);
         self.send(|broker| &broker.kill, Kill { task, agent }, ctx);
     }
@@ -58,7 +59,7 @@ impl StepActor {
     pub(super) fn acknowledge(
         &mut self,
         rank: u32,
-        agent: String,
+        agent: Seat,
         uuid: Vec<u8>,
         ctx: &mut Context<Self>,
     ) {
@@ -115,7 +116,7 @@ impl StepActor {
     }
 
     /// Requests the launch of all tasks on these agents, after the ids of the agents were committed.
-    pub(super) fn confirm(&mut self, agents: Vec<String>, ctx: &mut Context<Self>) {
+    pub(super) fn confirm(&mut self, agents: Vec<Seat>, ctx: &mut Context<Self>) {
         self.with_details(ctx, |actor, details, ctx| {
             if details.kill {
                 // The kill request follows.
@@ -180,8 +181,10 @@ impl StepActor {
     fn worker_terms(&self, spec: &LaunchSpec) -> Option<WorkerTerms> {
         let (node, pool) = (&self.seed.node, self.state.pool());
         let life = node.options().brokers.as_ref()?.worker_life(pool)?;
-        let is_plain = matches!(spec.kind, LaunchKind::Shell(_) | LaunchKind::Argv(_))
-            && spec.gang.is_single()
+        let is_plain = matches!(
+            spec.kind,
+            LaunchKind::Shell(_) | LaunchKind::Argv(_) | LaunchKind::Function(_)
+        ) && spec.gang.is_single()
             && self.seed.residency.is_anywhere()
             && !spec.env.contains_key(meson_protocol::task::SBATCH)
             && spec.resources.ports == 0;
@@ -216,7 +219,10 @@ impl StepActor {
             coordinators: node.urls(Some(self.state.pool()), &place.residency),
             authority: options.authority.borrow().clone(),
             store_authority: store.and_then(|it| it.blobs.authority()),
-            token: node.secret().token_at(task, &place).into(),
+            token: node
+                .secret()
+                .token_at(task, &place, self.seed.entered_at)
+                .into(),
             grants: artifacts
                 .map(|artifact| {
                     let grant = node.secret().grant(task, &artifact.digest);

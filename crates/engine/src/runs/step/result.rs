@@ -7,8 +7,27 @@ use meson_broker::messages::{AttemptState, Signal};
 use meson_core::ids::TaskId;
 use meson_core::run::{Failure, FailureClass, Outcome};
 use meson_core::sizing::Usage;
+use meson_core::units::Timestamp;
 use meson_protocol::logs::LogEnd;
 use meson_protocol::task::TaskResult;
+
+/// Replaces the result of an execution before a delete or a restore. Its task has kept the id from the new one.
+pub(super) fn discard_if_foreign(signal: &mut Signal, own: Option<Timestamp>) {
+    if let Signal::Update(update) = signal
+        && let AttemptState::Finished { data } | AttemptState::Failed { data, .. } = &update.state
+        && TaskResult::decode(data).is_ok_and(|it| {
+            it.entered_at
+                .zip(own)
+                .is_some_and(|(found, own)| found != own)
+        })
+    {
+        update.state = AttemptState::Failed {
+            class: FailureClass::Infrastructure,
+            message: "a task from before a delete or a restore had its id".to_owned(),
+            data: bytes::Bytes::new(),
+        };
+    }
+}
 
 /// Returns the outcome of a task that finished. `data` is the encoded result of the executor.
 pub(super) fn finished(data: &[u8]) -> Outcome {
@@ -84,6 +103,30 @@ fn truncate(mut failure: Failure) -> Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn result_from_before_a_delete_does_not_count() {
+        for (found, counts) in [(Some(7), true), (None, true), (Some(6), false)] {
+            let result = TaskResult {
+                entered_at: found.map(Timestamp),
+                ..TaskResult::default()
+            };
+            let mut signal = Signal::Update(Box::new(meson_broker::messages::Update {
+                task: "w-1.a.1".parse().unwrap(),
+                agent: None,
+                uuid: None,
+                host: None,
+                state: AttemptState::Finished {
+                    data: result.encode().unwrap().into(),
+                },
+            }));
+            discard_if_foreign(&mut signal, Some(Timestamp(7)));
+            assert_eq!(
+                matches!(signal, Signal::Update(it) if matches!(it.state, AttemptState::Finished { .. })),
+                counts
+            );
+        }
+    }
 
     fn failure(class: FailureClass) -> Failure {
         Failure {

@@ -351,7 +351,7 @@ impl StepState {
         if !self.is_unwanted() {
             return;
         }
-        let left: Vec<(u32, String)> = match &self.phase {
+        let left: Vec<_> = match &self.phase {
             // No broker has the attempt in its queue.
             Phase::Waiting { .. } if !self.has_broker => {
                 return self.end(Outcome::Killed, None, Vec::new(), actions);

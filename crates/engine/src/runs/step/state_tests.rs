@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use meson_broker::messages::{AttemptState, Signal, Update};
 use meson_core::ids::{Attempt, Instance, IterPath, NodeId, TaskId};
+use meson_core::run::Seat;
 use meson_core::run::{FailureClass, Input, Outcome, TaskPlacement};
 use meson_core::sizing::Usage;
 use meson_protocol::task::TaskResult;
@@ -17,7 +18,7 @@ fn task() -> TaskId {
 
 fn seat(agent: &str) -> TaskPlacement {
     TaskPlacement {
-        agent: agent.to_owned(),
+        agent: agent.into(),
         host: format!("{agent}.host"),
     }
 }
@@ -55,7 +56,7 @@ fn update(state: AttemptState, uuid: Option<u8>) -> Event {
     Event::Signal(Signal::Update(Box::new(Update {
         host: None,
         task: task(),
-        agent: Some("a1".to_owned()),
+        agent: Some("a1".into()),
         uuid: uuid.map(|n| vec![n]),
         state,
     })))
@@ -73,7 +74,7 @@ fn finished(uuid: u8) -> Event {
 fn ack(uuid: u8) -> Action {
     Action::Acknowledge {
         rank: 0,
-        agent: "a1".to_owned(),
+        agent: "a1".into(),
         uuid: vec![uuid],
     }
 }
@@ -120,7 +121,7 @@ fn new_attempt_is_enqueued_at_the_first_broker() {
     );
 }
 
-fn confirmed(actions: &[Action]) -> Option<&[String]> {
+fn confirmed(actions: &[Action]) -> Option<&[Seat]> {
     actions.iter().find_map(|action| match action {
         Action::Confirm { agents } => Some(&agents[..]),
         _ => None,
@@ -132,10 +133,10 @@ fn placement_is_committed_before_it_is_confirmed() {
     let mut step = step(None);
     step.on(Event::BrokerAvailable);
     let actions = step.on(placed("a1"));
-    assert!(matches!(reported(&actions), Some(Input::Launching { agent, .. }) if agent == "a1"));
+    assert!(matches!(reported(&actions), Some(Input::Launching { agent, .. }) if agent.id == "a1"));
     assert!(confirmed(&actions).is_none());
     let actions = step.on(Event::Committed);
-    assert_eq!(confirmed(&actions), Some(&["a1".to_owned()][..]));
+    assert_eq!(confirmed(&actions), Some(&["a1".into()][..]));
     assert!(actions.contains(&Action::StartLaunchTimer));
 }
 
@@ -146,9 +147,9 @@ fn replaced_placement_is_committed_before_confirmation() {
     step.on(placed("a1"));
     assert!(step.on(placed("a2")).is_empty());
     let actions = step.on(Event::Committed);
-    assert!(matches!(reported(&actions), Some(Input::Launching { agent, .. }) if agent == "a2"));
+    assert!(matches!(reported(&actions), Some(Input::Launching { agent, .. }) if agent.id == "a2"));
     let actions = step.on(Event::Committed);
-    assert_eq!(confirmed(&actions), Some(&["a2".to_owned()][..]));
+    assert_eq!(confirmed(&actions), Some(&["a2".into()][..]));
 }
 
 #[test]
@@ -196,7 +197,7 @@ fn placed_attempt_is_adopted_and_never_enqueued() {
     let mut step = step(Some("a1"));
     let adopt = Action::Adopt {
         rank: 0,
-        agent: "a1".to_owned(),
+        agent: "a1".into(),
     };
     assert_eq!(
         step.on(Event::BrokerAvailable),
@@ -259,7 +260,7 @@ fn launch_timeout_reconciles_the_task() {
     let asked = [
         Action::Adopt {
             rank: 0,
-            agent: "a1".to_owned(),
+            agent: "a1".into(),
         },
         Action::StartLaunchTimer,
     ];
@@ -291,7 +292,7 @@ fn task_that_its_agent_never_received_is_given_up() {
         actions[0],
         Action::Kill {
             rank: 0,
-            agent: Some("a1".to_owned())
+            agent: Some("a1".into())
         }
     );
     let Some(Outcome::Failed(failure)) = outcome(&actions) else {
@@ -412,7 +413,7 @@ fn attempt_killed_during_placement_is_not_confirmed() {
         [
             Action::Kill {
                 rank: 0,
-                agent: Some("a1".to_owned())
+                agent: Some("a1".into())
             },
             Action::StartKillTimer
         ]
@@ -425,7 +426,7 @@ fn kill_is_repeated_until_the_task_has_ended() {
     step.on(running(1));
     let kill = Action::Kill {
         rank: 0,
-        agent: Some("a1".to_owned()),
+        agent: Some("a1".into()),
     };
     assert!(step.on(Event::Kill).contains(&kill));
     assert!(step.on(Event::KillTimeout).contains(&kill));
@@ -468,7 +469,7 @@ fn task_without_a_placement_is_killed_after_a_commit() {
         );
         let kill = Action::Kill {
             rank: 0,
-            agent: Some("a1".to_owned()),
+            agent: Some("a1".into()),
         };
         assert!(
             step.on(Event::Committed)
@@ -519,7 +520,7 @@ fn waiting_attempt_moves_after_the_commit() {
     assert_eq!(step.on(Event::BrokerAvailable), [Action::Enqueue]);
     let actions = step.on(placed_in("us", "u1"));
     assert!(
-        matches!(reported(&actions), Some(Input::Launching { pool, agent, .. }) if pool == "us" && agent == "u1")
+        matches!(reported(&actions), Some(Input::Launching { pool, agent, .. }) if pool == "us" && agent.id == "u1")
     );
 }
 
@@ -625,7 +626,7 @@ proptest! {
         let mut step = step(None);
         let (mut ends, mut placements, mut outstanding) = (0, 0, 0u32);
         let mut end_committed = false;
-        let mut unconfirmed: Option<String> = None;
+        let mut unconfirmed: Option<Seat> = None;
         let mut at = "eu".to_owned();
         for event in events {
             if matches!(event, Event::Committed) {

@@ -366,7 +366,11 @@ impl OpenAttempt {
                 ..
             } => {
                 self.launched = Some(*at);
-                self.place = vec![text("pool", pool), text("agent", agent), text("host", host)];
+                self.place = vec![
+                    text("pool", pool),
+                    text("agent", agent.clone()),
+                    text("host", host),
+                ];
                 return;
             }
             RunEvent::AttemptPoolChanged { to, reason, at, .. } => {
@@ -545,7 +549,7 @@ mod tests {
                     instance: instance.clone(),
                     attempt,
                     pool: "gpu".to_owned(),
-                    agent: "a-7".to_owned(),
+                    agent: "a-7".into(),
                     host: "host-7".to_owned(),
                     mates: Vec::new(),
                     at: Timestamp(5_000),

@@ -1,7 +1,6 @@
 //! Explains from a run's records why a step is not running. [`explain`](super) adds what the broker
 //! knows.
 
-use meson_broker::state::Seat;
 use meson_core::definition::{Step, StepKind};
 use meson_core::ids::{Instance, IterPath, NodeId, TaskId};
 use meson_core::run::record::{StepPhase, StepRecord, StepSummary};
@@ -139,6 +138,9 @@ pub(crate) fn step_status(
         Some(Ok(gate)) => gates::describe(&gate, &header.id, &step.name, &instance.path),
         _ => describe(&record, &step.kind),
     };
+    if let Some(end) = end_of_wait(&record, step, header) {
+        text = format!("{text}; {end}");
+    }
     if let Some(reuse) = record.reuse.as_deref() {
         text = match record.state {
             StepState::Memoized => format!("not run, {reuse}"),
@@ -320,19 +322,54 @@ fn requested_resources(record: &StepRecord) -> Option<String> {
     })
 }
 
+/// Names what ends a wait that has no time limit.
+fn end_of_wait(record: &StepRecord, step: &Step, header: &RunHeader) -> Option<String> {
+    let (run, saved) = (&header.id, record.training.as_ref().map(|it| &it.next));
+    Some(match saved.filter(|it| !it.is_empty()) {
+        _ if record.phase != StepPhase::Attempt => return None,
+        _ if record.kill.is_some() => match record
+            .timer
+            .filter(|_| record.state == StepState::Unreachable)
+        {
+            Some(at) => format!(
+                "its agent is unreachable, and it is given up at {}",
+                at.to_rfc3339()
+            ),
+            None if step.kind.has_task() => "it ends when its agent confirms this".to_owned(),
+            None => format!(
+                "it ends with the cleanup steps of its inner run, or with `mesonctl cancel {run} --force`"
+            ),
+        },
+        _ if step.cleanup => {
+            format!("the run waits for this cleanup step; `mesonctl cancel {run} --force` stops it")
+        }
+        _ if record.state == StepState::Unreachable && record.timer.is_none() => {
+            format!("the step waits for this agent, or for `mesonctl cancel {run}`")
+        }
+        Some(saved) => format!(
+            "{} of its {} tasks wait until all have called checkpoint()",
+            saved.len(),
+            step.gang.tasks
+        ),
+        None => return None,
+    })
+}
+
 /// Describes the state of a step that has started.
 fn describe(record: &StepRecord, kind: &StepKind) -> String {
     let failure = record.failure.as_deref();
     let host = record.place.as_deref().map_or_else(
         || "an agent".to_owned(),
-        |place| match Seat::parse(&place.agent).worker {
+        |place| match &place.agent.worker {
             Some(worker) => format!("{} (in the worker {worker})", place.host),
             None => place.host.clone(),
         },
     );
-    if record.training.as_ref().is_some_and(|it| it.is_paused) && !record.state.is_ended() {
-        return "the search has stopped this trial; it continues if later trials are worse"
-            .to_owned();
+    if record.training.as_ref().is_some_and(|it| it.is_paused)
+        && !record.state.has_failed()
+        && record.skipped_by.is_none()
+    {
+        return "the search has stopped this trial; it continues if later trials are worse and it has a checkpoint".to_owned();
     }
     if let (StepPhase::BackOff, Some(at), Some(failure)) = (record.phase, record.timer, failure) {
         return format!(

@@ -101,7 +101,7 @@ impl Fuzz {
                 TaskSignal::Withdrawn => true,
                 TaskSignal::State { agent, uuid, state } => {
                     if let (Some(agent), Some(uuid)) = (agent, uuid) {
-                        self.updates.insert(task.clone(), (agent, uuid));
+                        self.updates.insert(task.clone(), (agent.id, uuid));
                     }
                     matches!(
                         state,
@@ -242,7 +242,7 @@ impl Fuzz {
                 };
                 self.input(Input::Adopt {
                     task: task(n),
-                    agent: format!("a{agent}"),
+                    agent: format!("a{agent}").into(),
                     claim: n.is_multiple_of(2).then(|| Box::new(claim)),
                 });
             }
@@ -266,14 +266,14 @@ impl Fuzz {
             }
             Op::Acknowledge { task: n, uuid } => self.input(Input::Acknowledge {
                 task: task(n),
-                agent: "a0".to_owned(),
+                agent: "a0".into(),
                 uuid: vec![uuid],
             }),
             Op::AcknowledgeLast(n) => {
                 if let Some((agent, uuid)) = self.updates.remove(&task(n)) {
                     self.input(Input::Acknowledge {
                         task: task(n),
-                        agent,
+                        agent: agent.into(),
                         uuid,
                     });
                 }

@@ -1,5 +1,6 @@
 //! The tasks of a launched attempt: one, or all tasks of a gang.
 
+use meson_core::run::Seat;
 use meson_core::run::{Failure, FailureClass, Outcome, TaskPlacement};
 use meson_core::sizing::Usage;
 
@@ -9,7 +10,7 @@ use super::super::phase::LaunchNews;
 /// The state of a launched task.
 #[derive(Debug, Clone, PartialEq)]
 pub(in super::super) struct TaskStatus {
-    pub(in super::super) agent: String,
+    pub(in super::super) agent: Seat,
     pub(in super::super) host: String,
     pub(in super::super) news: LaunchNews,
     /// Set while the task is running, with its URL if it has one.

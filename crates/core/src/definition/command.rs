@@ -1,0 +1,68 @@
+//! The process of a step.
+//!
+//! All releases store and send a function or a step of batches as its command line. It is converted when it is read or written.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::Batching;
+use crate::expression::Template;
+
+/// The program that calls a Python function.
+pub(crate) const CALL_FUNCTION: [&str; 3] = ["python3", "-m", "meson.call"];
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(from = "Stored", into = "Stored")]
+pub enum Command {
+    /// Text for `sh -c`.
+    Shell(Template),
+    /// A program and its arguments, without a shell.
+    Argv(Vec<Template>),
+    /// A Python function: `FILE:FUNCTION`, and perhaps options as JSON.
+    Function(Vec<Template>),
+    Batches(Batching),
+}
+
+#[derive(Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+#[schema(as = Command)]
+pub(super) enum Stored {
+    /// Text for `sh -c`. Artifacts in it are replaced by their quoted local paths.
+    Shell(Template),
+    /// A program and its arguments, without a shell.
+    Argv(Vec<Template>),
+}
+
+impl Command {
+    pub fn from_argv(words: Vec<Template>) -> Self {
+        let mut jobs = [Batching::Divide, Batching::Join].into_iter();
+        match words.strip_prefix(&CALL_FUNCTION.map(Template::literal)) {
+            Some(call @ [_, ..]) => Self::Function(call.to_vec()),
+            _ => jobs
+                .find(|it| it.argv() == words)
+                .map_or(Self::Argv(words), Self::Batches),
+        }
+    }
+}
+
+impl From<Stored> for Command {
+    fn from(stored: Stored) -> Self {
+        match stored {
+            Stored::Shell(text) => Self::Shell(text),
+            Stored::Argv(words) => Self::from_argv(words),
+        }
+    }
+}
+
+impl From<Command> for Stored {
+    fn from(command: Command) -> Self {
+        match command {
+            Command::Shell(text) => Self::Shell(text),
+            Command::Argv(words) => Self::Argv(words),
+            Command::Function(call) => {
+                Self::Argv([CALL_FUNCTION.map(Template::literal).into(), call].concat())
+            }
+            Command::Batches(job) => Self::Argv(job.argv()),
+        }
+    }
+}
