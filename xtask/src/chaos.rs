@@ -1,4 +1,4 @@
-//! `cargo xtask chaos`: injects faults into a local cluster and checks the promises of the design.
+//! `cargo xtask chaos` and `combinations`: build all programs, and start the harness with that name.
 
 use std::path::PathBuf;
 
@@ -16,12 +16,12 @@ pub(crate) struct Options {
     /// Build with optimizations, as for an installation. The build takes some minutes longer.
     #[arg(long)]
     release: bool,
-    /// Arguments of the chaos program; `-- --help` lists them.
+    /// Arguments of the harness; `-- --help` lists them.
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     arguments: Vec<String>,
 }
 
-pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
+pub(crate) fn run(name: &str, options: &Options) -> anyhow::Result<()> {
     // clap takes `--release` for an argument of the chaos program if it stands behind others.
     let (release, arguments): (Vec<_>, Vec<_>) = options
         .arguments
@@ -33,7 +33,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     if release {
         build.arg("--release");
     }
-    let chaos = target(if release { "release" } else { "debug" }).join("chaos");
+    let chaos = target(if release { "release" } else { "debug" }).join(name);
     let mut chaos = program(chaos);
     chaos.args(&arguments);
     // Other programs read the list of names, so nothing else may be printed.

@@ -67,6 +67,8 @@ enum Command {
     Bench(bench::Options),
     /// Inject faults into a local cluster and check the promises of the design.
     Chaos(chaos::Options),
+    /// Play random workflows with random actions, and compare each step with an interpreter.
+    Combinations(chaos::Options),
     /// Simulate clusters with random faults, much faster than real ones, and check the promises of the design.
     Sim(sim::Options),
 }
@@ -95,7 +97,8 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::Verify => verify::verify(),
         Command::Fix => verify::fix(),
         Command::Bench(options) => bench::run(&options),
-        Command::Chaos(options) => chaos::run(&options),
+        Command::Chaos(options) => chaos::run("chaos", &options),
+        Command::Combinations(options) => chaos::run("combinations", &options),
         Command::Sim(options) => sim::run(&options),
     }
 }

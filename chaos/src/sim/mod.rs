@@ -71,10 +71,12 @@ pub enum Subject {
     Regions,
     /// The work of `Cluster` or `Automation`, while nodes, groups and replicas change.
     Shapes,
+    /// Three coordinators with the games of [`crate::combinations`].
+    Combinations,
 }
 
 impl Subject {
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::Tasks,
         Self::Consensus,
         Self::Cluster,
@@ -82,6 +84,7 @@ impl Subject {
         Self::Training,
         Self::Regions,
         Self::Shapes,
+        Self::Combinations,
     ];
 
     /// Returns the name on the command line.
@@ -95,6 +98,7 @@ impl Subject {
             Self::Training => "training",
             Self::Regions => "regions",
             Self::Shapes => "shapes",
+            Self::Combinations => "combinations",
         }
     }
 }
@@ -190,6 +194,7 @@ pub fn simulate(subject: Subject, seed: u64) -> Report {
         Subject::Automation => automation::run(seed, Task::Replace),
         Subject::Shapes if seed.is_multiple_of(3) => runs::run(seed, Task::Reshape),
         Subject::Shapes => automation::run(seed, Task::Reshape),
+        Subject::Combinations => automation::run_games(seed),
         Subject::Training => automation::run_trainings(seed),
         Subject::Regions => runs::run_regions(seed),
     }

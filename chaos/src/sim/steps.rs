@@ -7,6 +7,7 @@ use meson_core::{
     units::Bytes,
 };
 use meson_protocol::task::{TaskResult, Usage};
+use meson_protocol::token::Secret;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
@@ -24,6 +25,8 @@ pub(super) struct Process {
 #[derive(Clone)]
 pub(super) struct Execution {
     pub(super) spec: LaunchSpec,
+    /// It differs between executions with the same task id.
+    pub(super) token: Secret,
     /// The processes of steps with the same name at this moment, on all agents. Includes this one.
     pub(super) concurrent: Vec<TaskId>,
 }
@@ -53,6 +56,7 @@ impl Process {
         let mib = spec.params.get("mib").and_then(Value::as_u64);
         let result = TaskResult {
             late_log: None,
+            entered_at: None,
             attempt: None,
             outputs: outputs.chain(artifacts).collect(),
             failure: fails.then(|| Failure {
@@ -67,6 +71,7 @@ impl Process {
                 gpu: None,
             },
         };
+        let ms = if is_puppet(spec) { 10_000_000 } else { ms };
         Self { task, ms, result }
     }
 
@@ -82,6 +87,11 @@ impl Process {
             attempt: task.attempt.0,
         })
     }
+}
+
+/// Returns whether a process waits for the referee of [`crate::combinations`].
+pub(super) fn is_puppet(spec: &LaunchSpec) -> bool {
+    spec.params.contains_key("at")
 }
 
 /// Returns the digest of the artifacts of a run.

@@ -23,7 +23,7 @@ use meson_core::{
     ids::{Attempt, Instance, IterPath, NodeId, TaskId},
     matching::{Gang, Shape},
     resources::{MilliCpus, Resources},
-    run::{Allocation, Input as RunInput, LaunchKind, Outcome, TaskPlacement},
+    run::{Allocation, Input as RunInput, LaunchKind, Outcome, Seat, TaskPlacement},
     units::{Bytes, Duration, Timestamp},
 };
 use meson_engine::step::{Action, Event as StepEvent, StepState};
@@ -81,7 +81,7 @@ enum Heal {
 struct Committed {
     seats: Vec<TaskPlacement>,
     /// The agents of all its placements, by rank.
-    agents: BTreeSet<(u32, String)>,
+    agents: BTreeSet<(u32, Seat)>,
     tasks: u32,
     cpus: u64,
     outcome: Option<Outcome>,
@@ -144,7 +144,7 @@ pub(super) fn run(seed: u64) -> Report {
     let ended = simulation.run().and_then(|()| simulation.check());
     let ms = simulation.now - EPOCH;
     let all = simulation.attempts.values();
-    let in_workers = all.filter(|it| it.seats.iter().any(|seat| seat.agent.contains('/')));
+    let in_workers = all.filter(|it| it.seats.iter().any(|seat| seat.agent.worker.is_some()));
     let (all, in_workers) = (simulation.attempts.len(), in_workers.count());
     let outcomes = simulation.attempts.values().map(|it| &it.outcome);
     let displaced = outcomes
@@ -340,7 +340,7 @@ impl Simulation {
                 let next = TaskPayload::decode(payload).ok();
                 let next = next.and_then(|it| self.attempts.get(&it.spec.task));
                 let mut seats = next.into_iter().flat_map(|it| &it.agents);
-                has_ended && seats.any(|(_, seat)| seat.ends_with(&format!("/{worker}")))
+                has_ended && seats.any(|(_, seat)| seat.worker.as_deref() == Some(&worker))
             }
             WorkerAnswer::Leave { is_committed } => has_ended || !is_committed,
             WorkerAnswer::Wait => true,
@@ -767,7 +767,7 @@ impl Simulation {
                         continue;
                     };
                     // If a placement is repeated, an earlier confirmation may arrive late and launch it.
-                    let seat = (task.rank, info.agent_id.value.clone());
+                    let seat = (task.rank, Seat::on(&info.agent_id.value));
                     let committed = self.attempts.get(&task.first());
                     if committed.is_none_or(|it| !it.agents.contains(&seat)) {
                         let (agent, seats) = (&info.agent_id, committed.map(|it| &it.seats));

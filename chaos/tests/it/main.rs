@@ -12,6 +12,7 @@
 mod adoption;
 mod backup;
 mod cluster;
+mod combinations;
 mod kubernetes;
 mod lost_data;
 mod regions;

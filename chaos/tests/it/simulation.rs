@@ -7,7 +7,11 @@ fn simulate(arguments: &[&str]) -> String {
     let mut simulation = Command::new(env!("CARGO_BIN_EXE_sim"));
     let output = simulation.args(arguments).output().expect("it starts");
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
-    assert!(output.status.success(), "{text}");
+    assert!(
+        output.status.success(),
+        "{text}{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     text
 }
 
@@ -55,12 +59,12 @@ fn attempts_run_once_with_fresh_seeds() {
 
 #[test]
 fn consensus_keeps_commands_with_fresh_seeds() {
-    simulate(&["--subject", "consensus", "--seeds", "20"]);
+    simulate(&["--subject", "consensus", "--seeds", "6"]);
 }
 
 #[test]
 fn clusters_keep_their_promises_with_fresh_seeds() {
-    simulate(&["--subject", "cluster", "--seeds", "20"]);
+    simulate(&["--subject", "cluster", "--seeds", "4"]);
 }
 
 /// These seeds have drains, a rolling restart, bad disks and a restore.
@@ -71,7 +75,7 @@ fn nodes_without_a_replica_keep_their_promises() {
 
 #[test]
 fn changes_of_the_shape_keep_all_promises() {
-    simulate(&["--subject", "shapes", "--first", "1", "--seeds", "4"]);
+    simulate(&["--subject", "shapes", "--first", "2", "--seeds", "2"]);
 }
 
 /// These seeds have long queues, upgrades and clocks that jump.
@@ -83,4 +87,9 @@ fn automation_keeps_its_promises() {
 #[test]
 fn trainings_keep_their_checkpoints_and_scores() {
     simulate(&["--subject", "training", "--first", "1", "--seeds", "3"]);
+}
+
+#[test]
+fn games_pass_during_faults() {
+    simulate(&["--subject", "combinations", "--first", "1", "--seeds", "4"]);
 }

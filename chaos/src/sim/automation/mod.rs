@@ -6,6 +6,7 @@
 
 mod attempts;
 mod cache;
+mod games;
 mod keys;
 mod limits;
 mod notifications;
@@ -17,6 +18,7 @@ mod signals;
 mod training;
 mod triggers;
 mod users;
+mod waste;
 
 use std::{cell::RefCell, collections::BTreeSet, rc::Rc};
 
@@ -51,6 +53,11 @@ const TRAININGS: Stories = &[
     ("search", 100, |it| training::search(it).boxed_local()),
 ];
 
+const GAMES: Stories = &[
+    ("games", 100, |it| games::story(it).boxed_local()),
+    ("waste", 15, |it| waste::story(it).boxed_local()),
+];
+
 const STORIES: Stories = &[
     ("queue", 40, |it| limits::queue(it).boxed_local()),
     ("limit", 30, |it| limits::shared(it).boxed_local()),
@@ -77,6 +84,11 @@ pub(super) fn run(seed: u64, task: Task) -> Report {
 /// Runs a simulation with the stories of trainings.
 pub(super) fn run_trainings(seed: u64) -> Report {
     simulate(seed, TRAININGS, Task::Replace)
+}
+
+/// Runs a simulation with random workflows and actions.
+pub(super) fn run_games(seed: u64) -> Report {
+    simulate(seed, GAMES, Task::Replace)
 }
 
 fn simulate(seed: u64, all: Stories, task: Task) -> Report {
@@ -162,10 +174,25 @@ fn check_cluster(world: &mut World) -> Result<()> {
     let violations = check::check(&history);
     let texts: Vec<String> = violations.iter().map(ToString::to_string).collect();
     ensure!(texts.is_empty(), "{}", texts.join("\n"));
+    // The broker waits a while before it kills the tasks of a deleted run.
+    let limit = world.now + RECOVERY;
+    while world.now < limit
+        && world
+            .mesos
+            .as_ref()
+            .is_some_and(|it| !it.lock().mesos.tasks().is_empty())
+    {
+        world.pass(1_000)?;
+    }
     let cluster = world.mesos.as_ref().context("Mesos is missing")?.lock();
     let mut started = BTreeSet::new();
-    for task in cluster.mesos.executions.iter().map(|it| &it.spec.task) {
-        ensure!(started.insert(task), "{task} was started twice");
+    for (task, token) in cluster
+        .mesos
+        .executions
+        .iter()
+        .map(|it| (&it.spec.task, it.token.expose()))
+    {
+        ensure!(started.insert((task, token)), "{task} was started twice");
     }
     let left = cluster.mesos.tasks();
     ensure!(left.is_empty(), "tasks are left: {left:?}");

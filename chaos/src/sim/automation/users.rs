@@ -44,7 +44,7 @@ const POLL: Range<Duration> = Duration::from_millis(200)..Duration::from_secs(2)
 /// What all stories share.
 pub(super) struct Shared {
     pub(super) client: Client,
-    cluster: Cluster,
+    pub(super) cluster: Cluster,
     pub(super) clocks_jump: bool,
     pub(super) faults_are_over: Cell<bool>,
     /// What the users wait for, by story.
@@ -161,7 +161,7 @@ impl Users {
 
     /// Lets the process of a task succeed now, if it still runs.
     pub(super) fn finish(&self, task: &TaskId) {
-        self.shared.cluster.lock().mesos.finish(task);
+        self.shared.cluster.lock().mesos.finish(task, |_| {});
     }
 
     /// Repeats a request with a copy of `data` until it succeeds. Also returns whether the first request did. If it did

@@ -1,6 +1,7 @@
 //! A Mesos cluster as one queue of events: the state machines of minimesos' master and agents, and of Meson's executor.
 //! The processes are in [`steps`](super::steps).
 
+mod puppets;
 mod workers;
 
 use std::{
@@ -38,6 +39,7 @@ use rand::{RngExt, rngs::StdRng};
 use uuid::Uuid;
 
 use super::steps::{Execution, Process};
+use crate::combinations::source::DISK;
 use meson_harness::history::{Effect, Moment};
 
 /// Milliseconds between two processes of the cluster.
@@ -143,10 +145,11 @@ impl Mesos {
     /// Starts an agent on a new machine.
     pub(super) fn add_agent(&mut self) {
         let number = self.agents.len();
-        let resources = vec![
+        let mut resources = vec![
             Resource::scalar("cpus", CPUS),
             Resource::scalar("mem", 8_192.0),
         ];
+        resources.extend((number == 0).then(|| Resource::scalar("disk", DISK.into())));
         self.agents.push(Agent {
             state: None,
             info: AgentInfo {
@@ -736,7 +739,9 @@ impl Mesos {
 
     /// Starts the process of a task.
     fn run(&mut self, number: usize, id: &ContainerId, task: MesosTaskId, payload: &TaskPayload) {
-        let process = Process::of(&payload.spec);
+        let mut process = Process::of(&payload.spec);
+        process.result.entered_at =
+            meson_protocol::token::ClusterSecret::entered_at(payload.token.expose());
         let outcome = Outcome::Completed(Box::new(process.result.clone()));
         let (wait, ms) = (self.random.random_range(1..30), process.ms);
         if let Some(container) = self.agents[number].containers.get_mut(id) {
@@ -756,24 +761,6 @@ impl Mesos {
         }
     }
 
-    /// Ends the process of a task before its time, with its planned result.
-    pub(super) fn finish(&mut self, attempt: &TaskId) {
-        let found = self.agents.iter().enumerate().find_map(|(number, agent)| {
-            agent.containers.iter().find_map(|(id, container)| {
-                let mut processes = container.processes.iter();
-                let (task, (process, _)) = processes.find(|(_, it)| it.0.task == *attempt)?;
-                let ended = machine::Input::Ended {
-                    task: task.clone(),
-                    outcome: Outcome::Completed(Box::new(process.result.clone())),
-                };
-                Some(Event::Task(number, id.clone(), Box::new(ended)))
-            })
-        });
-        if let Some(event) = found {
-            self.later(DELAY, event);
-        }
-    }
-
     fn record(&mut self, payload: &TaskPayload) {
         let spec = payload.spec.clone();
         let containers = self.agents.iter().flat_map(|it| it.containers.values());
@@ -781,7 +768,11 @@ impl Mesos {
         let tasks = processes.map(|(process, _)| &process.task);
         let concurrent = tasks.filter(|task| task.step == spec.task.step);
         let concurrent = concurrent.cloned().collect();
-        self.executions.push(Execution { spec, concurrent });
+        self.executions.push(Execution {
+            spec,
+            token: payload.token.clone(),
+            concurrent,
+        });
     }
 
     fn exit_if_idle(&mut self, number: usize, id: &ContainerId) {

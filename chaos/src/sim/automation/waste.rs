@@ -1,0 +1,91 @@
+//! No attempt is preempted by a request that already waited at its launch.
+
+use anyhow::{Context, Result, ensure};
+use meson_core::{ids::TaskId, run::Failure};
+use meson_engine::Engine;
+use meson_protocol::api::EventView;
+use serde_json::json;
+
+use super::users::{Users, compile};
+use crate::sim::runs::read_run;
+
+/// Two owners with equal shares compete for the processors: one with preemptible steps, and one with a priority.
+pub(super) async fn story(users: Users) -> Result<String> {
+    // After a fault, requests reach the new broker in any order.
+    users.until_faults_are_over().await;
+    users.until_upgraded().await;
+    let mut runs = Vec::new();
+    for (owner, name, terms) in [
+        ("ml", "patient", "preemptible = True"),
+        ("ads", "hasty", "priority = 1"),
+    ] {
+        let definition = compile(&format!(
+            "{name} = command('sleep 1.{}', resources = {{'cpus': 1.5}}, {terms})
+             workflow(name = '{name}', flow = for_each({{'i': range(10)}}, {name}))",
+            users.draw(0..10)
+        ))?;
+        runs.push((
+            name,
+            users.submit(owner, &definition, name, json!({})).await,
+        ));
+        users.rest(1_500).await;
+    }
+    let mut events = Vec::new();
+    for (name, run) in runs {
+        users.succeeded(&run).await?;
+        let summary = users
+            .runs(name)
+            .await
+            .pop()
+            .context("the list lacks a run")?;
+        let read = async |engine: Engine, run| read_run(&engine, run).await;
+        events.extend(users.request(summary, read).await.0.1.events);
+    }
+    let time = |kind: &str, step: &str, iteration: Option<String>, attempt| {
+        let is_it = |it: &&EventView| {
+            it.kind == kind
+                && it.step.as_deref() == Some(step)
+                && it.iteration == iteration
+                && it.attempt == attempt
+        };
+        events
+            .iter()
+            .find(is_it)?
+            .time
+            .parse::<meson_core::units::Timestamp>()
+            .ok()
+    };
+    let mut preempted = 0;
+    for victim in &events {
+        let by = victim
+            .text
+            .split_once(Failure::DISPLACED)
+            .and_then(|it| it.1.split(',').next()?.parse::<TaskId>().ok());
+        let Some(by) = by else { continue };
+        let launched = time(
+            "attempt_launching",
+            "patient",
+            victim.iteration.clone(),
+            victim.attempt,
+        );
+        let requested = time(
+            "attempt_started",
+            &by.step,
+            Some(by.path.to_string()),
+            Some(by.attempt.0),
+        );
+        let is_waste = launched
+            .zip(requested)
+            .is_some_and(|(launched, requested)| launched.0 > requested.0 + ON_ITS_WAY_MS);
+        ensure!(
+            !is_waste,
+            "{by} already waited at the launch of {}",
+            victim.text
+        );
+        preempted += 1;
+    }
+    Ok(format!("{preempted} preemptions"))
+}
+
+/// The most time between the start of an attempt and its arrival at the broker. It is shorter than a step.
+const ON_ITS_WAY_MS: u64 = 900;
