@@ -25,6 +25,8 @@ pub(crate) struct Options {
     list: bool,
 }
 
+const LONG_TESTS: &str = "test --long";
+
 struct Trial {
     /// The arguments that identify it.
     name: String,
@@ -45,7 +47,12 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     let (phases, budget) = (Phases::new(), Duration::from_mins(options.minutes.into()));
     let (mut ended, mut failed) = (0, Vec::new());
     for trial in trials.iter().take_while(|_| phases.elapsed() < budget) {
-        let release = if options.release { " --release" } else { "" };
+        // Tests always use a debug build.
+        let release = if options.release && trial.name != LONG_TESTS {
+            " --release"
+        } else {
+            ""
+        };
         let line = format!("{}{}{release}", trial.name, trial.arguments);
         let run = || shell::run(program(&xtask).args(line.split(' ')));
         if phases.run(&trial.name, run).is_err() {
@@ -83,7 +90,16 @@ fn trials(release: bool) -> anyhow::Result<Vec<Trial>> {
         Ok(names)
     };
     let seed = RandomState::new().hash_one(()) % 1_000_000_000;
-    let mut trials = Vec::new();
+    let mut trials = vec![
+        Trial {
+            name: LONG_TESTS.to_owned(),
+            arguments: String::new(),
+        },
+        Trial {
+            name: "combinations".to_owned(),
+            arguments: format!(" --first {seed} --shrink"),
+        },
+    ];
     trials.extend(list("chaos")?.lines().map(|name| Trial {
         name: format!("chaos --scenario {name}"),
         // `upgrade` finishes the upgrade only after an odd number of rounds, and `growth` has five stages.

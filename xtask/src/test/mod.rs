@@ -33,6 +33,9 @@ pub(crate) struct Options {
     /// Run only the short tests that need neither root nor a server, without the checks.
     #[arg(long)]
     quick: bool,
+    /// Run only the long tests of Rust, which a full run leaves out.
+    #[arg(long, conflicts_with = "quick")]
+    long: bool,
     /// Skip the checks of `cargo xtask verify`.
     #[arg(long)]
     no_verify: bool,
@@ -46,6 +49,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
         left_out: LeftOut::new()?,
     };
     let result = match (&options.filter, options.quick) {
+        (filter, _) if options.long => run.filtered("long", filter.as_deref().unwrap_or("::")),
         (Some(filter), true) => run.filtered("quick", filter),
         (Some(filter), false) => run.filtered("default", filter),
         (None, true) => run.quick(),
