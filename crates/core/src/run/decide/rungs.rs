@@ -1,5 +1,7 @@
 //! Compares a trial of a [search](crate::search) with the others, at equal steps of its metric.
 
+use std::collections::BTreeMap;
+
 use super::Transition;
 use super::search::iteration;
 use crate::ids::Instance;
@@ -24,14 +26,19 @@ impl Transition<'_> {
         });
         // It has repeated an epoch after its pause, so it does log before it saves.
         course.logs_late &= !(saves && logged.last().is_some_and(|it| Some(it.0) == course.step));
-        let mut continues = true;
-        for epoch in logged.chunks(if search.without_checkpoints {
+        let (steps, mut score, mut continues) =
+            (self.steps_of_rungs(instance), training.score, true);
+        let size = if search.without_checkpoints {
             1
         } else {
             usize::MAX
-        }) {
-            continues = continues && self.pass_epoch(instance, search, &mut course, epoch);
+        };
+        let mut epochs = logged.chunks(size);
+        while continues && let Some(epoch) = epochs.next() {
+            continues = self.pass_epoch(instance, search, &steps, &mut course, score, epoch);
+            score = epoch.last().map(|it| it.1);
         }
+        self.set_score(instance, score);
         let may_stop = saves || search.without_checkpoints || course.logs_late;
         if !continues && may_stop {
             self.emit(RunEvent::TrialPaused {
@@ -46,12 +53,14 @@ impl Transition<'_> {
         }
     }
 
-    /// Returns whether the trial continues after the values of one epoch.
+    /// Returns whether the trial continues after the values of one epoch. `before` is its score until then.
     fn pass_epoch(
         &mut self,
         instance: &Instance,
         search: &Search,
+        steps: &BTreeMap<usize, i64>,
         course: &mut Course,
+        before: Option<Score>,
         logged: &[Logged],
     ) -> bool {
         let Some(&(step, score)) = logged.last() else {
@@ -59,16 +68,12 @@ impl Transition<'_> {
         };
         course.epochs += u32::from(Some(step) > course.step);
         course.step = course.step.max(Some(step));
-        let (before, mut continues) = (self.training(instance).score, true);
+        let mut continues = true;
         loop {
             let rung = self.training(instance).rungs.len();
             let is_beyond = course.rungs.values().all(|it| *it < step);
             let own = (is_beyond && search.rungs_within(course.epochs) > rung).then_some(step);
-            let Some(at) = self
-                .step_of_rung(instance, rung)
-                .or(own)
-                .filter(|it| *it <= step)
-            else {
+            let Some(at) = steps.get(&rung).copied().or(own).filter(|it| *it <= step) else {
                 break;
             };
             let there = logged
@@ -82,27 +87,26 @@ impl Transition<'_> {
             // If it has passed several rungs, the highest decides.
             continues = self.reach_rung(instance, search) || there.is_none();
         }
-        self.set_score(instance, Some(score));
+
         continues && !score.has_diverged()
     }
 
-    /// Returns the step at which other trials were compared.
-    fn step_of_rung(&self, instance: &Instance, rung: usize) -> Option<i64> {
-        let (state, around) = (self.state(), self.plan.parent(instance)?);
-        let GroupProgress::ForEach(progress) = state.group(&around)?.kind else {
-            return None;
-        };
-        (0..progress.total? as usize).find_map(|index| {
-            let record = state.step(&iteration(&around, instance.node, index))?;
-            record
-                .training
-                .as_ref()?
-                .course
-                .as_ref()?
-                .rungs
-                .get(&rung)
-                .copied()
-        })
+    /// Returns the steps at which trials were compared, by rung.
+    fn steps_of_rungs(&self, instance: &Instance) -> BTreeMap<usize, i64> {
+        let (state, mut steps) = (self.state(), BTreeMap::new());
+        if let Some(around) = self.plan.parent(instance)
+            && let Some(GroupProgress::ForEach(progress)) =
+                state.group(&around).map(|it| it.kind.clone())
+        {
+            for index in 0..progress.total.unwrap_or(0) as usize {
+                let record = state.step(&iteration(&around, instance.node, index));
+                let course = record
+                    .as_ref()
+                    .and_then(|it| it.training.as_ref()?.course.as_ref());
+                steps.extend(course.into_iter().flat_map(|it| &it.rungs));
+            }
+        }
+        steps
     }
 
     /// Decides after the checkpoint with this number, for a trial that reports no steps.
