@@ -47,7 +47,7 @@ enum Command {
     Setup,
     /// Install missing packages, then run the recommendation pipeline on this machine.
     Demo(demo::Options),
-    /// Install missing packages, then run every check and test.
+    /// Install missing packages, then run every check, and all tests but the long ones.
     Test(test::Options),
     /// Run the long trials for some time: chaos scenarios, simulations and known defects. Continues where it stopped.
     Soak(soak::Options),

@@ -1,4 +1,4 @@
-//! `cargo xtask test`: every check and every test, with the real Spark, R, Docker, Kubernetes and S3.
+//! `cargo xtask test`: the checks and the tests, with the real Spark, R, Docker, Kubernetes and S3.
 //!
 //! ```text
 //! web interface ─ build, with clippy and rustdoc ─┬─ released clients ─┬─ tests of Rust ────────────────────┬─ times
