@@ -129,8 +129,9 @@ impl<'a> Training<'a> {
         let step = async {
             let result = step.await;
             self.has_ended.cancel();
-            // Another task of a gang may have seen its notice, and told this one.
-            let is_alone = self.attempt.payload.spec.gang.is_single();
+            // Another task of a gang may have seen its notice, and told this one. Slurm may signal the step itself.
+            let is_alone = self.attempt.payload.spec.gang.is_single()
+                && self.attempt.context.settings.task_folder.is_none();
             (
                 result,
                 is_alone && self.stop.borrow().is_none() && notice::is_unseen(&self.folder),
