@@ -11,8 +11,8 @@ from collections.abc import Iterator
 from typing import Any
 
 import meson
+from meson._graph.sampling import sample
 from meson.client import Client
-from meson.sampling import sample
 
 EPOCHS, SEEDS, RANDOM_TRIALS, MOST_TRIALS = 27, 5, 40, 200
 SPACE = {

@@ -55,7 +55,7 @@ pub(crate) fn build(options: &Options) -> anyhow::Result<()> {
 /// Returns a directive of mkdocstrings for each name that the package `meson` exports.
 fn python_names() -> anyhow::Result<String> {
     let source = fs::read_to_string(root().join("sdk/python/src/meson/__init__.py"))?;
-    let export = Regex::new(r"from \.(\w+) import (\w+) as")?;
+    let export = Regex::new(r"from \.([\w.]+) import (\w+) as")?;
     let mut names: Vec<Captures<'_>> = export.captures_iter(&source).collect();
     ensure!(!names.is_empty(), "cannot find the exports of `meson`");
     names.sort_by_key(|name| name[2].to_lowercase());

@@ -1,7 +1,7 @@
 //! Joins the order that a file states with the order that follows from data.
 //!
 //! Only a parallel group whose branches use each other changes. Its items then wait for exactly their sources and for
-//! what `>>` puts before them. sdk/python/src/meson/edges.py does the same for Python.
+//! what `>>` puts before them. sdk/python/src/meson/_graph/edges.py does the same for Python.
 
 use std::collections::HashMap;
 

@@ -77,7 +77,7 @@ pub(crate) fn text(value: &Value, exact: bool) -> String {
     }
 }
 
-/// Also reads the special keys of the Python package. See `sdk/python/src/meson/encoding.py`.
+/// Also reads the special keys of the Python package. See `sdk/python/src/meson/_values/encoding.py`.
 fn object(fields: &Map<String, Value>, exact: bool) -> String {
     if let Some(Value::String(name)) = fields.get("$float").filter(|_| fields.len() == 1) {
         return name.clone();

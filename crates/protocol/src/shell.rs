@@ -4,7 +4,7 @@
 //! object in `NAME.json`, and executors read them. So they are in no request, definition or backup.
 //!
 //! `NAME` is the id of a run, or the name of a workflow. The file of a workflow is for runs that no client has started, such
-//! as scheduled ones. `sdk/python/src/meson/shell.py` writes the same files.
+//! as scheduled ones. `sdk/python/src/meson/_client/shell.py` writes the same files.
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};

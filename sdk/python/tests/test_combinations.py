@@ -10,8 +10,8 @@ from test_training import ctl, run, until
 
 import meson
 from meson import step, workflow
-from meson.compiler import steps_of
-from meson.curves import rows
+from meson._client.curves import rows
+from meson._graph.compiler import steps_of
 
 OFFSETS = [0.5, 0.1, 0.6, 0.7, 0.8, 0.2, 0.9, 0.95, 0.99]
 

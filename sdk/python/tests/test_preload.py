@@ -9,8 +9,8 @@ from pathlib import Path
 import pandas
 import pytest
 
-from meson.encoding import Encoder
-from meson.preload import plan
+from meson._runtime.preload import plan
+from meson._values.encoding import Encoder
 
 HELPERS = {
     "tools.py": "import numpy\ndef setup():\n    import os\n    os.environ['A'] = '1'\ndef load():\n    import yaml\n",

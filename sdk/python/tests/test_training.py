@@ -7,8 +7,8 @@ import pytest
 
 import meson
 from meson import MesonError, step, workflow
-from meson.curves import rows
-from meson.sampling import choice, sample
+from meson._client.curves import rows
+from meson._graph.sampling import choice, sample
 
 TRAIN = """
 import os, signal, meson

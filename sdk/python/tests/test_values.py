@@ -18,8 +18,8 @@ import scipy.sparse
 from samples import Color, Level, Model, Settings, describe
 
 from meson import MesonError, step, workflow
-from meson.encoding import decode
-from meson.uploads import Uploads
+from meson._values.encoding import decode
+from meson._values.uploads import Uploads
 
 FILES = Uploads()
 

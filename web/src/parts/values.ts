@@ -1,4 +1,4 @@
-// Parameters and outputs are JSON. sdk/python/src/meson/encoding.py describes their keys that begin with `$`.
+// Parameters and outputs are JSON. sdk/python/src/meson/_values/encoding.py describes their keys that begin with `$`.
 import { formatDigits } from "./amounts";
 
 /** A person has probably written a number of up to this length, so it is not rounded. */

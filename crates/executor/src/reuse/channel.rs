@@ -1,4 +1,4 @@
-//! A Python process that answers requests. `sdk/python/src/meson/channel.py` is the other side.
+//! A Python process that answers requests. `sdk/python/src/meson/_runtime/channel.py` is the other side.
 
 use std::convert::Infallible;
 use std::io;
@@ -39,7 +39,7 @@ pub enum Answer {
     Done,
 }
 
-/// The result of `plan` in `sdk/python/src/meson/preload.py`.
+/// The result of `plan` in `sdk/python/src/meson/_runtime/preload.py`.
 #[derive(Debug, Deserialize)]
 pub struct Plan {
     pub(super) imports: Vec<Vec<String>>,

@@ -16,13 +16,14 @@ __version__ = "0.4.0"
 # Type checkers treat this name as true. `typing` would take several milliseconds to import.
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from importlib.machinery import ModuleSpec
     from pathlib import Path
 
-    from .aliases import alias as alias
-    from .aliases import promote as promote
-    from .batch_steps import batches as batches
-    from .batch_steps import concat as concat
-    from .encoding import Pickle
+    from ._graph.aliases import alias as alias
+    from ._graph.aliases import promote as promote
+    from ._graph.batch_steps import batches as batches
+    from ._graph.batch_steps import concat as concat
+    from ._values.encoding import Pickle
     from .flow import for_each as for_each
     from .flow import otherwise as otherwise
     from .flow import parallel as parallel
@@ -41,22 +42,22 @@ if TYPE_CHECKING:
     from .placeholders import run_id as run_id
     from .placeholders import scheduled_at as scheduled_at
     from .placeholders import text as text
-    from .programs import approval as approval
-    from .programs import command as command
-    from .programs import docker as docker
-    from .programs import external as external
-    from .programs import hive as hive
-    from .programs import noop as noop
-    from .programs import python as python
-    from .programs import r as r
-    from .programs import scala as scala
-    from .programs import spark as spark
-    from .programs import wait_for as wait_for
+    from ._graph.programs import approval as approval
+    from ._graph.programs import command as command
+    from ._graph.programs import docker as docker
+    from ._graph.programs import external as external
+    from ._graph.programs import hive as hive
+    from ._graph.programs import noop as noop
+    from ._graph.programs import python as python
+    from ._graph.programs import r as r
+    from ._graph.programs import scala as scala
+    from ._graph.programs import spark as spark
+    from ._graph.programs import wait_for as wait_for
     from .runs import Run as Run
     from .runs import RunFailed as RunFailed
-    from .sampling import integers as integers
-    from .sampling import log_uniform as log_uniform
-    from .sampling import uniform as uniform
+    from ._graph.sampling import integers as integers
+    from ._graph.sampling import log_uniform as log_uniform
+    from ._graph.sampling import uniform as uniform
     from .script import inputs as inputs
     from .script import items as items
     from .script import output as output
@@ -64,10 +65,10 @@ if TYPE_CHECKING:
     from .script import progress as progress
     from .script import report as report
     from .steps import step as step
-    from .training import checkpoint as checkpoint
-    from .training import checkpoint_dir as checkpoint_dir
-    from .training import log as log
-    from .training import must_stop as must_stop
+    from ._runtime.training import checkpoint as checkpoint
+    from ._runtime.training import checkpoint_dir as checkpoint_dir
+    from ._runtime.training import log as log
+    from ._runtime.training import must_stop as must_stop
     from .workflows import run_workflow as run_workflow
     from .workflows import workflow as workflow
 
@@ -80,53 +81,53 @@ _NAMES = {
     "Run": ("meson.runs", "Run"),
     "RunFailed": ("meson.runs", "RunFailed"),
     "after": ("meson.options", "after"),
-    "alias": ("meson.aliases", "alias"),
-    "approval": ("meson.programs", "approval"),
+    "alias": ("meson._graph.aliases", "alias"),
+    "approval": ("meson._graph.programs", "approval"),
     "artifact": ("meson.options", "artifact"),
     "auto": ("meson.options", "auto"),
-    "batches": ("meson.batch_steps", "batches"),
-    "checkpoint": ("meson.training", "checkpoint"),
-    "checkpoint_dir": ("meson.training", "checkpoint_dir"),
-    "command": ("meson.programs", "command"),
-    "concat": ("meson.batch_steps", "concat"),
+    "batches": ("meson._graph.batch_steps", "batches"),
+    "checkpoint": ("meson._runtime.training", "checkpoint"),
+    "checkpoint_dir": ("meson._runtime.training", "checkpoint_dir"),
+    "command": ("meson._graph.programs", "command"),
+    "concat": ("meson._graph.batch_steps", "concat"),
     "cron": ("meson.options", "cron"),
-    "docker": ("meson.programs", "docker"),
+    "docker": ("meson._graph.programs", "docker"),
     "every": ("meson.options", "every"),
-    "external": ("meson.programs", "external"),
+    "external": ("meson._graph.programs", "external"),
     "for_each": ("meson.flow", "for_each"),
     "gang": ("meson.options", "gang"),
-    "hive": ("meson.programs", "hive"),
+    "hive": ("meson._graph.programs", "hive"),
     "inputs": ("meson.script", "inputs"),
-    "integers": ("meson.sampling", "integers"),
+    "integers": ("meson._graph.sampling", "integers"),
     "items": ("meson.script", "items"),
-    "log": ("meson.training", "log"),
-    "log_uniform": ("meson.sampling", "log_uniform"),
-    "must_stop": ("meson.training", "must_stop"),
-    "noop": ("meson.programs", "noop"),
+    "log": ("meson._runtime.training", "log"),
+    "log_uniform": ("meson._graph.sampling", "log_uniform"),
+    "must_stop": ("meson._runtime.training", "must_stop"),
+    "noop": ("meson._graph.programs", "noop"),
     "on_artifact": ("meson.options", "on_artifact"),
     "on_signal": ("meson.options", "on_signal"),
     "otherwise": ("meson.flow", "otherwise"),
     "output": ("meson.script", "output"),
     "parallel": ("meson.flow", "parallel"),
     "params": ("meson.script", "params"),
-    "pickle": ("meson.encoding", "Pickle"),
+    "pickle": ("meson._values.encoding", "Pickle"),
     "progress": ("meson.script", "progress"),
-    "promote": ("meson.aliases", "promote"),
-    "python": ("meson.programs", "python"),
-    "r": ("meson.programs", "r"),
+    "promote": ("meson._graph.aliases", "promote"),
+    "python": ("meson._graph.programs", "python"),
+    "r": ("meson._graph.programs", "r"),
     "repeat": ("meson.flow", "repeat"),
     "report": ("meson.script", "report"),
     "run_id": ("meson.placeholders", "run_id"),
     "run_workflow": ("meson.workflows", "run_workflow"),
-    "scala": ("meson.programs", "scala"),
+    "scala": ("meson._graph.programs", "scala"),
     "scheduled_at": ("meson.placeholders", "scheduled_at"),
     "secret": ("meson.options", "secret"),
     "sequence": ("meson.flow", "sequence"),
-    "spark": ("meson.programs", "spark"),
+    "spark": ("meson._graph.programs", "spark"),
     "step": ("meson.steps", "step"),
     "text": ("meson.placeholders", "text"),
-    "uniform": ("meson.sampling", "uniform"),
-    "wait_for": ("meson.programs", "wait_for"),
+    "uniform": ("meson._graph.sampling", "uniform"),
+    "wait_for": ("meson._graph.programs", "wait_for"),
     "when": ("meson.flow", "when"),
     "workflow": ("meson.workflows", "workflow"),
 }
@@ -150,6 +151,21 @@ def _restore(pickled: str, main: str, needs: "list[str]") -> object:
     from .pickles import load_in_notebook
 
     return load_in_notebook(pickled, main)
+
+
+class _Moved:
+    """Python asks this finder last, for a module without a file."""
+
+    @staticmethod
+    def find_spec(name: str, path: object = None, target: object = None) -> "ModuleSpec | None":
+        if not name.startswith("meson."):
+            return None
+        from ._moved import find_spec
+
+        return find_spec(name)
+
+
+sys.meta_path.append(_Moved)
 
 
 def __getattr__(name: str) -> object:

@@ -12,6 +12,8 @@ from collections.abc import Iterator
 
 from . import MesonError
 
+SAME_PACKAGES = ".meson-packages/requirements.txt"
+
 # See `MAX_BUNDLE_BYTES` and `MAX_UNPACKED_BYTES` in crates/artifacts/src/bundle.rs.
 _MAX_BYTES = 16 << 20
 _MAX_UNPACKED_BYTES = 256 << 20

@@ -13,7 +13,7 @@ import os
 import sys
 
 from . import MesonError
-from .functions import Function
+from ._runtime.functions import Function
 from .values import Values, of_step, writer
 
 TYPE_CHECKING = False

@@ -17,10 +17,11 @@ from functools import partial
 from types import CodeType, FunctionType, ModuleType
 from typing import Any
 
-from . import MesonError, syntax
-from .functions import is_step, unwrapped
+from . import MesonError
+from ._shipping import syntax
+from ._runtime.functions import is_step, unwrapped
 from .pickles import NOTEBOOK, Pickler, main_name, to_text
-from .targets import is_cell
+from ._shipping.targets import is_cell
 
 _REMEDY = "write the code into a file with `%%writefile steps.py`, and import it"
 _MAX_VALUE_BYTES = 4 << 20

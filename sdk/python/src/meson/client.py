@@ -17,8 +17,8 @@ from urllib.parse import quote, urlencode
 from urllib.request import HTTPSHandler, Request, build_opener
 
 from . import MesonError
-from .members import HEADER, Members
-from .proxy import RemoteProxyHandler
+from ._client.members import HEADER, Members
+from ._client.proxy import RemoteProxyHandler
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -12,8 +12,9 @@ from functools import lru_cache
 
 from . import MesonError
 from .client import Client, path
-from .encoding import FILE, PART, content, decode, is_long
-from .long import load
+from ._values.forms import FILE, PART
+from ._values.encoding import content, decode, is_long
+from ._values.long import load
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -15,15 +15,18 @@ import sys
 from contextvars import ContextVar
 from typing import NamedTuple
 
-from . import MesonError, frames
+from . import MesonError
+from ._graph import frames
 from .placeholders import KEYWORDS, Placeholder, Source, Text, clock, keys_of, placeholders_in, source_of, user_line
-from .uploads import Uploads
+from ._values.uploads import Uploads
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import Any, Literal, Union
 
+    from ._graph.branches import Branches
+    from ._graph.carry import Variables
     from .steps import Step
     from .workflows import Workflow
 
@@ -191,10 +194,8 @@ class ForEach(Block):
         return [values for _, values in self.over]
 
     def __enter__(self) -> Any:
-        from .carry import Variables
-
         super().__enter__()
-        self._variables = Variables(sys._getframe(1))
+        self._variables = recording().variables(sys._getframe(1))
         variables = tuple(Placeholder(variable) for variable, _ in self.over)
         return variables[0] if len(variables) == 1 else variables
 
@@ -221,11 +222,9 @@ class When(Block):
         return self.condition
 
     def __enter__(self) -> None:
-        from .branches import Branches
-
         frames.refuse_jump(sys._getframe(1))
         super().__enter__()
-        self.branches = Branches(self, sys._getframe(1))
+        self.branches = recording().branches(self, sys._getframe(1))
 
     def __exit__(self, *error: object) -> None:
         super().__exit__()
@@ -290,10 +289,8 @@ class Repeat(Block):
         _check_known(source.arguments["next"], _flow())
 
     def __enter__(self) -> Repeat:
-        from .carry import Variables
-
         super().__enter__()
-        self._variables = Variables(sys._getframe(1))
+        self._variables = recording().variables(sys._getframe(1))
         return self
 
     def __exit__(self, *error: object) -> None:
@@ -421,6 +418,11 @@ def _check_source(source: Source, flow: list[Block]) -> None:
 
 class Recording:
     """Collects the calls of a workflow function: `with Recording(workflow, uploads) as flow:`."""
+
+    # These build on this module. `Recorder` in `_graph.recording` supplies them.
+    variables: Callable[..., Variables]
+    branches: Callable[..., Branches]
+    search: Callable[..., Any]
 
     def __init__(self, workflow: object, uploads: Uploads, defaults: dict[str, Any] | None = None) -> None:
         around = _open.get()

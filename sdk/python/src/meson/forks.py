@@ -23,9 +23,9 @@ from itertools import takewhile
 from types import ModuleType
 
 from . import _imported_early, call
-from .channel import Channel, Sources, flush, is_installed, libc, namespace, protect, separate_mounts
-from .compiled import Compiled
-from .fork_safety import Unsafe, Watcher
+from ._runtime.channel import Channel, Sources, flush, is_installed, libc, namespace, protect, separate_mounts
+from ._runtime.compiled import Compiled
+from ._runtime.fork_safety import Unsafe, Watcher
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -95,7 +95,7 @@ class Template:
         pid = os.fork()
         if pid == 0:
             try:
-                from .preload import plan
+                from ._runtime.preload import plan
 
                 path = [entry.replace(self._root, request["root"]) for entry in sys.path]
                 os.chdir(os.path.join(request["root"], "work"))

@@ -12,18 +12,24 @@ import sys
 import time
 from contextlib import contextmanager
 from datetime import datetime, timezone
-from itertools import product
 
-from . import MesonError, edges, halving, long, parameters, targets, training
-from .encoding import ARRAY, FILE, FLOAT, OBJECT, PART, TABLE, Encoder, decode, is_file
+from . import MesonError
+from ._graph import edges, parameters
+from ._local import halving
+from ._values import long
+from ._shipping import targets
+from ._runtime import training
+from ._values.forms import ARRAY, FILE, FLOAT, OBJECT, PART, TABLE, is_file
+from ._values.encoding import Encoder, decode
 from .flow import Call, ForEach, LoopVariable, Parallel, Parameter, Recorded, Repeat, When, calls, flat, name_calls, parts_in
-from .functions import Function
+from ._runtime.functions import Function
+from ._values.loops import combinations
 from .placeholders import RUN_ID, SCHEDULED, Computed, Placeholder, Source, Text, keys_of, source_of
-from .recording import record
+from ._graph.recording import record
 from .results import StepResult
 from .returned import chosen
 from .steps import RESULT
-from .uploads import Uploads
+from ._values.uploads import Uploads
 from .values import encode
 
 TYPE_CHECKING = False
@@ -382,13 +388,6 @@ def _text(value: object, known: Known) -> str:
         return _text(Placeholder(sources[match[1]]), known) if match[1] in sources else match[0]
 
     return re.sub(r"(?<!\$)\$\{\{\s*([\w.]+)\s*\}\}", replace, str(value)).replace("$${{", "${{")
-
-
-def combinations(lists: list[Any], zipped: bool) -> list[tuple[Any, ...]]:
-    """Returns the values of the loop variables for each iteration."""
-    if zipped and len({len(items) for items in lists}) > 1:
-        raise MesonError("the lists of a loop with zip have different lengths; give all of them the same number of values")
-    return list(zip(*lists) if zipped else product(*lists))
 
 
 def _skip(part: Part, known: Known) -> None:

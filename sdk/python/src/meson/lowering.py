@@ -5,18 +5,18 @@ The flow becomes a tree, stored as a flat list. A parent comes before its childr
 
 from __future__ import annotations
 
-from . import batch_steps, edges, limits
+from ._graph import batch_steps, edges, limits
 from .flow import Block, Call, ForEach, Parallel, Parameter, Repeat, When, flat, free_name, name_calls
-from .functions import Function
-from .objects import DEFAULT
+from ._runtime.functions import Function
+from ._values.objects import DEFAULT
 from .placeholders import RESERVED, Placeholder, Source, expression, has_placeholder, keys_of, source_of
-from .templates import fitting_expression, template, with_templates
+from ._graph.templates import fitting_expression, template, with_templates
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 
-    from .compiler import Compiler
+    from ._graph.compiler import Compiler
     from .flow import Part
 
 

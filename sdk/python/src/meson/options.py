@@ -10,6 +10,7 @@ import os
 import re
 
 from . import MesonError
+from .bundle import SAME_PACKAGES
 from .placeholders import Placeholder, Text
 
 TYPE_CHECKING = False
@@ -92,7 +93,6 @@ _AMBIGUOUS = {
     r"\d\s*$": "a number has no unit",
     r"\d\s*(mo|months?|y|years?)\b": "months and years differ in length",
 }
-SAME_PACKAGES = ".meson-packages/requirements.txt"
 _PACKAGES = {"requirements", "lock", "same_packages"}
 _EVENTS = ("failed", "recovered", "late", "stuck", "approval")
 _DEFAULT_RESOURCES = {"cpus": 500, "mem": 256 << 20, "disk": 0, "gpus": 0, "ports": 0, "stated": False}

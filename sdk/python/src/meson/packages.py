@@ -10,9 +10,11 @@ import hashlib
 import json
 import os
 
-from . import MesonError, environment, installed
+from . import MesonError, environment
+from ._shipping import installed
 from .flow import Block, Call, Parallel, calls
-from .options import SAME_PACKAGES, auto
+from .bundle import SAME_PACKAGES
+from .options import auto
 from .placeholders import Placeholder, text
 from .steps import Step
 

@@ -14,10 +14,13 @@ import sys
 from collections.abc import Callable, Iterable
 from importlib import import_module
 from types import FunctionType
-from typing import IO, Any
+from typing import IO, TYPE_CHECKING, Any
 
 from . import MesonError
-from .encoding import Encoder, Unknown
+from ._values.forms import Unknown
+
+if TYPE_CHECKING:
+    from ._values.encoding import Encoder
 
 # The module with the code of a notebook.
 NOTEBOOK = "__notebook__"

@@ -13,7 +13,7 @@ import sys
 from itertools import count
 
 from . import MesonError
-from .encoding import OBJECT, Unknown
+from ._values.forms import OBJECT, Unknown
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -27,7 +27,7 @@ KEYWORDS = frozenset(
 )
 RESERVED = KEYWORDS.union("bool bytes double dyn int list map meson null_type optional round string type uint".split())
 
-_PACKAGE = os.path.dirname(__file__)
+_PACKAGE = os.path.join(os.path.dirname(__file__), "")
 # Numbers sources and placeholders in the order of their creation.
 clock = count()
 
@@ -266,7 +266,7 @@ def user_line() -> str:
     import linecache
 
     frame = sys._getframe(1)
-    while frame.f_back and os.path.dirname(frame.f_code.co_filename) == _PACKAGE:
+    while frame.f_back and frame.f_code.co_filename.startswith(_PACKAGE):
         frame = frame.f_back
     file, line = frame.f_code.co_filename, frame.f_lineno
     text = linecache.getline(file, line).strip()

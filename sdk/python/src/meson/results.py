@@ -6,14 +6,14 @@ import json
 from typing import NamedTuple
 
 from . import MesonError
-from .encoding import JSON, OBJECT
+from ._values.forms import JSON, OBJECT
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import Any, TypedDict
 
-    from .curves import Value
+    from ._client.curves import Value
 
     class Training(TypedDict, total=False):
         # Of a trial.
@@ -117,7 +117,7 @@ class StepResult:
         return self._output("metrics") if "metrics" in self._names() else self._metrics
 
     def _metrics(self) -> Any:
-        from .curves import rows
+        from ._client.curves import rows
 
         found: list[dict[str, Any]] = []
         for number, (row, values) in enumerate(zip(self._rows, self._logged(self._rows))):

@@ -9,8 +9,9 @@ import os
 import sys
 from typing import Any
 
-from . import long
-from .encoding import FILE, PART, Encoder, content, decode, is_file, is_long
+from ._values import long
+from ._values.encoding import Encoder, content, decode, is_long
+from ._values.forms import FILE, PART, is_file
 from .values import of_step, writer
 
 NAME = "result"

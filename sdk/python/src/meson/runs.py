@@ -112,7 +112,7 @@ class Run:
         return StepResult(step, view["state"], is_loop, rows, self._read, lambda rows: self._logged(step, is_loop, rows))
 
     def _logged(self, step: str, is_loop: bool, rows: list[Row]) -> list[list[tuple[int, str, float]]]:
-        from .curves import download
+        from ._client.curves import download
 
         iterations = [row["iteration"] for row in rows]
         found = download(self._client, self.id, step, iterations if is_loop else None)

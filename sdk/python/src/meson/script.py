@@ -8,7 +8,7 @@ from __future__ import annotations
 import os
 from collections.abc import Iterator, Mapping
 
-from .encoding import decode
+from ._values.encoding import decode
 from .values import of_step, writer
 
 

@@ -9,6 +9,7 @@ import os
 import sys
 
 from . import MesonError
+from ._runtime.context import plain_calls
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -39,8 +40,6 @@ else:
 pairs = zip
 # The output of a step that does not name its outputs.
 RESULT = "result"
-# What `training` keeps for each call of a step outside of workflows, the outermost first.
-plain_calls: list[dict[str, Any]] = []
 
 
 class Step(Generic[Arguments, Result]):
@@ -106,7 +105,7 @@ class Step(Generic[Arguments, Result]):
         """The name in `@step`, or that of the function. A function without a name of its own gets its global name."""
         if self._given.get("name"):
             return str(self._given["name"])
-        from .targets import locate
+        from ._shipping.targets import locate
 
         target = locate(self) if "<" in self.__qualname__ else None
         return target.name if target else self.__name__
@@ -124,7 +123,7 @@ class Step(Generic[Arguments, Result]):
         """Lets a process pool find the step by its name, like a function."""
         if getattr(sys.modules.get(self.__module__), self.__qualname__, None) is self:
             return self.__qualname__
-        from .targets import locate
+        from ._shipping.targets import locate
 
         target = locate(self)
         if target is None or not isinstance(target.value, Step):
@@ -170,7 +169,7 @@ class Step(Generic[Arguments, Result]):
         items = self._names(positional, named)
         flow = _open_flow()
         if flow is None:
-            from .local import combinations
+            from ._values.loops import combinations
 
             return [self(**dict(pairs(items, values))) for values in combinations([*items.values()], zip)]  # type: ignore[call-arg]
         with flow.for_each(max_parallel=max_parallel, max_failures=max_failures, zip=zip, **items) as variables:
@@ -203,9 +202,11 @@ class Step(Generic[Arguments, Result]):
             reduction: One of this many trials continues, until it has this many times the epochs.
             without_checkpoints: For trials that never save: each logged step is an epoch, and a stop is final.
         """
-        from .search import add_search
-
-        return add_search(self, space, locals())
+        flow = _open_flow()
+        if flow is None:
+            problem = "it needs a workflow; call it in a function with @workflow, and run that with local()"
+            raise _wrong_call(f"{self.__name__}.search()", problem)
+        return flow.recording().search(self, space, locals())
 
     def partial(self, **named: object) -> Step[..., Result]:
         """Returns the step with some of its arguments, for example to pass the same value to each iteration of `map`."""

@@ -11,10 +11,11 @@ import shutil
 import sys
 from typing import Any
 
-from . import MesonError, local_packages
+from . import MesonError
+from ._shipping import local_packages
+from ._shipping.project import Project
 from .bundle import Bundle
 from .call import module_name
-from .project import Project
 
 
 def main(folder: str) -> None:

@@ -18,7 +18,8 @@ import json
 import os
 
 from . import MesonError
-from .encoding import FILE, JSON, Encoder, is_file
+from ._values.forms import FILE, JSON, is_file
+from ._values.encoding import Encoder
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -100,7 +101,7 @@ class Writer:
         limit = min(MAX_OUTPUT_BYTES, MAX_OUTPUTS_BYTES - self._bytes - (16 << 10)) - files * _REFERENCE_BYTES
         line = _line(value, limit) if depth <= _OUTPUT_DEPTH else None
         if line is None:
-            from .long import store
+            from ._values.long import store
 
             line, files = json.dumps(store(name, value, self.new_path), ensure_ascii=False).encode(), 1
         self._bytes += len(line) + files * _REFERENCE_BYTES
@@ -113,7 +114,7 @@ class Writer:
         Raises:
             MesonError: Meson cannot store the value.
         """
-        from . import long
+        from ._values import long
 
         encoder = Encoder(name, self.new_path)
         encoded = encode(encoder, name, value)

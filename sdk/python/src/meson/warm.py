@@ -10,7 +10,7 @@ import os
 import sys
 
 from . import call
-from .channel import Channel, Sources, flush, protect, release, separate_mounts
+from ._runtime.channel import Channel, Sources, flush, protect, release, separate_mounts
 from .values import writer
 
 

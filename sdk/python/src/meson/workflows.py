@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from typing_extensions import Unpack
 
     from . import options
-    from .compiler import Compiled
+    from ._graph.compiler import Compiled
     from .local import LocalRun
     from .runs import Run
 
@@ -76,7 +76,7 @@ class Workflow:
 
     def compile(self, /, **params: object) -> Compiled:
         """Returns the definition with its files, for a run with these parameters."""
-        from .compiler import compile
+        from ._graph.compiler import compile
 
         return compile(self, params)
 
@@ -167,7 +167,7 @@ def run_workflow(
     workflow: Workflow, params: dict[str, object] | None = None, **given: Unpack[options.StepOptions]
 ) -> Any:
     """Adds a step that runs another workflow. A call of that workflow does the same, but has no arguments of `@step`."""
-    from .recording import add_workflow
+    from ._graph.recording import add_workflow
 
     return add_workflow(workflow, params or {}, dict(given))
 

@@ -6,8 +6,10 @@ import os
 import sys
 from typing import Any
 
-from .. import MesonError, long
-from ..encoding import FILE, content, is_file
+from .. import MesonError
+from .._values import long
+from .._values.encoding import content
+from .._values.forms import FILE, is_file
 from ..values import MAX_OUTPUT_BYTES, of_step, writer
 from .kinds import is_stored_list
 

@@ -8,9 +8,11 @@ from collections.abc import Iterable, Iterator
 from importlib import import_module
 from typing import Any
 
-from .. import MesonError, tables
-from ..encoding import FILE, OUTLINE, TABLE, Encoder, decode, is_file
-from ..long import to_text
+from .. import MesonError
+from .._values import tables
+from .._values.encoding import Encoder, decode
+from .._values.forms import FILE, OUTLINE, TABLE, is_file
+from .._values.long import to_text
 from . import kinds, lists, parquet, texts
 from .kinds import Content, NewPath
 

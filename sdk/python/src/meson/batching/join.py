@@ -7,8 +7,10 @@ import sys
 from importlib import import_module
 from typing import Any
 
-from .. import MesonError, long, tables
-from ..encoding import FILE, OUTLINE, TABLE, Encoder, decode
+from .. import MesonError
+from .._values import long, tables
+from .._values.encoding import Encoder, decode
+from .._values.forms import FILE, OUTLINE, TABLE
 from . import kinds, lists, parquet, texts
 from .divide import map_array
 from .kinds import Content, NewPath

@@ -8,8 +8,10 @@ import stat
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
-from .. import MesonError, long
-from ..encoding import FILE, FLOAT, OBJECT, PART, TABLE, Encoder, content, decode, is_file, is_long
+from .. import MesonError
+from .._values import long
+from .._values.encoding import Encoder, content, decode, is_long
+from .._values.forms import FILE, FLOAT, OBJECT, PART, TABLE, is_file
 
 # Returns an unused path for the name of a file.
 NewPath = Callable[[str], str]

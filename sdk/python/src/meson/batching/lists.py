@@ -8,8 +8,9 @@ import re
 from collections.abc import Callable, Iterator
 from typing import IO, Any
 
-from .. import MesonError, long
-from ..encoding import FILE, IN_FOLDER, JSON, is_file
+from .. import MesonError
+from .._values import long
+from .._values.forms import FILE, IN_FOLDER, JSON, is_file
 from .kinds import check_files
 
 _BLOCK = 1 << 18

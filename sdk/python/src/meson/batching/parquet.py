@@ -14,7 +14,8 @@ from importlib.util import find_spec
 from itertools import groupby
 from typing import Any, NamedTuple
 
-from .. import MesonError, tables
+from .. import MesonError
+from .._values import tables
 from ..pickles import Pickler
 from .kinds import Content
 

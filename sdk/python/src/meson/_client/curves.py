@@ -1,0 +1,67 @@
+"""All values of the metrics of a step, as rows."""
+
+from __future__ import annotations
+
+import warnings
+from typing import TYPE_CHECKING, Any
+
+from ..client import Client, path
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+# The step, the name and the value.
+Value = tuple[int, str, float]
+# See `MAX_SHOWN` in crates/api/src/training.rs.
+_ITERATIONS_PER_REQUEST = 100
+
+
+def rows(values: list[Value], fixed: dict[str, Any]) -> Iterator[dict[str, Any]]:
+    """Returns a row for each step, with a column for each metric. A step that is logged again gets another row."""
+    found: list[dict[str, float]] = []
+    newest: dict[int, dict[str, float]] = {}
+    for step, metric, value in values:
+        name = f"{metric} (metric)" if metric == "step" or metric in fixed else metric
+        if step not in newest or name in newest[step]:
+            newest[step] = {"step": step}
+            found.append(newest[step])
+        newest[step][name] = value
+    return ({**fixed, **row} for row in found)
+
+
+def download(client: Client, run: str, step: str, iterations: list[str] | None) -> dict[str, list[Value]]:
+    """Returns the values by iteration. An attempt replaces those of earlier ones from its first step on."""
+    starts = range(0, len(iterations or []), _ITERATIONS_PER_REQUEST)
+    chosen = [{"iterations": ",".join((iterations or [])[at : at + _ITERATIONS_PER_REQUEST])} for at in starts]
+    found: dict[str, list[Value]] = {}
+    for query in [{}] if iterations is None else chosen:
+        curves = client.get(path("runs", run, "curves"), {"step": step, "name": "", **query})
+        if curves.get("missing"):
+            warnings.warn(curves["missing"], stacklevel=2)
+        for task in curves["tasks"]:
+            iteration = task.removeprefix(f"{run}.{step}.").rpartition(".")[0]
+            values = list(_values(client, task))
+            first: dict[str, int] = {}
+            for number, name, _ in values:
+                first[name] = min(number, first.get(name, number))
+            kept = [it for it in found.get(iteration, []) if it[1] not in first or it[0] < first[it[1]]]
+            found[iteration] = kept + values
+    return found
+
+
+def _values(client: Client, task: str) -> Iterator[Value]:
+    offset, rest = 0, b""
+    while True:
+        with client.open("GET", path("tasks", task, "logs", "metrics"), {"offset": offset}) as response:
+            *lines, rest = (rest + response.read()).split(b"\n")
+            offset, before = int(response.headers["Meson-Next-Offset"]), offset
+        for line in lines:
+            step, _, others = line.decode(errors="replace").partition(" ")
+            name, _, value = others.rpartition(" ")
+            try:
+                yield int(step), name, float(value)
+            except ValueError:
+                # The note about a part that has not reached the store.
+                continue
+        if offset == before:
+            return

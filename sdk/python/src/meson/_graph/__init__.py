@@ -1,0 +1,1 @@
+"""Records the calls of a workflow function, and compiles them to a definition."""

@@ -1,0 +1,260 @@
+"""Compiles a workflow to its definition and its files."""
+
+from __future__ import annotations
+
+import inspect
+import json
+import os
+import sys
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from .. import MesonError, flow, lowering, packages
+from .._client.shell import Shell
+from .._runtime.functions import is_step, unwrapped
+from .._shipping import installed, left_behind, local_packages, syntax, targets
+from .._shipping.modules import Module
+from .._shipping.project import Project, steps_of
+from .._values.forms import FLOAT, OBJECT
+from .._values.long import depth, to_text
+from .._values.uploads import Uploads
+from ..bundle import SAME_PACKAGES, Bundle
+from ..call import module_name
+from ..cells import Cells
+from ..client import Client, path
+from ..flow import Call, Recorded
+from ..pickles import NOTEBOOK, main_name
+from . import limits, parameters
+from .recording import record
+from .templates import ProjectFile
+
+if TYPE_CHECKING:
+    from ..workflows import Workflow
+
+# See `FORMAT` in crates/core/src/definition/mod.rs.
+_FORMAT = 1
+# A longer item of a loop is a file.
+_MAX_ITEM_BYTES = 256 << 10
+
+
+class Compiled(NamedTuple):
+    definition: dict[str, Any]
+    bundle: Bundle
+    uploads: Uploads
+    # The given values of parameters, and None for those with this default.
+    params: dict[str, Any]
+    nulls: dict[str, None]
+
+    def upload(self, client: Client, request: dict[str, Any]) -> Shell:
+        """Uploads the files of a request, and adds its bundle."""
+        digest, content = self.bundle.pack()
+        cluster = client.get("/v1/cluster")
+        files, text = self.uploads.used_by(request), json.dumps(request)
+        if cluster.get("version", 3) < 3 and (
+            files or any(f'{key}"' in text.replace("\\", "") for key in (OBJECT, FLOAT))
+        ):
+            raise MesonError(
+                "cannot pass values that are not JSON: the cluster needs version 3 for them; ask its operator to run "
+                "`mesonctl cluster upgrade`, or create the values in a step"
+            )
+        if cluster.get("version", 3) < 3 and _has_graph(self.definition):
+            raise MesonError(
+                "cannot run steps that use each other in `with parallel():`: the cluster needs version 3 for them; "
+                "ask its operator to run `mesonctl cluster upgrade`, or use the results after the block"
+            )
+        if cluster.get("version", 4) < 4 and _residency(self.definition):
+            raise MesonError(
+                "cannot keep the data in its regions: the cluster needs version 4 for `residency`; ask its operator to "
+                "run `mesonctl cluster upgrade`"
+            )
+        owner, region = self.definition.get("owner", ""), self.definition.get("region", "")
+        place = {"owner": owner, "region": region, "residency": ",".join(sorted(_residency(self.definition)))}
+        place = {name: value for name, value in place.items() if value}
+        for file_digest, file in files.items():
+            client.put_file(file_digest, file, **place)
+        if self.bundle.files:
+            client.open("PUT", path("bundles", digest), place, content).close()
+            request["bundle"] = digest
+        shell = Shell(cluster.get("shells"))
+        inner = [step["kind"]["workflow"] for step in steps_of(self.definition) if "workflow" in step["kind"]]
+        for definition in [self.definition, *(it["definition"] for it in inner)]:
+            shell.give_to_workflow(definition["name"])
+        return shell
+
+
+def compile(workflow: Workflow, given: dict[str, object]) -> Compiled:
+    uploads = Uploads()
+    declared, values = parameters.of(workflow, given, uploads)
+    params = parameters.shortened(declared, values, uploads)
+    recorded = record(workflow, declared, uploads)
+    compiler = Compiler(recorded, uploads)
+    definition = compiler.definition(recorded)
+    # The search for code takes most of the time. It adds digests to cached steps, so the size is checked again.
+    limits.check_bytes(definition)
+    compiler.complete(definition)
+    limits.check_bytes(definition)
+    nulls = {parameter.name: None for parameter, _ in declared if parameter.is_null}
+    return Compiled(definition, compiler.project.bundle, uploads, params, nulls)
+
+
+def _residency(definition: dict[str, Any]) -> set[str]:
+    """Returns the regions that a workflow and its called workflows allow. Empty: all."""
+    regions = set(definition.get("residency", ()))
+    for step in steps_of(definition):
+        if "workflow" in step["kind"] and (called := _residency(step["kind"]["workflow"]["definition"])):
+            regions = regions & called or called
+    return regions
+
+
+def _has_graph(definition: dict[str, Any]) -> bool:
+    inner = [step["kind"]["workflow"]["definition"] for step in steps_of(definition) if "workflow" in step["kind"]]
+    return any("graph" in node["kind"] for it in [definition, *inner] for node in it["nodes"])
+
+
+def _all_calls(recorded: Recorded) -> list[Call]:
+    own = flow.calls(recorded.flow)
+    return own + [inner for call in own if call.workflow for inner in _all_calls(call.workflow)]
+
+
+def _named_files(fields: object) -> list[str]:
+    if isinstance(fields, ProjectFile):
+        return [fields.path]
+    items = fields.values() if isinstance(fields, dict) else fields if isinstance(fields, list) else []
+    return [file for item in items for file in _named_files(item)]
+
+
+def _root(recorded: Recorded) -> str:
+    """Returns the folder in which steps start: that in which Python has found the workflow.
+
+    If it lacks files that the steps name, a folder around it is used that has them, such as the project around `src`.
+    """
+    function = unwrapped(recorded.workflow.__wrapped__)[-1]
+    if targets.is_cell(function.__code__.co_filename) or "__file__" not in function.__globals__:
+        first = os.getcwd()
+    else:
+        module = targets.module_of(function.__globals__)
+        first = module.import_folder or os.path.dirname(module.file)
+    calls = _all_calls(recorded)
+    files = [file for it in calls for file in [*it.step.files, *(it.step.packages or ())[1:], *_named_files(it.fields)]]
+    files = [file for file in files if file != SAME_PACKAGES]
+    around = [folder for folder in (os.getcwd(), os.path.dirname(first)) if first.startswith(os.path.join(folder, ""))]
+    for folder in [first, *around]:
+        bundle = Bundle(folder)
+        if all(bundle.path_of(file) and os.path.exists(os.path.join(folder, file)) for file in files):
+            return folder
+    return first
+
+
+class Compiler:
+    """Collects the files of a workflow while `lowering` builds its definition."""
+
+    def __init__(self, recorded: Recorded, uploads: Uploads) -> None:
+        self.uploads = uploads
+        self.project = Project(Bundle(_root(recorded)), is_live=True)
+        self._listed: set[str] = set()
+        self._cells: Cells | None = None
+
+    def definition(self, recorded: Recorded) -> dict[str, Any]:
+        workflow = recorded.workflow
+        with flow.Recording(workflow, self.uploads):
+            everything = packages.install(recorded.flow, self.project.bundle)
+        doc = inspect.getdoc(workflow.__wrapped__)
+        declared = [self.uploads.refer(fields) for _, fields in recorded.parameters]
+        return {
+            "format": _FORMAT,
+            "name": workflow.name,
+            **({"doc": doc} if doc else {}),
+            **({"params": declared} if declared else {}),
+            **workflow.fields(),
+            "nodes": lowering.nodes(everything, [parameter for parameter, _ in recorded.parameters], self),
+            "root": 0,
+        }
+
+    def literal_items(self, name: str, values: list[object]) -> list[object]:
+        def is_long(item: object) -> bool:
+            return isinstance(item, (list, dict, str)) and (len(to_text(item)) > _MAX_ITEM_BYTES or depth(item) > 100)
+
+        return [self.uploads.refer(self.uploads.store(name, item) if is_long(item) else item) for item in values]
+
+    def bundle_path(self, call: Call) -> Callable[[str], str]:
+        """Returns a function that adds a file of a step's command to the bundle, and returns its path there."""
+
+        def add(file: str) -> str:
+            self._add(call, file)
+            return self.project.bundle.path_of(file) or file
+
+        return add
+
+    def _add(self, call: Call, file: str) -> list[str]:
+        paths = self.project.bundle.add(file, f"the file {file!r} of step {call.step.name}{call.place}")
+        for added in paths:
+            if added.endswith(".py"):
+                self.project.add_file(added)
+        return paths
+
+    def files(self, call: Call) -> dict[str, str]:
+        """Adds the files that a step names. Returns their digests."""
+        listed = [added for file in call.step.files for added in self._add(call, file)]
+        self._listed.update(listed)
+        named = [added for file in _named_files(call.fields) for added in self._add(call, file)]
+        return {added: self.project.bundle.digest(added) for added in [*listed, *named]}
+
+    def argv(self, call: Call) -> list[str]:
+        """Adds the function of a step. Returns the command that calls it."""
+        step, options = call.step, dict(call.options)
+        target = targets.locate(step)
+        if target is None:
+            raise MesonError(
+                f"cannot run {step.__name__}() as a step{call.place}: it is defined inside of something else, so "
+                "agents cannot import it; move it to the top level of the file, or assign the step to a global name"
+            )
+        if targets.is_notebook(target):
+            self._cells = self._cells or Cells(target.names)
+            self._cells.add(target.name)
+            file = f"{NOTEBOOK}.py"
+        else:
+            file = self._add_module(targets.module_of(target.names), options)
+        found = next(filter(is_step, unwrapped(target.value)), None)
+        # The text of a notebook has no options of steps.
+        if found is None or found.returns_value != step.returns_value or file == f"{NOTEBOOK}.py":
+            options["value"] = step.returns_value
+        return ["python3", "-m", "meson.call", f"{file}:{target.name}", *([json.dumps(options)] if options else [])]
+
+    def _add_module(self, module: Module, options: dict[str, Any]) -> str:
+        """Returns the path of a module, or its name if agents have it installed."""
+        finder, files = self.project.finder(), self.project.bundle.files
+        is_loaded = module.name in sys.modules and module.import_folder and module.name != main_name()
+        if is_loaded and finder.find(module.name) is None:
+            return module.name
+        file = self.project.add_module(finder.add(module), finder)
+        if file in files and module_name(file, files.__contains__) != module.name:
+            options["module"] = module.name
+        return file
+
+    def complete(self, definition: dict[str, Any]) -> None:
+        """Adds the code that the steps need."""
+        project, finder = self.project, self.project.finder()
+        main = vars(sys.modules["__main__"])
+        own = [name.partition(".")[0] for module, name in self.uploads.code if module == NOTEBOOK]
+        for name in sorted(own):
+            self._cells = self._cells or Cells(main)
+            self._cells.add(name)
+        if self._cells:
+            file = os.path.join(project.bundle.root, f"{NOTEBOOK}.py")
+            project.add_module(finder.add(Module(NOTEBOOK, file, [], self._cells.source().encode())), finder)
+        for module, name in sorted(self.uploads.code):
+            is_script = module == main_name() != NOTEBOOK
+            found = finder.add(targets.module_of(main)) if is_script else finder.find(module)
+            if found is not None:
+                project.add_passed(found, name)
+        reaches = project.complete(definition, self._listed)
+        for reach in reaches:
+            targets.refuse_changed_globals(reach)
+        local_packages.add(definition, project.bundle)
+        installed.add(definition, project, [module for module, _ in self.uploads.code])
+        left_behind.warn_about_files(reaches, project.bundle)
+        if self._cells:
+            left_behind.warn_about_settings(self._cells.statements(), reaches, "in the notebook")
+        elif os.path.isfile(main.get("__file__") or ""):
+            guards = filter(syntax.is_main_guard, syntax.parse(targets.module_of(main).source) or ())
+            left_behind.warn_about_settings(guards, reaches, 'below `if __name__ == "__main__":`')

@@ -1,0 +1,122 @@
+"""The parameters of a workflow: the arguments of its function, and their values for a run."""
+
+from __future__ import annotations
+
+import inspect
+import json
+from typing import TYPE_CHECKING, Any, get_args, get_origin, get_type_hints
+
+from .. import MesonError
+from .._values.long import depth, to_text
+from .._values.uploads import Uploads
+from ..flow import Parameter
+from ..placeholders import Source, user_line
+
+if TYPE_CHECKING:
+    from ..workflows import Workflow
+
+Parameters = list[tuple[Parameter, dict[str, Any]]]
+
+_TYPES = {str: "string", int: "int", float: "float", bool: "bool", list: "list"}
+# See `MAX_BYTES` in crates/core/src/params.rs.
+_MAX_BYTES = 250 << 10
+_MAX_DEPTH = 100
+
+
+def of(workflow: Workflow, given: dict[str, object], uploads: Uploads) -> tuple[Parameters, dict[str, Any]]:
+    """Returns the parameters with their fields in a definition, and the given values as JSON."""
+    try:
+        hints = get_type_hints(workflow.__wrapped__, include_extras=True)
+    except NameError as error:
+        raise MesonError(
+            f"cannot read the types of {workflow.name}(): {error}; import the name at the top of the file"
+        ) from None
+    parameters, values = [], {}
+    signature = inspect.signature(workflow.__wrapped__).parameters
+    for name, parameter in signature.items():
+        if parameter.kind in (parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD):
+            raise MesonError(f"cannot use {parameter} in the workflow {workflow.name}(); name each parameter")
+        default = parameter.default
+        kind, doc = _type(hints[name]) if name in hints else (_TYPES.get(type(default), "any"), "")
+        fields: dict[str, Any] = {"name": name, "type": kind}
+        # In a definition, null means that there is no default.
+        if default is not parameter.empty and default is not None:
+            fields["default"] = _encode(name, kind, default, uploads)
+            is_tuple = name not in hints and isinstance(fields["default"], list)
+            fields["type"] = kind = "list" if is_tuple else kind
+        if name in given:
+            values[name] = _encode(name, kind, given[name], uploads)
+        # An annotation does not restrict values like NaN, paths and long lists, which JSON has as objects.
+        is_open = default is None or any(isinstance(it, dict) for it in (fields.get("default"), values.get(name)))
+        is_other = name in values and name not in hints and not isinstance(values[name], str)
+        if is_open or (is_other and not _holds(kind, values[name])):
+            fields["type"] = kind if name in values and _converted(kind, values[name]) is not values[name] else "any"
+        parameters.append((Parameter(name, fields["type"], default is None), {**fields, "doc": doc} if doc else fields))
+        parameters[-1][0].may_be_null = given.get(name, default) is None
+    # The coordinator names the unknown ones.
+    values.update({name: _encode(name, "any", value, uploads) for name, value in given.items() if name not in values})
+    return parameters, values
+
+
+def _encode(name: str, kind: str, value: Any, uploads: Uploads) -> Any:
+    is_list = kind == "list" and (hasattr(value, "tolist") or isinstance(value, range))
+    return uploads.encode(name, getattr(value, "tolist", lambda: list(value))() if is_list else value, user_line())
+
+
+def _type(hint: Any) -> tuple[str, str]:
+    """Returns the type of a parameter, and the text in `Annotated[str, "month to train on"]`."""
+    texts = [text for text in getattr(hint, "__metadata__", ()) if isinstance(text, str)]
+    if hasattr(hint, "__metadata__"):
+        hint = get_args(hint)[0]
+    return _TYPES.get(get_origin(hint) or hint, "any"), (texts or [""])[0]
+
+
+def _holds(kind: str, value: object) -> bool:
+    return kind == "any" or _TYPES.get(type(value)) == kind or (kind == "float" and type(value) is int)
+
+
+def _converted(kind: str, value: Any) -> Any:
+    """Converts a text to the type of its parameter, as a coordinator does."""
+    if not isinstance(value, str) or kind in ("string", "any"):
+        return value
+    try:
+        if kind == "list" and not value.lstrip().startswith(("[", "{")):
+            items = [item.strip() for item in value.split(",") if item.strip()]
+            numbers = [_converted("number", item) for item in items]
+            return numbers if all(type(number) in (int, float) for number in numbers) else items
+        return float(value) if kind == "float" else json.loads(value.lower() if kind == "bool" else value)
+    except ValueError:
+        return value
+
+
+def shortened(parameters: Parameters, values: dict[str, Any], uploads: Uploads) -> dict[str, Any]:
+    """Returns the values with references. The longest ones become files, until all fit into a run."""
+    referred = {name: uploads.refer(value) for name, value in values.items()}
+    sizes = {name: len(to_text(value).encode()) for name, value in referred.items()}
+    for name in sorted(sizes, key=lambda name: -sizes[name]):
+        if sum(sizes.values()) > _MAX_BYTES or depth(values[name]) > _MAX_DEPTH:
+            referred[name] = uploads.refer(uploads.store(name, values[name]))
+            sizes[name] = len(to_text(referred[name]))
+            for _, fields in parameters:
+                if fields["name"] == name and fields["type"] != "list":
+                    fields["type"] = "any"
+    return referred
+
+
+def bound(workflow: str, parameters: Parameters, given: dict[str, Any]) -> dict[Source, Any]:
+    """Returns the values of all parameters, as a coordinator does."""
+    known = [parameter.name for parameter, _ in parameters]
+    for name in given:
+        if name not in known:
+            raise MesonError(
+                f"workflow {workflow} has no parameter {name!r}; its parameters are: {', '.join(known) or 'none'}"
+            )
+    values: dict[Source, Any] = {}
+    for parameter, fields in parameters:
+        name = parameter.name
+        if name not in given and "default" not in fields and not parameter.is_null:
+            raise MesonError(
+                f"the parameter {name!r} of workflow {workflow} is missing; write {workflow}.local({name}=...)"
+            )
+        values[parameter] = _converted(parameter.kind, given[name]) if name in given else fields.get("default")
+    return values

@@ -1,0 +1,227 @@
+"""Steps that call no function of Python. They have the names and arguments of the workflow language.
+
+See docs/reference/language.md#steps. Each function also takes the arguments of `@step`, and `inputs`. It returns the
+outputs of the step, for later steps. Texts can contain `${{ … }}`, and `meson.text` joins them with values.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping, Sequence
+from typing import Any, Union
+
+from .. import MesonError, flow
+from ..options import word
+from ..placeholders import Placeholder, text, user_line
+from ..returned import NAME
+from ..steps import Step
+from .templates import ProjectFile
+
+Words = Sequence[object]
+Settings = Mapping[str, object]
+File = Union[str, "os.PathLike[str]"]
+
+# As `_CALL_R` in crates/dsl/src/prelude/steps.star.
+_CALL_R = 'source(file.path(Sys.getenv("MESON_LIB"), "meson.R")); meson_call(commandArgs(TRUE))'
+# As `_EXTERNAL` there.
+_EXTERNAL = """printf 'data={"$external":%s}\\n' "$(cat "$MESON_INPUT_URL")" >> "$MESON_OUTPUT\""""
+
+
+def program() -> None:
+    """Stands for the program of a step."""
+
+
+def add_step(function: str, kind: Any, options: dict[str, Any], name: str = "") -> flow.Call:
+    """Adds a step to the flow. `function` is the name for the graph, if it is not that of `kind`."""
+    call = _call(function, kind, options, name)
+    flow.add(call)
+    return call
+
+
+def passing_step(name: str, inputs: dict[str, object], function: str = "choice") -> flow.Call:
+    """Returns a step whose output is one of its inputs. It is not in the flow yet."""
+    kind = {"command": {"argv": ["python3", "-m", "meson.returned"]}}
+    call = _call("return" if name == NAME else function, kind, {"outputs": [NAME], "inputs": inputs}, name)
+    call.is_passing = True
+    return call
+
+
+def _call(function: str, kind: Any, options: dict[str, Any], name: str) -> flow.Call:
+    if options.get("warm"):
+        raise MesonError(f"this step{user_line()} cannot be warm: only a function with @step can; remove `warm`")
+    inputs = options.pop("inputs", None) or {}
+    step = Step(program, {**options, "name": options.get("name") or name or function}, {})
+    step.__name__ = step.name
+    step.fields = {"flavour": function, **step.fields, "kind": kind}
+    return flow.Call(step, dict(inputs))
+
+
+def _words(name: str, values: Words) -> list[object]:
+    if not isinstance(values, (list, tuple)):
+        raise MesonError(f'cannot use {name} = {values!r}{user_line()}: it must be a list, like {name}=["..."]')
+    return [word(name, value) for value in values]
+
+
+def _settings(name: str, values: Settings | None) -> dict[str, object]:
+    return {key: word(f"{name}[{key!r}]", value) for key, value in (values or {}).items()}
+
+
+def _run(function: str, argv: list[object], options: dict[str, Any], file: File = "") -> Any:
+    return Placeholder(add_step(function, {"command": {"argv": argv}}, options, _name(file)))
+
+
+def _name(file: File) -> str:
+    """Returns the name of a file, if a step can have it."""
+    stem = os.path.basename(file).partition(".")[0].replace("-", "_")
+    return stem if stem.isascii() and stem[:1].isalpha() and stem.isidentifier() else ""
+
+
+def _program(name: str) -> str:
+    with open(os.path.join(os.path.dirname(__file__), os.pardir, f"{name}.sh"), encoding="utf-8") as file:
+        return file.read()
+
+
+def command(run: object = None, *, argv: Words | None = None, **options: Any) -> Any:
+    """Runs a shell command, or a program with its arguments."""
+    if (run is None) == (argv is None):
+        raise MesonError(f'command(){user_line()} needs either a shell command or argv=["program", ...]')
+    kind = {"shell": word("run", run)} if argv is None else {"argv": _words("argv", argv)}
+    return Placeholder(add_step("", {"command": kind}, options, "command"))
+
+
+def python(script: File, args: Words = (), **options: Any) -> Any:
+    """Runs a script with `python3`."""
+    return _run("python", ["python3", ProjectFile(os.fspath(script)), *_words("args", args)], options, script)
+
+
+def r(script: File | None = None, args: Words = (), *, call: str | None = None, **options: Any) -> Any:
+    """Runs a script with `Rscript`, or calls a function like `fit.R:fit`."""
+    file, _, function = (call or "").rpartition(":")
+    if script is not None and call is None:
+        return _run(
+            "r", ["Rscript", "--vanilla", ProjectFile(os.fspath(script)), *_words("args", args)], options, script
+        )
+    if script is not None or args or not file:
+        raise MesonError(f'r(){user_line()} needs either a script with its args, or call="fit.R:fit" with its inputs')
+    return _run("r", ["Rscript", "--vanilla", "-e", _CALL_R, ProjectFile(file, f":{function}")], options, function)
+
+
+def scala(script: File, args: Words = (), **options: Any) -> Any:
+    """Runs a script with `scala`, or a `.jar` with `spark-submit`."""
+    if os.fspath(script).endswith(".jar"):
+        return spark(script, args, **{"kind": "scala", **options})
+    argv = ["sh", "-c", _program("scala"), "scala", ProjectFile(os.fspath(script)), *_words("args", args)]
+    return _run("scala", argv, options, script)
+
+
+def external(url: object, **options: Any) -> Any:
+    """Reads the version of data in a bucket or on shared storage. Steps that get the result get its path."""
+    for name in options.keys() & {"cache", "inputs", "outputs", "produces"}:
+        raise MesonError(f"external(){user_line()} reads the version in each run; remove `{name}`")
+    if isinstance(url, str) and "://" in url and not url.startswith(("s3://", "gs://", "az://")):
+        raise MesonError(f"external(){user_line()} cannot read {url}; use a path, or s3://, gs:// or az://")
+    if isinstance(url, os.PathLike) or (isinstance(url, str) and "://" not in url and not url.startswith("${{")):
+        url = os.path.abspath(url)
+    options = {**options, "inputs": {"url": word("url", url)}, "outputs": ["data"]}
+    call = add_step("external", {"command": {"argv": ["sh", "-c", _EXTERNAL]}}, options)
+    call.is_external = True
+    return Placeholder(call)["data"]
+
+
+def hive(
+    query: object,
+    *,
+    vars: Settings | None = None,
+    conf: Settings | None = None,
+    database: str | None = None,
+    **options: Any,
+) -> Any:
+    """Runs a query, or a `.sql` file, with `spark-sql`. Its only output is a file with the rows."""
+    outputs = options.get("outputs") or [""]
+    if len(outputs) > 1:
+        raise MesonError(f'hive(){user_line()} can have only one output, like outputs=["rows"]')
+    query = word("query", query)
+    file = query if isinstance(query, str) and query.endswith(".sql") else ""
+    argv = ["sh", "-c", _program("hive"), "hive", outputs[0], *(["-f", ProjectFile(file)] if file else ["-e", query])]
+    for option, values in [("--hivevar", _settings("vars", vars)), ("--conf", _settings("conf", conf))]:
+        argv += [part for name, value in values.items() for part in (option, text(f"{name}=", value))]
+    return _run("hive", argv + (["--database", database] if database else []), options, file)
+
+
+def spark(
+    app: File,
+    args: Words = (),
+    *,
+    main_class: str | None = None,
+    version: str | None = None,
+    master: object = None,
+    conf: Settings | None = None,
+    **options: Any,
+) -> Any:
+    """Runs `spark-submit`."""
+    path = os.fspath(app)
+    is_remote = isinstance(app, str) and ("://" in path or "${{" in path or path.startswith(("local:", "/")))
+    fields = {
+        "app": path if is_remote else ProjectFile(path),
+        "args": _words("args", args),
+        "main_class": main_class,
+        "version": version,
+        "master": None if master is None else word("master", master),
+        "conf": _settings("conf", conf),
+    }
+    return Placeholder(add_step("", {"spark": fields}, options, _name(path) or "spark"))
+
+
+def docker(
+    image: object, args: Words = (), *, entrypoint: Words | None = None, mounts: Words = (), **options: Any
+) -> Any:
+    """Runs a container."""
+    if options.get("requirements") or options.get("lock"):
+        raise MesonError(f"docker(){user_line()} has the packages of its image; install them there")
+    fields = {
+        "image": word("image", image),
+        "args": _words("args", args),
+        "entrypoint": None if entrypoint is None else _words("entrypoint", entrypoint),
+        "mounts": _words("mounts", mounts),
+    }
+    return Placeholder(add_step("", {"docker": fields}, options, "docker"))
+
+
+def noop(**options: Any) -> None:
+    """Does nothing."""
+    add_step("", "noop", options, "noop")
+
+
+def wait_for(
+    signal: object,
+    *,
+    where: str | None = None,
+    outputs: Sequence[str] = (),
+    timeout: str | None = None,
+    name: str | None = None,
+    title: str | None = None,
+) -> Any:
+    """Waits for a signal. `where` is an expression like `signal.date == params.date`."""
+    kind = {"signal": {"name": word("signal", signal), **({"where": where} if where else {})}}
+    options = {"outputs": outputs, "timeout": timeout, "name": name, "title": title, "retries": 0}
+    return Placeholder(add_step("", kind, options, "wait_for"))
+
+
+def approval(
+    message: object,
+    *,
+    choices: Sequence[str] = ("approve",),
+    timeout: str | None = None,
+    name: str | None = None,
+    title: str | None = None,
+) -> Any:
+    """Waits for the decision of a person. The outputs are `choice`, `by`, `note` and `at`."""
+    kind = {"approval": {"message": word("message", message), "choices": _words("choices", choices)}}
+    options = {
+        "outputs": ["choice", "by", "note", "at"],
+        "timeout": timeout,
+        "name": name,
+        "title": title,
+        "retries": 0,
+    }
+    return Placeholder(add_step("", kind, options, "approval"))

@@ -1,0 +1,1 @@
+"""Imitates a cluster in this process, for `local()`."""

@@ -1,0 +1,1 @@
+"""Runs the function of a step on an agent."""

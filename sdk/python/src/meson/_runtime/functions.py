@@ -1,0 +1,180 @@
+"""Calls the function of a step. Agents and `local()` both use this, so that they give the same results."""
+
+from __future__ import annotations
+
+import sys
+from types import CodeType, FunctionType, ModuleType
+
+from .. import MesonError
+from .._values.encoding import decode
+from .._values.forms import OBJECT
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable
+    from typing import Any
+
+# CO_VARARGS and CO_VARKEYWORDS in the module `inspect`, which is slow to import.
+_TAKES_MORE, _TAKES_KEYWORDS = 0x04, 0x08
+# The result of a function that has called `sys.exit(0)`.
+_EXITED = object()
+
+
+def unwrapped(function: Any) -> list[Any]:
+    """Returns a function and those that its decorators have wrapped, the innermost last."""
+    chain = [function]
+    while hasattr(chain[-1], "__wrapped__") and len(chain) < 100:
+        chain.append(chain[-1].__wrapped__)
+    return chain
+
+
+def is_step(value: object) -> bool:
+    return isinstance(value, getattr(sys.modules.get("meson.steps"), "Step", ()))
+
+
+class Function:
+    """A function of the user. A workflow in Python passes these options:
+
+    value:      whether the result is the only output, even if it is None or a dict
+    packed:     the values for `*args` and `**kwargs` are two inputs
+    outer:      the arguments are those of the decorator, not of the function in it
+    positional: the number of arguments that a decorator gets by position
+    parts:      the number of variables to which the workflow assigns the result
+    joined:     `concat` joins the result with others. Workflow files pass this too
+    """
+
+    def __init__(self, name: str, found: Any, options: dict[str, Any]) -> None:
+        self.name = name
+        self._options = options
+        self._function = found.__wrapped__ if is_step(found) else found
+        step = next(filter(is_step, unwrapped(found)), None)
+        self._returns_value: bool = options.get("value", step is not None and step.returns_value)
+        self._keeps_tables = step is not None or "value" in options
+        self.is_packed: bool = options.get("packed", False)
+        self._inner = self._function if options.get("outer") else unwrapped(found)[-1]
+        self.code: CodeType | None = getattr(unwrapped(found)[-1], "__code__", None)
+        # The names of the arguments, those with a default, and the names of `*args` and `**kwargs`.
+        self.arguments: list[str] = []
+        self.optional: dict[str, object] = {}
+        self.stars = ["", ""]
+        # The numbers of arguments that must and that can be passed by position.
+        self._only_positional = self._positional = 0
+        if isinstance(self._inner, FunctionType):
+            self._read_code(self._inner)
+        else:
+            self._read_signature(self._inner)
+
+    def _read_code(self, function: FunctionType) -> None:
+        code = function.__code__
+        named = code.co_argcount + code.co_kwonlyargcount
+        self.arguments = list(code.co_varnames[:named])
+        defaults = zip(reversed(self.arguments[: code.co_argcount]), reversed(function.__defaults__ or ()))
+        self.optional = {**dict(defaults), **(function.__kwdefaults__ or {})}
+        stars = iter(code.co_varnames[named:])
+        self.stars = [next(stars) if code.co_flags & flag else "" for flag in (_TAKES_MORE, _TAKES_KEYWORDS)]
+        self._only_positional, self._positional = code.co_posonlyargcount, code.co_argcount
+
+    def _read_signature(self, function: Any) -> None:
+        import inspect
+
+        for name, parameter in inspect.signature(function, follow_wrapped=False).parameters.items():
+            if parameter.kind in (parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD):
+                self.stars[parameter.kind is parameter.VAR_KEYWORD] = name
+                continue
+            self.arguments.append(name)
+            self._only_positional += parameter.kind is parameter.POSITIONAL_ONLY
+            self._positional += parameter.kind is not parameter.KEYWORD_ONLY
+            if parameter.default is not parameter.empty:
+                self.optional[name] = parameter.default
+
+    def read(self, given: dict[str, Any]) -> tuple[list[object], dict[str, object]]:
+        """Returns the arguments of the call for their JSON."""
+        named = {}
+        for name, value in given.items():
+            if value == {OBJECT: {"type": "default"}}:
+                continue
+            try:
+                named[name] = decode(value, self._table(name))
+            except MesonError as error:
+                raise MesonError(f"does not get the argument `{name}`: {error}") from None
+        more, keywords = named.pop(self.stars[0], []), named.pop(self.stars[1], {})
+        count = self._positional if more else max(self._only_positional, self._options.get("positional", 0))
+        first = [named.pop(name) if name in named else self.optional[name] for name in self.arguments[:count]]
+        return [*first, *more], {**named, **keywords}
+
+    def _table(self, argument: str) -> str:
+        """Returns the library in the annotation of an argument, like `polars` for `list[pl.DataFrame]`."""
+        annotation = getattr(self._inner, "__annotations__", {}).get(argument)
+        if isinstance(annotation, str):
+            # The name of the module in the file, like `pl`.
+            alias = annotation.rpartition("[")[2].rstrip("]").partition(".")[0]
+            annotation = getattr(self._inner, "__globals__", {}).get(alias)
+        inner = (getattr(annotation, "__args__", None) or [annotation])[0]
+        module = inner.__name__ if isinstance(inner, ModuleType) else str(getattr(inner, "__module__", ""))
+        library = module.partition(".")[0]
+        return library if library in ("pandas", "polars", "pyarrow") or self._keeps_tables else "imported"
+
+    def call(self, positional: list[object], named: dict[str, object]) -> object:
+        """Runs the function to its end, also if it has `async` or `yield`."""
+        try:
+            result = self._function(*positional, **named)
+            if type(result).__name__ in ("coroutine", "async_generator"):
+                result = _await(result)
+            return list(result) if type(result).__name__ == "generator" else result
+        except SystemExit as exit:
+            if exit.code not in (None, 0):
+                raise
+            return _EXITED
+
+    def outputs(self, result: Any, declared: list[str], is_written: Callable[[str], bool]) -> dict[str, object]:
+        """Returns the outputs in a result. `is_written` tells whether the function has written one itself."""
+        if not declared:
+            return {}
+        if result is _EXITED:
+            if all(map(is_written, declared)):
+                return {}
+            result = None
+        parts = self._options.get("parts")
+        if parts and hasattr(result, "__len__") and len(result) != parts:
+            raise MesonError(f"returned {len(result)} values, but the workflow unpacks {parts}")
+        if self._options.get("joined") and isinstance(result, tuple):
+            raise MesonError(
+                'returned a tuple, whose parts concat would mix; name them with outputs=["a", "b"] and join each one, '
+                "or return a list of items"
+            )
+        if self._returns_value:
+            return dict.fromkeys(declared, result)
+        if len(declared) == 1 and not (isinstance(result, dict) and declared[0] in result):
+            result = {} if result is None else {declared[0]: result}
+        elif result is None:
+            result = {}
+        elif isinstance(result, tuple) and len(result) == len(declared):
+            fields = getattr(result, "_fields", ())
+            result = dict(zip(fields if {*fields} == {*declared} else declared, result))
+        elif not isinstance(result, dict):
+            names = ", ".join(f'"{name}": …' for name in declared)
+            raise MesonError(f"must return a dict, because the step has several outputs; write return {{{names}}}")
+        missing = [name for name in declared if name not in result and not is_written(name)]
+        if missing:
+            found = f"only {', '.join(map(str, result))}" if result else "nothing"
+            names = ", ".join(f'"{name}": …' for name in missing)
+            raise MesonError(f"returned {found}, but the step has the output `{missing[0]}`; write return {{{names}}}")
+        return {name: result[name] for name in declared if name in result}
+
+
+def _await(pending: Any) -> object:
+    import asyncio
+    from concurrent.futures import ThreadPoolExecutor
+
+    async def finish() -> object:
+        return [item async for item in pending] if hasattr(pending, "__aiter__") else await pending
+
+    try:
+        asyncio.get_running_loop()
+    except RuntimeError:
+        pass
+    else:
+        # The thread of a notebook has a loop already.
+        with ThreadPoolExecutor(1) as thread:
+            return thread.submit(asyncio.run, finish()).result()
+    return asyncio.run(finish())

@@ -1,0 +1,266 @@
+"""Completes a definition with the Python code of its steps. Both front ends use this.
+
+It adds the modules that the steps import to the bundle, and gives cached steps the digests of the code that they reach.
+A module keeps its path if it is in the root of the bundle. Others go to `.meson-modules`.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import os
+import re
+import sys
+from collections.abc import Iterator
+from typing import Any
+
+from ..bundle import Bundle
+from ..call import module_name
+from . import modules
+from .modules import Finder, Module
+from .reach import Reach
+
+# The file with the folders that the executor adds to PYTHONPATH. See crates/executor/src/python.rs.
+_IMPORT_PATH = ".meson-path"
+_OUTSIDE = ".meson-modules"
+# Files in which a project may name its code, like `_target_: models.Net`.
+_CONFIGURATIONS = (".yaml", ".yml", ".toml", ".json", ".cfg", ".gin")
+
+Definition = dict[str, Any]
+
+
+def steps_of(definition: Definition) -> Iterator[dict[str, Any]]:
+    """Returns the steps in order, with those of inner workflows."""
+    for node in definition["nodes"]:
+        step = node["kind"].get("step")
+        if step and "workflow" in _kind(step):
+            yield from steps_of(step["kind"]["workflow"]["definition"])
+        if step:
+            yield step
+
+
+def argv_of(step: dict[str, Any]) -> list[str]:
+    argv: list[str] = _kind(step).get("command", {}).get("argv", [])
+    return argv
+
+
+def _kind(step: dict[str, Any]) -> dict[str, Any]:
+    return step["kind"] if isinstance(step["kind"], dict) else {}
+
+
+class Project:
+    """The code of one workflow. With `is_live`, this process has imported it."""
+
+    def __init__(self, bundle: Bundle, is_live: bool) -> None:
+        self.bundle = bundle
+        self._is_live = is_live
+        self._finders: dict[tuple[str, ...], Finder] = {}
+        # The modules in the bundle, by path, each with the finder for its imports.
+        self._modules: dict[str, tuple[Module, Finder]] = {}
+        self._paths: dict[Module, str] = {}
+        # The other files of each package in the bundle, by its folder.
+        self._data: dict[str, list[str]] = {}
+        # Digests of the packages that cannot travel, by name.
+        self._installed: dict[str, str] = {}
+        self._import_path: dict[str, None] = {}
+        # The classes and functions in the values that the user passes.
+        self._passed: set[tuple[Module, str]] = set()
+
+    def finder(self, *first: str) -> Finder:
+        first = (self.bundle.root,) if self._is_live else (*first, self.bundle.root)
+        if first not in self._finders:
+            self._finders[first] = Finder(list(first), self._is_live)
+        return self._finders[first]
+
+    def add_module(self, module: Module, finder: Finder) -> str:
+        """Adds a module with everything that it may import. Returns its path, or its name if it stays where it is."""
+        left = [module]
+        while left:
+            found = left.pop()
+            if found not in self._paths:
+                self._paths[found] = ""
+                left += self._add(found, finder)
+        return self._paths[module] or module.name
+
+    def imports(self) -> set[str]:
+        """Returns the modules that the code in the bundle may import."""
+        return {it.loads for module, _ in self._modules.values() for line in module.statements for it in line.imports}
+
+    def add_passed(self, module: Module, name: str) -> None:
+        """Adds the class or function of a value that a step may get."""
+        self.add_module(module, self.finder())
+        self._passed.add((module, name.partition(".")[0]))
+
+    def add_file(self, path: str) -> tuple[Module, Finder]:
+        """Adds what a file of the bundle imports, as a script or for a call."""
+        if path not in self._modules:
+            file = os.path.join(self.bundle.root, path)
+            name = module_name(path, lambda it: os.path.isfile(os.path.join(self.bundle.root, it)))
+            folders = [os.path.dirname(file)] if path.endswith("/__init__.py") else []
+            module = Module(name, os.path.abspath(file), [os.path.abspath(it) for it in folders])
+            finder = self.finder(module.import_folder or self.bundle.root, os.path.dirname(module.file))
+            module = finder.add(module)
+            self.add_module(module, finder)
+            self._modules[path] = module, finder
+        return self._modules[path]
+
+    def _add(self, module: Module, finder: Finder) -> list[Module]:
+        """Adds one module. Returns the others that it needs."""
+        needed = finder.around(module.name.rpartition(".")[0])
+        if not module.file:
+            return needed
+        top = next((it for it in needed if it.file), module)
+        if not self._travels(top):
+            return []
+        path = self._paths[module] = self._place(module)
+        if os.path.isfile(module.file):
+            self.bundle.add_as(module.file, path, f"the module {module.name}")
+        else:
+            self.bundle.put(path, module.source, "the code of the notebook")
+        self._modules.setdefault(path, (module, finder))
+        if module is top and module.folders:
+            self._add_package(module, path)
+            needed += finder.below(f"{module.name}.", module.folders)
+        for statement in module.statements:
+            needed += [found for imported in statement.imports for found in finder.around(imported.loads)]
+            needed += finder.computed(module, statement)
+            needed += [found for text in statement.texts for found, _ in finder.named(text)]
+        return needed
+
+    def _inside(self, module: Module) -> str | None:
+        """Returns the folder of the bundle in which Python finds a module. `None`: it comes from outside."""
+        folder = module.import_folder
+        is_installed = folder != self.bundle.root and modules.is_library_folder(folder)
+        return self.bundle.path_of(folder) if folder and not is_installed else None
+
+    def _travels(self, top: Module) -> bool:
+        if top.name not in self._installed and self._inside(top) is None:
+            files = modules.package_files(top.folders[0]) if top.folders else [(top.file, os.stat(top.file))]
+            times = [(file, status.st_size, status.st_mtime_ns) for file, status in files]
+            self._installed[top.name] = "" if modules.can_travel(files) else _digest(times)
+        return not self._installed.get(top.name)
+
+    def _place(self, module: Module) -> str:
+        folder = self._inside(module)
+        if folder is None:
+            folder, file = _OUTSIDE, module.name.replace(".", "/")
+            file += "/__init__.py" if module.folders else "." + os.path.basename(module.file).partition(".")[2]
+        else:
+            file = os.path.relpath(module.file, module.import_folder).replace(os.sep, "/")
+        if folder == ".":
+            return file
+        # A script, and the file of a call, find their neighbors without it.
+        if (
+            self._is_live
+            or module.folders
+            or folder == _OUTSIDE
+            or module.import_folder in map(os.path.abspath, sys.path)
+        ):
+            self._import_path[folder] = None
+        return f"{folder}/{file}"
+
+    def _add_package(self, package: Module, path: str) -> None:
+        """Adds all code and the small data of a package, because a package can load any of it."""
+        folder, place = os.path.dirname(package.file), os.path.dirname(path)
+        files = modules.package_files(folder)
+        data = modules.small_data(files)
+        paths = {file: f"{place}/{os.path.relpath(file, folder).replace(os.sep, '/')}" for file, _ in files}
+        for file in [*data, *filter(modules.is_code, paths)]:
+            self.bundle.add_as(file, paths[file], f"the package {package.name}")
+        self._data[f"{place}/"] = [paths[file] for file in data]
+
+    def complete(self, definition: Definition, listed: set[str]) -> list[Reach]:
+        """Adds the modules, and sets the files of cached steps. `listed` has the paths in the arguments `files`.
+
+        Returns what the functions of the steps reach.
+        """
+        steps = list(steps_of(definition))
+        calls = [self._call(step) for step in steps]
+        called = {call[0] for call in calls if call}
+        for path in sorted(self.bundle.files):
+            if path.endswith(".py") and (path in listed or not self._is_live):
+                self.add_file(path)
+        for path in sorted(listed):
+            for module, _ in self.finder().named(self._configuration(path)):
+                self.add_module(module, self.finder())
+        if self._import_path:
+            lines = "".join(f"{folder}\n" for folder in self._import_path)
+            self.bundle.put(_IMPORT_PATH, lines.encode(), "the search path")
+        if not self._is_live and not any("cache" in step for step in steps):
+            return []
+        reaches = [self._reach(step, call, listed) for step, call in zip(steps, calls)]
+        # A step can get objects of earlier steps, and in a loop that carries values also those of later ones.
+        is_circle = '"carry"' in json.dumps(definition)
+        values = [set(reach.values) for reach in reaches]
+        for number, (step, reach) in enumerate(zip(steps, reaches)):
+            if "cache" in step:
+                takes_values = "inputs" in step or '"for_each"' in json.dumps(definition["nodes"])
+                for module, name in self._passed.union(*values[: None if is_circle else number] * takes_values):
+                    reach.add(module, (name,))
+                step["cache"]["files"] = self._digests(step, reach, listed - called)
+        return reaches
+
+    def _call(self, step: dict[str, Any]) -> tuple[str, str] | None:
+        """Returns the file and the name of a step's function."""
+        argv = argv_of(step)
+        file, _, name = argv[3].rpartition(":") if argv[1:3] == ["-m", "meson.call"] and argv[3:] else ("", "", "")
+        return (file, name) if file in self.bundle.files else None
+
+    def _configuration(self, path: str) -> str:
+        content = self.bundle.files[path][1] if path.endswith(_CONFIGURATIONS) else b""
+        return content.decode(errors="replace") if len(content) < 1 << 18 else ""
+
+    def _reach(self, step: dict[str, Any], call: tuple[str, str] | None, listed: set[str]) -> Reach:
+        command = json.dumps(step["kind"], ensure_ascii=False) if "workflow" not in _kind(step) else ""
+        named = step.get("cache", {}).get("files", self.bundle.files)
+        scripts = [path for path in named if path.endswith(".py") and path in command and not call]
+        own = [path for path in step.get("cache", {}).get("files", ()) if path in listed]
+        code = [path for path in [*(call or ())[:1], *scripts, *own] if path.endswith(".py")]
+        reach = Reach(self.add_file(code[0])[1] if code else self.finder())
+        if call:
+            reach.add(self.add_file(call[0])[0], (call[1],))
+        for path in dict.fromkeys([*scripts, *own]):
+            if path.endswith(".py") and not (call and path == call[0]):
+                reach.add(self._as_script(path))
+            reach.add_text(self._configuration(path))
+        return reach
+
+    def _as_script(self, path: str) -> Module:
+        """Returns a module with the code below `if __name__ == "__main__":`."""
+        module, finder = self.add_file(path)
+        script = Module(module.name, module.file, module.folders)
+        script.is_script = True
+        self.add_module(script, finder)
+        return script
+
+    def _digests(self, step: dict[str, Any], reach: Reach, listed: set[str]) -> dict[str, str]:
+        named = step["cache"]["files"]
+        found = {path: digest for path, digest in named.items() if path in listed or not path.endswith(".py")}
+        code: dict[str, list[str]] = {}
+        for module in reach.counted:
+            top = module.name.partition(".")[0]
+            if self._installed.get(top):
+                found[f"{top} (installed)"] = self._installed[top]
+            elif self._paths.get(module):
+                code.setdefault(self._paths[module], []).append(reach.digest(module))
+        for folder, data in self._data.items():
+            if any(path.startswith(folder) for path in code):
+                found.update({path: self.bundle.digest(path) for path in data})
+        found.update(_variables(step, reach))
+        return {**{path: _digest(sorted(digests)) for path, digests in code.items()}, **found}
+
+
+def _variables(step: dict[str, Any], reach: Reach) -> dict[str, str]:
+    """Returns a digest of the environment variables that the code names. Steps on this machine get their values."""
+    counted = [it for module, its in reach.counted.items() if re.search(b"environ|getenv", module.source) for it in its]
+    names = {text for it in counted for text in it.texts if text and "\0" not in text and text.isascii()}
+    names = {name for name in names if name in os.environ and not name.startswith("MESON_")} - {*step.get("env", ())}
+    if not names:
+        return {}
+    # A value may be a password, so guesses must be slow.
+    values = json.dumps([[name, os.environ[name]] for name in sorted(names)]).encode()
+    return {"(environment variables)": hashlib.pbkdf2_hmac("sha256", values, step["name"].encode(), 100_000).hex()}
+
+
+def _digest(value: object) -> str:
+    return hashlib.sha256(json.dumps(value).encode()).hexdigest()

@@ -1,0 +1,1 @@
+"""Converts the values of Python to JSON with files, and back."""

@@ -1,0 +1,34 @@
+"""The special keys and the kinds of files in the JSON of a value. `encoding` explains them."""
+
+import sys
+
+FILE, FLOAT, OBJECT = "$file", "$float", "$python"
+# Beside FILE: what a coordinator must know of the content, and a pointer to a part of the content.
+OUTLINE, PART = "$outline", "$part"
+
+JSON, TABLE, ARRAY, PICKLE = KINDS = ("value.json", "table.parquet", "array.npy", "value.pickle")
+# The JSON in the folder of a long value with files. See crates/executor/src/task/parts.rs.
+IN_FOLDER = "value.meson.json"
+
+
+class Unknown:
+    """A value that is only known while the workflow runs. It stays in the JSON as it is."""
+
+    __slots__ = ()
+
+
+def is_file(value: object) -> bool:
+    return isinstance(value, dict) and isinstance(value.get(FILE), str) and value.keys() <= {FILE, OUTLINE, PART}
+
+
+def is_a(value: object, module: str, name: str) -> bool:
+    """Checks a type without importing its module."""
+    return isinstance(value, getattr(sys.modules.get(module), name, ()))
+
+
+def is_unicode(text: str) -> bool:
+    """Returns whether JSON can contain a text. The names of files can have other characters."""
+    try:
+        return text.isascii() or bool(text.encode())
+    except UnicodeEncodeError:
+        return False
