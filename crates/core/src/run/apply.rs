@@ -4,7 +4,7 @@
 use std::borrow::Cow;
 
 use super::event::RunEvent;
-use super::input::FailureClass;
+use super::failure::FailureClass;
 use super::key::RecordKey;
 use super::record::{
     EdgeCount, FlowEnd, GroupProgress, GroupRecord, GroupState, KillReason, PartialRetry, Record,

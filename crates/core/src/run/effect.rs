@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::record::AttemptPlacement;
-use super::reuse::ResultKey;
+use super::result::ResultKey;
 use crate::definition::{Definition, ProcessOptions};
 use crate::expression::{ArtifactRef, Expression, ResolvedText};
 use crate::ids::{Attempt, Instance, TaskId};

@@ -9,12 +9,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::codec::{CodecError, decode, encode};
-use super::input::Failure;
+use super::failure::Failure;
 use super::record::{
     GroupProgress, ItemsList, KillReason, LoopProgress, PartialRetry, Pause, RunState, StepState,
     TaskPlacement, Todo,
 };
-use super::reuse::Reuse;
+use super::result::Reuse;
 use super::seat::Seat;
 use super::training::SavedFolder;
 use crate::ids::{Attempt, Instance, NodeId};

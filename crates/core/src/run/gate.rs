@@ -6,7 +6,8 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::input::{Failure, FailureClass, Outcome};
+use super::failure::{Failure, FailureClass};
+use super::input::Outcome;
 use super::key::RecordKey;
 use super::launch::Resolver;
 use super::plan::Plan;

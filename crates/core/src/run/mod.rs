@@ -27,14 +27,15 @@
 //! | [`result_key`] | identifies the result of a step, so that later runs can reuse it |
 //! | [`status`], [`summary`], [`step_record`] | read single records |
 //! | [`view::run`], [`view::iterations`] | show the run to users |
-//! | [`select`] | selects the iterations that a retry repeats |
+//! | [`select`](select()) | selects the iterations that a retry repeats |
 //!
 //! The files:
 //!
 //! * [`input`], [`event`], [`effect`]: the types around `decide`, in the order of the diagram.
 //! * [`record`], [`key`], [`records`], `state`: the stored state, its keys, and access to it.
 //! * `plan`: a definition with an index and parsed expressions.
-//! * [`selection`]: a part of a loop's iterations. [`compare`]: differences of two runs.
+//! * `failure`, `result`, [`selection`]: values in inputs and records.
+//! * `select`: finds the iterations for a retry. [`compare`]: differences of two runs.
 //! * `reuse`: which earlier result a step can use instead of running.
 //! * `scope`, `launch`: collect the variables of expressions, and evaluate those of an attempt.
 //!   `gate`: steps that wait for a signal or a decision. `batches`: pages of results.
@@ -50,6 +51,7 @@ mod decide;
 pub mod effect;
 mod effects;
 pub mod event;
+mod failure;
 mod gate;
 pub mod input;
 mod invariants;
@@ -62,9 +64,11 @@ mod plan;
 pub mod record;
 pub mod records;
 mod released;
+mod result;
 mod reuse;
 mod scope;
 mod seat;
+mod select;
 pub mod selection;
 mod state;
 mod training;
@@ -75,8 +79,9 @@ pub use decide::{Rejected, abandon, back_off, decide};
 pub use effect::{Checkpoint, Effect, LaunchKind, LaunchSpec, ResolvedArtifact};
 pub use effects::{effects, recover};
 pub use event::{LateReport, RunEvent};
+pub use failure::{Failure, FailureClass};
 pub use gate::{AwaitedSignal, Decision, Gate, gate};
-pub use input::{Failure, FailureClass, Input, Outcome};
+pub use input::{Input, Outcome};
 pub use key::{Family, RecordKey, Scan};
 pub use launch::ARTIFACT_ID_BYTES;
 pub use launch::{Allocation, allocation, launch_spec};
@@ -87,8 +92,10 @@ pub use record::{
     AttemptPlacement, Pause, Record, RunHeader, RunState, RunStatus, StepState, TaskPlacement,
 };
 pub use records::{MemoryRecords, RecordOverlay, Records, RecordsMut};
-pub use reuse::{ResultKey, Reuse, result_key};
+pub use result::{ResultKey, Reuse};
+pub use reuse::result_key;
 pub use seat::Seat;
-pub use selection::{SelectError, Selection, select};
+pub use select::{SelectError, select};
+pub use selection::Selection;
 pub use state::{continues_since, status, step_record, summary};
 pub use training::{SavedFolder, Training};

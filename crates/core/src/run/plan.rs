@@ -4,10 +4,10 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, OnceLock};
 
+use super::limits;
 use super::released::{self, Release};
-use super::{limits, scope};
 use crate::definition::{Definition, Graph, Items, Node, NodeKind, Step, StepKind};
-use crate::expression::{Compiled, CompiledTemplate, EvalError, Expression, Template};
+use crate::expression::{Compiled, CompiledTemplate, EvalError, Expression, Reference, Template};
 use crate::ids::{Instance, IterPath, NodeId};
 use crate::order::Order;
 use crate::validate::{Problem, validate, validate_structure};
@@ -121,7 +121,7 @@ impl Plan {
                     .into_iter()
                     .filter_map(|expression| plan.expressions.get(&expression.0))
                     .flat_map(Compiled::references)
-                    .map(|reference| scope::depth(&plan, id, reference))
+                    .map(|reference| depth(&plan, id, reference))
                     .max();
                 let body = &mut plan.positions[body.0 as usize];
                 body.learners = learners;
@@ -337,4 +337,40 @@ fn expressions(node: &Node) -> Vec<&Expression> {
         },
         NodeKind::Sequence(_) | NodeKind::Parallel { .. } | NodeKind::Graph(_) => Vec::new(),
     }
+}
+
+/// Returns how many of the node's enclosing loops change the value of a reference, counted from the
+/// outermost. Instances with the same path down to this depth see the same value.
+pub(super) fn depth(plan: &Plan, node: NodeId, reference: &Reference) -> usize {
+    let around = plan.loops(node);
+    let root = reference.root.as_str();
+    let named = match root {
+        "params" | "run" => return 0,
+        "steps" => reference.path.first().map(String::as_str),
+        _ => {
+            let variable = around.iter().rposition(|around| match plan.kind(*around) {
+                NodeKind::ForEach { over, .. } => over.iter().any(|(name, _)| name == root),
+                _ => false,
+            });
+            if let Some(level) = variable {
+                return level + 1;
+            }
+            Some(root).filter(|_| !is_round(reference))
+        }
+    };
+    // The only other variables are those of a `repeat`.
+    named
+        .and_then(|name| plan.step_named(name))
+        .map_or(around.len(), |step| common_loops(plan, step, node))
+}
+
+/// Returns whether a reference means the round of a `repeat`. With a field, it means a step with that name.
+pub(super) fn is_round(reference: &Reference) -> bool {
+    reference.root == "round" && reference.path.is_empty()
+}
+
+/// Returns the number of loops that enclose both nodes.
+pub(super) fn common_loops(plan: &Plan, a: NodeId, b: NodeId) -> usize {
+    let pairs = plan.loops(a).iter().zip(plan.loops(b));
+    pairs.take_while(|(a, b)| a == b).count()
 }

@@ -10,8 +10,8 @@ use serde_json::Value;
 
 pub use super::codec::{CodecError, FORMAT};
 use super::codec::{counters, decode, encode};
-use super::input::{Failure, FailureClass};
-use super::reuse::Reuse;
+use super::failure::{Failure, FailureClass};
+use super::result::Reuse;
 use super::seat::Seat;
 use super::selection::Selection;
 use super::training::Training;

@@ -14,10 +14,6 @@
 //! So no owner gets a result of another one.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
-
-use serde::{Deserialize, Serialize};
-use sha2::{Digest, Sha256};
 
 use super::batches;
 use super::effect::{LaunchKind, ResolvedArtifact};
@@ -25,76 +21,11 @@ use super::launch::Resolver;
 use super::plan::Plan;
 use super::record::RunHeader;
 use super::records::Records;
+use super::result::{ResultKey, digest};
 use super::scope::Scope;
 use crate::definition::{Cache, Step};
 use crate::expression::EvalError;
 use crate::ids::Instance;
-
-/// Parts that a [`Reuse`] names.
-const NAMED: usize = 5;
-
-/// Identifies the result of a step. Steps with equal keys have equal results.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ResultKey {
-    /// The digest of the owner, the workflow, the step and its loop variables. Results of one series
-    /// can be compared.
-    pub series: String,
-    /// Everything else that decides the result: a digest by its name for users, such as
-    /// `input ratings`.
-    pub parts: BTreeMap<String, String>,
-}
-
-/// Whether a step used the result of an earlier run.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Reuse {
-    /// The run that produced the result.
-    From(String),
-    /// Why there is no such result.
-    Not(String),
-}
-
-impl ResultKey {
-    /// Returns a digest of the whole key.
-    #[must_use]
-    pub fn digest(&self) -> String {
-        digest(self)
-    }
-
-    /// Returns the names of the parts that differ in another key of the series.
-    #[must_use]
-    pub fn changes(&self, other: &BTreeMap<String, String>) -> Vec<String> {
-        let names: BTreeSet<&String> = self.parts.keys().chain(other.keys()).collect();
-        let differ = |name: &&&String| self.parts.get(**name) != other.get(**name);
-        names.iter().filter(differ).copied().cloned().collect()
-    }
-}
-
-impl Reuse {
-    /// The step would run because these parts of its key have changed.
-    #[must_use]
-    pub fn changed(mut parts: Vec<String>) -> Self {
-        let more = parts.len().saturating_sub(NAMED);
-        parts.truncate(NAMED);
-        if more > 0 {
-            parts.push(format!("{more} more"));
-        }
-        let last = parts.pop().unwrap_or_default();
-        if parts.is_empty() {
-            return Self::Not(format!("{last} changed"));
-        }
-        Self::Not(format!("{} and {last} changed", parts.join(", ")))
-    }
-}
-
-impl fmt::Display for Reuse {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::From(run) => write!(f, "reused from run {run}"),
-            Self::Not(why) => write!(f, "not reused: {why}"),
-        }
-    }
-}
 
 /// Returns the key of a step's result. `None`: the step always runs. An error is caused by the step.
 pub fn result_key(
@@ -188,12 +119,4 @@ impl Resolver<'_> {
         add("outputs".to_owned(), digest(&(outputs, artifacts)));
         Ok(ResultKey { series, parts })
     }
-}
-
-/// Returns the SHA-256 digest of a value as hexadecimal digits, without a prefix: texts that look like
-/// digests of stored data would keep that data alive.
-fn digest<T: Serialize + ?Sized>(value: &T) -> String {
-    // Texts, numbers and maps with texts as keys can always be encoded.
-    let json = serde_json::to_vec(value).unwrap_or_default();
-    hex::encode(Sha256::digest(&json))
 }

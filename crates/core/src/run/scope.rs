@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 
 use super::key::{Family, RecordKey, Scan};
 use super::limits;
-use super::plan::Plan;
+use super::plan::{Plan, common_loops, is_round};
 use super::record::{GroupProgress, ItemsList, Record, RunHeader, StepState};
 use super::records::Records;
 use super::state::{State, header};
@@ -433,42 +433,6 @@ impl<'a> Scope<'a> {
         }
         Ok(items)
     }
-}
-
-/// Returns how many of the node's enclosing loops change the value of a reference, counted from the
-/// outermost. Instances with the same path down to this depth see the same value.
-pub(super) fn depth(plan: &Plan, node: NodeId, reference: &Reference) -> usize {
-    let around = plan.loops(node);
-    let root = reference.root.as_str();
-    let named = match root {
-        "params" | "run" => return 0,
-        "steps" => reference.path.first().map(String::as_str),
-        _ => {
-            let variable = around.iter().rposition(|around| match plan.kind(*around) {
-                NodeKind::ForEach { over, .. } => over.iter().any(|(name, _)| name == root),
-                _ => false,
-            });
-            if let Some(level) = variable {
-                return level + 1;
-            }
-            Some(root).filter(|_| !is_round(reference))
-        }
-    };
-    // The only other variables are those of a `repeat`.
-    named
-        .and_then(|name| plan.step_named(name))
-        .map_or(around.len(), |step| common_loops(plan, step, node))
-}
-
-/// Returns whether a reference means the round of a `repeat`. With a field, it means a step with that name.
-fn is_round(reference: &Reference) -> bool {
-    reference.root == "round" && reference.path.is_empty()
-}
-
-/// Returns the number of loops that enclose both nodes.
-fn common_loops(plan: &Plan, a: NodeId, b: NodeId) -> usize {
-    let pairs = plan.loops(a).iter().zip(plan.loops(b));
-    pairs.take_while(|(a, b)| a == b).count()
 }
 
 /// Returns the names of a step's outputs and artifacts.

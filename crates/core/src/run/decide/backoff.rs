@@ -1,7 +1,7 @@
 //! Calculates the delay before the next attempt.
 
 use crate::ids::TaskId;
-use crate::run::input::FailureClass;
+use crate::run::failure::FailureClass;
 use crate::units::Duration;
 
 /// Returns the delay before the next attempt of `task`. `failures` is the number of failures of

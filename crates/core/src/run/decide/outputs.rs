@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use crate::definition::Step;
-use crate::run::input::{Failure, FailureClass};
+use crate::run::failure::{Failure, FailureClass};
 use crate::run::limits;
 use crate::run::scope::outputs_of;
 

@@ -10,7 +10,7 @@ use super::Transition;
 use crate::definition::Step;
 use crate::ids::{Instance, NodeId};
 use crate::run::event::RunEvent;
-use crate::run::input::{Failure, FailureClass};
+use crate::run::failure::{Failure, FailureClass};
 use crate::run::key::RecordKey;
 use crate::run::record::{GroupProgress, LoopProgress, Record, StepState};
 use crate::run::records::Records;

@@ -7,7 +7,8 @@
 use super::Transition;
 use crate::ids::{Instance, NodeId};
 use crate::run::event::RunEvent;
-use crate::run::input::{Failure, FailureClass, Outcome};
+use crate::run::failure::{Failure, FailureClass};
+use crate::run::input::Outcome;
 use crate::run::launch::sized;
 use crate::run::record::{LoopProgress, StepRecord};
 use crate::run::state::{header, samples};

@@ -9,10 +9,11 @@ use super::{Task, Transition, outputs};
 use crate::definition::Step;
 use crate::ids::{Attempt, Instance};
 use crate::run::event::RunEvent;
-use crate::run::input::{Failure, FailureClass};
+use crate::run::failure::{Failure, FailureClass};
 use crate::run::limits;
 use crate::run::record::{KillReason, StepPhase, StepState};
-use crate::run::reuse::{Reuse, result_key};
+use crate::run::result::Reuse;
+use crate::run::reuse::result_key;
 use crate::run::state::header;
 use crate::text::without_middle;
 

@@ -10,10 +10,10 @@ use super::{IterationPage, MAX_PAGE, outputs, view_iteration};
 use crate::expression::{EvalError, Filter, FilterError, Reference};
 use crate::ids::{Instance, IterPath, NodeId};
 use crate::run::limits;
-use crate::run::plan::Plan;
+use crate::run::plan::{Plan, depth};
 use crate::run::record::StepRecord;
 use crate::run::records::Records;
-use crate::run::scope::{Scope, depth, outputs_of};
+use crate::run::scope::{Scope, outputs_of};
 use crate::run::state::State;
 use crate::units::Timestamp;
 
