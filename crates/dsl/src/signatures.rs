@@ -85,8 +85,14 @@ const SIGNATURES: [(&str, &[&str]); 40] = [
     ),
     ("hive", with_common!("query", "vars", "conf", "database")),
     ("external", with_common!("url")),
-    ("batches", with_common!("items", "size", "format")),
-    ("concat", with_common!("results", "skip_missing", "format")),
+    (
+        "batches",
+        with_common!("items", "size", "format", "header_lines", "quotes"),
+    ),
+    (
+        "concat",
+        with_common!("results", "skip_missing", "format", "header_lines"),
+    ),
     ("param", PARAM),
     ("artifact", ARTIFACT),
     ("auto", AUTO),

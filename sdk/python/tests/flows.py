@@ -214,7 +214,7 @@ def in_pairs() -> None:
 @workflow
 def in_batches(rows: list) -> None:
     own = fit.with_options(requirements="requirements.txt", pool="gpu")
-    fitted = concat(own.map(batches(rows, 100, format="csv")), skip_missing=True)
+    fitted = concat(own.map(batches(rows, 100, format="csv", header_lines=0, quotes="none")), skip_missing=True, header_lines=2)
     check.map(batches([1, 2, 3], 2))
     report(fitted)
 

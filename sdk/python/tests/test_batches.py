@@ -94,7 +94,7 @@ def test_rows_of_csv_can_have_quotes_and_line_breaks(tmp_path, separator, ending
     )
     content = f'\ufeff{text.getvalue()}5" disk{separator}x{separator}y{ending}'.encode()
     (tmp_path / "rows.csv").write_bytes(content)
-    found = batches(tmp_path / "rows.csv", 7)
+    found = batches(tmp_path / "rows.csv", 7, header_lines=2)
     for number, path in enumerate(found):
         header, *own = csv.reader(io.StringIO(path.read_bytes().decode("utf-8-sig"), newline=""), delimiter=separator)
         assert header == ["a\nb", "c", "d"] and own == [*rows, ['5" disk', "x", "y"]][number * 7 :][:7]
@@ -145,17 +145,20 @@ def test_results_can_differ_where_nothing_is_lost():
     ("results", "problem"),
     [
         ([pd.DataFrame({"a": [1]}), pd.DataFrame({"b": [1]})], r"columns \['a'\], but iteration 1 has \['b'\]"),
-        ([pl.DataFrame({"a": [1]}), pl.DataFrame({"a": [1], "b": [1]})], "but iteration 1 has"),
+        ([pl.DataFrame({"a": [1]}), pl.DataFrame({"b": [1]})], "but iteration 1 has"),
         ([pd.DataFrame({"a": [1]}), pd.DataFrame({"b": [1, "x"]})], "but iteration 1 has"),
         ([pd.DataFrame({"a": [1]}), pd.DataFrame({"a": ["x"]})], "types of iteration 1"),
-        ([pl.DataFrame({"a": [1]}), pl.DataFrame({"a": ["x"]})], "types of iteration 1"),
+        ([pl.DataFrame({"a": [1]}), pl.DataFrame({"a": ["x"]})], "column a is Int64, not String"),
+        ([pl.DataFrame({"a": [2**60 + 1]}), pl.DataFrame({"a": [0.5]})], "types of iteration 0"),
+        ([np.array([2**60 + 1]), np.array([0.5])], "would round"),
         ([pd.DataFrame({"a": [2**60 + 1]}), pd.DataFrame({"a": [0.5]})], "types of iteration 0"),
         ([pd.DataFrame({"a": [1]}), pl.DataFrame({"a": [1]})], "another library"),
         ([pd.DataFrame({"a": [1]}), [1]], "has a table, but iteration 1 has a list"),
         ([np.zeros((1, 2)), np.zeros((1, 3))], "only the number of rows"),
         ([np.array([1]), np.array(["a"])], "only the number of rows"),
         ([[1], None, [2], None], "iteration 1, 3.*skip_missing"),
-        ([{"a": [1]}], "has a dict"),
+        ([{"a": 1}], "has a dict with a single value"),
+        ([{"a": [1]}, {"b": [1]}], "the same keys"),
         ([scipy.sparse.eye(2), scipy.sparse.eye(3)], "only the number of rows"),
         ([scipy.sparse.eye(2), np.eye(2)], "has a sparse matrix, but iteration 1 has an array"),
         ([scipy.sparse.coo_array([1, 0])], "two dimensions"),
@@ -190,7 +193,9 @@ def parquet():
         ("a.parquet", parquet()[:4] + bytes(60) + parquet()[64:], "damaged"),
         ("a.parquet", parquet()[:-8] + b"\xff\xff\xff\x7fPAR1", "damaged"),
         ("a.csv", b'a,b\n1,"2\n3,4\n', "never closed"),
-        ("a.csv", "a,b\n".encode("utf-16"), "UTF-16"),
+        ("a.csv", "a,b\n".encode("utf-16-le"), "UTF-16"),
+        ("a.csv.gz", b"\x1f\x8b\x08", "damaged"),
+        ("a.csv.snappy", b"a", "unknown compression"),
         ("a.json", b"[1, 2", "not a list in JSON"),
         ("a.json", b'{"a": [1]}', "cannot divide the file"),
         ("a.npy", b"\x93NUMPY", "numpy.save"),

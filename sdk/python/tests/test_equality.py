@@ -154,11 +154,11 @@ workflow(name = "in_pairs", flow = for_each(zip(part = ["a", "b"], depth = [1, 2
     "in_batches": """
 rows   = param(type = "list")
 fit    = call("fit", requirements = "requirements.txt", pool = "gpu")
-fitted = concat(fit.result, skip_missing = True, name = "concat")
+fitted = concat(fit.result, skip_missing = True, header_lines = 2, name = "concat")
 check  = call("check")
 report = call("report", outputs = [], inputs = {"models": fitted.result})
 
-workflow(name = "in_batches", params = [rows], flow = for_each({"part": batches(rows, 100, format = "csv")}, fit)
+workflow(name = "in_batches", params = [rows], flow = for_each({"part": batches(rows, 100, format = "csv", header_lines = 0, quotes = "none")}, fit)
     >> fitted >> for_each({"models": batches([1, 2, 3], 2)}, check) >> report)
 """,
     "with_a_search": """

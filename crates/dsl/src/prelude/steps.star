@@ -130,11 +130,12 @@ def external(url, **common):
         fail_at("url", "external() cannot read %r" % url, help = "write an absolute path, or a URL with s3://, gs:// or az://")
     return command(argv = ["sh", "-c", _EXTERNAL], **(_with("external", common) | {"inputs": {"url": url}, "outputs": ["data"]}))
 
-def batches(items, size, format = None, **common):
+def batches(items, size, format = None, header_lines = None, quotes = None, **common):
     """Returns the list for a loop whose iterations get `size` items, rows or files each."""
     if not _is_computed(size) and (type(size) != "int" or size < 1):
         fail_at("size", "`size` of batches() must be an integer, 1 or more, not %r" % size, help = "write size = 1000")
-    _check_batching("batches", format, common)
+    reading = _reading(format, header_lines, quotes)
+    _check_batching("batches", common)
     if type(items) in ["list", "tuple", "range"]:
         items = list(items)
         if type(size) == "int":
@@ -145,34 +146,45 @@ def batches(items, size, format = None, **common):
             "batches() cannot divide a value of type %s" % type(items),
             help = "write a list, a parameter or an output of a step; for a path, write external(\"/path\").data",
         )
-    return _batching("batches", "divide", {"items": items, "size": size}, ["batches"], format, common).batches
+    return _batching("batches", "divide", {"items": items, "size": size}, ["batches"], reading, common).batches
 
-def concat(results, skip_missing = False, format = None, **common):
+def concat(results, skip_missing = False, format = None, header_lines = None, **common):
     """Joins the results of all iterations of a loop to one table, list, array, file or folder, in their order."""
     if type(results) not in ["list", "tuple"] and not _is_computed(results):
         fail_at("results", "concat() cannot join a value of type %s" % type(results), help = "write an output of a step in a loop, like score.rows")
     if type(skip_missing) != "bool" and not _is_computed(skip_missing):
         fail_at("skip_missing", "`skip_missing` must be True or False, not %r" % skip_missing, help = "write skip_missing = True")
-    _check_batching("concat", format, common)
+    reading = _reading(format, header_lines, None)
+    _check_batching("concat", common)
     inputs = {"results": results} | ({"skip_missing": skip_missing} if skip_missing else {})
-    return _batching("concat", "join", inputs, ["result", "missing", "next"], format, common)
+    return _batching("concat", "join", inputs, ["result", "missing", "next"], reading, common)
 
 def _is_computed(value):
     return type(value) in ["output", "param", "loop_variable", "string"] and str(value).strip().startswith("${{")
 
 _BATCHING = ["name", "title", "env", "resources", "requirements", "lock", "where", "region", "pool", "owner", "retries", "timeout"]
 
-def _check_batching(function, format, common):
+def _reading(format, header_lines, quotes):
     if format not in [None, "csv", "lines"]:
         fail_at("format", "`format` must be \"csv\" or \"lines\", not %r" % format, help = "other formats need no `format`")
+    if header_lines != None and (type(header_lines) != "int" or header_lines < 0):
+        fail_at("header_lines", "`header_lines` must be a number of lines, 0 or more, not %r" % header_lines, help = "for a file without a header, write header_lines = 0")
+    if quotes not in [None, "doubled", "backslash", "none"]:
+        fail_at("quotes", "`quotes` must be \"doubled\", \"backslash\" or \"none\", not %r" % quotes, help = "for a file of Spark, write quotes = \"backslash\"")
+    given = {"format": format, "header_lines": header_lines, "quotes": quotes}
+    return {name: _typed(value) for name, value in given.items() if value != None}
+
+def _check_batching(function, common):
+    if "header" in common:
+        fail_at("header", "%s() has no argument `header`" % function, help = "set header_lines to the number of lines above the data")
     for name in common:
         if name not in _BATCHING:
             fail_at(name, "%s() has no argument `%s`" % (function, name), help = "its step can have " + ", ".join(_BATCHING))
 
-def _batching(function, job, inputs, outputs, format, common):
+def _batching(function, job, inputs, outputs, reading, common):
     return command(
         argv = ["python3", "-m", "meson.batching", job],
-        inputs = {name: _typed(value) for name, value in inputs.items()} | ({"format": format} if format else {}),
+        inputs = {name: _typed(value) for name, value in inputs.items()} | reading,
         outputs = outputs,
         read_only_inputs = True,
         **({"kind": function, "resources": auto(cpus = 0.5, mem = "1g", max_mem = "16g")} | common)

@@ -59,6 +59,17 @@ fn wrong_arguments_are_underlined() {
             "csv",
             "format",
         ),
+        (
+            "concat(export.rows, header_lines = «True»)",
+            "0 or more",
+            "header_lines = 0",
+        ),
+        (
+            "batches(export.rows, 5, header = «0»)",
+            "no argument",
+            "header_lines",
+        ),
+        ("batches(export.rows, 5, quotes = «1»)", "doubled", "Spark"),
         ("concat(«export»)", "cannot join", "output"),
         (
             "concat(export.rows, cache = «True»)",

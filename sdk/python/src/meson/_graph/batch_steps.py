@@ -17,7 +17,8 @@ from .._values.encoding import decode
 from .._values.forms import FILE, is_file
 from .._values.uploads import Uploads
 from ..batching import join, kinds
-from ..batching.divide import check_size, divide
+from ..batching.divide import check_file, check_size, divide
+from ..batching.kinds import Reading
 from ..options import auto
 from ..placeholders import Placeholder, has_placeholder, keys_of, source_of, user_line
 from .programs import add_step
@@ -52,7 +53,15 @@ _PLACE = ("where", "regions", "pool", "owner")
 _kept: list[Uploads] = []
 
 
-def batches(items: Any, size: Any, *, format: Literal["csv", "lines"] | None = None, **options: Any) -> Any:
+def batches(
+    items: Any,
+    size: Any,
+    *,
+    format: Literal["csv", "lines"] | None = None,
+    header_lines: int | None = None,
+    quotes: Literal["doubled", "backslash", "none"] | None = None,
+    **options: Any,
+) -> Any:
     """Returns the list for a loop whose iterations get `size` items, rows or files each.
 
         scores = score.map(batches(table, 100_000))
@@ -60,28 +69,41 @@ def batches(items: Any, size: Any, *, format: Literal["csv", "lines"] | None = N
     Args:
         items: A list, a table, an array, a folder, or a file with rows. Each batch is of the same kind.
         format: What a file contains, if its name does not tell.
+        header_lines: The number of lines above the data of a text file, which each batch gets. 0: it has no header.
+        quotes: How a CSV file writes a quote within a quoted field. "none": its fields are not quoted.
         options: Arguments of `@step` for the step that divides the items, like `resources`.
     """
+    reading = Reading(format, header_lines, quotes)
     try:
-        _check(format, options)
+        _check(reading, options)
         size = size if isinstance(size, Placeholder) else check_size(getattr(size, "item", lambda: size)())
         items = _listed(items)
     except MesonError as error:
         raise MesonError(f"cannot call batches(){user_line()}: {error}") from None
     if not flow.is_open():
         files = Uploads()
-        found = [decode(it) for it in divide(files.encode("items", items, user_line()), size, format, files.new_path)]
+        found = [decode(it) for it in divide(files.encode("items", items, user_line()), size, reading, files.new_path)]
         _keep(files, found)
         return found
+    if not isinstance(items, Placeholder) and isinstance(items, os.PathLike) and isinstance(size, int):
+        try:
+            check_file(os.fspath(items), size, reading)
+        except MesonError as error:
+            raise MesonError(f"cannot call batches(){user_line()}: {error}") from None
     if isinstance(items, list) and isinstance(size, int) and _is_short(items):
         return [items[start : start + size] for start in range(0, len(items), size)]
-    call = _add("batches", "divide", {"items": items, "size": size}, ["batches"], format, options)
+    call = _add("batches", "divide", {"items": items, "size": size}, ["batches"], reading, options)
     call.run_locally = _divide_locally
     return Placeholder(call)
 
 
 def concat(
-    results: Any, *, skip_missing: bool = False, format: Literal["csv", "lines"] | None = None, **options: Any
+    results: Any,
+    *,
+    skip_missing: bool = False,
+    format: Literal["csv", "lines"] | None = None,
+    header_lines: int | None = None,
+    **options: Any,
 ) -> Any:
     """Returns the results of all iterations of a loop as one table, list, array, file or folder, in their order.
 
@@ -90,10 +112,12 @@ def concat(
     Args:
         skip_missing: Leaves out iterations without a result. Otherwise, they are an error.
         format: What the files contain, if their names do not tell.
+        header_lines: The number of lines above the data of each text file. 0: the files have no header.
         options: Arguments of `@step` for the step that joins the results, like `resources`.
     """
+    reading = Reading(format, header_lines)
     try:
-        _check(format, options)
+        _check(reading, options)
         _refuse_tuples(results)
     except MesonError as error:
         raise MesonError(f"cannot call concat(){user_line()}: {error}") from None
@@ -101,17 +125,19 @@ def concat(
     if not flow.is_open():
         files = Uploads()
         found = decode(
-            _join_locally({**files.encode("results", inputs, user_line()), "format": format}, files)["result"]
+            _join_locally({**files.encode("results", inputs, user_line()), **reading.inputs()}, files)["result"]
         )
         _keep(files, [found])
         return found
-    call = _add("concat", "join", inputs, ["result", "missing", "next"], format, options)
+    call = _add("concat", "join", inputs, ["result", "missing", "next"], reading, options)
     call.run_locally = _join_locally
     return Placeholder(call)["result"]
 
 
-def _check(format: object, options: dict[str, Any]) -> None:
-    kinds.check_format(format)
+def _check(reading: Reading, options: dict[str, Any]) -> None:
+    reading.check()
+    if "header" in options:
+        raise MesonError("it has no argument `header`; set header_lines to the number of lines above the data")
     for name in options:
         if name not in _OPTIONS:
             raise MesonError(f"it has no argument `{name}`; its step can have {', '.join(_OPTIONS)}")
@@ -170,22 +196,22 @@ def _keep(files: Uploads, values: list[Any]) -> None:
 
 
 def _add(
-    function: str, job: str, inputs: dict[str, object], outputs: list[str], format: str | None, options: dict[str, Any]
+    function: str, job: str, inputs: dict[str, object], outputs: list[str], reading: Reading, options: dict[str, Any]
 ) -> flow.Call:
-    own = {"inputs": {**inputs, **({"format": format} if format else {})}, "outputs": outputs, "read_only_inputs": True}
+    own = {"inputs": {**inputs, **reading.inputs()}, "outputs": outputs, "read_only_inputs": True}
     resources = auto(cpus=0.5, mem="1g", max_mem="16g")
     return add_step(function, {"command": {"argv": [*_PROGRAM, job]}}, {"resources": resources, **options, **own})
 
 
 def _divide_locally(inputs: dict[str, Any], files: Uploads) -> dict[str, Any]:
-    found = list(divide(inputs["items"], inputs["size"], inputs.get("format"), files.new_path))
+    found = list(divide(inputs["items"], inputs["size"], Reading.of(inputs), files.new_path))
     kinds.check_files(found)
     return {"batches": found}
 
 
 def _join_locally(inputs: dict[str, Any], files: Uploads) -> dict[str, Any]:
     results, missing = join.labeled(inputs["results"], 0, inputs.get("skip_missing", False), files.new_path)
-    result = join.join(results, inputs.get("format"), files.new_path)
+    result = join.join(results, Reading.of(inputs), files.new_path)
     if is_file(result) and kinds.is_stored_list(result[FILE]):
         result = long.load(result[FILE])
     return {"result": result, "missing": missing, "next": None}

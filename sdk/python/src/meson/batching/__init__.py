@@ -4,5 +4,10 @@
 
 Both read one batch or one result at a time. See docs/decisions/085-batches-are-files-of-a-step.md.
 
-Imports point down this list: `__main__`; `divide`, `join`; `parquet`; `lists`, `texts`; `kinds`.
+Imports point down this list:
+
+    `__main__`; `join`; `divide`
+    `parquet`; `columns`, `opaque`; `footers`      tables
+    `texts`; `headers`; `dialects`, `streams`      CSV and lines
+    `lists`, `folders`; `kinds`
 """

@@ -11,7 +11,7 @@ from .._values import long
 from .._values.encoding import content
 from .._values.forms import FILE, is_file
 from ..values import MAX_OUTPUT_BYTES, of_step, writer
-from .kinds import is_stored_list
+from .kinds import Reading, is_stored_list
 
 # As in `call`.
 _NOT_RETRIED = 78
@@ -23,7 +23,7 @@ def _divide(inputs: dict[str, Any]) -> None:
     # The default allocator of Arrow keeps freed memory for some time, so a longer table would need more.
     os.environ.setdefault("ARROW_DEFAULT_MEMORY_POOL", "system")
     batches, count = store(
-        divide(inputs["items"], inputs["size"], inputs.get("format"), writer.new_path), writer.new_path
+        divide(inputs["items"], inputs["size"], Reading.of(inputs), writer.new_path), writer.new_path
     )
     print(f"divided the items into {count} batches")
     writer.append("batches", batches, 0, 0)
@@ -38,7 +38,7 @@ def _join(inputs: dict[str, Any]) -> None:
     for part in page["earlier"]:
         earlier.append((f"the part with iterations {first} to {part['next'] - 1}", part[NAME]))
         first, missing = part["next"], missing + part["missing"]
-    result = join([*earlier, *results], inputs.get("format"), writer.new_path)
+    result = join([*earlier, *results], Reading.of(inputs), writer.new_path)
     if page["next"] is None and is_file(result) and _is_short_list(result[FILE]):
         result = long.load(result[FILE])
     writer.append(NAME, result, len(list(long.files_in(result))), long.depth(result))

@@ -13,8 +13,8 @@ from .._values import tables
 from .._values.encoding import Encoder, decode
 from .._values.forms import FILE, OUTLINE, TABLE, is_file
 from .._values.long import to_text
-from . import kinds, lists, parquet, texts
-from .kinds import Content, NewPath
+from . import folders, kinds, lists, parquet, texts
+from .kinds import Content, NewPath, Reading
 
 # The lists of a loop have at most 16 MiB, and a reference to a batch has about 200 bytes.
 MAX_BATCHES = 50_000
@@ -24,6 +24,7 @@ _MAX_NAME_BYTES = 100
 # See `LISTS` in crates/core/src/expression/long.rs.
 _LISTS = "$lists"
 _NAME = "batch"
+_MAX_SIZE = 1 << 62
 
 
 def check_size(size: object) -> int:
@@ -32,12 +33,19 @@ def check_size(size: object) -> int:
     return size
 
 
-def divide(items: Any, size: Any, format: str | None, new_path: NewPath) -> Iterator[Any]:
+def check_file(path: str, size: int, reading: Reading) -> None:
+    """Reports an ambiguous header before a run starts. The step reports all other problems."""
+    if kinds.of_file(path, reading.format) == kinds.CSV:
+        texts.check(Content(kinds.CSV, None, path), min(size, _MAX_SIZE), reading)
+
+
+def divide(items: Any, size: Any, reading: Reading, new_path: NewPath) -> Iterator[Any]:
     """Returns each batch as JSON with files."""
     # R and expressions have whole numbers like 1000.0.
     size = check_size(int(size) if isinstance(size, float) and size.is_integer() else size)
-    kinds.check_format(format)
-    for number, batch in enumerate(_batches(kinds.inspect(items, format, new_path), min(size, 1 << 62), new_path)):
+    reading.check()
+    source = kinds.inspect(items, reading.format, new_path)
+    for number, batch in enumerate(_batches(source, min(size, _MAX_SIZE), reading, new_path)):
         _expect(number * size + 1, size)
         yield batch
 
@@ -47,18 +55,18 @@ def _expect(count: int, size: int) -> None:
         raise MesonError(f"cannot use size = {size}: it gives more than {MAX_BATCHES:,} batches; use a larger size")
 
 
-def _batches(source: Content, size: int, new_path: NewPath) -> Iterator[Any]:
+def _batches(source: Content, size: int, reading: Reading, new_path: NewPath) -> Iterator[Any]:
     def new_file() -> str:
-        ending = f".{TABLE}" if source.kind == kinds.ROWS else os.path.splitext(source.name)[1][:16]
+        ending = f".{TABLE}" if source.kind == kinds.ROWS else source.ending[:16]
         is_short = len(to_text(source.name).encode(errors="replace")) <= _MAX_NAME_BYTES
         return new_path(source.name if is_short else _NAME + ending)
 
     if source.kind == kinds.LIST:
         return _of_list(lists.read(source.path) if source.path else [source.value], size)
     if source.kind == kinds.FOLDER:
-        return (_folder(source.path, names, new_file()) for names in _of_list([kinds.files_of(source.path)], size))
+        return (_folder(source.path, names, new_file()) for names in _of_list([folders.items(source)], size))
     if source.kind in (kinds.CSV, kinds.LINES):
-        return ({FILE: path} for path in texts.divide(source, size, new_file))
+        return ({FILE: path} for path in texts.divide(source, size, reading, new_file))
     if source.kind in (kinds.ROWS, kinds.PARQUET) and source.path and parquet.has_columns(source):
         return ({FILE: path} for path in parquet.divide(source, size, new_file, lambda rows: _expect(rows, size)))
     if source.kind == kinds.ARRAY and source.path:
@@ -68,7 +76,7 @@ def _batches(source: Content, size: int, new_path: NewPath) -> Iterator[Any]:
         # Some formats have no slices.
         parts = _slices(matrix.tocsr() if matrix.ndim <= 2 else matrix, _length(matrix, size), size)
         return (Encoder(_NAME, new_path).encode(it.asformat(matrix.format)) for it in parts)
-    if source.kind in (kinds.ROWS, kinds.ARRAY, kinds.OTHER_OBJECT):
+    if source.kind in (kinds.ROWS, kinds.ARRAY, kinds.TENSOR, kinds.OTHER_OBJECT):
         whole = decode(source.value)
         if isinstance(whole, (list, tuple, range)):
             return (Encoder(_NAME, new_path).encode(list(it)) for it in _slices(whole, _length(whole, size), size))

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import sys
 from importlib import import_module
 from typing import Any
@@ -11,9 +10,9 @@ from .. import MesonError
 from .._values import long, tables
 from .._values.encoding import Encoder, decode
 from .._values.forms import FILE, OUTLINE, TABLE
-from . import kinds, lists, parquet, texts
+from . import columns, folders, kinds, lists, parquet, texts
 from .divide import map_array
-from .kinds import Content, NewPath
+from .kinds import Content, NewPath, Reading
 
 NAME = "result"
 # The number of iterations that an error names.
@@ -41,10 +40,10 @@ def labeled(results: Any, first: int, skip_missing: object, new_path: NewPath) -
     return found, len(missing)
 
 
-def join(results: list[tuple[str, Any]], format: str | None, new_path: NewPath) -> Any:
+def join(results: list[tuple[str, Any]], reading: Reading, new_path: NewPath) -> Any:
     """Returns the joined value as JSON. A list is in a file, unless it is empty."""
-    kinds.check_format(format)
-    found = [_inspect(label, value, format, new_path) for label, value in results if value != []]
+    reading.check()
+    found = [_inspect(label, value, reading.format, new_path) for label, value in results if value not in ([], {})]
     if not found:
         return []
     first = found[0]
@@ -58,6 +57,12 @@ def join(results: list[tuple[str, Any]], format: str | None, new_path: NewPath) 
         return _lists(found, new_path)
     if first.kind == kinds.SPARSE:
         return Encoder(NAME, new_path).encode(_sparse(found))
+    if first.kind == kinds.TENSOR:
+        return Encoder(NAME, new_path).encode(_tensors(found))
+    if first.kind == kinds.DICT:
+        return _dicts(found, reading, new_path)
+    if first.kind in (kinds.CSV, kinds.LINES):
+        return {FILE: texts.join(found, reading, new_path)}
     are_files = all(result.path for result in found)
     if first.kind == kinds.ARRAY:
         return _arrays(found, new_path(first.name)) if are_files else _pickled_arrays(found, new_path)
@@ -68,9 +73,7 @@ def join(results: list[tuple[str, Any]], format: str | None, new_path: NewPath) 
         return Encoder(NAME, new_path).encode(_in_memory([(it.label, decode(it.value)) for it in found]))
     path = new_path(first.name)
     if first.kind == kinds.FOLDER:
-        _folders(found, path)
-    elif first.kind != kinds.PARQUET:
-        texts.join(found, path)
+        folders.join(found, path)
     elif not parquet.join(found, path):
         _in_memory([(it.label, tables.read(it.path, "pandas", [])) for it in found]).to_parquet(path)
     return {FILE: path}
@@ -81,7 +84,7 @@ def _inspect(label: str, value: Any, format: str | None, new_path: NewPath) -> C
     if result.kind == kinds.SINGLE:
         # R writes a vector with one item like this.
         return Content(kinds.LIST, [result.value], "", label)
-    if result.kind in (kinds.DICT, kinds.OTHER_OBJECT, kinds.OTHER_FILE):
+    if result.kind in (kinds.OTHER_OBJECT, kinds.OTHER_FILE):
         is_file = result.kind == kinds.OTHER_FILE
         remedy = (
             kinds.FILE_REMEDY if is_file else "return a list, a table or an array, or use the results without concat"
@@ -99,20 +102,51 @@ def _lists(results: list[Content], new_path: NewPath) -> Any:
     return {FILE: path, OUTLINE: {"length": writer.length}} if writer.length else []
 
 
-def _folders(results: list[Content], folder: str) -> None:
-    os.mkdir(folder)
+def _dicts(results: list[Content], reading: Reading, new_path: NewPath) -> dict[str, Any]:
+    """Joins the values of each key."""
+    first = results[0]
     for result in results:
-        for name in kinds.files_of(result.path):
-            target = os.path.join(folder, name)
-            try:
-                if os.path.lexists(target):
-                    raise FileExistsError
-                kinds.copy(os.path.join(result.path, name), target)
-            except (FileExistsError, NotADirectoryError):
+        if result.value.keys() != first.value.keys():
+            raise MesonError(
+                f"cannot join the results: {first.label} has a dict with the keys {str(list(first.value))[:200]}, but "
+                f"{result.label} has {str(list(result.value))[:200]}; return the same keys in each iteration"
+            )
+        for key, value in result.value.items():
+            if kinds.inspect(value, reading.format, new_path).kind == kinds.SINGLE:
                 raise MesonError(
-                    f"cannot join the results: {result.label} has the file {name}, and an earlier iteration uses this "
-                    "name too; name each file after its item"
-                ) from None
+                    f"cannot join the results: {result.label} has a dict with a single value for {key!r}; return a "
+                    "list, a table or an array for each key, or use the results without concat"
+                )
+    return {
+        key: join([(f"{key!r} of {it.label}", it.value[key]) for it in results], reading, new_path)
+        for key in first.value
+    }
+
+
+def _tensors(results: list[Content]) -> Any:
+    tensors = [(it.label, decode(it.value)) for it in results]
+    tensors = [it for it in tensors if it[1].shape[:1] != (0,)] or tensors[:1]
+    first, model = tensors[0]
+    if type(model).__module__ != "torch":
+        raise MesonError(f"cannot join the tensors of {type(model).__module__}; return arrays of numpy")
+    for label, tensor in tensors:
+        if not tensor.shape or (tensor.dtype, tensor.shape[1:]) != (model.dtype, model.shape[1:]):
+            raise MesonError(
+                f"cannot join the results: {first} has a tensor of {model.dtype} with the shape {tuple(model.shape)}, "
+                f"but {label} has one of {tensor.dtype} with {tuple(tensor.shape)}; only the number of rows may differ"
+            )
+    return sys.modules["torch"].cat([it.detach() for _, it in tensors])
+
+
+def _check_exact(label: str, array: Any, common: Any) -> None:
+    """Refuses integers that are too large for the floats of other results."""
+    if array.size and array.dtype.kind in "iu" and common.kind == "f":
+        values = import_module("numpy").asarray(array)
+        if max(int(values.max()), -int(values.min())) > 1 << 53:
+            raise MesonError(
+                f"cannot join the results: {label} has integers that the common type {common} would round; give "
+                "each array the same type"
+            )
 
 
 def _common_type(arrays: list[tuple[str, Any, tuple[int, ...]]]) -> tuple[Any, tuple[int, ...]]:
@@ -124,7 +158,8 @@ def _common_type(arrays: list[tuple[str, Any, tuple[int, ...]]]) -> tuple[Any, t
     first, common, expected = filled[0]
     for label, kind, shape in filled:
         # Texts differ in their length. Other conversions can change values.
-        if shape[1:] != expected[1:] or not (kind == common or (kind.kind == common.kind and kind.kind in "iufcSU")):
+        is_related = any(kind.kind in it and common.kind in it for it in ("iuf", "c", "S", "U"))
+        if shape[1:] != expected[1:] or not (kind == common or is_related):
             raise MesonError(
                 f"cannot join the results: {first} has an array of {filled[0][1]} with the shape {expected}, but "
                 f"{label} has one of {kind} with {shape}; only the number of rows may differ"
@@ -140,6 +175,7 @@ def _arrays(results: list[Content], path: str) -> dict[str, Any]:
         file.seek(offset)
         for result in results:
             if len(array := map_array(result)):
+                _check_exact(result.label, array, kind)
                 array.astype(kind, order="C", copy=False).tofile(file)
     return {FILE: path, OUTLINE: {"length": shape[0]}}
 
@@ -147,7 +183,9 @@ def _arrays(results: list[Content], path: str) -> dict[str, Any]:
 def _pickled_arrays(results: list[Content], new_path: NewPath) -> Any:
     numpy = import_module("numpy")
     arrays = [map_array(it) if it.path else decode(it.value) for it in results]
-    _common_type([(result.label, it.dtype, it.shape) for result, it in zip(results, arrays)])
+    kind, _ = _common_type([(result.label, it.dtype, it.shape) for result, it in zip(results, arrays)])
+    for result, array in zip(results, arrays):
+        _check_exact(result.label, array, kind)
     module = numpy.ma if any(map(numpy.ma.isMaskedArray, arrays)) else numpy
     return Encoder(NAME, new_path).encode(module.concatenate([it for it in arrays if len(it)] or arrays[:1]))
 
@@ -158,6 +196,9 @@ def _sparse(results: list[Content]) -> Any:
     kind, shape = _common_type([(result.label, it.dtype, it.shape) for result, it in zip(results, matrices)])
     if len(shape) != 2:
         raise MesonError("cannot join the results: a sparse array must have two dimensions; use reshape()")
+    for result, matrix in zip(results, matrices):
+        if matrix.dtype != kind:
+            _check_exact(result.label, matrix.tocoo().data, kind)
     filled = [it for it in matrices if it.shape[0]] or matrices[:1]
     return import_module("scipy.sparse").vstack(filled, format=filled[0].format, dtype=kind)
 
@@ -176,14 +217,11 @@ def _in_memory(results: list[tuple[str, Any]]) -> Any:
     if name not in tables.TYPES:
         raise MesonError(f"cannot join the tables of {name}; return those of pandas, polars or pyarrow")
     library = sys.modules[name]
-    columns = "column_names" if name == "pyarrow" else "columns"
-    parquet.check_columns([(label, list(getattr(table, columns, []))) for label, table in results])
+    names = "column_names" if name == "pyarrow" else "columns"
+    columns.check_names([(label, list(getattr(table, names, []))) for label, table in results])
     parts = [table for _, table in results]
     if name == "pandas":
-        is_numbered = all(
-            type(it.index) is library.RangeIndex and it.index.equals(library.RangeIndex(len(it))) for it in parts
-        )
-        return library.concat(parts, ignore_index=is_numbered)
+        return columns.join_pandas(parts)
     if parts[0].shape[1:] == (0,):
         return tables.without_columns(name, parts[0], sum(map(len, parts)))
     try:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import stat
 from collections.abc import Callable
@@ -19,7 +20,7 @@ NewPath = Callable[[str], str]
 # The kinds of values, as errors name them.
 LIST, ROWS, ARRAY, FOLDER = "a list", "a table", "an array", "a folder"
 PARQUET, CSV, LINES = "a Parquet file", "a CSV file", "a file with lines"
-SPARSE = "a sparse matrix"
+SPARSE, TENSOR = "a sparse matrix", "a tensor"
 SINGLE, DICT, OTHER_OBJECT, OTHER_FILE = "a single value", "a dict", "an object", "another file"
 
 FORMATS = {"csv": CSV, "lines": LINES}
@@ -33,8 +34,9 @@ _ENDINGS = {
     ".jsonl": LINES,
     ".ndjson": LINES,
 }
+_COMPRESSED = re.compile(r"\.(gz|gzip|bz2|xz|zst|zstd|zip|deflate|lz4|snappy)$", re.IGNORECASE)
 # Tables and arrays that their own formats cannot contain.
-_PICKLED = {"DataFrame": ROWS, "Series": ROWS, "Table": ROWS, "ndarray": ARRAY, "MaskedArray": ARRAY}
+_PICKLED = {"DataFrame": ROWS, "Series": ROWS, "Table": ROWS, "ndarray": ARRAY, "MaskedArray": ARRAY, "Tensor": TENSOR}
 _SPARSE_FORMATS = ("bsr", "coo", "csc", "csr", "dia", "dok", "lil")
 _PICKLED.update({f"{format}_{kind}": SPARSE for format in _SPARSE_FORMATS for kind in ("matrix", "array")})
 
@@ -53,6 +55,16 @@ class Content(NamedTuple):
     def name(self) -> str:
         return os.path.basename(self.path)
 
+    @property
+    def ending(self) -> str:
+        """Includes the compression, like `.csv.gz`."""
+        return self.name[len(os.path.splitext(_COMPRESSED.sub("", self.name))[0]) :]
+
+    @property
+    def subject(self) -> str:
+        """Names a file in errors."""
+        return f"the result of {self.label}" if self.label else self.name
+
     def describe(self) -> str:
         if self.kind == OTHER_FILE:
             return f"the file {self.name}"
@@ -62,9 +74,28 @@ class Content(NamedTuple):
         return f"the value {long.to_text(self.value)[:60]}" if self.kind == SINGLE else self.kind
 
 
-def check_format(format: object) -> None:
-    if format is not None and format not in list(FORMATS):
-        raise MesonError(f'cannot use format = {format!r}: it must be "csv" or "lines"')
+class Reading(NamedTuple):
+    """The arguments that describe a file. `None`: its name or content decides."""
+
+    format: str | None = None
+    header_lines: int | None = None
+    quotes: str | None = None
+
+    @classmethod
+    def of(cls, inputs: dict[str, Any]) -> Reading:
+        return cls(*map(inputs.get, cls._fields))
+
+    def inputs(self) -> dict[str, Any]:
+        return {name: it for name, it in zip(self._fields, self) if it is not None}
+
+    def check(self) -> None:
+        if self.format not in [None, *FORMATS]:
+            raise MesonError(f'cannot use format = {self.format!r}: it must be "csv" or "lines"')
+        lines = self.header_lines
+        if lines is not None and not (type(lines) is int and 0 <= lines < 1 << 31):
+            raise MesonError(f"cannot use header_lines = {lines!r}: it must be a number of lines, 0 or more")
+        if self.quotes not in [None, "doubled", "backslash", "none"]:
+            raise MesonError(f'cannot use quotes = {self.quotes!r}: it must be "doubled", "backslash" or "none"')
 
 
 def check_files(value: object) -> None:
@@ -81,8 +112,8 @@ def inspect(value: Any, format: str | None, new_path: NewPath) -> Content:
     value = _without_parts(value, new_path)
     if is_file(value):
         path = content(value[FILE])
-        kind = _of_file(path, format)
-        if kind == LIST and not _begins(path, b"["):
+        kind = of_file(path, format)
+        if kind == LIST and not begins(path, b"["):
             return inspect(long.load(path), format, new_path) if is_long(path) else Content(OTHER_FILE, value, path)
         return Content(kind, value, path)
     if isinstance(value, list):
@@ -93,7 +124,7 @@ def inspect(value: Any, format: str | None, new_path: NewPath) -> Content:
     return Content(_PICKLED.get(value[OBJECT].get("class"), OTHER_OBJECT) if OBJECT in value else DICT, value)
 
 
-def _of_file(path: str, format: str | None) -> str:
+def of_file(path: str, format: str | None) -> str:
     if os.path.isdir(path):
         return FOLDER
     if not os.path.isfile(path):
@@ -102,11 +133,17 @@ def _of_file(path: str, format: str | None) -> str:
         return OTHER_OBJECT
     if format and not is_long(path) and not path.endswith((f".{TABLE}", ".npy")):
         return FORMATS[format]
+    name = _COMPRESSED.sub("", os.path.basename(path)).lower()
+    if (kind := _ENDINGS.get(os.path.splitext(name)[1], "")) in (CSV, LINES):
+        return kind
+    # Spark writes an object on each line.
+    if re.fullmatch(r"part-\d{5}.*\.json", name) and not begins(path, b"["):
+        return LINES
     kinds = (kind for ending, kind in {**_ENDINGS, ".json": LIST}.items() if path.lower().endswith(ending))
-    return next(kinds, "") or (PARQUET if _begins(path, b"PAR1") else OTHER_FILE)
+    return next(kinds, "") or (PARQUET if begins(path, b"PAR1") else OTHER_FILE)
 
 
-def _begins(path: str, start: bytes) -> bool:
+def begins(path: str, start: bytes) -> bool:
     with open(path, "rb") as file:
         return file.read(4096).removeprefix(b"\xef\xbb\xbf").lstrip().startswith(start)
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import io
 import json
+import warnings
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from importlib import import_module
@@ -17,12 +18,17 @@ from typing import Any, NamedTuple
 from .. import MesonError
 from .._values import tables
 from ..pickles import Pickler
+from . import columns, opaque
+from .columns import other_type
 from .kinds import Content
 
 # The number of rows that are read or written at once.
 _BLOCK_ROWS = 1 << 16
 # The differences that have an entry for each row.
 _OF_ROWS = {"index", "values"}
+# Spark prefers this copy of the schema to that of Parquet.
+_SPARK_SCHEMA = b"org.apache.spark.sql.parquet.row.metadata"
+_SPARK_CALENDARS = (b"org.apache.spark.legacyDateTime", b"org.apache.spark.legacyINT96")
 
 
 @contextmanager
@@ -54,6 +60,8 @@ class _File(NamedTuple):
     rows: int
     # Of polars or pyarrow.
     schema: Any
+    # The columns that `schema` has as bytes.
+    as_bytes: dict[str, opaque.Column]
 
     @property
     def pandas(self) -> dict[str, Any]:
@@ -65,12 +73,8 @@ class _File(NamedTuple):
         return list(self.pandas.get("index_columns", []))
 
 
-def _name(source: Content) -> str:
-    return f"the result of {source.label}" if source.label else source.name
-
-
 def _note(source: Content) -> tuple[dict[str, Any], bytes]:
-    name = _name(source)
+    name = source.subject
     with open(source.path, "rb") as file:
         file.seek(max(0, file.seek(0, 2) - 12))
         if len(end := file.read()) < 12 or not end.endswith(b"PAR1"):
@@ -93,29 +97,78 @@ def _scan(path: str) -> Any:
     return import_module("polars").scan_parquet(path, glob=False, hive_partitioning=False)
 
 
-def _open(path: str) -> Any:
+def _open(path: str, as_bytes: object = False) -> Any:
     # By default, pyarrow keeps all bytes that it has read.
     options = {"pre_buffer": False, "buffer_size": 1 << 20, "page_checksum_verification": True}
-    return import_module("pyarrow.parquet").ParquetFile(path, **options)
+    metadata = opaque.metadata_with_bytes(path) if as_bytes else None
+    return import_module("pyarrow.parquet").ParquetFile(path, metadata=metadata, **options)
 
 
 def _describe(source: Content, with_polars: bool) -> _File:
-    name = _name(source)
+    name = source.subject
     header, pickled = _note(source)
+    as_bytes = {}
     with _reading(name):
         if with_polars:
+            if not header:
+                _check_times(source.path, name, True, "add pyarrow to the `requirements` of the step")
             scan = _scan(source.path)
             rows, schema = scan.select(import_module("polars").len()).collect().item(), scan.collect_schema()
         else:
             with _open(source.path) as file:
-                rows, schema = file.metadata.num_rows, file.schema_arrow
-    return _File(source.path, name, source.label, header, pickled, rows, schema)
+                # Some writers leave the total at 0.
+                groups = map(file.metadata.row_group, range(file.num_row_groups))
+                rows = file.metadata.num_rows or sum(it.num_rows for it in groups)
+                schema, as_bytes = file.schema_arrow, opaque.find(source.path, file)
+            if as_bytes:
+                with _open(source.path, as_bytes) as file:
+                    schema = file.schema_arrow
+    return _File(source.path, name, source.label, header, pickled, rows, schema, as_bytes)
 
 
-def _options(path: str) -> dict[str, bool]:
-    """Keeps the timestamps of Spark and Hive, which cannot read the default ones."""
-    with _open(path) as file:
-        return {"use_deprecated_int96_timestamps": any(it.physical_type == "INT96" for it in file.schema)}
+def _check_times(path: str, name: str, with_polars: bool, remedy: str) -> None:
+    if (column := opaque.distant_column(path, with_polars)) is not None:
+        raise MesonError(
+            f"cannot read {name}: its column {column} has INT96 timestamps outside the years 1678 to 2261, which a "
+            f"conversion would change; {remedy}"
+        )
+
+
+def _converted(file: _File) -> _File:
+    """Returns the file with the usual types of pyarrow."""
+    if not file.as_bytes:
+        return file
+    with _reading(file.name), _open(file.path) as opened:
+        _check_times(file.path, file.name, False, "write all results with the same types, and without an index")
+        return file._replace(schema=opened.schema_arrow, as_bytes={})
+
+
+@contextmanager
+def _writing(path: str, schema: Any, as_bytes: dict[str, opaque.Column]) -> Iterator[Any]:
+    # The least bytes are not the earliest time.
+    statistics = [it for it in schema.names if it not in as_bytes] if as_bytes else True
+    with import_module("pyarrow.parquet").ParquetWriter(path, schema, write_statistics=statistics) as writer:
+        yield writer
+    if as_bytes:
+        opaque.restore(path, schema, as_bytes)
+
+
+def _with_all_categories(files: list[_File], schema: Any) -> Any:
+    """Widens the codes of a column that has too many categories for them, when those of all row groups are together."""
+    pyarrow = import_module("pyarrow")
+    for position, field in enumerate(schema):
+        if pyarrow.types.is_dictionary(kind := field.type) and kind.bit_width < 32:
+            found = set()
+            for file in files:
+                with _reading(file.name), _open(file.path) as opened:
+                    for group in range(opened.num_row_groups):
+                        parts = [it for column in opened.read_row_group(group, [field.name]) for it in column.chunks]
+                        found.update(*(getattr(it, "dictionary", it).to_pylist() for it in parts))
+            if len(found) >= 1 << (kind.bit_width - 1):
+                schema = schema.set(
+                    position, field.with_type(pyarrow.dictionary("int32", kind.value_type, kind.ordered))
+                )
+    return schema
 
 
 def _with_index(schema: Any, levels: list[range]) -> Any:
@@ -160,15 +213,16 @@ def _with_polars(file: _File, size: int, new_file: Callable[[], str]) -> Iterato
 
 
 def _with_pyarrow(file: _File, size: int, new_file: Callable[[], str]) -> Iterator[tuple[str, int]]:
-    levels, options = _ranges(file), _options(file.path)
+    levels = _ranges(file)
+    common = file.schema if file.header else _with_all_categories([file], file.schema)
     for number, groups in groupby(_row_groups(file, size), key=lambda it: it[0]):
         own = [it[number * size : (number + 1) * size] for it in levels]
-        schema = _with_index(file.schema, own) if own else file.schema
+        schema = _with_index(common, own) if own else common
         path, rows = new_file(), 0
-        with import_module("pyarrow.parquet").ParquetWriter(path, schema, **options) as writer:
+        with _writing(path, schema, file.as_bytes) as writer:
             for _, group in groups:
                 # Equal rows must give equal bytes, wherever the blocks of the source end.
-                writer.write_table(group.combine_chunks())
+                writer.write_table((group if common is file.schema else group.cast(common)).combine_chunks())
                 rows += len(group)
         yield path, rows
 
@@ -177,7 +231,7 @@ def _row_groups(file: _File, size: int) -> Iterator[tuple[int, Any]]:
     """Returns tables of at most `_BLOCK_ROWS` rows, each with the number of its batch."""
     to_table = import_module("pyarrow").Table.from_batches
     blocks, start, end = [], 0, 0
-    with _open(file.path) as opened:
+    with _open(file.path, file.as_bytes) as opened:
         for block in opened.iter_batches(_BLOCK_ROWS, use_threads=False):
             while len(block):
                 limit = start + min(_BLOCK_ROWS, size - start % size)
@@ -202,24 +256,6 @@ def _sliced(differences: dict[str, Any], start: int, size: int) -> bytes:
     return pickled.getvalue()
 
 
-def check_columns(results: list[tuple[str, list[Any]]]) -> None:
-    """Compares the columns of each result with those of the first one."""
-    first, expected = results[0]
-    for label, names in results:
-        if names != expected:
-            raise MesonError(
-                f"cannot join the results: {first} has the columns {str(expected)[:200]}, but {label} has "
-                f"{str(names)[:200]}; return the same columns in the same order"
-            )
-
-
-def _other_type(label: str, reason: object) -> MesonError:
-    return MesonError(
-        f"cannot join the results: the types of {label} do not fit those of the others ({reason}); give each column "
-        "the same type in all results"
-    )
-
-
 def join(results: list[Content], path: str) -> bool:
     """Writes the rows of all files. Returns False if only pandas can join them, in its memory."""
     with_polars = _uses_polars(results[0])
@@ -229,67 +265,91 @@ def join(results: list[Content], path: str) -> bool:
     first = files[0]
     for file in files:
         if file.header.get("library") != first.header.get("library"):
-            raise _other_type(file.label, "another library has written it")
+            raise other_type(file.label, "another library has written it")
     if with_polars:
-        _join_with_polars(files, path)
+        with _reading("a result"):
+            columns.join_polars([(it.label, _scan(it.path)) for it in files]).sink_parquet(path, maintain_order=True)
     else:
+        files = files if _have_equal_bytes(files) else list(map(_converted, files))
         schema = _common_schema(files)
         is_of_pandas = any(it.pandas for it in files)
         if is_of_pandas and (schema := _schema_for_pandas(files)) is None:
+            for file in files:
+                _converted(file)
             return False
         if not is_of_pandas and any(it.pickled != first.pickled for it in files):
-            raise _other_type(next(it.label for it in files if it.pickled != first.pickled), "its schema differs")
+            raise other_type(next(it.label for it in files if it.pickled != first.pickled), "its schema differs")
         _join_with_pyarrow(files, schema, path)
     if first.header:
         tables.add_note(path, first.header, first.pickled)
     return True
 
 
-def _join_with_polars(files: list[_File], path: str) -> None:
-    polars = import_module("polars")
-    check_columns([(it.label, it.schema.names()) for it in files])
-    types: dict[str, Any] = {}
-    for file in files:
-        for name, kind in file.schema.items():
-            if kind != polars.Null and types.setdefault(name, kind) != kind:
-                raise _other_type(file.label, f"its column {name} is {kind}, not {types[name]}")
-    with _reading("a result"):
-        polars.concat([_scan(it.path).cast(types) for it in files]).sink_parquet(path, maintain_order=True)
+def _as_bytes(files: list[_File]) -> dict[str, opaque.Column]:
+    return {name: column for it in files for name, column in it.as_bytes.items()}
+
+
+def _have_equal_bytes(files: list[_File]) -> bool:
+    """Returns whether each column that is copied as bytes has one type in all files that have values for it."""
+    every = _as_bytes(files)
+    return all(
+        (own := file.as_bytes.get(it.name)) and (own.types, own.field.type) == (model.types, model.field.type)
+        for file in files
+        for it in file.schema
+        if (model := every.get(it.name)) and str(it.type) != "null"
+    )
 
 
 def _common_schema(files: list[_File]) -> Any:
     """Returns types that can contain the columns of all files. Leaves out the index of pandas."""
     pyarrow = import_module("pyarrow")
     schemas = [pyarrow.schema([field for field in it.schema if field.name not in it.index_columns]) for it in files]
-    check_columns([(file.label, schema.names) for file, schema in zip(files, schemas)])
-    if files[0].pandas:
-        kinds = (pyarrow.string(), pyarrow.large_string())
-        texts = {it.name: it for schema in schemas for it in schema if it.type in kinds}
-        schemas = [_with_empty_texts(file, schema, texts) for file, schema in zip(files, schemas)]
+    columns.check_names([(file.label, schema.names) for file, schema in zip(files, schemas)])
+    last = {it.name: it.type for schema in schemas for it in schema}
+    if any(not it.equals(schemas[0]) for it in schemas):
+        varying = {it.name for schema in schemas for it in schema if it.type != last[it.name]}
+        schemas = [_with_gaps(file, schema, varying, list(last)) for file, schema in zip(files, schemas)]
     common = schemas[0]
     for file, schema in zip(files, schemas):
         try:
             if not schema.equals(common):
                 common = pyarrow.unify_schemas([common, schema], promote_options="permissive")
         except pyarrow.ArrowException as error:
-            raise _other_type(file.label, error) from None
+            raise other_type(file.label, error) from None
     for file, schema in zip(files, schemas):
         if files[0].pandas and not schema.equals(common):
             # pandas would round large integers without an error.
             floats = [it for it in common if pyarrow.types.is_floating(it.type)]
-            _read(file, pyarrow.schema(floats))
-    return common.with_metadata(files[0].schema.metadata or {})
+            if floats:
+                _read(file, pyarrow.schema(floats))
+    return common.with_metadata(_common_metadata(files))
 
 
-def _with_empty_texts(file: _File, schema: Any, texts: dict[str, Any]) -> Any:
-    """Corrects the type of columns without values, which pandas reads as numbers. Other batches have `texts` there."""
+def _common_metadata(files: list[_File]) -> dict[bytes, bytes]:
+    common = dict(files[0].schema.metadata or {})
+    for file in files:
+        own = file.schema.metadata or {}
+        if not file.schema.equals(files[0].schema):
+            common.pop(_SPARK_SCHEMA, None)
+        if any((it in own) != (it in common) for it in _SPARK_CALENDARS):
+            warnings.warn(
+                "only some results have the legacy calendar of Spark, so Spark can read other times before 1900 from "
+                "the joined file; write all results with the same rebase mode",
+                stacklevel=1,
+            )
+    return common
+
+
+def _with_gaps(file: _File, schema: Any, varying: set[str], names: list[str]) -> Any:
+    """Gives the type null to absent `names`, and to `varying` columns without values, whose type is a guess."""
     pyarrow = import_module("pyarrow")
-    suspects = [it for it in schema if it.name in texts and pyarrow.types.is_floating(it.type)]
-    if not suspects:
-        return schema
-    table = _read(file, pyarrow.schema(suspects))
+    suspects = [it for it in schema if it.name in varying and it.name not in file.as_bytes]
+    table = _read(file, pyarrow.schema(suspects)) if suspects else {}
     empty = {it.name for it in suspects if table[it.name].null_count == file.rows}
-    return pyarrow.schema([texts[it.name] if it.name in empty else it for it in schema])
+    absent = [pyarrow.field(it, pyarrow.null()) for it in names if not schema.get_all_field_indices(it)]
+    return pyarrow.schema(
+        [pyarrow.field(it.name, pyarrow.null()) if it.name in empty else it for it in schema] + absent
+    )
 
 
 def _schema_for_pandas(files: list[_File]) -> Any:
@@ -318,18 +378,27 @@ def _schema_for_pandas(files: list[_File]) -> Any:
 
 
 def _read(file: _File, schema: Any) -> Any:
-    with _reading(file.name), _open(file.path) as opened:
+    with _reading(file.name), _open(file.path, file.as_bytes) as opened:
         table = opened.read(None if file.schema.names == schema.names else schema.names, use_threads=False)
+    if table.schema.equals(schema):
+        return table
+    pyarrow = import_module("pyarrow")
+    named = dict(zip(table.schema.names, table.columns))
+    found = table.columns if table.schema.names == schema.names else map(named.get, schema.names)
     try:
-        table = table if table.schema.names == schema.names else table.select(schema.names)
-        return table if table.schema.equals(schema) else table.cast(schema)
-    except import_module("pyarrow").ArrowException as error:
-        raise _other_type(file.label, error) from None
+        fitted = [
+            pyarrow.nulls(file.rows, field.type) if it is None or it.null_count == len(it) else it.cast(field.type)
+            for it, field in zip(found, schema)
+        ]
+        return pyarrow.Table.from_arrays(fitted, schema=schema)
+    except pyarrow.ArrowException as error:
+        raise other_type(file.label, error) from None
 
 
 def _join_with_pyarrow(files: list[_File], schema: Any, path: str) -> None:
     waiting, rows = [], 0
-    with import_module("pyarrow.parquet").ParquetWriter(path, schema, **_options(files[0].path)) as writer:
+    schema = _with_all_categories(files, schema)
+    with _writing(path, schema, _as_bytes(files)) as writer:
         for file in files:
             waiting.append(_read(file, schema))
             rows += file.rows
