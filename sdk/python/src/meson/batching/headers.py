@@ -12,7 +12,7 @@ from .dialects import SEPARATOR_LINE, Dialect
 _VALUE = re.compile(r"[-+−<>~$€£¥.( ]{0,3}\d|(true|false|[-+]?inf(inity)?|[\da-f-]{16,})$|\w+://|[\w.+-]+@\w+\.", re.I)
 _MISSING = re.compile(r"([-–—*.:?]*|n\.?/?a\.?|<na>|na[nt]|null|none|unknown|missing|\\N|#N/A|#\S+[!?])$", re.I)
 _UNIT = re.compile(r".{,3}$|.*[(\[/%°]")
-# Of a wider table, so many columns at each side are evidence enough.
+# The number of columns that are examined at each side of a wide table.
 _COLUMNS = 30
 
 

@@ -99,7 +99,9 @@ def _scan(path: str) -> Any:
 
 def _open(path: str, as_bytes: object = False) -> Any:
     # By default, pyarrow keeps all bytes that it has read.
-    options = {"pre_buffer": False, "buffer_size": 1 << 20, "page_checksum_verification": True}
+    options = {"pre_buffer": False, "buffer_size": 1 << 20}
+    if int(import_module("pyarrow").__version__.partition(".")[0]) >= 15:
+        options["page_checksum_verification"] = True
     metadata = opaque.metadata_with_bytes(path) if as_bytes else None
     return import_module("pyarrow.parquet").ParquetFile(path, metadata=metadata, **options)
 
@@ -158,7 +160,7 @@ def _with_all_categories(files: list[_File], schema: Any) -> Any:
     pyarrow = import_module("pyarrow")
     for position, field in enumerate(schema):
         if pyarrow.types.is_dictionary(kind := field.type) and kind.bit_width < 32:
-            found = set()
+            found: set[object] = set()
             for file in files:
                 with _reading(file.name), _open(file.path) as opened:
                     for group in range(opened.num_row_groups):
