@@ -1,4 +1,6 @@
 import { queryOptions } from "@tanstack/react-query";
+import { type Beginning, decodeText, decompress } from "./decodeText";
+import { type Table, findHeader } from "./findHeader";
 import { type Listing, listFolder } from "./listFolder";
 import { parseTable } from "./parseTable";
 import { type Bytes, type Source, hasMark, readerOf } from "./source";
@@ -11,7 +13,7 @@ const MAX_IMAGE = 16 * 1024 * 1024;
 export type Content =
   | { kind: "image"; blob: Blob }
   | { kind: "number"; value: number }
-  | { kind: "table"; rows: string[][]; isCut: boolean }
+  | ({ kind: "table"; isCut: boolean } & Table)
   | { kind: "parquet" | "array" }
   | { kind: "text"; text: string; isCut: boolean }
   | ({ kind: "folder" } & Listing)
@@ -35,7 +37,7 @@ async function readContent(source: Source, signal: AbortSignal): Promise<Content
   if (/\.parquet$/i.test(source.name) || hasMark(bytes, "PAR1\x15")) return { kind: "parquet" };
   if (hasMark(bytes, "\x93NUMPY")) return { kind: "array" };
   const type = imageType(bytes);
-  if (!type) return parseText(source.name, bytes, bytes.length < source.bytes);
+  if (!type) return parseText(source.name, { bytes, isCut: bytes.length < source.bytes });
   if (source.bytes > MAX_IMAGE) return { kind: "unknown", reason: "This picture is too large for a preview." };
   return { kind: "image", blob: new Blob([bytes, await read(bytes.length, source.bytes)], { type }) };
 }
@@ -52,24 +54,26 @@ function imageType(bytes: Bytes): string | undefined {
   return start.startsWith("<") && /<(\w+)/.exec(start)?.[1] === "svg" ? SVG : undefined;
 }
 
-function parseText(name: string, bytes: Bytes, isCut: boolean): Content {
-  let text: string;
-  try {
-    // A character at the cut may be incomplete.
-    text = new TextDecoder("utf-8", { fatal: true }).decode(bytes, { stream: isCut });
-  } catch {
-    return UNKNOWN;
-  }
-  if (text.includes("\0")) return UNKNOWN;
+export async function parseText(name: string, file: Beginning): Promise<Content> {
+  if (/\.(bz2|xz)$/i.test(name))
+    return { kind: "unknown", reason: "This compression has no preview. Use gzip or zstd." };
+  const isNamed = /\.[ct]sv(\.(gz|gzip|zstd?|zip))?$/i.test(name);
+  const { bytes, isCut } = await decompress(file, name, FIRST_BYTES);
+  const decoded = decodeText({ bytes, isCut }, isNamed);
+  if (!decoded) return UNKNOWN;
+  let { text } = decoded;
   try {
     const value: unknown = JSON.parse(text);
     if (typeof value === "number") return { kind: "number", value };
     // JavaScript would change long numbers.
     if (!/(?<![.\d])\d{16}/.test(text)) text = JSON.stringify(value, null, 2);
   } catch {
-    const isNamed = /\.[ct]sv$/i.test(name);
     const rows = isNamed || !name.includes(".") ? parseTable(text, { isCut, isNamed }) : undefined;
-    if (rows) return { kind: "table", rows, isCut };
+    if (rows) {
+      const table = findHeader(rows);
+      if (decoded.note) table.notes.unshift(decoded.note);
+      return { kind: "table", ...table, isCut };
+    }
   }
   return { kind: "text", text: text.slice(0, MAX_TEXT), isCut: isCut || text.length > MAX_TEXT };
 }

@@ -39,6 +39,11 @@ export function SheetView({ source, content, firstRows }: Props): ReactNode {
         <span className="soft num grow">{sizeOf(data)}</span>
         {data.columnCount > COLUMNS && <ColumnChoice sheet={data} wanted={wanted} onChange={setWanted} />}
       </div>
+      {content.kind === "table" && content.notes.length > 0 && (
+        <pre className="text notes" tabIndex={0}>
+          {content.notes.join("\n")}
+        </pre>
+      )}
       {damaged[0] && (
         <p className="note failed" role="alert">
           Cannot read {damaged.length > 1 ? `${damaged.length} columns, such as` : "the column"} {damaged[0].name}:{" "}

@@ -12,7 +12,7 @@ export function sheetOfRows([names = [], ...rows]: string[][], isCut: boolean, w
   const columns = indexes.map((index) =>
     columnOf(
       names[index]!,
-      rows.map((row) => row[index]!),
+      rows.map((row) => row[index] ?? ""),
     ),
   );
   return { ...counts, rowCount: isCut ? undefined : rows.length, summarized: rows.length, columns };

@@ -1,4 +1,4 @@
-"""Writes the files of parquet.test.ts into the current folder."""
+"""Writes the files of parquet.test.ts and content.test.ts into the current folder."""
 
 from datetime import time, timedelta
 from decimal import Decimal
@@ -36,3 +36,7 @@ pd.DataFrame({f"{it.dtype},{it[0]},{it[1]}": it for it in periods}).to_parquet("
 pd.Series([1, 2], index=["a", "b"]).to_frame("None").to_parquet("series.parquet")
 pd.DataFrame({"None": [1], "b": [2]}, index=[["x"], ["y"]]).rename_axis(["city", None]).to_parquet("levels.parquet")
 pd.DataFrame({"a": [1, 2]}, index=pd.RangeIndex(2020, 2030, 5, name="year")).to_parquet("years.parquet")
+
+pd.DataFrame({"name": ["Zoë"], "age": [7]}).to_csv("ages.csv.zip", index=False)
+with pa.output_stream("ages.csv.zst") as file:
+    file.write("name,age\nZoë,7\n".encode())
