@@ -143,13 +143,16 @@ pub fn values_file(
         .produces
         .iter()
         .map(|a| (a.name.clone(), path(&a.name)));
-    let values = json!({
+    let mut values = json!({
         "inputs": group(&spec.inputs)?,
         "items": group(&spec.items)?,
         "params": group(&spec.params)?,
         "outputs": spec.outputs,
         "artifacts": artifacts.collect::<BTreeMap<_, _>>(),
     });
+    if let Some(files) = &spec.files {
+        values["cache"] = json!(files);
+    }
     Ok(values.to_string())
 }
 

@@ -3,6 +3,7 @@
 //! ```text
 //!   tasks/<task id>/
 //!     work/               the files of the workflow; the working directory of the process
+//!     others/             the files of the workflow that are not in the key of a cached function
 //!     in/                 inputs
 //!     out/                artifacts that the process writes
 //!     spark/              temporary files of Spark

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use meson_core::run::ResultKey;
 use meson_protocol::task::{MAX_OUTPUT_BYTES, MAX_OUTPUTS_BYTES};
 use serde_json::Value;
 
@@ -77,7 +78,7 @@ pub fn parse(
         match line.split_once('=') {
             Some((name, value)) => {
                 let name = name.trim();
-                if declared.iter().any(|d| d == name) {
+                if declared.iter().any(|d| d == name) || name == ResultKey::INCOMPLETE {
                     lines.insert(name, value);
                 } else if produced.iter().any(|p| p == name) {
                     ignored.add(|| format!(

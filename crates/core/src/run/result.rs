@@ -31,6 +31,10 @@ pub enum Reuse {
 }
 
 impl ResultKey {
+    /// An attempt adds this output if it has read something that its key does not cover. Its result is
+    /// then not stored for later runs. The output is removed before the run sees it.
+    pub const INCOMPLETE: &'static str = "$incomplete-key";
+
     /// Returns a digest of the whole key.
     #[must_use]
     pub fn digest(&self) -> String {

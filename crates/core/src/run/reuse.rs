@@ -43,6 +43,14 @@ pub fn result_key(
     .result_key(step)
 }
 
+/// Returns whether a step may read a parameter by itself. Only a Python function has a list, like
+/// `(parameters month rate)` or `(parameters *)`. See `_shipping/keys.py` in the package.
+fn reads_parameter(cache: &Cache, name: &str) -> bool {
+    let mut entries = cache.files.keys();
+    let list = entries.find_map(|it| it.strip_prefix("(parameters ")?.strip_suffix(')'));
+    list.is_none_or(|list| list.split(' ').any(|it| it == name || it == "*"))
+}
+
 impl Resolver<'_> {
     pub(super) fn result_key(&self, step: &Step) -> Result<Option<ResultKey>, EvalError> {
         let Some(header) = self.scope.header() else {
@@ -80,11 +88,18 @@ impl Resolver<'_> {
         ));
         let mut parts = BTreeMap::new();
         let mut add = |name: String, digest: String| parts.insert(name, digest);
-        for (path, content) in &cache.files {
-            add(format!("file {path}"), content.clone());
+        // An entry without a digest only tells the attempt what the key covers.
+        for (path, content) in cache.files.iter().filter(|(_, it)| !it.is_empty()) {
+            let name = match path.strip_prefix('$') {
+                Some(variable) => format!("environment variable {variable}"),
+                None => format!("file {path}"),
+            };
+            add(name, content.clone());
         }
         for (name, value) in &batches::params(self.plan, self.scope.place().1.node, header) {
-            add(format!("parameter {name}"), digest(value));
+            if reads_parameter(cache, name) {
+                add(format!("parameter {name}"), digest(value));
+            }
         }
         for (name, value) in &self.inputs(step)? {
             add(format!("input {name}"), digest(value));

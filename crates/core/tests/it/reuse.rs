@@ -203,3 +203,17 @@ fn id_of_an_artifact_is_derived_from_the_key() {
     assert_eq!(id_of("00"), id_of("00"));
     assert_ne!(id_of("00"), id_of("01"));
 }
+
+#[test]
+fn function_depends_only_on_its_listed_parameters() {
+    for (list, counts) in [("", false), ("flags", false), ("a flag", true), ("*", true)] {
+        let flow = cached("fit").with(|step| {
+            let files = &mut step.cache.as_mut().unwrap().files;
+            files.insert(format!("(parameters {list})"), String::new());
+        });
+        let key = key_with(flow, |header| {
+            header.params.insert("flag".to_owned(), json!(true));
+        });
+        assert_eq!(key.parts.contains_key("parameter flag"), counts, "{list}");
+    }
+}

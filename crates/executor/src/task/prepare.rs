@@ -18,6 +18,7 @@ use crate::failure::TaskFailure;
 use crate::layout::Layout;
 use crate::python::IMPORT_PATH;
 use crate::render::{as_file, with_paths};
+use crate::reuse::Python;
 use crate::secrets::Secrets;
 use crate::storage::blocking;
 
@@ -126,7 +127,9 @@ pub(super) async fn download(
                 .await?;
         }
         if let Some(files) = &spec.files {
-            keep_only(&layout.work(), Path::new(""), files).map_err(failed)?;
+            let is_function = Python::of(spec) == Some(Python::Function);
+            let others = is_function.then(|| layout.root().join("others"));
+            keep_only(&layout.work(), Path::new(""), files, others.as_deref()).map_err(failed)?;
         }
     }
     let mut provided = provide(attempt, secrets).await?;
@@ -156,15 +159,21 @@ pub(super) async fn download(
 }
 
 /// Deletes the other files below `folder`, so that the result of the step cannot depend on them. `at` is the path of
-/// `folder` in the bundle.
-fn keep_only(folder: &Path, at: &Path, files: &[String]) -> io::Result<()> {
+/// `folder` in the bundle. With `others`, they move to that folder, from which `_runtime/observer.py` can import them.
+fn keep_only(folder: &Path, at: &Path, files: &[String], others: Option<&Path>) -> io::Result<()> {
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
         let name = at.join(entry.file_name());
         if entry.file_type()?.is_dir() {
-            keep_only(&entry.path(), &name, files)?;
+            keep_only(&entry.path(), &name, files, others)?;
         } else if name != Path::new(IMPORT_PATH) && !files.iter().any(|it| Path::new(it) == name) {
-            fs::remove_file(entry.path())?;
+            match others {
+                Some(others) => {
+                    fs::create_dir_all(others.join(at))?;
+                    fs::rename(entry.path(), others.join(&name))?;
+                }
+                None => fs::remove_file(entry.path())?,
+            }
         }
     }
     Ok(())
@@ -210,7 +219,7 @@ mod tests {
             fs::write(path(file), "").unwrap();
         }
         let files = ["fit.py", "lib/b.py"].map(str::to_owned);
-        keep_only(folder.path(), Path::new(""), &files).unwrap();
+        keep_only(folder.path(), Path::new(""), &files, None).unwrap();
         let left = ["fit.py", "lib/a.py", "lib/b.py", "b.py"].map(|file| path(file).exists());
         assert_eq!(left, [true, false, true, false]);
     }

@@ -34,7 +34,8 @@ const MAX_RETRY: Duration = Duration::from_secs(5);
 pub(super) struct NewResults {
     artifacts: Vec<ArtifactEntry>,
     shard: ShardKey,
-    result: PutResult,
+    /// `None`: later runs must not reuse it.
+    result: Option<PutResult>,
 }
 
 impl RunActor {
@@ -49,8 +50,8 @@ impl RunActor {
         (ShardKey::result(&key.series).near(&self.seed.run), key)
     }
 
-    /// Returns what to store before this input is decided. `None`: nothing.
-    pub(super) fn new_results(&self, input: &Input) -> Option<NewResults> {
+    /// Returns what to store before this input is decided. `None`: nothing. Removes [`ResultKey::INCOMPLETE`].
+    pub(super) fn new_results(&self, input: &mut Input) -> Option<NewResults> {
         let Input::Ended {
             instance,
             attempt,
@@ -60,6 +61,7 @@ impl RunActor {
         else {
             return None;
         };
+        let is_reusable = outputs.remove(ResultKey::INCOMPLETE).is_none();
         let (spec, key) = self.run.reusable(instance, *attempt)?;
         // If an output is missing, nothing is stored, and the run's decision fails the attempt.
         if !spec.outputs.iter().all(|name| outputs.contains_key(name)) {
@@ -97,7 +99,7 @@ impl RunActor {
         Some(NewResults {
             artifacts: artifacts?,
             shard,
-            result: PutResult {
+            result: is_reusable.then(|| PutResult {
                 series: key.series,
                 result: StepResult {
                     task,
@@ -105,7 +107,7 @@ impl RunActor {
                     parts: key.parts,
                     used_at: now,
                 },
-            },
+            }),
         })
     }
 
@@ -125,11 +127,10 @@ impl RunActor {
                 let call = PutArtifact(Box::new(entry));
                 retry(PutArtifact::ACTION, || node.call(&key, call.clone())).await;
             }
-            if results::are_supported(&shard).await {
-                retry(PutResult::ACTION, || {
-                    node.call(&new.shard, new.result.clone())
-                })
-                .await;
+            if let Some(result) = new.result
+                && results::are_supported(&shard).await
+            {
+                retry(PutResult::ACTION, || node.call(&new.shard, result.clone())).await;
             }
         };
         ctx.spawn(registered.into_actor(self).map(move |(), actor, ctx| {

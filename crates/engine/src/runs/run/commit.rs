@@ -34,8 +34,8 @@ pub(super) struct Batch {
 }
 
 impl RunActor {
-    pub(super) fn accept(&mut self, input: PendingInput, ctx: &mut Context<Self>) {
-        if let Some(new) = self.new_results(&input.input) {
+    pub(super) fn accept(&mut self, mut input: PendingInput, ctx: &mut Context<Self>) {
+        if let Some(new) = self.new_results(&mut input.input) {
             self.register_first(new, input, ctx);
             return;
         }
