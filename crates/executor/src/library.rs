@@ -45,6 +45,9 @@ pub fn set_variables(folder: &Path, env: &mut BTreeMap<String, String>) {
     };
     env.insert(PYTHON_PATH.to_owned(), path);
     env.insert("MESON_LIB".to_owned(), folder);
+    // Steps must agree on the order of a set, also with a cached step of an earlier run.
+    env.entry("PYTHONHASHSEED".to_owned())
+        .or_insert_with(|| "0".to_owned());
 }
 
 #[cfg(test)]
