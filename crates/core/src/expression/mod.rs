@@ -82,6 +82,9 @@ pub struct ArtifactRef {
 impl ArtifactRef {
     /// The key that marks an artifact in a JSON value.
     pub const KEY: &'static str = "$artifact";
+    /// An optional field of a directory's reference: the order in which its files were modified. It can
+    /// differ by chance, so the key of a cached step leaves it out.
+    pub const ORDER: &'static str = "order";
 
     /// Reads a reference from an output value. `None`: the value is not an artifact.
     pub fn from_value(value: &Value) -> Option<Self> {

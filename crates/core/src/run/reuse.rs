@@ -15,6 +15,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use serde_json::Value;
+
 use super::batches;
 use super::effect::{LaunchKind, ResolvedArtifact};
 use super::launch::Resolver;
@@ -24,7 +26,7 @@ use super::records::Records;
 use super::result::{ResultKey, digest};
 use super::scope::Scope;
 use crate::definition::{Cache, Step};
-use crate::expression::EvalError;
+use crate::expression::{ArtifactRef, EvalError};
 use crate::ids::Instance;
 
 /// Returns the key of a step's result. `None`: the step always runs. An error is caused by the step.
@@ -49,6 +51,22 @@ fn reads_parameter(cache: &Cache, name: &str) -> bool {
     let mut entries = cache.files.keys();
     let list = entries.find_map(|it| it.strip_prefix("(parameters ")?.strip_suffix(')'));
     list.is_none_or(|list| list.split(' ').any(|it| it == name || it == "*"))
+}
+
+/// Returns a value without [`ArtifactRef::ORDER`].
+fn content_of(value: &Value) -> Value {
+    match value {
+        Value::Array(items) => items.iter().map(content_of).collect(),
+        Value::Object(fields) => {
+            let fields = fields.iter().map(|(key, it)| (key.clone(), content_of(it)));
+            let mut content = Value::Object(fields.collect());
+            if let Some(Value::Object(artifact)) = content.get_mut(ArtifactRef::KEY) {
+                artifact.retain(|key, _| key != ArtifactRef::ORDER);
+            }
+            content
+        }
+        other => other.clone(),
+    }
 }
 
 impl Resolver<'_> {
@@ -79,11 +97,15 @@ impl Resolver<'_> {
         cache: &Cache,
         header: &RunHeader,
     ) -> Result<ResultKey, EvalError> {
+        let mut items = self.scope.items()?;
+        for (_, item) in &mut items {
+            *item = content_of(item);
+        }
         let series = digest(&(
             step.owner_or(&header.owner),
             &header.workflow,
             &step.name,
-            self.scope.items()?,
+            items,
             self.scope.rounds(),
         ));
         let mut parts = BTreeMap::new();
@@ -98,11 +120,11 @@ impl Resolver<'_> {
         }
         for (name, value) in &batches::params(self.plan, self.scope.place().1.node, header) {
             if reads_parameter(cache, name) {
-                add(format!("parameter {name}"), digest(value));
+                add(format!("parameter {name}"), digest(&content_of(value)));
             }
         }
         for (name, value) in &self.inputs(step)? {
-            add(format!("input {name}"), digest(value));
+            add(format!("input {name}"), digest(&content_of(value)));
         }
         for (name, text) in &self.texts(&step.env)? {
             add(format!("variable {name}"), digest(text));

@@ -12,7 +12,7 @@ use meson_protocol::files::open_file;
 use serde_json::Value;
 
 use super::results::Results;
-use super::{Attempt, external};
+use super::{Attempt, external, file_order};
 use crate::environment::variable;
 use crate::failure::TaskFailure;
 use crate::layout::Layout;
@@ -76,7 +76,7 @@ pub(super) async fn outputs(
             )));
         };
         let stored = results.store(name, &path).await?;
-        all.insert(name.clone(), stored.to_value());
+        all.insert(name.clone(), file_order::reference(&stored, path).await?);
     }
     results.keep().await;
     Ok(all)
@@ -177,7 +177,7 @@ fn upload_files<'a>(
                 .file_name()
                 .map_or_else(|| name.to_owned(), |file| file.to_string_lossy().into_owned());
             let stored = results.store(&file, &path).await?;
-            let mut stored = stored.to_value();
+            let mut stored = file_order::reference(&stored, path).await?;
             if let Some(outline) = value.get(outputs::OUTLINE_KEY) {
                 stored[ArtifactRef::KEY][long::OUTLINE] = outline.clone();
             }

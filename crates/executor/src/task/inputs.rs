@@ -9,7 +9,7 @@ use meson_artifacts::{BlobRef, BlobSource, Cached, Digest, Error, External, Want
 use meson_core::expression::ArtifactRef;
 use meson_core::run::{LaunchKind, LaunchSpec};
 
-use super::{Attempt, external, parts};
+use super::{Attempt, external, file_order, parts};
 use crate::downloads::Inputs;
 use crate::failure::TaskFailure;
 use crate::meter::Direction;
@@ -80,10 +80,9 @@ pub(super) async fn provide(
         };
         let blob = BlobRef::from_parts(&artifact.digest, artifact.bytes.0, artifact.directory);
         let blob = blob.map_err(|error| failed(error.to_string()).retryable(false))?;
+        let is_kept = attempt.home.is_some_and(|it| it.files.has_input(&folder));
         let path = match &store {
-            _ if attempt.home.is_some_and(|it| it.files.has_input(&folder)) => {
-                Ok(folder.join(name))
-            }
+            _ if is_kept => Ok(folder.join(name)),
             Some(store) => {
                 provided
                     .add(attempt, store, &artifact, &blob, &folder)
@@ -114,6 +113,10 @@ pub(super) async fn provide(
                 return Err(failed(message).retryable(error.is_retryable()));
             }
         };
+        // Other paths and links lead to the cache.
+        if artifact.directory && !is_kept && path.starts_with(&folder) && !folder.is_symlink() {
+            file_order::restore(&payload.spec, &artifact, path.clone()).await?;
+        }
         if let Some(data) = external::read(&path) {
             let folder = PathBuf::from(format!("{}-data", folder.display()));
             path = provided

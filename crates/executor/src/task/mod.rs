@@ -12,6 +12,7 @@ mod checkpoint_note;
 mod checkpoints;
 mod collect;
 mod external;
+mod file_order;
 mod inputs;
 mod line_endings;
 mod notice;

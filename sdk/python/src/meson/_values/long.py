@@ -92,14 +92,19 @@ def copy(source: str, target: str) -> None:
     if not os.path.isdir(source):
         shutil.copy(source, target)
         return
+    folders = []
     for entry, link in entries(source):
         path, copied = os.path.join(source, entry), os.path.join(target, entry)
         if link:
             os.symlink(link, copied)
         elif os.path.isdir(path):
             os.makedirs(copied, exist_ok=True)
+            folders.append(entry)
         else:
-            shutil.copy(path, copied)
+            shutil.copy2(path, copied)
+    for entry in folders:
+        status = os.stat(os.path.join(source, entry))
+        os.utime(os.path.join(target, entry), ns=(status.st_atime_ns, status.st_mtime_ns))
 
 
 def entries(top: str, folder: str = "", is_linked: bool = False) -> Iterator[tuple[str, str]]:
