@@ -131,16 +131,23 @@ impl External {
         self.url.starts_with('/').then(|| Path::new(&self.url))
     }
 
-    /// Compares this version with the present one.
+    /// Compares this version with the present one. Blocks the thread if a folder has changed.
     ///
     /// # Errors
     /// [`Error::External`].
     pub fn expect(&self, present: &Self) -> Result<(), Error> {
         if self == present {
-            Ok(())
-        } else {
-            Err(changed(&self.url))
+            return Ok(());
         }
+        let Some(file) = self.path().and_then(newest_file) else {
+            return Err(changed(&self.url));
+        };
+        let problem = format!(
+            "it has changed since this run read its version, and its newest file is {}; if a step writes \
+             there, let it write to its working directory; then start a new run",
+            file.display()
+        );
+        Err(refused(&self.url, problem))
     }
 
     /// Downloads this version from its bucket. `moved` gets the size of each part that has arrived.
@@ -259,6 +266,12 @@ fn refused(url: &str, problem: String) -> Error {
         problem,
         is_temporary: false,
     }
+}
+
+fn newest_file(root: &Path) -> Option<PathBuf> {
+    let names = archive::walk(root, Links::FollowOutside).ok()?;
+    let files = names.into_iter().filter(|it| root.join(it).is_file());
+    files.max_by_key(|it| root.join(it).metadata().and_then(|it| it.modified()).ok())
 }
 
 fn changed(url: &str) -> Error {

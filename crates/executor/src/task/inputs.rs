@@ -188,8 +188,9 @@ impl Provided {
             // A container sees the path only if it mounts it, and the executor may see other files there.
             if access.is_on_agent {
                 let present = External::read(&data.url, &access).await;
-                present
-                    .and_then(|it| data.expect(&it))
+                let data = data.clone();
+                blocking(move || data.expect(&present?))
+                    .await?
                     .map_err(external::failure)?;
             }
             return Ok(path.to_owned());
