@@ -14,6 +14,7 @@ import sys
 
 from . import MesonError
 from ._runtime.functions import Function
+from ._runtime.observer import observer
 from .values import Values, of_step, writer
 
 TYPE_CHECKING = False
@@ -40,6 +41,9 @@ def _arguments(function: Function, values: Values) -> dict[str, Any]:
     if missing:
         raise _wrong(function, _missing_value(missing, list(known)))
     found = {name: known[name] for name in function.arguments if name in known}
+    for name in values.params:
+        if name.replace("-", "_") in found.keys() - own.keys():
+            observer.read_parameter(name)
     if function.is_packed:
         found.update({name: values.inputs[name] for name in function.stars if name in values.inputs})
     elif function.stars[1]:
@@ -247,8 +251,10 @@ class Call:
     def run(self, before_call: Callable[[], None] | None = None) -> None:
         """Runs an attempt. Raises `SystemExit` if it fails. `before_call` runs when the arguments have been read."""
         try:
+            values = of_step()
+            observer.begin(values.cache, values.params)
             self._function = self._function or self._load()
-            _run(self._function, of_step(), before_call)
+            _run(self._function, values, before_call)
         except Exception as error:
             _fail(error)
         except SystemExit as exit:

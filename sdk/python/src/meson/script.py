@@ -8,6 +8,7 @@ from __future__ import annotations
 import os
 from collections.abc import Iterator, Mapping
 
+from ._runtime.observer import observer
 from ._values.encoding import decode
 from .values import of_step, writer
 
@@ -52,6 +53,8 @@ class _Group(Mapping[str, object]):
         return values
 
     def __getitem__(self, name: str) -> object:
+        if self._name == "params":
+            observer.read_parameter(name)
         values = self._values()
         if name not in values:
             known = ", ".join(values) or "nothing"

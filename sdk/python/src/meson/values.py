@@ -45,6 +45,8 @@ class Values:
         self.outputs: list[str] = content.get("outputs", [])
         # The paths to which the step must write its artifacts, by name.
         self.artifacts: dict[str, str] = content.get("artifacts", {})
+        # What the key of a cached step covers.
+        self.cache: list[str] = content.get("cache", [])
 
 
 def of_step() -> Values:

@@ -12,13 +12,16 @@ import os
 import re
 import sys
 from collections.abc import Iterator
+from functools import cache
 from typing import Any
 
 from ..bundle import Bundle
 from ..call import module_name
 from . import modules
+from .keys import Key, arguments_of
 from .modules import Finder, Module
 from .reach import Reach
+from .reads import Reads
 
 # The file with the folders that the executor adds to PYTHONPATH. See crates/executor/src/python.rs.
 _IMPORT_PATH = ".meson-path"
@@ -31,12 +34,7 @@ Definition = dict[str, Any]
 
 def steps_of(definition: Definition) -> Iterator[dict[str, Any]]:
     """Returns the steps in order, with those of inner workflows."""
-    for node in definition["nodes"]:
-        step = node["kind"].get("step")
-        if step and "workflow" in _kind(step):
-            yield from steps_of(step["kind"]["workflow"]["definition"])
-        if step:
-            yield step
+    return (step for _, step in _with_workflows(definition))
 
 
 def argv_of(step: dict[str, Any]) -> list[str]:
@@ -65,6 +63,7 @@ class Project:
         self._import_path: dict[str, None] = {}
         # The classes and functions in the values that the user passes.
         self._passed: set[tuple[Module, str]] = set()
+        self._reads = cache(Reads)
 
     def finder(self, *first: str) -> Finder:
         first = (self.bundle.root,) if self._is_live else (*first, self.bundle.root)
@@ -181,7 +180,7 @@ class Project:
             if path.endswith(".py") and (path in listed or not self._is_live):
                 self.add_file(path)
         for path in sorted(listed):
-            for module, _ in self.finder().named(self._configuration(path)):
+            for module, _ in self.finder().named(self._text(path)):
                 self.add_module(module, self.finder())
         if self._import_path:
             lines = "".join(f"{folder}\n" for folder in self._import_path)
@@ -190,15 +189,40 @@ class Project:
             return []
         reaches = [self._reach(step, call, listed) for step, call in zip(steps, calls)]
         # A step can get objects of earlier steps, and in a loop that carries values also those of later ones.
-        is_circle = '"carry"' in json.dumps(definition)
+        text = json.dumps(definition)
+        is_circle, has_loop, has_alias = (f'"{word}"' in text for word in ("carry", "for_each", "alias"))
         values = [set(reach.values) for reach in reaches]
-        for number, (step, reach) in enumerate(zip(steps, reaches)):
+        literals: dict[int, list[tuple[str, str]]] = {}
+        for number, ((workflow, step), reach) in enumerate(zip(_with_workflows(definition), reaches)):
             if "cache" in step:
-                takes_values = "inputs" in step or '"for_each"' in json.dumps(definition["nodes"])
+                takes_values = "inputs" in step or has_loop
                 for module, name in self._passed.union(*values[: None if is_circle else number] * takes_values):
                     reach.add(module, (name,))
-                step["cache"]["files"] = self._digests(step, reach, listed - called)
+                if id(workflow) not in literals:
+                    literals[id(workflow)] = _literals(workflow)
+                # The checks of the caller must not refuse code that the step only may use.
+                wide = reach.copy()
+                entries = self._widen(workflow, step, wide, literals[id(workflow)], has_alias and takes_values)
+                step["cache"]["files"] = {**self._digests(step, wide, listed - called), **entries}
         return reaches
+
+    def _widen(
+        self, workflow: Definition, step: dict[str, Any], reach: Reach, literals: list[tuple[str, str]], has_alias: bool
+    ) -> dict[str, str]:
+        """Adds the code that a step may find by a name. Returns the entries for its variables and parameters."""
+        if not reach.counted:
+            return {}
+        call = self._call(step)
+        arguments = arguments_of(self.add_file(call[0])[0], call[1], reach) if call else None
+        given = json.dumps([step.get("inputs"), step.get("env"), None if call else step["kind"]])
+        names = {*re.findall(r"[\w-]+", given), *(arguments or ())}
+        given += "".join(text for name, text in literals if name in names)
+        reach.add_text(re.sub(r"\$\{\{ [\w.]+ \}\}", "", given))
+        # Any other file may be a program or a template that names variables.
+        files = [self._text(path, ("",)) for path in step["cache"]["files"] if not path.endswith(".py")]
+        key = Key(workflow, step, reach, " ".join([given, *files]), self._reads)
+        key.widen([module for module, _ in self._modules.values()], has_alias)
+        return key.entries(arguments)
 
     def _call(self, step: dict[str, Any]) -> tuple[str, str] | None:
         """Returns the file and the name of a step's function."""
@@ -206,8 +230,8 @@ class Project:
         file, _, name = argv[3].rpartition(":") if argv[1:3] == ["-m", "meson.call"] and argv[3:] else ("", "", "")
         return (file, name) if file in self.bundle.files else None
 
-    def _configuration(self, path: str) -> str:
-        content = self.bundle.files[path][1] if path.endswith(_CONFIGURATIONS) else b""
+    def _text(self, path: str, endings: tuple[str, ...] = _CONFIGURATIONS) -> str:
+        content = self.bundle.files[path][1] if path.endswith(endings) and path in self.bundle.files else b""
         return content.decode(errors="replace") if len(content) < 1 << 18 else ""
 
     def _reach(self, step: dict[str, Any], call: tuple[str, str] | None, listed: set[str]) -> Reach:
@@ -222,7 +246,7 @@ class Project:
         for path in dict.fromkeys([*scripts, *own]):
             if path.endswith(".py") and not (call and path == call[0]):
                 reach.add(self._as_script(path))
-            reach.add_text(self._configuration(path))
+            reach.add_text(self._text(path))
         return reach
 
     def _as_script(self, path: str) -> Module:
@@ -246,20 +270,23 @@ class Project:
         for folder, data in self._data.items():
             if any(path.startswith(folder) for path in code):
                 found.update({path: self.bundle.digest(path) for path in data})
-        found.update(_variables(step, reach))
         return {**{path: _digest(sorted(digests)) for path, digests in code.items()}, **found}
 
 
-def _variables(step: dict[str, Any], reach: Reach) -> dict[str, str]:
-    """Returns a digest of the environment variables that the code names. Steps on this machine get their values."""
-    counted = [it for module, its in reach.counted.items() if re.search(b"environ|getenv", module.source) for it in its]
-    names = {text for it in counted for text in it.texts if text and "\0" not in text and text.isascii()}
-    names = {name for name in names if name in os.environ and not name.startswith("MESON_")} - {*step.get("env", ())}
-    if not names:
-        return {}
-    # A value may be a password, so guesses must be slow.
-    values = json.dumps([[name, os.environ[name]] for name in sorted(names)]).encode()
-    return {"(environment variables)": hashlib.pbkdf2_hmac("sha256", values, step["name"].encode(), 100_000).hex()}
+def _with_workflows(definition: Definition) -> Iterator[tuple[Definition, dict[str, Any]]]:
+    for node in definition["nodes"]:
+        step = node["kind"].get("step")
+        if step and "workflow" in _kind(step):
+            yield from _with_workflows(step["kind"]["workflow"]["definition"])
+        if step:
+            yield definition, step
+
+
+def _literals(workflow: Definition) -> list[tuple[str, str]]:
+    """Returns the names of parameters and loop variables, with the JSON of their defaults and items."""
+    loops = [it for node in workflow["nodes"] for it in node["kind"].get("for_each", {}).get("over", ())]
+    defaults = [(it["name"], it.get("default")) for it in workflow.get("params", ())]
+    return [(name, json.dumps(value)) for name, value in [*defaults, *loops]]
 
 
 def _digest(value: object) -> str:

@@ -32,6 +32,12 @@ class Reach:
         # A queue, because chains of calls can be longer than the stack.
         self._left: list[Callable[[], None]] = []
 
+    def copy(self) -> Reach:
+        other = Reach(self._finder)
+        other.counted = {module: set(statements) for module, statements in self.counted.items()}
+        other.names, other.values, other._seen = set(self.names), set(self.values), set(self._seen)
+        return other
+
     def add(self, module: Module, names: tuple[str, ...] = ()) -> None:
         """Adds a name in a module, or all of the module."""
         self._use(module, names, True)

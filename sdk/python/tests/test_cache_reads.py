@@ -1,0 +1,99 @@
+"""A cached function runs again if something has changed that it finds by a name, and only then."""
+
+import json
+
+_SETTINGS = """
+    import os
+    from os import environ as variables
+
+    def read(name):
+        return variables.get(name)
+
+    def own(name):
+        return os.getenv(f"SHOP_{name.upper()}")
+
+    def listed(name):
+        import table
+        return table.ALL[name]
+"""
+_FLOW = """
+import json, os, pydoc, string, subprocess, sys
+import meson, settings
+{steps}
+@meson.workflow(name="{name}")
+def flow(rate: int = 1, other: int = 1):
+    with meson.parallel():
+        {calls}
+
+if __name__ == "__main__":
+    run = flow.submit(**json.loads(sys.argv[1])).wait(show=False)
+    print(json.dumps({{it: [run[it].state, run[it].result] for it in {names}}}))
+"""
+
+
+def write(project, bodies, options="", **arguments):
+    """Writes a workflow with a cached step for each expression."""
+    step = "@meson.step(cache=True, retries=0, {})\ndef {}(given=None):\n    return {}\n"
+    steps = "".join(step.format(options, name, body) for name, body in bodies.items())
+    calls = "; ".join(f"{name}({arguments.get(name, '')})" for name in bodies)
+    flow = _FLOW.format(steps=steps, name=project.folder.name, calls=calls, names=list(bodies))
+    project.write({"settings.py": _SETTINGS, "flow.py": flow})
+
+
+def run(project, params=None, **variables):
+    """Returns the steps that were not reused, with their results."""
+    steps = json.loads(project.run("python", "flow.py", json.dumps(params or {}), **variables))
+    return {name: result for name, (state, result) in steps.items() if state != "memoized"}
+
+
+def test_variable_counts_however_the_step_reads_it(project):
+    named = {
+        "helper": "settings.read('SHOP_RATE')",
+        "prefix": "settings.own('rate')",
+        "expanded": "os.path.expandvars('$SHOP_RATE')",
+        "child": "subprocess.getoutput('echo $SHOP_RATE')",
+    }
+    whole = {"copied": "dict(os.environ).get('shop_rate'.upper())"}
+    unseen = {
+        "computed": "settings.read('ETAR_POHS'[::-1])",
+        "library": "string.Template('$' + 'shop_rate'.upper()).safe_substitute(getattr(os, 'environ'))",
+    }
+    write(project, {**named, **whole, **unseen, "plain": "bool(os.path.expanduser('~'))"})
+    run(project)
+    assert run(project, SHOP_RATE="2") == dict.fromkeys([*named, *whole, *unseen], "2")
+    assert run(project, SHOP_RATE="2", OLDPWD="/a").keys() == {*unseen}
+    assert run(project, SHOP_RATE="2", UNRELATED="1").keys() == {*whole, *unseen}
+
+
+def test_parameter_counts_only_if_the_step_reads_it(project):
+    seen = {"argument": "given", "mapping": "meson.params['rate']", "variable": "int(os.getenv('MESON_PARAM_RATE'))"}
+    write(project, {**seen, "unseen": "getattr(meson, 'params')['rate']", "plain": "0"}, "warm=True", argument="rate")
+    run(project)
+    assert run(project, {"other": 2}) == {"unseen": 1}
+    assert run(project, {"rate": 2}) == dict.fromkeys([*seen, "unseen"], 2)
+    assert run(project, {"rate": 2}) == {"unseen": 2}
+
+
+def test_code_counts_however_the_step_finds_it(project):
+    bodies = {
+        "listed": "settings.listed('ETAR'[::-1])",
+        "located": "pydoc.locate(given[::-1])",
+        "unseen": "getattr(pydoc, 'locate')('ETAR.elbat'[::-1])",
+    }
+    write(project, bodies, located="'ETAR.elbat'")
+    project.write({"table.py": "RATE = 1\nALL = {name: it for name, it in dict(locals()).items()}"})
+    assert run(project) == dict.fromkeys(bodies, 1)
+    assert run(project) == {"unseen": 1}
+    project.write({"table.py": (project.folder / "table.py").read_text().replace("1", "2")})
+    assert run(project) == dict.fromkeys(bodies, 2)
+
+
+def test_function_of_a_workflow_file_counts_its_arguments(project):
+    flow = """
+        fit = python(call = "steps.py:fit", outputs = ["n"], cache = True)
+        workflow(name = "by-name", params = {"rate": 1, "other": 1}, flow = fit)
+    """
+    project.write({"steps.py": "def fit(rate=0):\n    return rate", "flow.star": flow})
+    for param, word in [("rate=1", "n=1"), ("other=2", "memoized"), ("rate=2", "n=2")]:
+        done = project.start("mesonctl", "run", "flow.star", "--wait", "--param", param)
+        assert word in done.stdout, done.stdout + done.stderr
