@@ -56,7 +56,9 @@ def test_value_keeps_its_type_and_content(value):
 
 def test_tuples_become_lists_and_simple_keys_become_texts():
     point = namedtuple("Point", "x y")(1, np.float32(0.5))
-    assert travelled({1: point, None: Counter("aa"), np.int64(2): ()}) == {"1": [1, 0.5], "null": {"a": 2}, "2": []}
+    with pytest.warns(UserWarning, match="become strings"):
+        found = travelled({1: point, None: Counter("aa"), np.int64(2): ()})
+    assert found == {"1": [1, 0.5], "null": {"a": 2}, "2": []}
 
 
 DAYS = pd.date_range("2026-01-01", periods=3, freq="D", tz="Europe/Berlin", name="day")

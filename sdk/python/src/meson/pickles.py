@@ -8,16 +8,18 @@ from __future__ import annotations
 
 import binascii
 import io
+import operator
 import os
 import pickle
+import re
 import sys
 from collections.abc import Callable, Iterable
-from importlib import import_module
 from types import FunctionType
 from typing import IO, TYPE_CHECKING, Any
 
 from . import MesonError
-from ._values.forms import Unknown
+from ._values import namesakes, portable
+from ._values.forms import Unknown, is_a
 
 if TYPE_CHECKING:
     from ._values.encoding import Encoder
@@ -41,13 +43,13 @@ def main_name() -> str:
 
 def name_of(code: Any) -> tuple[str, str]:
     """Returns the module and the name of a class or function."""
-    return main_name() if code.__module__ == "__main__" else code.__module__, code.__qualname__
+    return main_name() if code.__module__ == "__main__" else namesakes.module_of(code), code.__qualname__
 
 
 def find(module: str, name: str) -> Any:
     """Returns the class or function for the result of `name_of`."""
     is_main = module == main_name() or (module == NOTEBOOK and module not in sys.modules and not _is_step())
-    found: Any = import_module("__main__" if is_main else module)
+    found: Any = namesakes.load("__main__" if is_main else module)
     for part in name.split("."):
         found = getattr(found, part)
     return found
@@ -81,23 +83,40 @@ class Pickler(pickle.Pickler):
     def __init__(self, to: Any, file: Callable[[str], int | None] = lambda path: None) -> None:
         super().__init__(to, _PROTOCOL)
         self._file = file
+        self.renames_main = True
         self.code: set[tuple[str, str]] = set()
 
     def reducer_override(self, value: Any) -> Any:
         if isinstance(value, Unknown):
             raise MesonError(f"an object contains {value!r}; create the object in a step, or use a dataclass")
         if isinstance(value, (type, FunctionType)) and value.__module__:
-            self.code.add(name_of(value))
-            if value.__module__ == "__main__" and _is_global(value):
-                return find, name_of(value)
+            name = name_of(value)
+            self.code.add(name)
+            if ("@" in name[0] or (value.__module__ == "__main__" and self.renames_main)) and is_global(value):
+                return find, name
+        if str(type(value).__module__).partition(".")[0] == "pandas":
+            return portable.reduce(value)
+        if is_a(value, "polars", "LazyFrame") and _scans_own_files(value):
+            return operator.methodcaller("lazy"), (value.collect(),)
         number = self._file(os.fsdecode(value)) if isinstance(value, os.PathLike) else None
         return NotImplemented if number is None else (_file, (number,))
 
 
-def _is_global(code: Any) -> bool:
+def _scans_own_files(query: Any) -> bool:
+    """Returns whether a query of polars reads files that Meson deletes with the attempt."""
+    sandbox = os.environ.get("MESON_SANDBOX")
+    if not sandbox:
+        return False
+    paths = re.findall(r"SCAN \[?([^\]\n]+)", query.explain(optimized=False))
+    own = (sandbox, os.path.realpath(sandbox))
+    return any("://" not in path and os.path.abspath(path).startswith(own) for path in paths)
+
+
+def is_global(code: Any) -> bool:
+    """Returns whether `find` gives this class or function."""
     try:
-        return find("__main__", code.__qualname__) is code
-    except AttributeError:
+        return find(*name_of(code)) is code
+    except (ImportError, AttributeError):
         return False
 
 
@@ -109,7 +128,16 @@ class Unpickler(pickle.Unpickler):
     def find_class(self, module: str, name: str) -> Any:
         if (module, name) == (__name__, _file.__name__):
             return self._files.__getitem__
-        return find(module, name) if module in (NOTEBOOK, main_name()) else super().find_class(module, name)
+        if module in (NOTEBOOK, main_name()):
+            return find(module, name)
+        try:
+            return super().find_class(module, name)
+        except ModuleNotFoundError:
+            # Python 3.13 and numpy 2 have moved these.
+            older = module.replace("pathlib._local", "pathlib").replace("numpy._core", "numpy.core")
+            if older == module:
+                raise
+            return super().find_class(older, name)
 
 
 class _Spool:
@@ -208,11 +236,15 @@ def _python() -> str:
     return f"{sys.version_info[0]}.{sys.version_info[1]}"
 
 
-def write_with_version(value: object, path: str) -> None:
+def write_with_version(encoder: Encoder, value: object, path: str) -> None:
     """Writes the file for `meson.pickle`."""
     with open(path, "wb") as file:
         pickle.dump({"python": _python()}, file, protocol=2)
-        _dump(pickle.Pickler(file, pickle.HIGHEST_PROTOCOL), value)
+        pickler = Pickler(file)
+        # The import of a step's script would run it again. Its reader defines the class itself.
+        pickler.renames_main = not _is_step()
+        _dump(pickler, value)
+    encoder.code |= pickler.code
 
 
 def read_with_version(path: str) -> object:

@@ -59,6 +59,7 @@ class Encoder:
         # The modules and names of the classes and functions that a reader needs.
         self.code: set[tuple[str, str]] = set()
         self.depth = 0
+        self._has_warned = False
         # The addresses of the values around the current one.
         self._open: set[int] = set()
 
@@ -97,7 +98,7 @@ class Encoder:
         elif isinstance(value, Pickle):
             from ..pickles import write_with_version
 
-            return self.write(PICKLE, lambda path: write_with_version(value.value, path))
+            return self.write(PICKLE, lambda path: write_with_version(self, value.value, path))
         from .objects import encode
 
         return encode(self, value, exact)
@@ -108,10 +109,23 @@ class Encoder:
         texts = [key for key in keys if key is not None and is_unicode(key)]
         if len(set(texts)) < len(keys) or OBJECT in texts or texts == [FLOAT]:
             return None
+        if texts != list(value):
+            self._warn_about_keys()
         fields = {key: self.encode(item, exact) for key, item in zip(texts, value.values())}
         if is_file(fields):
             return self.file(fields[FILE])
         return fields
+
+    def _warn_about_keys(self) -> None:
+        import warnings
+
+        if not self._has_warned:
+            self._has_warned = True
+            warnings.warn(
+                f'the keys of a dict in `{self._name}` become strings, like "0" for 0; to keep them, wrap the dict in '
+                "meson.pickle(), or use @workflow(dynamic=True)",
+                stacklevel=1,
+            )
 
     def file(self, path: str | os.PathLike[str]) -> dict[str, Any]:
         self.files.append({FILE: os.path.abspath(path)})

@@ -28,7 +28,7 @@ def _tagged(kind: str, value: object) -> dict[str, Any]:
 
 def encode(encoder: Encoder, value: Any, exact: bool) -> Any:
     """Returns JSON for a value that is none of its types."""
-    if is_a(value, "enum", "Enum") and _has_name(type(value)):
+    if is_a(value, "enum", "Enum") and pickles.is_global(type(value)):
         return {OBJECT: {"type": "enum", "class": _name(encoder, value), "value": encoder.encode(value.value, True)}}
     for convert in (_built_in, _path, _data, _with_fields):
         converted = convert(encoder, value, exact)
@@ -118,7 +118,7 @@ def _with_fields(encoder: Encoder, value: Any, exact: bool) -> Any:
         form, fields = "dataclass", {**slots, **getattr(value, "__dict__", {})}
     else:
         return NO_VALUE
-    if not _has_name(kind):
+    if not pickles.is_global(kind):
         return encoder.encode(dict(value)) if form == "mapping" else NO_VALUE
     encoded = encoder.fields(fields, form != "mapping")
     if encoded is None:
@@ -146,13 +146,6 @@ def _is_plain_dataclass(kind: type) -> bool:
 
 def _is_slot(kind: type, name: str, value: object) -> bool:
     return type(getattr(kind, name, None)).__name__ == "member_descriptor" and hasattr(value, name)
-
-
-def _has_name(kind: type) -> bool:
-    try:
-        return pickles.find(kind.__module__, kind.__qualname__) is kind
-    except (ImportError, AttributeError):
-        return False
 
 
 def _name(encoder: Encoder, value: object) -> str:

@@ -171,6 +171,11 @@ def read_differences(library: str, pickled: bytes) -> dict[str, Any]:
         return dict(Unpickler(io.BytesIO(pickled)).load()) if pickled else {}
     except (ImportError, AttributeError) as error:
         raise missing(TYPES[library], error) from None
+    except (TypeError, ValueError, NotImplementedError) as error:
+        raise MesonError(
+            f"cannot read a table with {library} {import_module(library).__version__}: {error}; use the version that "
+            "wrote it, for example with `same_packages=True`"
+        ) from error
 
 
 def read(path: str, library: str, keys: list[str]) -> Any:
