@@ -10,13 +10,14 @@ import os
 import sys
 
 from . import call
+from ._runtime.carry_over import ImportedFiles, pass_variables_to_workers
 from ._runtime.channel import Channel, Sources, flush, protect, release, separate_mounts
 from .values import writer
 
 
 def main() -> None:
     channel = Channel()
-    pid, folder = os.getpid(), os.getcwd()
+    pid, files = os.getpid(), ImportedFiles(os.environ["MESON_SANDBOX"])
     sources = Sources(os.environ["MESON_SANDBOX"])
     call.handle_signals()
     step = call.Call(sys.argv[1:])
@@ -37,9 +38,10 @@ def main() -> None:
         protected = set(request["read_only"])
         for path in protected:
             protect(path)
-        os.chdir(folder)
+        files.restore()
+        pass_variables_to_workers()
         writer.__init__()  # type: ignore[misc]
-        step.run()
+        step.run(files.remember)
         if os.getpid() != pid:
             # The function has forked, and both processes have returned.
             return
