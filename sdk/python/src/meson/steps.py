@@ -81,8 +81,10 @@ class Step(Generic[Arguments, Result]):
 
     def _describe(self) -> None:
         """Reads the arguments of `@step`."""
+        from ._runtime.functions import defer_annotations
         from .options import step_fields
 
+        defer_annotations(self.__wrapped__)
         self.fields = step_fields(self._given)
         self.files = self.fields.pop("files", [])
         self.packages = self.fields.pop("packages", None)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import inspect
 import json
+from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, get_args, get_origin, get_type_hints
 
 from .. import MesonError
@@ -26,7 +27,7 @@ _MAX_DEPTH = 100
 def of(workflow: Workflow, given: dict[str, object], uploads: Uploads) -> tuple[Parameters, dict[str, Any]]:
     """Returns the parameters with their fields in a definition, and the given values as JSON."""
     try:
-        hints = get_type_hints(workflow.__wrapped__, include_extras=True)
+        hints = _hints(workflow.__wrapped__)
     except NameError as error:
         raise MesonError(
             f"cannot read the types of {workflow.name}(): {error}; import the name at the top of the file"
@@ -61,6 +62,20 @@ def of(workflow: Workflow, given: dict[str, object], uploads: Uploads) -> tuple[
 def _encode(name: str, kind: str, value: Any, uploads: Uploads) -> Any:
     is_list = kind == "list" and (hasattr(value, "tolist") or isinstance(value, range))
     return uploads.encode(name, getattr(value, "tolist", lambda: list(value))() if is_list else value, user_line())
+
+
+def _hints(function: Any) -> dict[str, Any]:
+    hints, names = {}, getattr(inspect.unwrap(function), "__globals__", {})
+    try:
+        return get_type_hints(function, include_extras=True)
+    except TypeError:
+        for name, hint in function.__annotations__.items():
+            try:
+                hints.update(get_type_hints(SimpleNamespace(__annotations__={name: hint}), names, include_extras=True))
+            except TypeError:
+                # Python 3.9 cannot evaluate `int | None`.
+                hints[name] = Any
+        return hints
 
 
 def _type(hint: Any) -> tuple[str, str]:

@@ -28,6 +28,18 @@ def unwrapped(function: Any) -> list[Any]:
     return chain
 
 
+def defer_annotations(function: Any) -> None:
+    """Turns annotations into texts if Python 3.14 cannot evaluate them, as with imports for type checkers only."""
+    if sys.version_info >= (3, 14):
+        for it in unwrapped(function):
+            try:
+                getattr(it, "__annotations__", None)
+            except NameError:
+                from annotationlib import Format, get_annotations
+
+                getattr(it, "__func__", it).__annotations__ = get_annotations(it, format=Format.STRING)
+
+
 def is_step(value: object) -> bool:
     return isinstance(value, getattr(sys.modules.get("meson.steps"), "Step", ()))
 
@@ -44,6 +56,7 @@ class Function:
     """
 
     def __init__(self, name: str, found: Any, options: dict[str, Any]) -> None:
+        defer_annotations(found)
         self.name = name
         self._options = options
         self._function = found.__wrapped__ if is_step(found) else found
