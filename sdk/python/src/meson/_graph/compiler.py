@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from .. import MesonError, flow, lowering, packages
 from .._client.shell import Shell
 from .._runtime.functions import is_step, unwrapped
-from .._shipping import installed, left_behind, local_packages, syntax, targets
+from .._shipping import installed, left_behind, local_packages, seeds, syntax, targets
 from .._shipping.modules import Module
 from .._shipping.project import Project, steps_of
 from .._values.forms import FLOAT, OBJECT
@@ -252,6 +252,7 @@ class Compiler:
             targets.refuse_changed_globals(reach)
         local_packages.add(definition, project.bundle)
         installed.add(definition, project, [module for module, _ in self.uploads.code])
+        seeds.warn_about_seeds(definition, reaches)
         left_behind.warn_about_files(reaches, project.bundle)
         if self._cells:
             left_behind.warn_about_settings(self._cells.statements(), reaches, "in the notebook")
