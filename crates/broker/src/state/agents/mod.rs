@@ -10,8 +10,7 @@ use meson_core::resources::Resources;
 use meson_core::units::{Duration, Timestamp};
 use rand::rngs::StdRng;
 
-pub(super) use self::record::{AgentRecord, HeldPlace};
-use super::workers::Room;
+pub(super) use self::record::{AgentRecord, HeldPlace, Room};
 use crate::manager::Capacity;
 
 /// An agent without our tasks is forgotten after this time: at the start of a session if it has reported nothing

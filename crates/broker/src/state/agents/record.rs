@@ -13,7 +13,6 @@ use rand::rngs::StdRng;
 
 use crate::manager::Capacity;
 use crate::state::ports;
-use crate::state::workers::Room;
 
 /// The known facts about an agent.
 #[derive(Debug)]
@@ -269,4 +268,12 @@ impl AgentRecord {
     pub(in crate::state) fn is_open(&self) -> bool {
         self.free.is_some() && self.places.is_empty()
     }
+}
+
+/// Why the resources of a worker count as free.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::state) enum Room {
+    Idle,
+    /// The resource manager will report them.
+    Leaving,
 }

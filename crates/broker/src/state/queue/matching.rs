@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use meson_core::ids::TaskId;
 use meson_core::matching::{
-    Class, Offer, Owner, Placement, Policy, Problem, Request, match_offers,
+    Class, Matching, Offer, Owner, Placement, Policy, Problem, Request, match_offers,
 };
 use meson_core::resources::Resources;
 use meson_core::units::Timestamp;
 
 use super::ledger::Holding;
-use super::{ClassKey, Queue, QueuedRequest, refusal};
+use super::{ClassKey, Queue, QueuedRequest};
 use crate::settings::OwnerTerms;
 
 /// A request that has left the queue because it has a place.
@@ -44,7 +44,7 @@ pub(super) struct LastMatching {
     pub(super) revocable_left: Vec<Resources>,
     /// Reserved room: for which class, on which offer, how much.
     pub(super) reserved: Vec<(ClassKey, usize, Resources)>,
-    /// Classes that found no place; see [`refusal::refused`].
+    /// Classes that found no place; see [`refused`].
     pub(super) refused: Vec<ClassKey>,
     /// Resources that owners held before.
     pub(super) held: BTreeMap<String, Resources>,
@@ -109,7 +109,7 @@ impl Queue {
             now,
         };
         let matching = match_offers(&problem, &mut constraints);
-        let refused = refusal::refused(&problem, &matching);
+        let refused = refused(&problem, &matching);
         // The placements of a gang are next to each other.
         let of_requests = matching
             .placements
@@ -282,4 +282,26 @@ impl Queue {
         };
         keys.iter().map(class).collect()
     }
+}
+
+/// Most classes that are compared with an offer. If there are more, those that have waited longest count.
+const MAX_COMPARED: usize = 16;
+
+/// Returns classes of which a request found no place, in this matching or in earlier ones of an unfinished series. If
+/// there are more than [`MAX_COMPARED`], it returns those with the oldest requests.
+fn refused(problem: &Problem<'_>, matching: &Matching) -> Vec<usize> {
+    let seen = (0..problem.classes.len()).filter(|&class| problem.classes[class].refused);
+    let mut refused: Vec<usize> = matching.refused.iter().copied().chain(seen).collect();
+    refused.sort_unstable();
+    refused.dedup();
+    if refused.len() > MAX_COMPARED {
+        let mut oldest = vec![Timestamp(u64::MAX); problem.classes.len()];
+        for request in problem.requests {
+            let oldest = &mut oldest[request.class];
+            *oldest = request.since.min(*oldest);
+        }
+        refused.sort_by_key(|&class| oldest[class]);
+        refused.truncate(MAX_COMPARED);
+    }
+    refused
 }

@@ -1,34 +1,11 @@
 //! Why no waiting request can use an offer.
 
-use meson_core::matching::{self, Matching, Predicate, Problem, nearest};
+use meson_core::matching::{self, Predicate, nearest};
 use meson_core::resources::Resources;
-use meson_core::units::Timestamp;
 
 use super::Queue;
 use super::matching::LastMatching;
 use crate::stats::ReleaseReason;
-
-/// Most classes that are compared with an offer. If there are more, those that have waited longest count.
-const MAX_COMPARED: usize = 16;
-
-/// Returns classes of which a request found no place, in this matching or in earlier ones of an unfinished series. If
-/// there are more than [`MAX_COMPARED`], it returns those with the oldest requests.
-pub(super) fn refused(problem: &Problem<'_>, matching: &Matching) -> Vec<usize> {
-    let seen = (0..problem.classes.len()).filter(|&class| problem.classes[class].refused);
-    let mut refused: Vec<usize> = matching.refused.iter().copied().chain(seen).collect();
-    refused.sort_unstable();
-    refused.dedup();
-    if refused.len() > MAX_COMPARED {
-        let mut oldest = vec![Timestamp(u64::MAX); problem.classes.len()];
-        for request in problem.requests {
-            let oldest = &mut oldest[request.class];
-            *oldest = request.since.min(*oldest);
-        }
-        refused.sort_by_key(|&class| oldest[class]);
-        refused.truncate(MAX_COMPARED);
-    }
-    refused
-}
 
 impl Queue {
     /// Returns why no request can use the capacity of this agent that the last matching left.

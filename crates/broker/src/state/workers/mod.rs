@@ -30,7 +30,7 @@ use meson_core::resources::Resources;
 use meson_core::units::{Duration, Timestamp};
 use meson_protocol::worker::WorkerAnswer;
 
-pub(super) use self::placing::Room;
+use super::agents::Room;
 use super::{Broker, Output, TaskSignal};
 use crate::manager::Command;
 use crate::messages::AttemptState;

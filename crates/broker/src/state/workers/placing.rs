@@ -18,14 +18,6 @@ use crate::state::task::{Stage, TrackedTask};
 use crate::state::{Broker, Output};
 use crate::stats::Timing;
 
-/// Why the resources of a worker count as free.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::state) enum Room {
-    Idle,
-    /// The resource manager will report them.
-    Leaving,
-}
-
 impl Broker {
     fn workers_with_room<'a>(
         &'a self,
