@@ -1,6 +1,5 @@
 //! The steps that the compilers add for `batches` and `concat`. Their program is in `sdk/python/src/meson/batching`.
 
-use super::{Command, Step, StepKind};
 use crate::expression::Template;
 
 /// What such a step does.
@@ -29,13 +28,5 @@ impl Batching {
         ["python3", "-m", "meson.batching", job]
             .map(Template::literal)
             .into()
-    }
-
-    /// `None`: it is another step.
-    pub fn of(step: &Step) -> Option<Self> {
-        match step.kind {
-            StepKind::Command(Command::Batches(job)) => Some(job),
-            _ => None,
-        }
     }
 }

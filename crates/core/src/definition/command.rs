@@ -5,7 +5,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::Batching;
+use super::{Batching, Step, StepKind};
 use crate::expression::Template;
 
 /// The program that calls a Python function.
@@ -63,6 +63,16 @@ impl From<Command> for Stored {
                 Self::Argv([CALL_FUNCTION.map(Template::literal).into(), call].concat())
             }
             Command::Batches(job) => Self::Argv(job.argv()),
+        }
+    }
+}
+
+impl Batching {
+    /// Returns the job of a step. `None`: it is another step.
+    pub fn of(step: &Step) -> Option<Self> {
+        match step.kind {
+            StepKind::Command(Command::Batches(job)) => Some(job),
+            _ => None,
         }
     }
 }

@@ -4,6 +4,7 @@ use cel::common::ast::{EntryExpr, Expr, IdedExpr, LiteralValue, operators};
 use serde_json::Value;
 
 use super::error::{EvalError, ExpressionError};
+use super::reference::Reference;
 use super::{data, eval, instrument, long, scan};
 
 /// A parsed expression, for repeated evaluation.
@@ -12,17 +13,6 @@ pub struct Compiled {
     source: Box<str>,
     expr: IdedExpr,
     references: Vec<Reference>,
-}
-
-/// A variable that an expression reads, with its fields. `wrangle.regions[0]` has the root
-/// `wrangle` and the path `regions`.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct Reference {
-    pub root: String,
-    /// Fields below the variable, up to the first one that is computed.
-    pub path: Vec<String>,
-    /// Whether only the existence of the field is tested, as in `has(a.b)`.
-    pub test: bool,
 }
 
 /// Stack size for the parser. It is much more than the deepest allowed expression needs.
@@ -56,15 +46,19 @@ impl Compiled {
         chain(&self.expr).and(self.references.first())
     }
 
-    pub(super) fn expr(&self) -> &IdedExpr {
-        &self.expr
+    pub(super) fn program(&self) -> eval::Program<'_> {
+        eval::Program {
+            source: &self.source,
+            expr: &self.expr,
+            references: &self.references,
+        }
     }
 
     /// Evaluates the expression. `context` is an object with the variables.
     pub fn evaluate(&self, context: &Value) -> Result<Value, EvalError> {
         match data::evaluate(&self.expr, context) {
             Some(value) => Ok(value),
-            None => eval::evaluate(self, &long::opened(context, &self.references)),
+            None => eval::evaluate(self.program(), &long::opened(context, &self.references)),
         }
     }
 

@@ -7,6 +7,7 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};
 
+use cel::common::ast::IdedExpr;
 use cel::common::types::{
     CelBool, CelBytes, CelDouble, CelInt, CelList, CelMap, CelMapKey, CelNull, CelOptional,
     CelString, CelUInt, DYN_TYPE, Type,
@@ -16,7 +17,7 @@ use cel::{Context, Env, ExecutionError};
 use serde_json::{Map, Number, Value};
 
 use super::error::EvalError;
-use super::{Compiled, instrument, limits, long};
+use super::{Reference, instrument, limits, long};
 
 /// Marks the error for an evaluation without fuel among the errors of CEL.
 const EXHAUSTED: &str = "@exhausted";
@@ -67,30 +68,38 @@ pub(super) fn environment() -> &'static Arc<Env> {
     &ENVIRONMENT
 }
 
-pub(super) fn evaluate(compiled: &Compiled, context: &Value) -> Result<Value, EvalError> {
-    evaluate_within(compiled, context, limits::FUEL).0
+/// The parts of a compiled expression.
+#[derive(Clone, Copy)]
+pub(super) struct Program<'a> {
+    pub(super) source: &'a str,
+    pub(super) expr: &'a IdedExpr,
+    pub(super) references: &'a [Reference],
+}
+
+pub(super) fn evaluate(program: Program<'_>, context: &Value) -> Result<Value, EvalError> {
+    evaluate_within(program, context, limits::FUEL).0
 }
 
 /// Evaluates an expression with at most `limit` steps. Also returns how many it needed.
 pub(super) fn evaluate_within(
-    compiled: &Compiled,
+    program: Program<'_>,
     context: &Value,
     limit: u64,
 ) -> (Result<Value, EvalError>, u64) {
     let fuel = Fuel(Arc::new(AtomicU64::new(limit)));
-    let result = evaluate_with(compiled, context, &fuel, limit);
+    let result = evaluate_with(program, context, &fuel, limit);
     (result, limit - fuel.0.load(Ordering::Relaxed).min(limit))
 }
 
 fn evaluate_with(
-    compiled: &Compiled,
+    program: Program<'_>,
     context: &Value,
     fuel: &Fuel,
     limit: u64,
 ) -> Result<Value, EvalError> {
     let mut cel = Context::with_env(Arc::clone(environment()));
     let mut bound: Vec<&str> = Vec::new();
-    for reference in compiled.references() {
+    for reference in program.references {
         if let Some(name) = reference.variable_of_output()
             && let Some(value) = context.get(&name)
         {
@@ -106,8 +115,8 @@ fn evaluate_with(
     }
     cel.add_variable_as_val(instrument::FUEL, Box::new(Fuel(Arc::clone(&fuel.0))));
 
-    let expression = || compiled.source().to_owned();
-    let result = cel::Value::resolve_val(compiled.expr(), &cel).map_err(|error| match error {
+    let expression = || program.source.to_owned();
+    let result = cel::Value::resolve_val(program.expr, &cel).map_err(|error| match error {
         ExecutionError::FunctionError { function, .. } if function == EXHAUSTED => {
             EvalError::TooExpensive {
                 expression: expression(),

@@ -3,8 +3,9 @@
 use cel::common::ast::{Expr, IdedExpr, LiteralValue, operators};
 use serde_json::Value;
 
-use super::compiled::{Compiled, Reference, parse};
+use super::compiled::{Compiled, parse};
 use super::error::{EvalError, ExpressionError};
+use super::reference::Reference;
 use super::{BUILT_IN, eval, limits};
 
 /// Number of variables that an error lists.
@@ -79,7 +80,8 @@ impl Filter {
     /// If a value is missing or has the wrong type, the item does not match. So one unusual item
     /// cannot make a whole list unavailable.
     pub fn matches(&self, context: &Value, spent: &mut u64) -> Result<bool, EvalError> {
-        let (result, steps) = eval::evaluate_within(&self.condition, context, limits::FILTER_FUEL);
+        let (result, steps) =
+            eval::evaluate_within(self.condition.program(), context, limits::FILTER_FUEL);
         *spent = spent.saturating_add(steps);
         match result {
             Ok(Value::Bool(holds)) => Ok(holds),

@@ -22,6 +22,7 @@ mod filter;
 mod instrument;
 pub mod limits;
 pub mod long;
+mod reference;
 mod scan;
 mod shell;
 mod template;
@@ -31,9 +32,10 @@ use serde_json::Value;
 use utoipa::ToSchema;
 
 pub use self::agent_tests::{AgentTests, AttributeTest};
-pub use self::compiled::{Compiled, Reference};
+pub use self::compiled::Compiled;
 pub use self::error::{EvalError, ExpressionError};
 pub use self::filter::{Filter, FilterError};
+pub use self::reference::Reference;
 pub use self::template::{CompiledTemplate, ShellText};
 
 use crate::units::Bytes;
@@ -110,30 +112,6 @@ pub enum Piece {
     Text(String),
     /// The agent replaces it with the local path of this artifact.
     Path(ArtifactRef),
-}
-
-impl Reference {
-    /// Returns the name of the step that it reads, if the workflow has a step with this name.
-    pub(crate) fn step(&self) -> Option<&str> {
-        match self.root.as_str() {
-            "steps" => self.path.first().map(String::as_str),
-            root => Some(root),
-        }
-    }
-
-    /// Returns whether this means a type of CEL, like `double` in `type(x) == double`. A field, as in
-    /// `double.rmse`, belongs to a step with that name.
-    pub fn is_type(&self) -> bool {
-        self.path.is_empty() && BUILT_IN.contains(&self.root.as_str())
-    }
-
-    /// Returns the variable for an output of a step whose name has another meaning too, like `double.rmse`. So an
-    /// expression can use both. `None`: the variable is the step.
-    pub(crate) fn variable_of_output(&self) -> Option<String> {
-        let has_meaning = self.root == "round" || BUILT_IN.contains(&self.root.as_str());
-        let field = self.path.first().filter(|_| has_meaning)?;
-        Some(format!("{}.{field}", self.root))
-    }
 }
 
 impl Expression {

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use super::Shape;
-use super::reason::{Predicate, RemainingCapacity, Shortage, Verdict, shortages};
+use super::verdict::{Predicate, RemainingCapacity, Shortage, Verdict, shortages};
 use crate::resources::{MilliCpus, Resources};
 use crate::units::Bytes;
 

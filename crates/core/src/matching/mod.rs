@@ -16,7 +16,7 @@
 //! * `place`: one pass over all requests. `capacity`: what each offer has left in this pass. `gang`:
 //!   several tasks, all or none.
 //! * `constraint`: conditions on agents. `reason`: why a request waits, and why an offer was not
-//!   used.
+//!   used. `verdict`: the check that fails on one agent.
 //! * `change`: which changes to a request would let it run. `displace`: which tasks make room for an urgent one.
 //!
 //! This module uses `expression`, `resources` and `units`, and no other module of the crate.
@@ -33,6 +33,7 @@ mod reason;
 mod reserve;
 #[cfg(test)]
 mod tests;
+mod verdict;
 
 use std::sync::Arc;
 
@@ -43,9 +44,8 @@ pub use self::agent::Agent;
 pub use self::change::Change;
 pub use self::constraint::ConstraintCache;
 pub use self::displace::{Displacement, Holder, Limit, Rooms};
-pub use self::reason::{
-    PlacementReport, Predicate, Reason, RemainingCapacity, Shortage, Verdict, explain, nearest,
-};
+pub use self::reason::{PlacementReport, Reason, explain, nearest};
+pub use self::verdict::{Predicate, RemainingCapacity, Shortage, Verdict};
 use crate::expression::Expression;
 use crate::resources::{MilliCpus, Resources};
 use crate::units::{Duration, Timestamp};

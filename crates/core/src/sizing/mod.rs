@@ -22,9 +22,7 @@ pub mod usage;
 
 pub use histogram::Histogram;
 pub use profile::{Profile, Suggestion, UsageSummary, suggested_mem};
-pub use request::{
-    Auto, SizedRequest, SizingReason, UsageHistory, max_mem, next_mem, next_request,
-};
+pub use request::{Auto, SizedRequest, SizingReason, UsageHistory, max_mem, next_request};
 pub use samples::{GpuSamples, MeasuredEnd, Samples};
 pub use usage::{GpuUsage, Usage};
 
@@ -59,6 +57,12 @@ pub fn time_left(durations: &Histogram, elapsed: u64) -> Option<u64> {
 /// Adds a percentage to `amount`.
 fn add_percent(amount: u64, percent: u64) -> u64 {
     u64::try_from(u128::from(amount) * u128::from(100 + percent) / 100).unwrap_or(u64::MAX)
+}
+
+/// Returns the next amount to try after `mem` was not enough. `None`: that was the maximum.
+#[must_use]
+pub fn next_mem(mem: Bytes, cap: Bytes) -> Option<Bytes> {
+    (mem < cap).then(|| round_up(Bytes(mem.0.saturating_mul(2))).min(cap))
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use utoipa::ToSchema;
 
 use super::profile::UsageSummary;
 use super::samples::Samples;
-use super::{MIN_SAMPLES, add_percent, round_up};
+use super::{MIN_SAMPLES, add_percent, next_mem, round_up};
 use crate::resources::{MilliCpus, Resources};
 use crate::units::Bytes;
 
@@ -125,12 +125,6 @@ pub fn max_mem(stated: &Resources, auto: Option<&Auto>) -> Bytes {
         None if stated.stated => stated.mem,
         None => Bytes(stated.mem.0.saturating_mul(UNSTATED_GROWTH)),
     }
-}
-
-/// Returns the next amount to try after `mem` was not enough. `None`: that was the maximum.
-#[must_use]
-pub fn next_mem(mem: Bytes, cap: Bytes) -> Option<Bytes> {
-    (mem < cap).then(|| round_up(Bytes(mem.0.saturating_mul(2))).min(cap))
 }
 
 fn learn(stated: &Resources, auto: &Auto, known: UsageHistory<'_>) -> SizedRequest {
