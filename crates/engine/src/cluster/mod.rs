@@ -302,3 +302,10 @@ impl Cluster {
         table.is_stalled() && 2 * nodes.iter().filter(is_well).count() > nodes.len()
     }
 }
+
+pub(crate) fn other_nodes(cluster: &Cluster) -> Vec<NodeId> {
+    let own = cluster.consensus().node_id();
+    let members = cluster.consensus().members();
+    let members = members.borrow();
+    members.keys().filter(|id| **id != own).copied().collect()
+}

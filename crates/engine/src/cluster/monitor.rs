@@ -9,12 +9,12 @@ use meson_core::units;
 use meson_core::version::ClusterVersion;
 use tokio::time::{Instant, MissedTickBehavior};
 
-use super::Cluster;
 use super::peer_table::NodeState;
 use super::placement::{Voter, position_of, successor};
 use super::stall::{self, DiskState};
 use super::topology::{self, LOOK_DURING_CHANGE};
 use super::wire::fetch_state;
+use super::{Cluster, other_nodes};
 use crate::machine;
 
 const FETCH_INTERVAL: Duration = Duration::from_secs(1);
@@ -103,13 +103,6 @@ pub(crate) async fn states_of(
     });
     let states = futures::future::join_all(replies).await;
     states.into_iter().flatten().collect()
-}
-
-pub(crate) fn other_nodes(cluster: &Cluster) -> Vec<NodeId> {
-    let own = cluster.consensus().node_id();
-    let members = cluster.consensus().members();
-    let members = members.borrow();
-    members.keys().filter(|id| **id != own).copied().collect()
 }
 
 async fn fetch_states(cluster: &Cluster) {

@@ -8,8 +8,7 @@ use meson_core::residency::Residency;
 use meson_core::version::ClusterVersion;
 use meson_protocol::token::DataPlace;
 
-use super::Cluster;
-use super::monitor::other_nodes;
+use super::{Cluster, other_nodes};
 
 impl Cluster {
     pub(crate) fn stores(&self) -> &[Store] {

@@ -13,9 +13,8 @@ use meson_core::automation::workflows::WorkflowEntry;
 use tokio::sync::{Mutex, watch};
 
 use super::files::{self, FileError};
-use super::monitor::other_nodes;
 use super::wire::fetch_topology;
-use super::{Cluster, shape};
+use super::{Cluster, other_nodes, shape};
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::{Layout, ShardKey};
 use crate::foundation::topology::Topology;

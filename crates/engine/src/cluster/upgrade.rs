@@ -9,8 +9,8 @@
 
 use meson_core::version::ClusterVersion;
 
-use super::Cluster;
-use super::monitor::{current_states, other_nodes};
+use super::monitor::current_states;
+use super::{Cluster, other_nodes};
 use crate::foundation::error::EngineError;
 
 /// Returns whether all coordinators knew a cluster version at their last report.

@@ -14,13 +14,12 @@ use meson_core::run::RunHeader;
 use meson_core::run::codec::{self, CodecError};
 use meson_core::units::Timestamp;
 use meson_core::version::ClusterVersion;
+use meson_protocol::api::{Identity, Role};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::runs::codec as codec_error;
-use super::tables::Change;
-use super::tokens::TokenRecord;
+use super::stored::codec as codec_error;
 use super::version::{RELEASE, require};
 use crate::foundation::error::EngineError;
 
@@ -393,4 +392,36 @@ fn propose_error(error: ProposeError) -> EngineError {
             reason: error.to_string(),
         },
     }
+}
+
+/// A new value for one entry.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Change {
+    /// The table and the name.
+    pub key: String,
+    /// The revision that the leader read. 0: the entry does not exist.
+    pub revision: u64,
+    /// `None`: the entry is deleted.
+    pub value: Option<Bytes>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TokenRecord {
+    /// Unique in the cluster.
+    pub name: String,
+    pub role: Role,
+    /// The token may submit and change runs of these owners.
+    pub owners: Vec<Owner>,
+    /// SHA-256 of the token. `None`: the token is revoked, and was created offline or by a sign-on.
+    pub digest: Option<String>,
+    /// When it was created or revoked.
+    pub created_at: Timestamp,
+    /// `None`: never.
+    pub expires_at: Option<Timestamp>,
+    /// Only tokens from sign-ons have this. They are stored as entries, since cluster version 3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub identity: Option<Identity>,
+    /// The token may also read the data of these private owners. Only tokens from sign-ons have some.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub reads: Vec<Owner>,
 }

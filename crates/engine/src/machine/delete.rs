@@ -19,7 +19,8 @@ use meson_core::units::Timestamp;
 
 use super::command::{ArtifactEntry, Deleted, Deletion, Response, decode};
 use super::keys::{self, RunKeys};
-use super::runs::{read_header, read_status};
+use super::runs::read_status;
+use super::stored::read_header;
 use super::{Fault, profiles};
 
 /// Deletes at most `budget` keys, and a few more in the indexes.

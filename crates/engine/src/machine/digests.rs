@@ -14,7 +14,7 @@ use meson_core::units::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::keys;
-use super::read::read_error;
+use super::stored::read_error;
 use crate::foundation::error::EngineError;
 
 /// The table of results that later runs can reuse.

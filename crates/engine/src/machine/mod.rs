@@ -12,8 +12,9 @@
 //! * [`news`]: events of a shard in their order, for triggers and waiting steps.
 //! * [`tables`]: entries, small values with a revision. Most new data needs no other command.
 //! * [`delete`]: deletes objects. [`digests`]: finds references to stored data.
-//! * [`read`]: reads the state. [`definitions`]: a cache of definitions.
-//! * [`version`]: the cluster version. [`positional`]: translates the data from before release 0.1.
+//! * [`read`]: reads the state. [`stored`]: reads single values. [`definitions`]: a cache of definitions.
+//! * [`version`]: the cluster version. [`upgrade`]: raises it.
+//! * [`positional`]: translates the data from before release 0.1.
 //!
 //! Applying a command is deterministic. An invalid command changes nothing and gets the response
 //! [`Response::Refused`]. If a replica cannot read a command, or a record that the command changes,
@@ -63,11 +64,13 @@ mod read;
 #[cfg(test)]
 pub(crate) mod recorded;
 mod runs;
+mod stored;
 mod stores;
 mod tables;
 #[cfg(test)]
 mod tests;
 mod tokens;
+mod upgrade;
 mod version;
 
 use meson_consensus::{CannotApply, ShardId, StateMachine, Transaction};
@@ -79,7 +82,8 @@ use meson_core::version::ClusterVersion;
 use self::command::encode;
 pub(crate) use self::command::propose;
 pub use self::command::{
-    ArtifactEntry, BundleMeta, Command, Deleted, Deletion, OwnedArtifact, Response, Stuck,
+    ArtifactEntry, BundleMeta, Change, Command, Deleted, Deletion, OwnedArtifact, Response, Stuck,
+    TokenRecord,
 };
 pub(crate) use self::definitions::to_bytes;
 pub use self::definitions::{Definitions, digest_of};
@@ -89,12 +93,12 @@ pub use self::positional::Positional;
 #[cfg(test)]
 pub(crate) use self::read::LOADED;
 pub(crate) use self::read::{EndedRun, HistoryEntry, Reader};
-pub(crate) use self::runs::{Generation, codec};
-pub use self::tables::Change;
+pub(crate) use self::runs::Generation;
+pub(crate) use self::stored::codec;
 pub(crate) use self::tables::Stored;
-pub use self::tokens::TokenRecord;
+pub(crate) use self::upgrade::begin;
 pub use self::version::stored_version;
-pub(crate) use self::version::{RELEASE, begin, require, version_of};
+pub(crate) use self::version::{RELEASE, require, version_of};
 
 /// The state machine of every shard.
 #[derive(Debug, Clone, Copy, Default)]
@@ -205,7 +209,7 @@ fn apply(command: Command, tx: &mut Transaction<'_>) -> Result<Response, Fault> 
         Command::RegisterNode { node, incarnation } => {
             Ok(stores::register_node(tx, node, &incarnation))
         }
-        Command::RaiseVersion { to } => version::raise(tx, to),
+        Command::RaiseVersion { to } => upgrade::raise(tx, to),
         Command::PutToken(record) => tokens::put(tx, &record),
         Command::RemoveToken { name } => Ok(tokens::remove(tx, &name)),
         Command::MarkStuck { run, stuck } => runs::mark_stuck(tx, &run, stuck.as_ref()),

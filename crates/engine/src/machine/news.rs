@@ -9,7 +9,7 @@ use meson_core::run::{RunHeader, RunStatus};
 use meson_core::version::ClusterVersion;
 
 use super::command::{ArtifactEntry, encode};
-use super::runs::read_number;
+use super::stored::read_number;
 use super::{keys, version};
 
 /// Number of news that a shard keeps. A reader that falls behind further misses some.

@@ -16,7 +16,8 @@ use meson_core::version::ClusterVersion;
 
 use super::command::{Deleted, decode, encode};
 use super::keys::{self, RunKeys};
-use super::{Fault, runs, version};
+use super::stored::read_header;
+use super::{Fault, version};
 
 /// The newest runs that [`assign_owners`] reads for workflows without an index.
 const RECENT_RUNS: usize = 10_000;
@@ -128,7 +129,7 @@ pub(super) fn assign_owners(tx: &mut Transaction<'_>) -> Result<(), Fault> {
 fn newest_runs(tx: &Transaction<'_>, index: &[u8], limit: usize) -> Vec<RunHeader> {
     let header = |(key, _): (Bytes, Bytes)| {
         let (_, run) = keys::read_newest_first(&key[index.len()..])?;
-        Some(*runs::read_header(tx, &RunKeys::new(&run)).ok()?)
+        Some(*read_header(tx, &RunKeys::new(&run)).ok()?)
     };
     tx.scan(index).take(limit).filter_map(header).collect()
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use meson_consensus::{Consistency, LogIndex, NodeId, ReadError, Shard, ShardId, View};
+use meson_consensus::{Consistency, LogIndex, NodeId, Shard, ShardId, View};
 use meson_core::automation::Entry;
 use meson_core::automation::news::News;
 use meson_core::ids::{self, IterPath, RunId};
@@ -17,13 +17,14 @@ use meson_core::sizing::Profile;
 use meson_core::units::{Duration, Timestamp};
 use serde_json::Value;
 
-use super::command::{ArtifactEntry, BundleMeta, Stuck, decode};
+use super::command::{ArtifactEntry, BundleMeta, Stuck, TokenRecord, decode};
 use super::definitions::Definitions;
 use super::digests::{self, DigestPage};
 use super::keys::{self, Announced, RunKeys};
-use super::runs::{codec, read_event, read_number, read_retention};
+use super::runs::{read_event, read_retention};
+use super::stored::{codec, read_error, read_number};
 use super::tables::{self, Stored};
-use super::tokens::{MAX_TOKENS, TokenRecord};
+use super::tokens::MAX_TOKENS;
 use crate::foundation::error::EngineError;
 
 /// Records loaded at a time. Then other actors on the thread may run.
@@ -615,13 +616,6 @@ impl Reader {
             .map(|bytes| decode(&bytes).map_err(codec))
             .transpose()?;
         Ok(meta.is_some_and(|meta| meta.missing.is_empty()))
-    }
-}
-
-pub(super) fn read_error(error: ReadError) -> EngineError {
-    EngineError::Unavailable {
-        action: "read the shard's state",
-        reason: error.to_string(),
     }
 }
 

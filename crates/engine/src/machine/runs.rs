@@ -17,8 +17,8 @@ use serde::{Deserialize, Serialize};
 use super::Fault;
 use super::command::{Response, Stuck, encode};
 use super::keys::{self, RunKeys};
+use super::stored::{read_header, read_number};
 use super::{Entry, news, profiles, tables};
-use crate::foundation::error::EngineError;
 
 /// The oldest generation of the layout from which this shard accepts derived ids of runs.
 #[derive(Default, Serialize, Deserialize)]
@@ -295,36 +295,10 @@ pub(super) fn read_status(
     }
 }
 
-pub(super) fn read_header(tx: &Transaction<'_>, keys: &RunKeys) -> Result<Box<RunHeader>, Fault> {
-    let bytes = tx
-        .get(&keys.header())
-        .ok_or_else(|| Fault::Refused("the run has no header".to_owned()))?;
-    match Record::decode(&bytes)? {
-        Record::Header(header) => Ok(header),
-        other => Err(Fault::Refused(format!(
-            "expected a header, found {other:?}"
-        ))),
-    }
-}
-
-/// Decodes the number of the newest event or item. 0: there is none.
-pub(super) fn read_number(stored: Option<&[u8]>) -> u64 {
-    stored
-        .and_then(|bytes| bytes.try_into().ok())
-        .map_or(0, u64::from_be_bytes)
-}
-
 /// Splits a stored event into its time and its encoding.
 pub(crate) fn read_event(stored: &[u8]) -> Option<(Timestamp, &[u8])> {
     let (at, event) = stored.split_first_chunk::<8>()?;
     Some((Timestamp(u64::from_be_bytes(*at)), event))
-}
-
-pub(crate) fn codec(error: impl std::fmt::Display) -> EngineError {
-    EngineError::Internal {
-        action: "read or write a stored value",
-        reason: error.to_string(),
-    }
 }
 
 /// The records of a run before the current command.

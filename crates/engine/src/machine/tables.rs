@@ -9,31 +9,19 @@
 //!   Reader::entry ──► decide ──► Change { key, revision, value } ──► Leader::write
 //! ```
 
-use bytes::Bytes;
 use meson_consensus::Transaction;
 use meson_core::automation::Entry;
 use meson_core::automation::news::News;
 use meson_core::run::codec;
 use serde::{Deserialize, Serialize};
 
-use super::command::Response;
+use super::command::{Change, Response};
 use super::keys;
 use super::news;
 use crate::foundation::error::EngineError;
 
 /// The key of changes that add an item to the news. It is in no table.
 const NEWS: &str = "news";
-
-/// A new value for one entry.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Change {
-    /// The table and the name.
-    pub key: String,
-    /// The revision that the leader read. 0: the entry does not exist.
-    pub revision: u64,
-    /// `None`: the entry is deleted.
-    pub value: Option<Bytes>,
-}
 
 impl Change {
     /// Stores `value`, if the entry still has this revision.

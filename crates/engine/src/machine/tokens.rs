@@ -1,40 +1,17 @@
 //! Stores tokens of the HTTP API. Only their digests are stored.
 
 use meson_consensus::Transaction;
-use meson_core::owner::Owner;
 use meson_core::units::{Duration, Timestamp};
-use meson_protocol::api::{Identity, Role, TokenView};
-use serde::{Deserialize, Serialize};
+use meson_protocol::api::TokenView;
 
 use super::Fault;
-use super::command::{Response, decode, encode};
+use super::command::{Response, TokenRecord, decode, encode};
 use super::keys;
 
 /// Limit of stored tokens, so that all of them fit on one page.
 pub(crate) const MAX_TOKENS: usize = 4_096;
 /// An expired token is deleted after this time.
 const KEEP_EXPIRED: Duration = Duration(30 * 24 * 3_600 * 1_000);
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TokenRecord {
-    /// Unique in the cluster.
-    pub name: String,
-    pub role: Role,
-    /// The token may submit and change runs of these owners.
-    pub owners: Vec<Owner>,
-    /// SHA-256 of the token. `None`: the token is revoked, and was created offline or by a sign-on.
-    pub digest: Option<String>,
-    /// When it was created or revoked.
-    pub created_at: Timestamp,
-    /// `None`: never.
-    pub expires_at: Option<Timestamp>,
-    /// Only tokens from sign-ons have this. They are stored as entries, since cluster version 3.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub identity: Option<Identity>,
-    /// The token may also read the data of these private owners. Only tokens from sign-ons have some.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub reads: Vec<Owner>,
-}
 
 impl TokenRecord {
     pub(crate) fn view(self, now: Timestamp) -> TokenView {

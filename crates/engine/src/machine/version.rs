@@ -4,28 +4,13 @@
 //! log. A new shard starts with the newest version that its first leader supports. Later an
 //! operator raises the version.
 
-use meson_consensus::{CannotApply, Consistency, Shard, Term, Transaction};
+use meson_consensus::{CannotApply, Consistency, Shard, Transaction};
 use meson_core::version::ClusterVersion;
 
-use super::command::{Command, Response, propose};
-use super::{Fault, keys, profiles};
+use super::keys;
 use crate::foundation::error::EngineError;
 
 pub(crate) const RELEASE: &str = env!("CARGO_PKG_VERSION");
-
-/// Raises the version. It is never lowered.
-pub(super) fn raise(tx: &mut Transaction<'_>, to: ClusterVersion) -> Result<Response, Fault> {
-    if to > ClusterVersion::NEWEST {
-        return Err(Fault::Unreadable(unknown(to)));
-    }
-    if to >= ClusterVersion::V3 {
-        profiles::assign_owners(tx)?;
-    }
-    if !has(tx, to) {
-        tx.put(keys::VERSION, to.0.to_be_bytes().to_vec());
-    }
-    Ok(Response::Done)
-}
 
 /// Returns whether the state has at least this version.
 pub(super) fn has(tx: &Transaction<'_>, version: ClusterVersion) -> bool {
@@ -43,7 +28,7 @@ pub(super) fn check(state: &Transaction<'_>) -> Result<(), CannotApply> {
     }
 }
 
-fn unknown(version: ClusterVersion) -> String {
+pub(super) fn unknown(version: ClusterVersion) -> String {
     format!(
         "the cluster has version {version}, and release {RELEASE} supports versions up to {}",
         ClusterVersion::NEWEST
@@ -92,23 +77,6 @@ pub(crate) async fn version_of(shard: &Shard) -> Result<ClusterVersion, EngineEr
     Ok(stored_version(shard)
         .await?
         .unwrap_or(ClusterVersion::NEWEST))
-}
-
-/// Sets the version in a new shard, or with `raise` in any shard. Returns the resulting version.
-pub(crate) async fn begin(
-    shard: &Shard,
-    term: Term,
-    to: ClusterVersion,
-    raise: bool,
-) -> Result<Option<ClusterVersion>, EngineError> {
-    match stored_version(shard).await? {
-        Some(has) if !raise || has >= to => return Ok(Some(has)),
-        _ => {}
-    }
-    match propose(shard, term, &Command::RaiseVersion { to }).await? {
-        Response::Done => Ok(Some(to)),
-        other => Err(other.unexpected("set the cluster version")),
-    }
 }
 
 /// Fails if the cluster version is lower than `needs`.

@@ -18,7 +18,7 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::Engine;
 use crate::cluster::recovery::Survey;
-use crate::cluster::{monitor, wire};
+use crate::cluster::{other_nodes, wire};
 use crate::foundation::error::EngineError;
 use crate::machine::keys;
 use crate::pools::messages::Opening;
@@ -131,7 +131,7 @@ impl Engine {
 
     async fn best_replica(&self, shard: &Shard) -> Result<NodeId, EngineError> {
         let mut survey = Survey::new(self.node.consensus().node_id(), self.replica_logs());
-        let mut others = monitor::other_nodes(&self.node);
+        let mut others = other_nodes(&self.node);
         let links = self.node.peers().links();
         others.retain(|node| {
             !links

@@ -18,8 +18,8 @@ use meson_protocol::api::{
 };
 
 use super::Engine;
+use super::iterations::parse_iteration;
 use super::lists::Coverage;
-use super::runs::parse_iteration;
 use crate::foundation::error::{EngineError, check_name};
 use crate::foundation::layout::ShardKey;
 use crate::machine::Reader;

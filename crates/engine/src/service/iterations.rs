@@ -9,7 +9,6 @@ use meson_core::version::ClusterVersion;
 use meson_protocol::api::RunSummary;
 
 use super::Engine;
-use super::runs::parse_iteration;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::{self, codec};
@@ -166,4 +165,19 @@ impl ShardCall for ListFailures {
         });
         groups.await?.map(Json).ok_or_else(|| outside(Self::ACTION))
     }
+}
+
+/// Parses the iteration that a request names. `None`: it names none.
+pub(super) fn parse_iteration(
+    action: &'static str,
+    text: Option<&str>,
+) -> Result<Option<IterPath>, EngineError> {
+    let parse = |text: &str| {
+        text.parse().map_err(|_| EngineError::BadInput {
+            action,
+            reason: format!("invalid iteration {text:?}"),
+            remedy: "write a number such as `17`, or `2-17` in nested loops".to_owned(),
+        })
+    };
+    text.map(parse).transpose()
 }

@@ -5,7 +5,7 @@ use meson_core::run::Input;
 use meson_protocol::api::RunSummary;
 
 use super::Engine;
-use super::runs::parse_iteration;
+use super::iterations::parse_iteration;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::runs::control::ChangeRun;

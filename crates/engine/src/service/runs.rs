@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use super::Engine;
 use super::events::event_view;
-use super::iterations::read_step;
+use super::iterations::{parse_iteration, read_step};
 use super::run_detail::run_detail;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
@@ -314,21 +314,6 @@ impl Engine {
     pub(super) fn page_size(&self, limit: usize) -> usize {
         limit.clamp(1, self.node.limits().page_items)
     }
-}
-
-/// Parses the iteration that a request names. `None`: it names none.
-pub(super) fn parse_iteration(
-    action: &'static str,
-    text: Option<&str>,
-) -> Result<Option<IterPath>, EngineError> {
-    let parse = |text: &str| {
-        text.parse().map_err(|_| EngineError::BadInput {
-            action,
-            reason: format!("invalid iteration {text:?}"),
-            remedy: "write a number such as `17`, or `2-17` in nested loops".to_owned(),
-        })
-    };
-    text.map(parse).transpose()
 }
 
 shard_call! {

@@ -12,8 +12,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use super::Engine;
-use super::iterations::{outside, read_step};
-use super::runs::parse_iteration;
+use super::iterations::{outside, parse_iteration, read_step};
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::runs::{Json, Leader, ShardCall, shard_call};

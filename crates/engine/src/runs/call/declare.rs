@@ -1,20 +1,5 @@
 //! Declares calls to shard leaders.
 
-use serde::Serialize;
-use serde::de::DeserializeOwned;
-
-/// Name of the reply of calls that return nothing.
-pub(crate) const DONE: &str = "Done";
-
-/// The form of a call in messages. [`shard_call!`] implements it.
-pub(crate) trait Declared:
-    Clone + Serialize + DeserializeOwned + Send + Sync + 'static
-{
-    type Reply: Serialize + DeserializeOwned + Send;
-    const NAME: &'static str;
-    const REPLY_NAME: &'static str;
-}
-
 /// Declares a call with its arguments and its reply, and registers it for requests of other coordinators.
 ///
 /// ```text

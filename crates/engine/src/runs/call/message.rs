@@ -4,10 +4,10 @@ use std::fmt;
 use std::marker::PhantomData;
 
 use serde::de::value::UnitDeserializer;
-use serde::de::{EnumAccess, Error as _, IntoDeserializer, VariantAccess, Visitor};
+use serde::de::{
+    DeserializeOwned, EnumAccess, Error as _, IntoDeserializer, VariantAccess, Visitor,
+};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-
-use super::declare::{DONE, Declared};
 
 /// A call in a message: a map from its name to its arguments, as serde encodes an enum.
 pub(super) struct NamedCall<'c, C>(pub(super) &'c C);
@@ -85,6 +85,18 @@ impl<'de, C: Declared> Visitor<'de> for ReplyVisitor<C> {
         }
         value.newtype_variant().map(NamedReply)
     }
+}
+
+/// Name of the reply of calls that return nothing.
+pub(crate) const DONE: &str = "Done";
+
+/// The form of a call in messages. [`shard_call!`](super::shard_call) implements it.
+pub(crate) trait Declared:
+    Clone + Serialize + DeserializeOwned + Send + Sync + 'static
+{
+    type Reply: Serialize + DeserializeOwned + Send;
+    const NAME: &'static str;
+    const REPLY_NAME: &'static str;
 }
 
 #[cfg(test)]

@@ -25,8 +25,8 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-pub(crate) use self::declare::{DONE, Declared, shard_call};
-pub(crate) use self::message::ReceivedCall;
+pub(crate) use self::declare::shard_call;
+pub(crate) use self::message::{DONE, Declared, ReceivedCall};
 use self::message::{NamedCall, NamedReply};
 pub(crate) use self::receive::{Handler, Serve, receive};
 use super::node::Node;

@@ -1,9 +1,9 @@
 //! The phases of an attempt.
 
-use meson_core::run::TaskPlacement;
+use meson_core::run::{Outcome, Seat, TaskPlacement};
+use meson_core::sizing::Usage;
 
 use super::events::Action;
-use super::state::TaskStatus;
 
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Phase {
@@ -75,4 +75,73 @@ pub(super) enum AfterCommit {
     /// The attempt now waits in this pool.
     Move(String),
     Stop,
+}
+
+/// The state of a launched task.
+#[derive(Debug, Clone, PartialEq)]
+pub(super) struct TaskStatus {
+    pub(super) agent: Seat,
+    pub(super) host: String,
+    pub(super) news: LaunchNews,
+    /// Set while the task is running, with its URL if it has one.
+    pub(super) running: Option<Option<String>>,
+    /// A reconciliation reported the end of the task, but the update with its result has not arrived.
+    pub(super) awaits_result: bool,
+    /// The resource usage until now.
+    pub(super) usage: Option<Usage>,
+    pub(super) end: Option<TaskEnd>,
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub(super) struct TaskEnd {
+    pub(super) outcome: Outcome,
+    pub(super) usage: Option<Usage>,
+    /// Sent when the end of the whole attempt is committed. Until then the agent keeps the update
+    /// and repeats it for the next step actor.
+    pub(super) acknowledge: Option<Action>,
+    /// Number of tasks that ended before.
+    pub(super) position: usize,
+}
+
+impl TaskStatus {
+    pub(super) fn launched_on(TaskPlacement { agent, host }: TaskPlacement) -> Self {
+        Self {
+            agent,
+            host,
+            news: LaunchNews::Missing { staged: 0 },
+            running: None,
+            awaits_result: false,
+            usage: None,
+            end: None,
+        }
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        self.end.is_some()
+    }
+
+    pub(super) fn has_succeeded(&self) -> bool {
+        self.end
+            .as_ref()
+            .is_some_and(|end| matches!(end.outcome, Outcome::Succeeded { .. }))
+    }
+
+    /// Returns whether the task is running or has succeeded.
+    pub(super) fn is_up(&self) -> bool {
+        if self.has_ended() {
+            self.has_succeeded()
+        } else {
+            self.running.is_some()
+        }
+    }
+
+    /// Returns whether there was no news about the task since the last launch timeout.
+    pub(super) fn has_no_news(&self) -> bool {
+        matches!(self.news, LaunchNews::Missing { .. }) && !self.has_ended()
+    }
+
+    /// Returns whether the task is not running yet. It may never have been launched.
+    pub(super) fn is_starting(&self) -> bool {
+        !self.has_ended() && self.running.is_none()
+    }
 }

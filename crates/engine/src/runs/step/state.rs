@@ -33,9 +33,8 @@ use meson_core::run::{Failure, FailureClass, Input, Outcome, TaskPlacement};
 use meson_core::sizing::Usage;
 
 use super::events::{Action, Event};
-use super::phase::{AfterCommit, OpenReport, Phase};
+use super::phase::{AfterCommit, OpenReport, Phase, TaskStatus};
 
-pub(super) use self::tasks::TaskStatus;
 #[cfg(test)]
 pub(super) use self::updates::MAX_STAGED;
 

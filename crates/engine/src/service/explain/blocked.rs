@@ -2,10 +2,9 @@
 
 use meson_core::definition::Definition;
 use meson_core::ids::{Instance, NodeId};
+use meson_core::run::record::StepSummary;
 use meson_core::run::view::{NotEntered, not_entered};
 use meson_core::run::{Plan, Records, RunState, StepState, status, summary};
-
-use super::step::ended;
 
 /// Unfinished predecessors that an explanation names.
 const NAMED: usize = 3;
@@ -99,4 +98,12 @@ fn leaves(definition: &Definition, node: NodeId) -> Vec<NodeId> {
         open.extend(children.into_iter().rev());
     }
     found
+}
+
+pub(super) fn ended(summary: &StepSummary) -> u32 {
+    StepState::ALL
+        .into_iter()
+        .filter(|state| state.is_ended())
+        .map(|state| summary.count(state))
+        .sum()
 }

@@ -17,7 +17,7 @@ use self::step::{
     PoolStatus, QueuedAttempt, StepStatus, UnfinishedSteps, pause_of, step_status, unfinished_steps,
 };
 use super::Engine;
-use super::runs::parse_iteration;
+use super::iterations::parse_iteration;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::foundation::options::DRILL;

@@ -12,7 +12,7 @@ use meson_core::run::{
 use meson_protocol::api::IterationCounts;
 use serde::{Deserialize, Serialize};
 
-use super::blocked::why_not_started;
+use super::blocked::{ended, why_not_started};
 use super::limits::{claim_of_queued, claims_of, may_wait};
 use crate::foundation::error::EngineError;
 use crate::runs::limits::Claim;
@@ -243,14 +243,6 @@ pub(crate) fn unfinished_steps(
 /// Returns the pause of the run. `None`: the run is not paused.
 pub(super) fn pause_of(records: &dyn Records) -> Option<PauseView> {
     status(records)?.paused.as_ref().map(PauseView::from)
-}
-
-pub(super) fn ended(summary: &StepSummary) -> u32 {
-    StepState::ALL
-        .into_iter()
-        .filter(|state| state.is_ended())
-        .map(|state| summary.count(state))
-        .sum()
 }
 
 /// Describes how many iterations failed. `None`: no iteration did. Counts like the view of a run.

@@ -1,80 +1,10 @@
 //! The tasks of a launched attempt: one, or all tasks of a gang.
 
-use meson_core::run::Seat;
-use meson_core::run::{Failure, FailureClass, Outcome, TaskPlacement};
+use meson_core::run::{Failure, FailureClass, Outcome};
 use meson_core::sizing::Usage;
 
 use super::super::events::Action;
-use super::super::phase::LaunchNews;
-
-/// The state of a launched task.
-#[derive(Debug, Clone, PartialEq)]
-pub(in super::super) struct TaskStatus {
-    pub(in super::super) agent: Seat,
-    pub(in super::super) host: String,
-    pub(in super::super) news: LaunchNews,
-    /// Set while the task is running, with its URL if it has one.
-    pub(in super::super) running: Option<Option<String>>,
-    /// A reconciliation reported the end of the task, but the update with its result has not arrived.
-    pub(in super::super) awaits_result: bool,
-    /// The resource usage until now.
-    pub(in super::super) usage: Option<Usage>,
-    pub(in super::super) end: Option<TaskEnd>,
-}
-
-#[derive(Debug, Clone, PartialEq)]
-pub(in super::super) struct TaskEnd {
-    pub(in super::super) outcome: Outcome,
-    pub(in super::super) usage: Option<Usage>,
-    /// Sent when the end of the whole attempt is committed. Until then the agent keeps the update
-    /// and repeats it for the next step actor.
-    pub(in super::super) acknowledge: Option<Action>,
-    /// Number of tasks that ended before.
-    pub(in super::super) position: usize,
-}
-
-impl TaskStatus {
-    pub(in super::super) fn launched_on(TaskPlacement { agent, host }: TaskPlacement) -> Self {
-        Self {
-            agent,
-            host,
-            news: LaunchNews::Missing { staged: 0 },
-            running: None,
-            awaits_result: false,
-            usage: None,
-            end: None,
-        }
-    }
-
-    pub(in super::super) fn has_ended(&self) -> bool {
-        self.end.is_some()
-    }
-
-    pub(super) fn has_succeeded(&self) -> bool {
-        self.end
-            .as_ref()
-            .is_some_and(|end| matches!(end.outcome, Outcome::Succeeded { .. }))
-    }
-
-    /// Returns whether the task is running or has succeeded.
-    pub(in super::super) fn is_up(&self) -> bool {
-        if self.has_ended() {
-            self.has_succeeded()
-        } else {
-            self.running.is_some()
-        }
-    }
-
-    /// Returns whether there was no news about the task since the last launch timeout.
-    pub(in super::super) fn has_no_news(&self) -> bool {
-        matches!(self.news, LaunchNews::Missing { .. }) && !self.has_ended()
-    }
-
-    /// Returns whether the task is not running yet. It may never have been launched.
-    pub(in super::super) fn is_starting(&self) -> bool {
-        !self.has_ended() && self.running.is_none()
-    }
-}
+use super::super::phase::TaskStatus;
 
 /// Returns whether a task has failed or was killed.
 pub(super) fn has_failed(tasks: &[TaskStatus]) -> bool {

@@ -5,9 +5,9 @@ use meson_core::run::{Input, Outcome, TaskPlacement};
 use meson_core::sizing::Usage;
 
 use super::super::events::Action;
-use super::super::phase::{AfterCommit, LaunchNews, Phase};
+use super::super::phase::{AfterCommit, LaunchNews, Phase, TaskEnd, TaskStatus};
 use super::super::result;
-use super::tasks::{self, TaskEnd, TaskStatus};
+use super::tasks;
 use super::{StepState, acknowledgement, infrastructure_failure, launched};
 
 /// After this many launch timeouts in a row without news from the agent, the task counts as lost.
