@@ -20,9 +20,9 @@ use tokio::time::sleep;
 
 use super::{
     Report,
-    node::{Link, Release, Services, options},
+    node::{Link, Release, Services, Start, options},
     wire::{Place, Process, Wire},
-    world::{Start, World, simulate},
+    world::{World, simulate},
 };
 use crate::crash::{Acknowledged, Command, Depth, Ledger, compare, last_key, number};
 

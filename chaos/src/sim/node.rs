@@ -3,8 +3,8 @@
 use std::{
     collections::BTreeMap,
     fs, io,
-    path::Path,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::AtomicI64},
     time::Duration,
 };
 
@@ -19,11 +19,45 @@ use meson_engine::{Coordinators, Engine, PeerLink, PeerTraffic, bootstrap::Histo
 use meson_protocol::notification::Notification;
 use tokio::{sync::watch, time::timeout};
 
-use super::{
-    wire::{Place, Process, Reply, Wire, answered},
-    world::Start,
-};
+use super::wire::{Place, Process, Reply, Wire, answered};
 use crate::crash::tracker;
+
+/// Everything that the process of a node gets when it starts.
+pub(super) struct Start {
+    pub(super) node: u64,
+    pub(super) release: Release,
+    pub(super) link: Arc<Link>,
+    /// Its data folder.
+    pub(super) data: PathBuf,
+    /// Seed for the random choices of the node.
+    pub(super) seed: u64,
+    pub(super) clock: MachineClock,
+    /// The first member that is far away from the others.
+    pub(super) far: Option<u64>,
+}
+
+/// Milliseconds that the clock of a machine is ahead.
+pub(super) type MachineClock = Arc<AtomicI64>;
+
+impl Start {
+    /// Returns the folder for all shards.
+    pub(super) fn shards(&self) -> PathBuf {
+        shards(&self.data)
+    }
+
+    /// Returns the region of a node. Empty: the cluster has only one.
+    pub(super) fn region(&self, node: u64) -> &'static str {
+        match self.far {
+            None => "",
+            Some(far) if far == node => "us",
+            Some(_) => "eu",
+        }
+    }
+}
+
+pub(super) fn shards(data: &Path) -> PathBuf {
+    data.join("shards")
+}
 
 /// The parts of a running node that answer requests.
 #[derive(Clone)]

@@ -30,11 +30,11 @@ use tokio::{task::spawn_local, time::sleep};
 use super::{
     Report,
     client::{Client, FOUNDERS, NODES},
-    node::{Directory, Link, Release, Request, Services, Task, options},
+    node::{Directory, Link, Release, Request, Services, Start, Task, options},
     operator::Operator,
     pool::{Cluster, SimulatedPool},
     wire::Wire,
-    world::{EPOCH, Start, World, simulate},
+    world::{EPOCH, World, simulate},
 };
 use meson_harness::{
     check,

@@ -6,10 +6,7 @@ use std::{
     collections::BTreeMap,
     fmt, fs,
     path::{Path, PathBuf},
-    sync::{
-        Arc,
-        atomic::{AtomicI64, Ordering::SeqCst},
-    },
+    sync::{Arc, atomic::Ordering::SeqCst},
 };
 
 use anyhow::{Context, Result, bail, ensure};
@@ -22,7 +19,7 @@ use super::{
     Report, Timeline,
     host::Host,
     mesos::Mesos,
-    node::{Directory, Link, Release, Request, Services, copy_folder},
+    node::{Directory, Link, MachineClock, Release, Request, Services, Start, copy_folder, shards},
     pool::Cluster,
     wire::{Place, Process, Wire},
 };
@@ -40,43 +37,6 @@ const CHECK: u64 = 10;
 const ELECTION: u64 = 3_000;
 /// In memory, because the simulation itself decides which writes a power loss destroys.
 const MEMORY: &str = "/dev/shm";
-
-/// Everything that the process of a node gets when it starts.
-pub(super) struct Start {
-    pub(super) node: u64,
-    pub(super) release: Release,
-    pub(super) link: Arc<Link>,
-    /// Its data folder.
-    pub(super) data: PathBuf,
-    /// Seed for the random choices of the node.
-    pub(super) seed: u64,
-    pub(super) clock: MachineClock,
-    /// The first member that is far away from the others.
-    far: Option<u64>,
-}
-
-/// Milliseconds that the clock of a machine is ahead.
-pub(super) type MachineClock = Arc<AtomicI64>;
-
-impl Start {
-    /// Returns the folder for all shards.
-    pub(super) fn shards(&self) -> PathBuf {
-        shards(&self.data)
-    }
-
-    /// Returns the region of a node. Empty: the cluster has only one.
-    pub(super) fn region(&self, node: u64) -> &'static str {
-        match self.far {
-            None => "",
-            Some(far) if far == node => "us",
-            Some(_) => "eu",
-        }
-    }
-}
-
-fn shards(data: &Path) -> PathBuf {
-    data.join("shards")
-}
 
 /// Returns the program that a node runs.
 pub(super) type Program = Box<dyn Fn(Start) -> LocalBoxFuture<'static, ()>>;

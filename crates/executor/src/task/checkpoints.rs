@@ -11,7 +11,7 @@ use std::time::Duration;
 use meson_artifacts::{BlobRef, Error, Links, fetch, send};
 use meson_protocol::task::{SaveTraining, StoredCheckpoint, TrainingState};
 
-use super::prepare::remove_old;
+use super::retention::remove_old;
 use super::{Attempt, checkpoint_note};
 use crate::coordinators::{Coordinators, REQUEST_TIMEOUT, short_body};
 use crate::downloads::Inputs;

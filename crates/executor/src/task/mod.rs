@@ -193,7 +193,7 @@ fn open(
     let coordinators = Coordinators::of(&context.http, payload, task)?;
     layout
         .map_or(Ok(()), |it| prepare::create_folders(it, &context.retention))
-        .and_then(|()| prepare::remove_old(logs_folder))
+        .and_then(|()| retention::remove_old(logs_folder))
         .map_err(|error| {
             TaskFailure::infrastructure(format!(
                 "cannot create the task folder {}: {error}; check the disk of the agent",

@@ -7,10 +7,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use meson_artifacts::remove_folder;
 use nix::unistd::Uid;
 
 use super::inputs::{Provided, folders, provide};
+use super::retention::remove_old;
 use super::{Attempt, Retention, checkpoints};
 use crate::docker::ContainerUser;
 use crate::environment::{input_file, long_values, values_file};
@@ -21,17 +21,6 @@ use crate::render::{as_file, with_paths};
 use crate::reuse::Python;
 use crate::secrets::Secrets;
 use crate::storage::blocking;
-
-/// Deletes the folder of a task if it exists. Task ids are unique, so it belongs to an executor that has died.
-///
-/// # Errors
-/// An error of the file system.
-pub fn remove_old(path: &Path) -> io::Result<()> {
-    match remove_folder(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => Ok(()),
-    }
-}
 
 /// Creates the folders of an attempt, and the files that the step may write.
 ///

@@ -9,6 +9,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
+use meson_artifacts::remove_folder;
+
 use crate::layout::Layout;
 
 /// The folders of this number of ended tasks are kept, so that users can inspect them.
@@ -138,5 +140,16 @@ fn report(folder: &Path, removed: io::Result<()>) {
         Err(error) => {
             tracing::warn!(folder = %folder.display(), %error, "cannot delete the files of an ended task");
         }
+    }
+}
+
+/// Deletes the folder of a task if it exists. Task ids are unique, so it belongs to an executor that has died.
+///
+/// # Errors
+/// An error of the file system.
+pub(super) fn remove_old(path: &Path) -> io::Result<()> {
+    match remove_folder(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        _ => Ok(()),
     }
 }

@@ -8,9 +8,10 @@ use meson_core::units::Bytes;
 use meson_kubernetes::{NodeClass, PodTemplate, Toleration};
 use serde::Deserialize;
 
-use super::mesos::{Packing, default_pool, executor_mem, yes};
 use super::owners::{OwnerEntry, terms};
-use super::pools::{check_environment, check_name, worker_life_s};
+use super::pool_keys::{
+    Packing, check_environment, check_name, default_pool, executor_mem, worker_life_s, yes,
+};
 use super::prices::PoolPrices;
 
 /// A namespace of a Kubernetes cluster.

@@ -10,7 +10,7 @@ use serde::Deserialize;
 use super::cache;
 use super::masters::{self, CredentialFile, MasterNames, MasterTls, PoolEncoding};
 use super::owners::{OwnerEntry, terms};
-use super::pools::check_name;
+use super::pool_keys::{Packing, check_environment, check_name, default_pool, executor_mem, yes};
 use super::prices::PoolPrices;
 use super::users::{check_mounts, check_users, step_user};
 
@@ -99,15 +99,6 @@ pub(crate) struct Pool {
     pub(crate) owners: BTreeMap<String, OwnerEntry>,
     #[serde(default)]
     pub(crate) prices: Option<PoolPrices>,
-}
-
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema, serde::Serialize))]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum Packing {
-    #[default]
-    Pack,
-    Spread,
 }
 
 /// How fast tasks are launched.
@@ -254,20 +245,11 @@ impl MemoryMode {
     }
 }
 
-pub(super) fn default_pool() -> String {
-    "default".to_owned()
-}
 fn any_role() -> String {
     "*".to_owned()
 }
-pub(super) fn yes() -> bool {
-    true
-}
 fn executor_cpus() -> f64 {
     0.1
-}
-pub(super) fn executor_mem() -> u64 {
-    64
 }
 
 /// A day.
@@ -310,7 +292,7 @@ impl Pool {
         )?;
         check_name(&self.name)?;
         terms(&self.owners)?;
-        super::pools::check_environment(&self.environment)?;
+        check_environment(&self.environment)?;
         self.circuit_breaker.check()?;
         self.executor.cache_variables()?;
         let roles = self

@@ -17,6 +17,7 @@ mod masters;
 mod mesos;
 mod notify;
 mod owners;
+mod pool_keys;
 mod pools;
 mod prices;
 #[cfg(test)]
@@ -48,10 +49,11 @@ pub(crate) use self::http::{Http, Tls};
 #[cfg(feature = "kubernetes")]
 pub(crate) use self::kubernetes::KubernetesPool;
 pub(crate) use self::masters::{CredentialFile, MasterNames, MasterTls, PoolEncoding};
-pub(crate) use self::mesos::{CircuitBreaker, Executor, MemoryMode, Pacing, Packing, Pool};
+pub(crate) use self::mesos::{CircuitBreaker, Executor, MemoryMode, Pacing, Pool};
 pub(crate) use self::notify::{Address, NotifyTarget};
 pub(crate) use self::owners::{OwnerEntry, terms};
-pub(crate) use self::pools::{AnyPool, worker_life_s};
+pub(crate) use self::pool_keys::{Packing, worker_life_s};
+pub(crate) use self::pools::AnyPool;
 use self::renamed::OldKey;
 pub(crate) use self::retention::Retention;
 pub(crate) use self::runs::Runs;

@@ -1,7 +1,5 @@
 //! `[[pool]]`: its `kind` decides which other keys it has.
 
-use std::collections::BTreeMap;
-
 use serde::de::{DeserializeOwned, Error};
 use serde::{Deserialize, Deserializer};
 
@@ -97,33 +95,4 @@ fn parse<T: DeserializeOwned, E: Error>(table: toml::Table) -> Result<T, E> {
         };
         E::custom(format!("pool {name:?}: {message}{key}"))
     })
-}
-
-pub(super) fn check_environment(
-    variables: &BTreeMap<String, String>,
-) -> Result<(), (&'static str, String)> {
-    let mut names = variables.keys();
-    match names.find(|name| name.is_empty() || name.contains(['=', '\0'])) {
-        Some(name) => Err((
-            "pool.environment",
-            format!("invalid name of a variable: {name:?}"),
-        )),
-        None => Ok(()),
-    }
-}
-
-pub(crate) fn worker_life_s() -> u32 {
-    900
-}
-
-/// Checks a pool's name. Operators type it in commands, and it is a part of folder names.
-pub(super) fn check_name(name: &str) -> Result<(), (&'static str, String)> {
-    let good = |c: char| c.is_ascii_alphanumeric() || "_-.".contains(c);
-    if !name.is_empty() && name.chars().all(good) {
-        return Ok(());
-    }
-    Err((
-        "pool.name",
-        format!("invalid name {name:?}: use letters, digits, `_`, `-` and `.`"),
-    ))
 }

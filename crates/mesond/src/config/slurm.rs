@@ -9,9 +9,10 @@ use meson_slurm::{Commands, JobUser};
 use nix::unistd::{Uid, User};
 use serde::Deserialize;
 
-use super::mesos::{Packing, default_pool, executor_mem, yes};
 use super::owners::{OwnerEntry, terms};
-use super::pools::{check_environment, check_name, worker_life_s};
+use super::pool_keys::{
+    Packing, check_environment, check_name, default_pool, executor_mem, worker_life_s, yes,
+};
 use super::prices::PoolPrices;
 use super::users::{check_mounts, container_variables, step_user};
 

@@ -7,7 +7,6 @@ use meson_mesos::encoding::Encoding;
 use tokio::sync::watch;
 
 use super::auth::Credentials;
-use super::election::Leadership;
 
 /// An error response. Boxed, because it is large and rare.
 #[derive(Debug)]
@@ -103,6 +102,16 @@ pub(super) fn header_text<'a>(request: &'a HttpRequest, name: &str) -> Option<&'
         .headers()
         .get(name)
         .and_then(|value| value.to_str().ok())
+}
+
+/// The leading master.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Leadership {
+    Leading,
+    /// Another master leads, at this `host:port`. `None` if it is unknown or does not exist.
+    Following(Option<String>),
+    /// This master has lost its leadership for this reason, and must end.
+    Lost(String),
 }
 
 #[cfg(test)]

@@ -12,8 +12,7 @@ use meson_mesos::scheduler::Event;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
-use super::checks::RequestChecks;
-use super::election::Leadership;
+use super::checks::{Leadership, RequestChecks};
 use super::input::{Input, Output, Reply, StreamId};
 use super::registry::RegistryFile;
 use super::state::{Config, Master};

@@ -8,6 +8,7 @@ use meson_mesos::types::MasterInfo;
 use meson_mesos::zookeeper::{Session, ZkError, ZkUrl, join, leader};
 use tokio::sync::watch;
 
+use super::checks::Leadership;
 use super::driver::SharedDriver;
 
 /// The delay before the next attempt to reach ZooKeeper.
@@ -25,16 +26,6 @@ pub enum Election {
         /// A master loses its leadership after this time without contact to ZooKeeper.
         session_timeout: Duration,
     },
-}
-
-/// The leading master.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Leadership {
-    Leading,
-    /// Another master leads, at this `host:port`. `None` if it is unknown or does not exist.
-    Following(Option<String>),
-    /// This master has lost its leadership for this reason, and must end.
-    Lost(String),
 }
 
 impl Election {

@@ -54,8 +54,9 @@ mod validation;
 mod tests;
 
 pub use auth::{Credentials, CredentialsError};
+pub use checks::Leadership;
 pub use drain::{Deactivation, Drain};
-pub use election::{Election, Leadership};
+pub use election::Election;
 pub use input::{Input, Output, Reply, StreamId};
 pub use maintenance::{MachineId, Schedule, Window};
 pub use operator::OperatorCall;

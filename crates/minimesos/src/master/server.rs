@@ -10,9 +10,9 @@ use meson_mesos::types::{Address, Capability, CapabilityType, DomainInfo, Master
 use tokio::sync::watch;
 
 use super::auth::Credentials;
-use super::checks::RequestChecks;
+use super::checks::{Leadership, RequestChecks};
 use super::driver::{Driver, SharedDriver, run_timer};
-use super::election::{Election, Leadership, contend};
+use super::election::{Election, contend};
 use super::http;
 use super::registry::{RegistryError, RegistryFile};
 use super::state::{Config, Master};
