@@ -1,0 +1,51 @@
+"""Programs and pickles can contain the module names of release 0.3."""
+
+import subprocess
+import sys
+from importlib import import_module
+from pathlib import Path
+
+import meson
+
+# Each module of release 0.3, with a main name in it.
+NAMES = """
+aliases.promote batch_steps.batches batching.divide.divide batching.join.join batching.kinds.Content
+batching.lists.read batching.parquet.divide batching.texts.divide branches.Branches bundle.Bundle call.main
+carry.Variables cells.Cells channel.Channel client.Client compiled.Compiled compiler.compile curves.rows
+display.display edges.Graph encoding.Pickle environment.main files.read_output flow.for_each fork_safety.Watcher
+forks.Template frames.assign functions.Function halving.Search left_behind.warn_about_files limits.check_nodes
+local.LocalRun local_packages.add long.load lowering.nodes members.Members modules.Finder objects.restore
+options.cron packages.install parameters.bound pickles.load placeholders.Placeholder preload.plan programs.command
+project.Project proxy.is_loopback reach.Reach recording.record results.StepResult returned.chosen runs.Run
+sampling.uniform script.output search.add_search shell.Shell steps.Step syntax.parse tables.read targets.Target
+templates.template tool.main training.checkpoint uploads.Uploads values.Values warm.main workflows.Workflow
+"""
+
+# Release 0.3 wrote this: `pickle.dumps([meson.pickle({1: (2, 3)}), meson.integers, meson.MesonError("no data")], 0)`
+PICKLE = (
+    b"(lp0\nccopy_reg\n_reconstructor\np1\n(cmeson.encoding\nPickle\np2\nc__builtin__\nobject\np3\nNt"
+    b"p4\nRp5\n(dp6\nVvalue\np7\n(dp8\nI1\n(I2\nI3\ntp9\nssbacmeson.sampling\nintegers\np10\nacmeson\nMes"
+    b"onError\np11\n(Vno data\np12\ntp13\nRp14\na."
+)
+
+LOAD = """
+import pickle, sys
+marked, function, error = pickle.load(sys.stdin.buffer)
+import meson
+assert type(marked) is meson.pickle and function is meson.integers and type(error) is meson.MesonError
+print(marked.value, error)
+"""
+
+
+def test_modules_of_release_0_3_keep_their_main_names() -> None:
+    for path in NAMES.split():
+        module, name = path.rsplit(".", 1)
+        found = getattr(import_module(f"meson.{module}"), name)
+        if name in meson._NAMES:
+            assert found is getattr(meson, name), f"{module} was loaded twice"
+
+
+def test_pickle_of_release_0_3_loads_in_a_new_process() -> None:
+    source = Path(meson.__file__).parents[1]
+    printed = subprocess.check_output([sys.executable, "-c", LOAD], input=PICKLE, cwd=source)
+    assert printed.strip() == b"{1: (2, 3)} no data"
