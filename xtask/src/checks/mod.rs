@@ -1,7 +1,7 @@
 //! Checks of the source text that no other tool has. `cargo xtask verify` runs them.
 //!
 //! * [`prose`]: plain language, measured as rates of mannered words.
-//! * [`imports`]: no circles between the top-level modules of a crate.
+//! * [`imports`]: no circles between modules, in Rust and in Python.
 //! * [`names`]: names of tests are short enough to read.
 //! * [`ignored`]: no test is ignored.
 //!
