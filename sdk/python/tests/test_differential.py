@@ -10,11 +10,11 @@ from itertools import count
 
 import pytest
 import samples
-from hypothesis import HealthCheck, Phase, given, settings
+from hypothesis import HealthCheck, Phase, example, given, settings
 from hypothesis import strategies as st
 from project import COMPARE, Project
 
-from meson import for_each, otherwise, parallel, repeat, sequence, step, when, workflow
+from meson import checkpoint, checkpoint_dir, for_each, otherwise, parallel, repeat, sequence, step, when, workflow
 from meson.client import Client
 
 
@@ -24,7 +24,7 @@ def examples(number):
         derandomize=True,
         database=None,
         deadline=None,
-        phases=[Phase.generate],
+        phases=[Phase.explicit, Phase.generate],
         suppress_health_check=list(HealthCheck),
     )
 
@@ -43,7 +43,7 @@ def start(request, monkeypatch):
         for node in body["definition"]["nodes"] if path == "/v1/runs" and request.param != "forked" else []:
             fields = node["kind"].get("step", {})
             if "meson.call" in str(fields.get("kind")):
-                fields["env"] = {f"MESON_{request.param.upper()}": "1"}
+                fields["env"] = {**fields.get("env", {}), f"MESON_{request.param.upper()}": "1"}
         return post(client, path, body, *more)
 
     monkeypatch.setattr(Client, "post", with_option)
@@ -108,8 +108,20 @@ def spread(seen):
     return {"z": list(range(mix(seen, 1) % 3)), "a": 1}
 
 
+@step(resources=samples.SMALL, env={"START": "${{ params.start * 2 }}"})
+def shaky(seen, failures):
+    """Fails in its first attempts, and commits one of two files in each."""
+    found = os.listdir(checkpoint_dir())
+    if int(os.environ["MESON_ATTEMPT"]) > failures:
+        return mix([seen, found, os.environ["START"]], 1)
+    (checkpoint_dir() / "committed").touch()
+    checkpoint()
+    (checkpoint_dir() / "discarded").touch()
+    raise ConnectionError("on purpose")
+
+
 flows = st.recursive(
-    st.sampled_from([("step",), ("map",), ("cleanup",)]),
+    st.sampled_from([("step",), ("map",), ("cleanup",), ("failure",), ("retry",)]),
     lambda inner: st.one_of(
         st.tuples(st.sampled_from(["sequence", "parallel", "when"]), inner, inner),
         st.tuples(st.just("graph"), inner, inner),
@@ -126,6 +138,10 @@ def build(shape, seen, salts):
         return mix(seen, next(salts))
     if kind == "map":
         return mix.partial(salt=next(salts)).map(spread(seen)["z"])
+    if kind in ("failure", "retry"):
+        retries = int(kind == "retry")
+        tried = shaky.with_options(retries=retries).partial(seen=seen)
+        return tried.map(failures=[retries, retries + 1], max_failures=0.5)
     if kind == "cleanup":
         with sequence():
             return mix.with_options(cleanup=True)(mix(seen, next(salts)), 1)
@@ -163,11 +179,20 @@ def build(shape, seen, salts):
 
 
 @pytest.mark.usefixtures("start")
-@examples(10)
-@given(flows)
-def test_flows_give_the_results_of_a_local_run(shape):
-    flow = workflow(name="generated")(lambda start=1: build(shape, mix(start, 0), count()))
-    assert flow.submit().result == flow.local().result, shape
+def test_flows_give_the_results_of_a_local_run():
+    started = []
+
+    @examples(9)
+    @example(("parallel", ("retry",), ("failure",)))
+    @given(flows)
+    def submit(shape):
+        flow = workflow(name="generated")(lambda start=1: build(shape, mix(start, 0), count()))
+        started.append((flow.submit(), flow.local(), shape))
+
+    # The runs overlap, because each retry follows a pause.
+    submit()
+    for there, here, shape in started:
+        assert there.result == here.result, shape
 
 
 _LAYOUTS = {

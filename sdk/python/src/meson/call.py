@@ -26,6 +26,11 @@ if TYPE_CHECKING:
 NOT_RETRIED = 78
 
 
+def is_final(error: BaseException) -> bool:
+    """Returns whether another attempt would repeat an error. A `SyntaxError` without a file is about data, like XML."""
+    return bool(error.filename) if isinstance(error, SyntaxError) else isinstance(error, (ImportError, MesonError))
+
+
 def _wrong(function: Function, problem: str) -> MesonError:
     """Returns an error that begins with the line of the definition."""
     code = function.code
@@ -184,8 +189,8 @@ def _fail(error: BaseException) -> NoReturn:
     sys.stdout.flush()
     if report.stack or not isinstance(error, MesonError):
         print("".join(report.format()).replace(f'File "{_START}/', 'File "'), end="", file=sys.stderr)
-    if isinstance(error, SyntaxError):
-        place = _place(error.filename or "", error.lineno)
+    if isinstance(error, SyntaxError) and error.filename:
+        place = _place(error.filename, error.lineno)
     else:
         # The last line in a file of the workflow, and not in a library that it uses.
         frames = [frame for frame in report.stack if not os.path.isabs(_short(frame.filename))] or report.stack
@@ -197,7 +202,7 @@ def _fail(error: BaseException) -> NoReturn:
         # The executor keeps only the end of the log.
         reason = f"{reason[:400]}…{reason[-200:]}"
     _reason.append(f"{place}{reason}{_remedy(error)}")
-    sys.exit(NOT_RETRIED if isinstance(error, (ImportError, MesonError, SyntaxError)) else 1)
+    sys.exit(NOT_RETRIED if is_final(error) else 1)
 
 
 def _remedy(error: BaseException) -> str:

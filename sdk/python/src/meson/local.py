@@ -1,30 +1,29 @@
 """Runs a workflow in this process, for tests and debuggers.
 
-Steps run one after the other. Each gets the same arguments as on an agent: results are stored and read again. An exception
-is raised as it is, so that a debugger can stop at its line.
+Steps run one after the other. Each gets the same arguments as on an agent: results are stored and read again. The exception
+of the last attempt is raised as it is, so that a debugger can stop at its line.
 """
 
 from __future__ import annotations
 
 import os
-import re
 import sys
 import time
-from contextlib import contextmanager
 from datetime import datetime, timezone
 
 from . import MesonError
 from ._graph import edges, parameters
-from ._local import halving
+from ._local import differences, halving, mutation
+from ._local.attempts import Attempts
+from ._local.scope import ROUND, WORKFLOW, Known, part_of, resolve, text
 from ._values import long
 from ._shipping import targets
-from ._runtime import training
-from ._values.forms import ARRAY, FILE, FLOAT, OBJECT, PART, TABLE, is_file
+from ._values.forms import ARRAY, FILE, OBJECT, TABLE, is_file
 from ._values.encoding import Encoder, decode
-from .flow import Call, ForEach, LoopVariable, Parallel, Parameter, Recorded, Repeat, When, calls, flat, name_calls, parts_in
+from .flow import Call, ForEach, LoopVariable, Parallel, Recorded, Repeat, When, calls, flat, name_calls, parts_in
 from ._runtime.functions import Function
 from ._values.loops import combinations
-from .placeholders import RUN_ID, SCHEDULED, Computed, Placeholder, Source, Text, keys_of, source_of
+from .placeholders import RUN_ID, SCHEDULED
 from ._graph.recording import record
 from .results import StepResult
 from .returned import chosen
@@ -34,15 +33,11 @@ from .values import encode
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterator
     from typing import Any
 
     from .flow import Part
     from .results import Row
     from .workflows import Workflow
-
-    # The values of parameters and loop variables, and the outputs of steps.
-    Known = dict[Source, Any]
 
 
 class LocalRun:
@@ -114,17 +109,27 @@ class _Local:
         self._allows_failures = False
         # The newest search of each step with trials.
         self._searches: dict[Call, halving.Search] = {}
+        self._differences = differences.Differences()
         now = datetime.now(timezone.utc).isoformat(timespec="milliseconds").replace("+00:00", "Z")
         self._run: Known = {RUN_ID: "local", SCHEDULED: {OBJECT: {"type": "datetime", "value": now}}}
 
     def run_workflow(self, recorded: Recorded, values: dict[str, Any]) -> object:
         """Returns the result as JSON."""
         known: Known = {**self._run, **parameters.bound(recorded.workflow.name, recorded.parameters, values)}
+        known[WORKFLOW] = recorded.workflow.name
+        for parameter, _ in recorded.parameters:
+            if parameter.name in values:
+                differences.check_parameter(parameter, values[parameter.name], known[parameter])
+        name_calls(recorded.flow)
         self.run(recorded.flow, known)
         return known[recorded.result][RESULT] if recorded.result else None
 
     def run(self, part: Part, known: Known) -> None:
         """Runs a part of the flow, and adds its results to `known`."""
+        self._differences.report(part)
+        self._run_part(part, known)
+
+    def _run_part(self, part: Part, known: Known) -> None:
         if isinstance(part, Call):
             self._call(part, known)
         elif isinstance(part, Parallel) and part.join == "all":
@@ -139,7 +144,13 @@ class _Local:
             branch = part if condition else part.otherwise
             self._sequence(branch.parts if branch else [], known)
         elif isinstance(part, Repeat):
-            self._repeat(part, known)
+            around = known.get(ROUND)
+            try:
+                self._repeat(part, known)
+            finally:
+                known[ROUND] = around
+                for carried in part.carried:
+                    known.pop(carried, None)
         else:
             self._sequence(part.parts, known)
 
@@ -179,7 +190,7 @@ class _Local:
     def _try(self, part: Part, known: Known) -> BaseException | None:
         """Runs a part, and returns its exception. That of a cleanup step is only printed."""
         try:
-            self.run(part, known)
+            self._run_part(part, known)
         except BaseException as error:
             if not (edges.is_cleanup(part) and isinstance(error, Exception)):
                 return error
@@ -192,7 +203,7 @@ class _Local:
         for branch in part.parts:
             inner = dict(known)
             try:
-                self.run(branch, inner)
+                self._run_part(branch, inner)
             except Exception as error:
                 errors.append(error)
                 continue
@@ -206,9 +217,9 @@ class _Local:
     def _for_each(self, loop: ForEach, known: Known) -> None:
         lists = []
         for variable, values in loop.over:
-            items = _resolve(values, known)
+            items = resolve(values, known)
             if is_file(items) and items[FILE].endswith(ARRAY):
-                items = [_part(items, index) for index in range(len(decode(items)))]
+                items = [part_of(items, index) for index in range(len(decode(items)))]
             if not isinstance(items, list):
                 raise MesonError(
                     f"cannot loop over {variable.description}: it has the value {items!r}, which is not a list"
@@ -229,7 +240,7 @@ class _Local:
                 self._sequence(loop.parts, inner)
             except Exception as error:
                 errors.append(error)
-                if len(errors) > loop.max_failures * len(rounds):
+                if _are_too_many(len(errors), loop, len(rounds)):
                     raise
             finally:
                 self._allows_failures = around
@@ -252,7 +263,7 @@ class _Local:
                 self.rows[call][-1]["state"] = "skipped"
             except Exception:
                 self.rows[call][-1]["state"] = "failed"
-                if sum(row["state"] == "failed" for row in rows.values()) + 1 > loop.max_failures * len(rounds):
+                if _are_too_many(sum(row["state"] == "failed" for row in rows.values()) + 1, loop, len(rounds)):
                     raise
             rows[trial.number] = self.rows[call].pop()
             rows[trial.number]["score"] = trial.score
@@ -266,11 +277,11 @@ class _Local:
         before = {call: len(self.rows.get(call, [])) for call in steps}
         for number in range(1, loop.max_rounds + 1):
             which = "first" if number == 1 else "next"
-            known.update({carried: _resolve(carried.arguments[which], known) for carried in loop.carried})
+            known.update({carried: resolve(carried.arguments[which], known) for carried in loop.carried})
             for call in steps:
                 # Only the results of the last round count.
                 del self.rows.get(call, [])[before[call] :]
-            known[loop.number] = number
+            known[loop.number] = known[ROUND] = number
             self._sequence(loop.parts, known)
             if self._condition(loop.condition, known):
                 return
@@ -279,36 +290,38 @@ class _Local:
         )
 
     def _condition(self, value: object, known: Known) -> bool:
-        result = _resolve(value, known)
+        result = resolve(value, known)
         if not isinstance(result, bool):
             raise MesonError(f"cannot use {value!r} as a condition: it has the value {result!r}; return True or False")
         return result
 
     def _call(self, call: Call, known: Known, trial: halving.Trial | None = None) -> None:
-        arguments = _resolve(call.arguments, known)
+        arguments = resolve(call.arguments, known)
         items = {source.name: value for source, value in known.items() if isinstance(source, LoopVariable)}
-        attempt = trial or training.Attempt()
-        row: Row = {"items": items, "outputs": {}, "state": "failed", "error": None, "seconds": None, "logged": attempt.values}
+        attempts = trial or Attempts()
+        row: Row = {"items": items, "outputs": {}, "state": "failed", "error": None, "seconds": None, "logged": []}
         self.rows.setdefault(call, []).append(row)
         started = time.perf_counter()
         try:
-            if call.workflow:
-                row["outputs"] = dict.fromkeys(call.outputs, self.run_workflow(call.workflow, arguments))
+            if inner := call.workflow:
+                row["outputs"] = attempts.run(call, lambda: dict.fromkeys(call.outputs, self.run_workflow(inner, arguments)))
             elif call.best_of:
                 row["outputs"] = self._searches[call.best_of].result()
             elif call.is_external:
-                row["outputs"] = {"data": self._in_place(_text(call.arguments["url"], known))}
+                row["outputs"] = {"data": self._in_place(text(call.arguments["url"], call, known))}
             elif call.run_locally:
                 row["outputs"] = call.run_locally(arguments, self._files)
             elif call.is_program:
                 row["outputs"] = {name: chosen(arguments) for name in call.outputs}
             else:
-                with _as_step(call, known, attempt):
-                    row["outputs"] = self._outputs(call, arguments)
+                row["outputs"] = self._function(call, arguments, known, attempts)
         except Exception as error:
             row["error"] = f"{type(error).__name__}: {error}"
             raise
-        attempt.close()
+        finally:
+            row["logged"] = attempts.values
+            if not (trial and trial.is_paused):
+                attempts.close()
         row["state"], row["seconds"] = "succeeded", time.perf_counter() - started
         known[call] = row["outputs"]
 
@@ -320,7 +333,24 @@ class _Local:
         self._external.add(url)
         return {FILE: url}
 
-    def _outputs(self, call: Call, arguments: dict[str, Any]) -> dict[str, Any]:
+    def _function(self, call: Call, arguments: dict[str, Any], known: Known, attempts: Attempts) -> dict[str, Any]:
+        env = {name: text(value, call, known) for name, value in call.fields.get("env", {}).items()}
+        changed: list[str] = []
+
+        def attempt() -> dict[str, Any]:
+            with attempts.as_step(call, env):
+                return self._outputs(call, arguments, changed)
+
+        outputs = attempts.run(call, attempt)
+        if changed:
+            differences.warn(
+                f"step {call.name}{call.place} changes its argument `{changed[0]}` and returns nothing; it has its own "
+                "copy, so other steps do not get the change; return the value, and pass that result on"
+            )
+        return outputs
+
+    def _outputs(self, call: Call, arguments: dict[str, Any], changed: list[str]) -> dict[str, Any]:
+        """Calls the function. If it returns nothing, adds the arguments that it has changed to `changed`."""
         step = call.step
         target = targets.locate(step)
         function = Function(step.__name__, target.value if target else step, {**call.options, "value": step.returns_value})
@@ -335,6 +365,8 @@ class _Local:
             encoded = {name: encode(Encoder(name, self._files.new_path), name, it) for name, it in outputs.items()}
         except MesonError as error:
             raise MesonError(f"{step.__name__}(){call.place}: {error}") from None
+        if result is None:
+            changed += mutation.changed(function, arguments, positional, named)
         # The next step may write a file with the same name.
         copied: dict[str, Any] = self._copied(encoded)
         return copied
@@ -354,70 +386,12 @@ class _Local:
         return [self._copied(item) for item in value] if isinstance(value, list) else value
 
 
-@contextmanager
-def _as_step(call: Call, known: Known, attempt: training.Attempt) -> Iterator[None]:
-    """Gives a function the command line and the variables that it has on an agent, and restores its folder."""
-    variables = {name: _text(value, known) for name, value in call.fields.get("env", {}).items()}
-    argv, folder, before = sys.argv, os.getcwd(), {name: os.environ.get(name) for name in variables}
-    sys.argv = argv[:1]
-    os.environ.update(variables)
-    training.local_attempts.append(attempt)
-    try:
-        yield
-    finally:
-        training.local_attempts.pop()
-        sys.argv = argv
-        os.chdir(folder)
-        for name, value in before.items():
-            os.environ.pop(name, None)
-            os.environ.update({} if value is None else {name: value})
-
-
-def _text(value: object, known: Known) -> str:
-    """Returns the value of a variable. Of the expressions in `${{ … }}`, it knows parameters and loop variables."""
-    if isinstance(value, Text):
-        return "".join(_text(part, known) for part in value.parts)
-    if isinstance(value, Placeholder):
-        found = _resolve(value, known)
-        found = found[OBJECT]["value"] if source_of(value) is SCHEDULED else found[FILE] if is_file(found) else found
-        return found if isinstance(found, str) else "" if found is None else long.to_text(found)
-    sources = {it.expression(): it for it in known if isinstance(it, (Parameter, LoopVariable)) or it is RUN_ID}
-    sources[SCHEDULED.name] = SCHEDULED
-
-    def replace(match: re.Match[str]) -> str:
-        return _text(Placeholder(sources[match[1]]), known) if match[1] in sources else match[0]
-
-    return re.sub(r"(?<!\$)\$\{\{\s*([\w.]+)\s*\}\}", replace, str(value)).replace("$${{", "${{")
+def _are_too_many(failures: int, loop: ForEach, iterations: int) -> bool:
+    # The small number allows for rounding errors: 0.58 * 50 is less than 29.
+    return failures > loop.max_failures * iterations + 1e-9
 
 
 def _skip(part: Part, known: Known) -> None:
     """Marks the steps of a part as skipped, until they run."""
     for call in calls(part):
         known[call] = dict.fromkeys(call.outputs)
-
-
-def _part(value: Any, key: Any) -> Any:
-    if is_file(value) and value[FILE].endswith((ARRAY, TABLE)):
-        pointer = str(key).replace("~", "~0").replace("/", "~1")
-        return {FILE: value[FILE], PART: f"{value.get(PART, '')}/{pointer}"}
-    if not isinstance(value, dict if isinstance(key, str) else list) or is_file(value):
-        raise MesonError(f"cannot take [{key!r}] of {str(value)[:80]}; take the part in a step")
-    return value[key]
-
-
-def _resolve(value: object, known: Known) -> Any:
-    """Replaces placeholders by their values."""
-    if isinstance(value, Placeholder):
-        source = source_of(value)
-        if isinstance(source, Computed):
-            operands = _resolve(source.operands, known)
-            return source.compute(*(float(it[FLOAT]) if isinstance(it, dict) and FLOAT in it else it for it in operands))
-        result = known[source]
-        for key in keys_of(value):
-            result = _part(result, key)
-        return result
-    if isinstance(value, list):
-        return [_resolve(item, known) for item in value]
-    if isinstance(value, dict):
-        return {key: _resolve(item, known) for key, item in value.items()}
-    return value

@@ -30,7 +30,7 @@ def rows(values: list[Value], fixed: dict[str, Any]) -> Iterator[dict[str, Any]]
 
 
 def download(client: Client, run: str, step: str, iterations: list[str] | None) -> dict[str, list[Value]]:
-    """Returns the values by iteration. An attempt replaces those of earlier ones from its first step on."""
+    """Returns the values by iteration."""
     starts = range(0, len(iterations or []), _ITERATIONS_PER_REQUEST)
     chosen = [{"iterations": ",".join((iterations or [])[at : at + _ITERATIONS_PER_REQUEST])} for at in starts]
     found: dict[str, list[Value]] = {}
@@ -40,13 +40,16 @@ def download(client: Client, run: str, step: str, iterations: list[str] | None) 
             warnings.warn(curves["missing"], stacklevel=2)
         for task in curves["tasks"]:
             iteration = task.removeprefix(f"{run}.{step}.").rpartition(".")[0]
-            values = list(_values(client, task))
-            first: dict[str, int] = {}
-            for number, name, _ in values:
-                first[name] = min(number, first.get(name, number))
-            kept = [it for it in found.get(iteration, []) if it[1] not in first or it[0] < first[it[1]]]
-            found[iteration] = kept + values
+            found[iteration] = continued(found.get(iteration, []), list(_values(client, task)))
     return found
+
+
+def continued(earlier: list[Value], values: list[Value]) -> list[Value]:
+    """Adds the values of an attempt. They replace those of earlier attempts from their first step on."""
+    first: dict[str, int] = {}
+    for number, name, _ in values:
+        first[name] = min(number, first.get(name, number))
+    return [it for it in earlier if it[1] not in first or it[0] < first[it[1]]] + values
 
 
 def _values(client: Client, task: str) -> Iterator[Value]:

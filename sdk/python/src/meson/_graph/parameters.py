@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import inspect
 import json
+import math
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, get_args, get_origin, get_type_hints
 
@@ -50,7 +51,7 @@ def of(workflow: Workflow, given: dict[str, object], uploads: Uploads) -> tuple[
         # An annotation does not restrict values like NaN, paths and long lists, which JSON has as objects.
         is_open = default is None or any(isinstance(it, dict) for it in (fields.get("default"), values.get(name)))
         is_other = name in values and name not in hints and not isinstance(values[name], str)
-        if is_open or (is_other and not _holds(kind, values[name])):
+        if is_open or (is_other and not holds(kind, values[name])):
             fields["type"] = kind if name in values and _converted(kind, values[name]) is not values[name] else "any"
         parameters.append((Parameter(name, fields["type"], default is None), {**fields, "doc": doc} if doc else fields))
         parameters[-1][0].may_be_null = given.get(name, default) is None
@@ -86,11 +87,11 @@ def _type(hint: Any) -> tuple[str, str]:
     return _TYPES.get(get_origin(hint) or hint, "any"), (texts or [""])[0]
 
 
-def _holds(kind: str, value: object) -> bool:
+def holds(kind: str, value: object) -> bool:
     return kind == "any" or _TYPES.get(type(value)) == kind or (kind == "float" and type(value) is int)
 
 
-def _converted(kind: str, value: Any) -> Any:
+def _converted(kind: str, value: Any, default: Any = None) -> Any:
     """Converts a text to the type of its parameter, as a coordinator does."""
     if not isinstance(value, str) or kind in ("string", "any"):
         return value
@@ -98,7 +99,9 @@ def _converted(kind: str, value: Any) -> Any:
         if kind == "list" and not value.lstrip().startswith(("[", "{")):
             items = [item.strip() for item in value.split(",") if item.strip()]
             numbers = [_converted("number", item) for item in items]
-            return numbers if all(type(number) in (int, float) for number in numbers) else items
+            has_texts = isinstance(default, list) and any(isinstance(it, str) for it in default[:1])
+            are_numbers = all(type(it) in (int, float) and abs(it) < math.inf for it in numbers)
+            return numbers if are_numbers and not has_texts else items
         return float(value) if kind == "float" else json.loads(value.lower() if kind == "bool" else value)
     except ValueError:
         return value
@@ -133,5 +136,6 @@ def bound(workflow: str, parameters: Parameters, given: dict[str, Any]) -> dict[
             raise MesonError(
                 f"the parameter {name!r} of workflow {workflow} is missing; write {workflow}.local({name}=...)"
             )
-        values[parameter] = _converted(parameter.kind, given[name]) if name in given else fields.get("default")
+        default = fields.get("default")
+        values[parameter] = _converted(parameter.kind, given[name], default) if name in given else default
     return values

@@ -3,20 +3,20 @@
 from __future__ import annotations
 
 import math
-import shutil
 from collections.abc import Iterator
 from typing import Any
 
 from .. import MesonError
 from .._runtime.training import Attempt
 from .._values.forms import FLOAT
+from .attempts import Attempts, copy_folder
 
 
 class Paused(BaseException):
     """Ends the function of a trial at its checkpoint."""
 
 
-class Trial(Attempt):
+class Trial(Attempts):
     def __init__(self, number: int, params: dict[str, Any], search: Search) -> None:
         super().__init__()
         self.number = number
@@ -28,7 +28,7 @@ class Trial(Attempt):
         self.logged: list[tuple[int, float]] = []
         # If it logs each epoch after its checkpoint: a copy of the last one. It continues from there after a pause.
         self.earlier: Attempt | None = None
-        # Whether it has continued after a pause, and saved nothing since.
+        # Whether it has continued after a pause or a failure, and saved nothing since.
         self.has_resumed = False
         # Its score at each rung, and its newest one.
         self.rungs: list[float] = []
@@ -54,10 +54,15 @@ class Trial(Attempt):
         self.is_paused = not self._search.continues(self)
         if self.earlier:
             source, target = (self.earlier, self) if self.is_paused else (self, self.earlier)
-            shutil.rmtree(target.folder())
-            shutil.copytree(source.folder(), target.folder(), symlinks=True)
+            copy_folder(source, target)
+        super().commit()
         if self.is_paused:
             raise Paused
+
+    def roll_back(self) -> None:
+        super().roll_back()
+        self.logged = []
+        self.has_resumed = self.step is not None and not self._search.without_checkpoints
 
     def close(self) -> None:
         super().close()

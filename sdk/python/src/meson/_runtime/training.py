@@ -41,7 +41,7 @@ class Attempt:
         self.values += values
 
     def commit(self) -> None:
-        """Does nothing: a step in this process does not start again."""
+        """Does nothing: a plain call of a step does not start again."""
 
     def close(self) -> None:
         if self._folder:

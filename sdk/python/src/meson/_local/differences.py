@@ -1,0 +1,95 @@
+"""Warns about the parts of a workflow that `local()` cannot imitate."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import sys
+import warnings
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Any
+
+from .._graph.parameters import holds
+from .._runtime.functions import unwrapped
+from ..bundle import SAME_PACKAGES
+from ..flow import Call, Parallel, Parameter, calls, parts_in
+from .cel_functions import is_float
+
+if TYPE_CHECKING:
+    from ..flow import Part
+
+_PACKAGE = os.path.join(os.path.dirname(os.path.dirname(__file__)), "")
+_OF_AGENTS = re.compile(r"MESON_(ITERATION|TASK|SANDBOX|PORTS|CHECKPOINT|(PARAM|ITEM|INPUT|ARTIFACT)_\w+)")
+
+
+def warn(message: str) -> None:
+    """Warns at the line of the user that has called `local()`."""
+    frame, level = sys._getframe(), 1
+    while frame.f_back and frame.f_code.co_filename.startswith(_PACKAGE):
+        frame, level = frame.f_back, level + 1
+    warnings.warn(message, stacklevel=level)
+
+
+class Differences:
+    """Reports each difference of a step once in a run."""
+
+    def __init__(self) -> None:
+        self._reported: set[tuple[str, str]] = set()
+
+    def report(self, flow: Part) -> None:
+        steps: dict[str, list[Call]] = {}
+        for message, call in _of_flow(flow):
+            if (message, call.step.name) not in self._reported:
+                self._reported.add((message, call.step.name))
+                steps.setdefault(message, []).append(call)
+        for message, (first, *others) in steps.items():
+            more = f" (and {len(others)} more)" if others else ""
+            warn("local() " + message.replace("{step}", f"step {first.name}{first.place}{more}"))
+
+
+def _of_flow(flow: Part) -> Iterator[tuple[str, Call]]:
+    for part in parts_in(flow):
+        if isinstance(part, Call):
+            yield from ((message, part) for message in _of_step(part))
+            yield from _of_flow(part.workflow.flow) if part.workflow else ()
+        elif isinstance(part, Parallel) and part.join != "all" and len(part.parts) > 1:
+            message = 'tries the branches of parallel("any") in order, from {step}; use submit() to get the fastest'
+            yield from ((message, call) for call in calls(part)[:1])
+
+
+def _of_step(call: Call) -> Iterator[str]:
+    fields = call.fields
+    if "timeout" in fields:
+        yield "ignores the timeout of {step}; use submit() to test it"
+    if fields.get("gang", {}).get("tasks", 1) > 1:
+        yield "runs only one task of the gang of {step}, without variables like WORLD_SIZE; use submit() to test it"
+    for variable in sorted(it for it in fields.get("secrets", ()) if it not in os.environ):
+        yield f"cannot read a secret for {{step}}; set the variable {variable} yourself"
+    if call.step.packages and (file := call.step.packages[1]) != SAME_PACKAGES:
+        yield f"does not install {file} for {{step}}; install its packages yourself, or use submit()"
+    code = getattr(unwrapped(call.step)[-1], "__code__", None)
+    for name in code.co_consts if code else ():
+        if isinstance(name, str) and _OF_AGENTS.fullmatch(name) and name not in os.environ:
+            yield f"does not set {name} for {{step}}; pass the value as an argument, or use submit()"
+
+
+def check_parameter(parameter: Parameter, given: Any, converted: Any) -> None:
+    """Warns about a value that a coordinator refuses."""
+    kind = parameter.kind
+    if not holds(kind, converted) or (isinstance(given, str) and not _is_readable(kind, given, converted)):
+        warn(
+            f"local() accepts {given!r:.80} for {parameter.description}, but submit() refuses it; "
+            f"pass a value of the type {kind}, or change the annotation"
+        )
+
+
+def _is_readable(kind: str, text: str, converted: Any) -> bool:
+    """Returns False for the texts that only Python converts, like `nan` and `1_000`."""
+    try:
+        json.dumps(converted, allow_nan=False)
+    except ValueError:
+        return False
+    if kind == "int":
+        return bool(-(1 << 63) <= converted < 1 << 64)
+    return is_float(text.strip()) if kind == "float" else kind != "bool" or text == text.strip()
