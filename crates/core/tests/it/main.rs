@@ -31,6 +31,7 @@ mod properties;
 mod regions;
 mod retries;
 mod reuse;
+mod rules;
 mod schedule;
 mod sizing;
 mod stored;

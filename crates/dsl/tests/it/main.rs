@@ -14,6 +14,7 @@ mod loops;
 mod order;
 mod reference;
 mod renamed;
+mod rules;
 mod secrets;
 mod support;
 mod warnings;
