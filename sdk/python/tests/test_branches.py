@@ -61,7 +61,8 @@ def test_branches_in_loops_keep_the_earlier_value():
             optional.append(found)
         return [best, label, optional]
 
-    assert loops.submit().result == loops.local().result == ["second", ["low", "high"], [1, None]]
+    with pytest.warns(UserWarning, match="`found` is None if the branch is skipped"):
+        assert loops.submit().result == loops.local().result == ["second", ["low", "high"], [1, None]]
 
 
 def test_results_can_be_compared_in_a_parallel_branch():

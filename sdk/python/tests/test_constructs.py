@@ -40,13 +40,6 @@ def add(a, b=1):
     return a + b
 
 
-def same_object_twice():
-    count = 0
-    with repeat() as loop:
-        count = add(count, 0)
-        loop.until(count > 3)
-
-
 def growing_list():
     history = []
     with repeat() as loop:
@@ -59,7 +52,7 @@ def no_next_value():
         loop.until(add(loop.carry(0)) > 3)
 
 
-@pytest.mark.parametrize("function", [same_object_twice, growing_list, no_next_value])
+@pytest.mark.parametrize("function", [growing_list, no_next_value])
 def test_state_that_a_loop_would_forget_is_refused(function):
     with pytest.raises(MesonError, match=r"test_constructs.py:\d+.*loop.carry\(first\)"):
         workflow(function).local()

@@ -179,6 +179,7 @@ def build(shape, seen, salts):
 
 
 @pytest.mark.usefixtures("start")
+@pytest.mark.filterwarnings("ignore:each pass of the loop gets the same item")
 def test_flows_give_the_results_of_a_local_run():
     started = []
 

@@ -16,8 +16,22 @@ from contextvars import ContextVar
 from typing import NamedTuple
 
 from . import MesonError
-from ._graph import frames
-from .placeholders import KEYWORDS, Placeholder, Source, Text, clock, keys_of, placeholders_in, source_of, user_line
+from ._graph import returns
+from .placeholders import (
+    KEYWORDS,
+    PACKAGE,
+    Computed,
+    Place,
+    Placeholder,
+    Source,
+    Text,
+    clock,
+    keys_of,
+    placeholders_in,
+    refusal,
+    source_of,
+    user_line,
+)
 from ._values.uploads import Uploads
 
 TYPE_CHECKING = False
@@ -27,6 +41,7 @@ if TYPE_CHECKING:
 
     from ._graph.branches import Branches
     from ._graph.carry import Variables
+    from ._graph.checks.watch import Watch
     from .steps import Step
     from .workflows import Workflow
 
@@ -43,8 +58,10 @@ class Parameter(Source):
         self.kind = kind
         # Whether it is None if the user does not set it.
         self.is_null = is_null
-        # Whether it can be None in this run.
-        self.may_be_null = is_null
+        # Its given value or its default, if it has one.
+        self.values: list[Any] = []
+        self.is_given = False
+        self.annotation: type | None = None
 
     def expression(self) -> str:
         return f"params.{self.name}"
@@ -52,6 +69,15 @@ class Parameter(Source):
 
 class LoopVariable(Source):
     """A variable of a `for_each`, with another value in each iteration."""
+
+    def __init__(self, name: str, values: object) -> None:
+        super().__init__(name, f"the loop variable `{name}`")
+        # Empty: they are unknown before the run.
+        self.values = list(values) if isinstance(values, (list, tuple, range)) else []
+
+
+class Round(Source):
+    """The number of the round of a `repeat`."""
 
 
 class Unclear(Source):
@@ -91,6 +117,15 @@ class Call(Source):
         self.best_of: Call | None = None
         self.outputs: tuple[str, ...] = step.outputs
         self._loops = _loops()
+        # The blocks around it.
+        self.blocks = list(_flow())
+
+    def is_plain_result(self) -> bool:
+        """Returns whether its placeholder stands for what a function returns."""
+        return not self.is_program and self.step.returns_value and not self.ended_loops()
+
+    def field_names(self) -> tuple[str, ...]:
+        return returns.field_names(self.step.__wrapped__) if self.is_plain_result() else ()
 
     def ended_loops(self) -> list[ForEach]:
         """Returns the loops around the call that have ended. Each makes its value a list of results."""
@@ -124,14 +159,17 @@ class Carried(Source):
     def __init__(self, name: str, first: object) -> None:
         super().__init__(name, f"the carried value `{name}`")
         self.given = {"first": first}
-        self.arguments = {"first": encode(name, first)}
+        self.arguments: dict[str, Any] = {}
 
 
 def encode(name: str, value: object) -> Any:
     """Returns a value of the workflow function as JSON with placeholders."""
     if isinstance(value, Text):
         raise MesonError(f"cannot pass meson.text() to a function{user_line()}; pass its parts, and join them there")
-    return value if isinstance(value, Placeholder) else recording().uploads.encode(name, value, user_line())
+    if isinstance(value, Placeholder):
+        return value
+    # `checks.arguments` warns with the line of the user, and only about values that a step gets.
+    return recording().uploads.encode(name, value, user_line(), warns=not recording().watch)
 
 
 class Block:
@@ -139,6 +177,7 @@ class Block:
 
     def __init__(self) -> None:
         self.parts: list[Part] = []
+        self.place = user_line()
         self._is_used = False
 
     def __enter__(self) -> Any:
@@ -157,6 +196,9 @@ class Block:
 
     def __exit__(self, *error: object) -> None:
         _flow().pop()
+        if error[:1] != (None,) and isinstance(self, (When, Otherwise, ForEach)):
+            message = "an exception has left this block before the run, whether or not the block runs; raise it in a step"
+            recording().warn(message, self.place)
 
 
 class Parallel(Block):
@@ -173,9 +215,9 @@ class ForEach(Block):
         if not over:
             raise MesonError("the loop needs a list; write for_each(region=regions)")
         # Loop variables, and their values: a list, or a placeholder.
-        self.over = [
-            (LoopVariable(name, f"the loop variable `{name}`"), _items(name, values)) for name, values in over.items()
-        ]
+        self.over = [(LoopVariable(name, values), _items(name, values)) for name, values in over.items()]
+        self.given = over
+        _refuse_placeholders(max_parallel=max_parallel, max_failures=max_failures, zip=zip)
         self.max_parallel = max_parallel
         self.max_failures = _share(max_failures)
         # Whether iteration `n` gets the value `n` of each list.
@@ -195,14 +237,15 @@ class ForEach(Block):
 
     def __enter__(self) -> Any:
         super().__enter__()
-        self._variables = recording().variables(sys._getframe(1))
+        frame = sys._getframe(1)
+        self._variables = None if frame.f_code.co_filename.startswith(PACKAGE) else recording().variables(self, frame)
         variables = tuple(Placeholder(variable) for variable, _ in self.over)
         return variables[0] if len(variables) == 1 else variables
 
     def __exit__(self, *error: object) -> None:
-        if error[:1] == (None,):
-            self._variables.warn_about_sums()
-        super().__exit__()
+        if error[:1] == (None,) and self._variables:
+            self._variables.end()
+        super().__exit__(*error)
         self.ended = next(clock)
 
 
@@ -213,7 +256,7 @@ class When(Block):
             raise MesonError(
                 f"cannot use {condition!r} as a condition; use the result of a step that returns True or False"
             )
-        self.condition = condition
+        self.condition = recording().condition(condition)
         self.otherwise: Otherwise | None = None
         # The steps that choose the values of variables, until they are in the flow.
         self.choices: list[Call] = []
@@ -222,12 +265,11 @@ class When(Block):
         return self.condition
 
     def __enter__(self) -> None:
-        frames.refuse_jump(sys._getframe(1))
         super().__enter__()
         self.branches = recording().branches(self, sys._getframe(1))
 
     def __exit__(self, *error: object) -> None:
-        super().__exit__()
+        super().__exit__(*error)
         if error[:1] == (None,):
             self.branches.end_then()
 
@@ -238,17 +280,16 @@ class Otherwise(Block):
         before = flow[-1].parts[-1] if flow[-1].parts else None
         if not isinstance(before, When) or before.otherwise:
             raise MesonError("otherwise() must follow a `with when(...):` block")
-        frames.refuse_jump(sys._getframe(1))
         before.otherwise = self
-        self.then = before.parts
-        self._branches = before.branches
-        self._branches.start_otherwise()
+        self.when = before
+        self.branches = before.branches
+        self.branches.start_otherwise(sys._getframe(1))
         flow.append(self)
 
     def __exit__(self, *error: object) -> None:
-        super().__exit__()
+        super().__exit__(*error)
         if error[:1] == (None,):
-            self._branches.end_otherwise()
+            self.branches.end_otherwise()
 
 
 class Repeat(Block):
@@ -256,10 +297,13 @@ class Repeat(Block):
 
     def __init__(self, max_rounds: int) -> None:
         super().__init__()
+        _refuse_placeholders(max_rounds=max_rounds)
         self.max_rounds = max_rounds
-        self.condition: object = None
-        self.number = Source("round", "the number of the round")
+        self.condition: Any = None
+        self.number = Round("round", "the number of the round")
         self.carried: list[Carried] = []
+        # The variables that the block assigns. See `carry`.
+        self.candidates: list[Carried] = []
 
     @property
     def round(self) -> Any:
@@ -267,17 +311,45 @@ class Repeat(Block):
         return Placeholder(self.number)
 
     def until(self, condition: object) -> None:
-        """Ends the loop after a round in which the condition is true."""
-        if isinstance(condition, Placeholder) and isinstance(source_of(condition), Unclear):
-            check_known(condition)
-        self.condition = condition
+        """Ends the loop after a round in which the condition is true. With several calls, one true condition is enough."""
+        ends = recording().condition(_as_written(condition))
+        if not isinstance(ends, (Placeholder, bool)):
+            raise MesonError(f"cannot call loop.until(...) with {ends!r}{user_line()}; pass a result that is True or False")
+        check_known(ends)
+        for block in reversed(self._inner_blocks()):
+            if isinstance(block, When):
+                ends = _both(block.condition, ends)
+            elif isinstance(block, Otherwise):
+                skips = block.when.condition
+                ends = _both(not skips if isinstance(skips, bool) else ~skips, ends)
+            elif isinstance(block, (Repeat, ForEach)):
+                recording().warn("until() does not count each pass of the inner loop; call it after that loop", user_line())
+        self.condition = _either(False if self.condition is None else self.condition, ends)
+
+    def _inner_blocks(self) -> list[Block]:
+        return _flow()[_flow().index(self) + 1 :] if self in _flow() else []
+
+    def _in_first_round(self, value: Any) -> Any:
+        """Replaces the variables that the block assigns, as in `state = loop.carry(state)`."""
+        if not any(source_of(it) in self.candidates for it in placeholders_in(value)):
+            return value
+        if isinstance(value, dict):
+            return {key: self._in_first_round(item) for key, item in value.items()}
+        if isinstance(value, (list, tuple)):
+            return [self._in_first_round(item) for item in value]
+        if value._keys:
+            return self._in_first_round(value._whole)[value._keys[-1]]
+        source = source_of(value)
+        return source.given["first"] if isinstance(source, Carried) else value
 
     def carry(self, first: object) -> Any:
         """Returns a value that is `first` in the first round. Set that of the following round with `next`."""
+        first = self._in_first_round(first)
         if any(self.number.created < source_of(it).created for it in placeholders_in(first)):
             raise MesonError(f"cannot carry a value{user_line()}: its first value must be known before the loop")
         _check_known(first, _flow())
         self.carried.append(Carried("state", first))
+        self.carried[-1].arguments["first"] = encode("state", first)
         return Placeholder(self.carried[-1])
 
     def next(self, carried: Any, value: object) -> None:
@@ -285,23 +357,59 @@ class Repeat(Block):
         source = source_of(carried) if isinstance(carried, Placeholder) else None
         if not isinstance(source, Carried) or source not in self.carried:
             raise MesonError(f"cannot call next(){user_line()}: its first argument must be a result of loop.carry()")
+        if any(isinstance(block, (When, Otherwise)) for block in self._inner_blocks()):
+            message = "next() takes effect also if the branch is skipped; assign a variable, and call next() after the block"
+            recording().warn(message, user_line())
         source.arguments["next"] = encode(source.name, value)
         _check_known(source.arguments["next"], _flow())
 
     def __enter__(self) -> Repeat:
         super().__enter__()
-        self._variables = recording().variables(sys._getframe(1))
+        self._variables = recording().variables(self, sys._getframe(1))
         return self
 
     def __exit__(self, *error: object) -> None:
         if error[:1] == (None,):
-            self._variables.carry(self)
-        super().__exit__()
+            self._variables.end()
+        else:
+            recording().at_end.append(self._refuse_exception)
+        super().__exit__(*error)
         if error[:1] == (None,) and not isinstance(self.condition, (Placeholder, bool)):
             raise MesonError(
                 "the loop never ends; write `with repeat() as loop:`, and in it loop.until(...) with the result of a step "
                 "that returns True or False"
             )
+        if error[:1] == (None,) and self.condition is False:
+            recording().at_end.append(self._report_endless)
+
+    def _refuse_exception(self) -> None:
+        raise refusal(f"cannot leave the loop{self.place} with an exception: it would not repeat; use loop.until(...)")
+
+    def _report_endless(self) -> None:
+        problem = "Python has computed its condition once, as False; compute it in a step, or from loop.round"
+        if self in flat(_flow()[0].parts):
+            raise refusal(f"cannot end the loop{self.place}: {problem}")
+        recording().warn(f"the loop cannot end: {problem}", self.place)
+
+
+def _both(a: Any, b: Any) -> Any:
+    return False if a is False or b is False else b if a is True else a if b is True else a & b
+
+
+def _either(a: Any, b: Any) -> Any:
+    return True if a is True or b is True else b if a is False else a if b is False else a | b
+
+
+def _as_written(condition: object) -> object:
+    """Returns the argument of `when` or `until`, with a placeholder for `model is None`."""
+    watch = recording().watch
+    return watch.condition(condition, sys._getframe(2)) if watch else condition
+
+
+def _refuse_placeholders(**options: object) -> None:
+    for name, value in options.items():
+        if isinstance(value, Placeholder):
+            value._refuse(f"set `{name}` to", "write a constant")
 
 
 def sequence() -> Block:
@@ -329,7 +437,7 @@ def for_each(
 
 def when(condition: object) -> When:
     """Runs the block only if a step returned True."""
-    return When(condition)
+    return When(_as_written(condition))
 
 
 def otherwise() -> Block:
@@ -369,6 +477,8 @@ def add(call: Call) -> None:
     flow = _flow()
     _check_known([call.arguments, call.fields], flow)
     flow[-1].parts.append(call)
+    if watch := recording().watch:
+        watch.note_step()
 
 
 def check_known(value: object) -> None:
@@ -378,7 +488,7 @@ def check_known(value: object) -> None:
 
 def _check_known(value: object, flow: list[Block]) -> None:
     """Refuses placeholders for values that do not exist yet in this place, or not any more."""
-    for placeholder in placeholders_in(value):
+    for placeholder in placeholders_in(value, with_conditions=True):
         # This refuses a step without a result.
         keys_of(placeholder)
         _check_source(source_of(placeholder), flow)
@@ -390,7 +500,7 @@ def _check_part(part: Placeholder) -> None:
     call = source_of(part)
     while isinstance(call, Call) and part._whole is not None and len(keys_of(part)) > 1:
         if any(part._created < loop.ended for loop in call._loops):
-            raise MesonError(
+            raise refusal(
                 f"cannot use a part of {call.description}{user_line()}: it was taken in a loop that has ended; "
                 'name the parts with @step(outputs=["a", "b"]), or pass the whole results'
             )
@@ -399,8 +509,13 @@ def _check_part(part: Placeholder) -> None:
 
 def _check_source(source: Source, flow: list[Block]) -> None:
     problem = source.remedy if isinstance(source, Unclear) else ""
-    if isinstance(source, Carried) and not any(source in block.carried for block in flow if isinstance(block, Repeat)):
-        problem = "it only has a value in the block of its loop; use the result of a step there"
+    if isinstance(source, Carried) and not any(
+        source in (*block.carried, *block.candidates) for block in flow if isinstance(block, Repeat)
+    ):
+        problem = "it depends on the round, and only has a value in the block of its loop; pass it through a step there"
+    for used in map(source_of, placeholders_in(source.operands)) if isinstance(source, Computed) else ():
+        if isinstance(used, Call) and any(source.created < loop.ended for loop in used.ended_loops()):
+            problem = "its loop has ended, so it would compare the list of all results; compare in a step of the loop"
     if isinstance(source, LoopVariable) and not any(
         source in dict(block.over) for block in flow if isinstance(block, ForEach)
     ):
@@ -409,11 +524,11 @@ def _check_source(source: Source, flow: list[Block]) -> None:
         is_race = isinstance(block, Parallel) and block.join != "all"
         others = [part for part in block.parts if part is not inner] if is_race else []
         if isinstance(block, Otherwise):
-            others = block.then
+            others = block.when.parts
         if any(source in calls(part) for part in others):
             problem = "it belongs to another branch; use it after the block"
     if problem:
-        raise MesonError(f"cannot use {source.description}{user_line()}: {problem}")
+        raise refusal(f"cannot use {source.description}{user_line()}: {problem}")
 
 
 class Recording:
@@ -423,6 +538,7 @@ class Recording:
     variables: Callable[..., Variables]
     branches: Callable[..., Branches]
     search: Callable[..., Any]
+    condition: Callable[..., Any]
 
     def __init__(self, workflow: object, uploads: Uploads, defaults: dict[str, Any] | None = None) -> None:
         around = _open.get()
@@ -433,7 +549,18 @@ class Recording:
         # The open blocks, the innermost last.
         self.blocks = [Block()]
         # The results that each `when` has assigned to new variables, by its place in the code. See `branches`.
-        self.assigned: dict[object, dict[tuple[Any, ...], Any]] = {}
+        self.assigned: dict[object, dict[str, Any]] = {}
+        # `None`: no function of the user is recorded.
+        self.watch: Watch | None = None
+        # Checks that need the complete flow.
+        self.at_end: list[Callable[[], None]] = []
+        # Functions that take placeholders out of the objects of the user again.
+        self.undo: list[Callable[[], None]] = []
+        self.warnings: dict[tuple[str, Place], None] = {}
+
+    def warn(self, message: str, place: Place) -> None:
+        """Notes that the result can differ from that of Python. `record` shows it, where the function cannot catch it."""
+        self.warnings[message, place] = None
 
     def __enter__(self) -> Block:
         self._token = _open.set(self)

@@ -10,6 +10,8 @@ import json
 import operator
 import os
 import sys
+from contextlib import contextmanager
+from contextvars import ContextVar
 from itertools import count
 
 from . import MesonError
@@ -27,9 +29,31 @@ KEYWORDS = frozenset(
 )
 RESERVED = KEYWORDS.union("bool bytes double dyn int list map meson null_type optional round string type uint".split())
 
-_PACKAGE = os.path.join(os.path.dirname(__file__), "")
+PACKAGE = os.path.join(os.path.dirname(__file__), "")
 # Numbers sources and placeholders in the order of their creation.
 clock = count()
+# The end of each refusal and warning about Python that a graph cannot express.
+DYNAMIC = "; or write @workflow(dynamic=True), which runs the function with real values"
+
+
+def refusal(message: str) -> MesonError:
+    return MesonError(message + DYNAMIC)
+
+
+class Place(str):
+    """A line of the user, as a part of a message: ` in pipeline.py:12, "if score:"`."""
+
+    file: str
+    line: int
+
+    @staticmethod
+    def of(file: str, line: int) -> Place:
+        import linecache
+
+        text = linecache.getline(file, line or 0).strip()
+        place = Place(f" in {os.path.basename(file)}:{line}" + (f', "{text}"' if text else ""))
+        place.file, place.line = file, line
+        return place
 
 
 class Source:
@@ -52,12 +76,18 @@ class Source:
     def unpack(self, parts: int) -> None:
         """Notes that the workflow assigns the value to several variables."""
 
+    def field_names(self) -> tuple[str, ...]:
+        """Returns the fields, if the value is a named tuple."""
+        return ()
+
 
 class Computed(Source):
     """A comparison, or a combination of conditions. `form` has `{0}` and `{1}` for its operands."""
 
-    def __init__(self, form: str, compute: Callable[..., object], operands: list[Any]) -> None:
+    def __init__(self, form: str, compute: Callable[..., object], operands: list[Any], sign: str = "") -> None:
         super().__init__("", "a condition")
+        # The operator of a comparison.
+        self.sign = sign
         self.form = form
         self.compute = compute
         self.operands = operands
@@ -117,18 +147,26 @@ class Placeholder(Unknown):
             self._refuse(f"use [{key!r}] on", "take the part in a step")
         if isinstance(key, int) and key < 0:
             self._refuse(f"use [{key}] on", "count from the beginning, or take the item in a step")
+        if isinstance(key, str) and not self._keys and key in (fields := self._source.field_names()):
+            key = fields.index(key)
         outputs = self._source.outputs or ()
         if not self._keys and len(outputs) > 1 and key not in outputs:
-            self._refuse(f"find {key!r} in", f"its outputs are {', '.join(outputs)}")
+            raise MesonError(f"cannot find {key!r} in {self._describe()}{user_line()}: its outputs are {', '.join(outputs)}")
         return Placeholder(self._source, (*self._keys, key), self)
 
     def __getattr__(self, name: str) -> Placeholder:
         # Python, notebooks and debuggers look for special methods.
         if name.startswith("_"):
             raise AttributeError(name)
-        if not self._keys and name in (self._source.outputs or ()):
+        if not self._keys and name in (*(self._source.outputs or ()), *self._source.field_names()):
             return self[name]
-        return self._refuse(f"use .{name} on", f'do it in a step, or write ["{name}"] for a part of the value')
+        if name == "keys":
+            self._refuse("use ** or .keys() with", 'pass the whole dict, or name each argument: rate=value["rate"]')
+        remedy = f'do it in a step, or write ["{name}"] for a field of a dict or dataclass, and [0] for one of a tuple'
+        return self._refuse(f"use .{name} on", remedy)
+
+    def __deepcopy__(self, memo: object) -> Placeholder:
+        return self
 
     def __repr__(self) -> str:
         return f"<{self._describe()}>"
@@ -138,7 +176,7 @@ class Placeholder(Unknown):
         return f"{keys} of {self._source.description}" if keys else self._source.description
 
     def _refuse(self, action: str, remedy: str) -> NoReturn:
-        raise MesonError(
+        raise refusal(
             f"cannot {action} {self._describe()}{user_line()}: the value is only known while the workflow runs; {remedy}"
         )
 
@@ -192,7 +230,7 @@ class Placeholder(Unknown):
             # CEL refuses to order NaN, and Python gives False.
             checks = [f"{{{n}}} == {{{n}}} && " for n, it in enumerate([self, other]) if isinstance(it, Placeholder)]
             form = f"({''.join(checks)}{form[1:]}"
-        return Placeholder(Computed(form, compute, [self, other]))
+        return Placeholder(Computed(form, compute, [self, other], sign))
 
     def _combine(self, other: object, sign: str, compute: Callable[[Any, Any], object]) -> Any:
         if not isinstance(other, (Placeholder, bool)):
@@ -261,28 +299,42 @@ def keys_of(value: Placeholder) -> tuple[str | int, ...]:
     return (source.outputs[0], *keys)
 
 
-def user_line() -> str:
-    """Returns the place in the user's code that is running, like ` in pipeline.py:12, "if score:"`."""
-    import linecache
+_line: ContextVar[Place | None] = ContextVar("meson_line", default=None)
 
+
+@contextmanager
+def at_line(place: Place | None) -> Iterator[None]:
+    """Sets the result of `user_line`, for work after the end of the user's function."""
+    token = _line.set(place)
+    try:
+        yield
+    finally:
+        _line.reset(token)
+
+
+def user_line() -> Place:
+    """Returns the place in the user's code that is running."""
+    if place := _line.get():
+        return place
     frame = sys._getframe(1)
-    while frame.f_back and frame.f_code.co_filename.startswith(_PACKAGE):
+    while frame.f_back and frame.f_code.co_filename.startswith(PACKAGE):
         frame = frame.f_back
-    file, line = frame.f_code.co_filename, frame.f_lineno
-    text = linecache.getline(file, line).strip()
-    return f" in {os.path.basename(file)}:{line}" + (f', "{text}"' if text else "")
+    return Place.of(frame.f_code.co_filename, frame.f_lineno)
 
 
-def placeholders_in(value: object) -> Iterator[Placeholder]:
+def placeholders_in(value: object, with_conditions: bool = False) -> Iterator[Placeholder]:
     """Returns the placeholders in JSON, in texts and in conditions."""
     if isinstance(value, Placeholder):
         source = source_of(value)
-        yield from placeholders_in(source.operands) if isinstance(source, Computed) else [value]
+        if isinstance(source, Computed):
+            yield from placeholders_in(source.operands, with_conditions)
+        if with_conditions or not isinstance(source, Computed):
+            yield value
     elif isinstance(value, Text):
-        yield from placeholders_in(value.parts)
+        yield from placeholders_in(value.parts, with_conditions)
     elif isinstance(value, (dict, list, tuple)):
         for item in value.values() if isinstance(value, dict) else value:
-            yield from placeholders_in(item)
+            yield from placeholders_in(item, with_conditions)
 
 
 def has_placeholder(value: object) -> bool:

@@ -57,6 +57,7 @@ def _language_file(request: dict[str, Any]) -> tuple[dict[str, Any], Bundle]:
 
 
 def _python_file(request: dict[str, Any], folder: str) -> tuple[dict[str, Any], Bundle]:
+    from ._graph.checks.clocks import deploying
     from .workflows import Workflow
 
     file, wanted = request["file"], request["workflow"]
@@ -68,7 +69,8 @@ def _python_file(request: dict[str, Any], folder: str) -> tuple[dict[str, Any], 
         names = " or ".join(f"{file}:{name}" for name in own)
         problem = f"has no workflow {wanted}" if wanted else "has several workflows" if own else "has no workflow"
         raise MesonError(f"{file} {problem}; write {names or '@workflow above a function'}")
-    compiled = chosen[0].compile()
+    with deploying():
+        compiled = chosen[0].compile()
     uploads = []
     for number, path in enumerate(compiled.uploads.used_by(compiled.definition).values()):
         # This process deletes its own files when it ends.

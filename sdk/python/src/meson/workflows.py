@@ -116,10 +116,12 @@ class Workflow:
         """Registers the workflow, so that its schedule and its triggers can start it. Returns its version, like `train@3`."""
         import warnings
 
+        from ._graph.checks.clocks import deploying
         from .client import Client, path
 
         self._refuse_import_on_agent("deploy")
-        compiled = self.compile()
+        with deploying():
+            compiled = self.compile()
         client = Client()
         request = {"definition": compiled.definition, "note": note}
         compiled.upload(client, request)

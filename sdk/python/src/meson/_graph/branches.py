@@ -2,61 +2,114 @@
 
 The workflow function runs both blocks, so Python would keep the last value. This module replaces it by the result of a
 step that chooses between both values. The flow contains such a step only if something uses its result.
+
+The same holds for an item or attribute that a block assigns. Other changes of objects, like a new key, are reported.
 """
 
 from __future__ import annotations
 
-import warnings
-from types import FrameType
+import ast
+from functools import partial
+from types import FrameType, SimpleNamespace
 from typing import Any
 
 from .. import MesonError, flow
 from ..flow import Block, Call, Unclear, When
-from ..placeholders import Computed, Placeholder, has_placeholder, keys_of, placeholders_in, source_of
+from ..placeholders import Computed, Place, Placeholder, keys_of, placeholders_in, refusal, source_of
 from ..returned import CONDITION, NAME, OTHERWISE
-from . import frames
+from . import evidence, frames, source
+from .accesses import Accesses, Slot, slot_of
+from .frames import MISSING
 from .programs import passing_step
-
-# Values by the name of their variable. The fields of a dict or an object have this name and their key.
-Values = dict[tuple[Any, ...], Any]
+from .state import Change, Snapshot, differ, nested
 
 
 class Branches:
     """The variables of the function around a `when`."""
 
     def __init__(self, when: When, frame: FrameType) -> None:
-        self._when, self._frame = when, frame
-        self._place = (frame.f_code, frame.f_lasti)
-        self._then: Values = {}
-        self._lists = {name: (it, len(it)) for name, it in frame.f_locals.items() if type(it) is list}
+        self._when, self._frame = when, frames.owner(frame)
+        self._place = (self._frame.f_code, self._frame.f_lasti)
+        self._snapshot = Snapshot(self._frame)
+        self._start(self._frame)
+        self._then: dict[str, Any] = {}
+        # The items and attributes that the first block has assigned.
+        self._items: dict[Slot, Change] = {}
+        # The changes that take effect in each run, by the value of the condition for their block.
+        self._unfollowed: dict[tuple[bool, Slot], tuple[Change, Place]] = {}
+        # The steps that choose between lists or dicts, each with their content at that time.
+        self._copies: dict[Call, list[object]] = {}
+        recording, variables = flow.recording(), self._snapshot.variables
         # In a loop of Python, a result that only an earlier pass of this block has assigned does not count.
-        earlier = flow.recording().assigned.get(self._place, {})
-        self._before = {key: value for key, value in self._values().items() if earlier.get(key, self) is not value}
+        earlier = recording.assigned.get(self._place, {})
+        self._before = {name: value for name, value in variables.items() if earlier.get(name, self) is not value}
+        self._forgotten = variables.keys() - self._before.keys()
+        recording.at_end.append(self._report)
+
+    def _start(self, frame: FrameType) -> None:
+        # The `with` of the current block.
+        self.node = node = source.block(frame)
+        if node and isinstance(node.body[-1], (ast.Return, ast.Break, ast.Continue)) and not source.is_last(node):
+            raise refusal(
+                f"cannot leave the block{frames.place(frame)} with return, break or continue: the code after it would "
+                "never run; assign a variable in `when` and in `otherwise`, and use it after both"
+            )
+        self._accesses = Accesses(frame, self._snapshot)
 
     def end_then(self) -> None:
-        self._then = self._values()
-        new = {key: it for key, it in self._then.items() if key not in self._before and isinstance(it, Placeholder)}
+        self._then = dict(self._frame.f_locals)
+        new = {name: it for name, it in self._then.items() if name not in self._before and isinstance(it, Placeholder)}
         flow.recording().assigned[self._place] = new
-        self._warn_about_lists()
-        self._choose(self._before)
+        self._items = self._assigned(True)
+        self._choose(self._before, {})
 
-    def start_otherwise(self) -> None:
+    def start_otherwise(self, frame: FrameType) -> None:
         self._when.choices.clear()
-        changed = [key for key in self._before.keys() & self._then.keys() if self._before[key] is not self._then[key]]
-        self._assign({key: self._before[key] for key in changed})
+        changed = {name: it for name, it in self._before.items() if self._then.get(name, it) is not it}
+        frames.assign(self._frame, changed)
+        for change in self._items.values():
+            change.holder.write(change.key, change.before)
+        self._snapshot.refresh()
+        self._start(frames.owner(frame))
 
     def end_otherwise(self) -> None:
-        self._warn_about_lists()
-        self._choose(self._values())
+        now = dict(self._frame.f_locals)
+        self._forgotten = {name for name in self._forgotten if now.get(name) is self._then.get(name)}
+        self._choose(now, self._assigned(False))
 
-    def _values(self) -> Values:
-        variables = dict(self._frame.f_locals)
-        items = {(name, id(it), key): item for name, it in variables.items() for key, item in frames.fields(it).items()}
-        return {**{(name,): value for name, value in variables.items()}, **items}
+    def _assigned(self, branch: bool) -> dict[Slot, Change]:
+        """Returns the changes of the block for which a step can choose the value, and notes the others."""
+        found = {}
+        for change in self._snapshot.changes():
+            slot = slot_of(change)
+            if self._can_follow(change):
+                found[slot] = change
+            if slot not in found or change.before is MISSING:
+                self._unfollowed[branch, slot] = change, self._accesses.place(slot)
+        return found
 
-    def _choose(self, otherwise: Values) -> None:
-        differing = [key for key, value in self._then.items() if frames.differ(value, otherwise.get(key, value))]
-        self._assign({key: self._choice(key[0], self._then[key], otherwise[key]) for key in differing})
+    def _can_follow(self, change: Change) -> bool:
+        """A helper may count or cache in its objects, and could not do that with a placeholder in them."""
+        holder, value = change.holder, change.holder.value
+        is_record = isinstance(value, (dict, SimpleNamespace)) or hasattr(type(value), "__dataclass_fields__")
+        is_data = (is_record and holder.depth == 0) or self._accesses.assigns(slot_of(change))
+        is_result = isinstance(change.after, Placeholder) and not isinstance(value, list)
+        return change.after is not MISSING and holder.is_writable(change.key) and (is_data or is_result)
+
+    def _choose(self, variables: dict[str, Any], items: dict[Slot, Change]) -> None:
+        """Sets the values after the block. The arguments have those for a false condition."""
+        # A chosen value can contain deeper objects.
+        for slot, change in sorted({**self._items, **items}.items(), key=lambda it: -it[1].holder.depth):
+            then, otherwise = (it[slot].after if slot in it else change.before for it in (self._items, items))
+            value = change.after
+            if then is not MISSING and otherwise is not MISSING:
+                value = self._choice(change.holder.name, then, otherwise) if differ(then, otherwise) else then
+                for branch in (True, False) if change.before is MISSING else ():
+                    del self._unfollowed[branch, slot]
+            change.holder.write(change.key, value)
+            flow.recording().undo.append(partial(_undo, change, value))
+        names = [name for name, value in self._then.items() if differ(value, variables.get(name, value))]
+        frames.assign(self._frame, {name: self._choice(name, self._then[name], variables[name]) for name in names})
 
     def _choice(self, name: str, then: object, otherwise: object) -> object:
         condition = self._when.condition
@@ -72,25 +125,53 @@ class Branches:
                 inputs = {CONDITION: condition, NAME: then, OTHERWISE: otherwise}
                 self._when.choices.append(passing_step(f"chosen_{name}" if name.isascii() else "chosen", inputs))
                 self._when.choices[-1].variable = name
+                if any(isinstance(it, (dict, list, tuple)) for it in (then, otherwise)):
+                    self._copies[self._when.choices[-1]] = list(nested(inputs))[1:]
                 return Placeholder(self._when.choices[-1])
         except MesonError:
             pass
         return Placeholder(Unclear(name, "the branch", "call the step in each branch, or let a step choose the value"))
 
-    def _assign(self, values: Values) -> None:
-        variables = dict(self._frame.f_locals)
-        for (name, *item), value in values.items():
-            if item and id(variables.get(name)) == item[0]:
-                frames.fields(variables[name])[item[1]] = value
-        frames.assign(self._frame, {key[0]: value for key, value in values.items() if len(key) == 1})
+    def _report(self) -> None:
+        if not (self._unfollowed or self._copies or self._forgotten):
+            return
+        recording, place = flow.recording(), self._when.place
+        parts, own = flow.parts_in(recording.blocks[0]), flow.parts_in(self._when)
+        later = parts[parts.index(self._when) + len(own) :]
+        for (branch, _), (change, line) in self._unfollowed.items():
+            if self._when.condition is not branch:
+                self._report_change(branch, change, line, [it for it in later if isinstance(it, Call)])
+        for choice, content in self._copies.items():
+            now = list(nested(choice.given))[1:]
+            if choice in later and (len(now) != len(content) or any(map(differ, now, content))):
+                message = f"`{choice.variable}` has a copy of an object that changes later; change it before the block"
+                recording.warn(message, place)
+        used = {source_of(it) for part in later if self._forgotten for it in placeholders_in(flow.uses(part))}
+        for name in sorted(self._forgotten):
+            if used.intersection(map(source_of, placeholders_in(self._then.get(name)))):
+                problem = f"`{name}` is None if the branch is skipped, not the value of the pass before"
+                recording.warn(f"{problem}; assign it before the block", place)
 
-    def _warn_about_lists(self) -> None:
-        """Warns about `options.append("--fast")`. The result of a step is None instead, if its branch is skipped."""
-        for name, (items, length) in self._lists.items():
-            if not all(map(has_placeholder, items[length:])):
-                message = f"`{name}` gets its new items also if the branch is skipped; write {name} = [*{name}, ...]"
-                warnings.warn(message, stacklevel=4)
-        self._lists = {name: (items, len(items)) for name, (items, _) in self._lists.items()}
+    def _report_change(self, branch: bool, change: Change, place: Place, later: list[Call]) -> None:
+        """Refuses a change if this run skips its branch, and a later step gets the object. Otherwise warns."""
+        name, holder = change.holder.name, change.holder.value
+        if isinstance(holder, list) and change.before is MISSING:
+            message = f"`{name}` gets its new items also if the branch is skipped; write {name} = [*{name}, ...]"
+            return flow.recording().warn(message, place)
+        problem = "takes effect also if the branch is skipped; assign a changed copy to the variable"
+        is_skipped = any(it is (not branch) for it in evidence.values_of(self._when.condition))
+        # The result of a skipped step is None, which later steps may expect.
+        if is_skipped and not isinstance(change.after, Placeholder):
+            sure = [it for it in later if not any(isinstance(block, (When, flow.Otherwise)) for block in it.blocks)]
+            if any(it is holder for call in sure for it in nested(call.given)):
+                raise refusal(f"cannot follow the change of `{name}`{place}: it {problem}")
+        flow.recording().warn(f"the change of `{name}` {problem}", place)
+
+
+def _undo(change: Change, written: object) -> None:
+    """Restores an item. The object may be global, and the next recording must not find a placeholder in it."""
+    if change.holder.read(change.key) is written:
+        change.holder.write(change.key, change.before)
 
 
 def _is_data(value: object, depth: int = 0) -> bool:

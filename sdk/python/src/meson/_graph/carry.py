@@ -1,203 +1,171 @@
 """Carries the variables that the block of a `repeat` reads and then assigns, as in `state = advance(state)`.
 
-The block runs once, so the call has got the value from before the loop. This module finds such variables, and replaces
-that value by one that changes with each round. If it cannot tell the uses of a variable from others, it refuses
-the loop.
+The block runs once. At its start, each variable to which it may assign a result becomes a placeholder for the value of
+the round before. The loop carries those that the steps use. Any other change happens only once, and is reported.
 """
 
 from __future__ import annotations
 
-import dis
-import warnings
+import ast
+from collections.abc import Iterable
+from functools import partial
 from types import FrameType
-from typing import Any
+from typing import TYPE_CHECKING
 
 from .. import MesonError, flow
-from ..flow import Call, Carried, ForEach, Repeat, Unclear, When
-from ..placeholders import Computed, Placeholder, Text, clock, placeholders_in, source_of, user_line
-from . import frames
+from ..flow import Call, Carried, ForEach, Repeat
+from ..placeholders import Placeholder, clock, placeholders_in, refusal, source_of
+from . import frames, source
+from .accesses import LOCAL, Accesses, Slot, slot_of
+from .frames import MISSING
+from .state import Snapshot, differ, nested
+
+if TYPE_CHECKING:
+    from ..flow import Part
 
 _REMEDY = "write `state = loop.carry(first)` at the start of the block, and `loop.next(state, following)` at its end"
 
 
 class Variables:
-    """The local variables of a function at the start of a block."""
+    """The variables of the function around a loop."""
 
-    def __init__(self, frame: FrameType) -> None:
-        self._frame: FrameType | None = frame
-        self._start, self._time = frame.f_lasti, next(clock)
-        self._place = user_line()
-        self._before = dict(frame.f_locals)
-        self._contents = {name: dict(_content(value)) for name, value in self._before.items()}
+    def __init__(self, loop: Repeat | ForEach, frame: FrameType) -> None:
+        self._loop, self._frame, self._time = loop, frames.owner(frame), next(clock)
+        self._snapshot = Snapshot(self._frame)
+        self._accesses = Accesses(self._frame, self._snapshot)
+        self._before = self._snapshot.variables
+        function = source.function(self._frame.f_code)
+        self._nodes = list(ast.walk(function)) if function else []
+        self._last_line: int = getattr(source.block(self._frame), "end_lineno", 0)
+        self._candidates: dict[str, Carried] = {}
+        if isinstance(loop, Repeat):
+            self._candidates = {name: Carried(name, self._before[name]) for name in self._changing()}
+            loop.candidates = list(self._candidates.values())
+            frames.assign(self._frame, {name: Placeholder(it) for name, it in self._candidates.items()})
 
-    def carry(self, loop: Repeat) -> None:
-        """Adds the carried variables to the loop, at the end of its block."""
-        frame, now = self._end()
+    def end(self) -> None:
+        now = dict(self._frame.f_locals)
+        if isinstance(self._loop, Repeat):
+            self._carry(self._loop, now)
         for name, before in self._before.items():
-            after = now.get(name, before)
-            if after is before:
-                self._refuse_changed_content(loop, name, before)
-            elif not self._is_from_loop(after):
-                self._refuse_computed(loop, frame, name, before, after)
-            elif reads := self._reads(frame, name) + _kept(loop, name, before):
-                self._carry(loop, name, before, after, reads)
-        self._forget_copies(loop, frame, now)
+            if name not in self._candidates and differ(before, now.get(name, before)) and self._is_loaded(name):
+                self._check(name, (LOCAL, name), before, now[name], MISSING)
+        for change in self._snapshot.changes():
+            self._check(change.holder.name, slot_of(change), change.before, change.after, change.holder.value)
+
+    def _changing(self) -> list[str]:
+        """Returns the variables that may get a placeholder. Python must be able to calculate with the others."""
+        writes = [it for it in self._accesses.writes if it.slot[0] == LOCAL]
+        assigned = {it.slot[1] for it in writes}
+        shared = {name for node in self._nodes if isinstance(node, ast.Nonlocal) for name in node.names}
+        found = {name for name in assigned | shared if isinstance(self._before.get(name), Placeholder)}
+        used = {name for it in writes for name in it.names}
+        unknown = {name for name in used if (name in self._before or name not in assigned) and self._is_unknown(name)}
+        for _ in writes:
+            found |= {it.slot[1] for it in writes if (unknown | found).intersection(it.names)}
+        return [name for name, value in self._before.items() if name in found and _can_be_first(value)]
+
+    def _is_unknown(self, name: str) -> bool:
+        value = self._accesses.scope.peek(ast.Name(name, ast.Load()))
+        inner = [it for holder in self._snapshot.reach(value) for it in holder.content.values()]
+        shared = [self._before.get(name) for holder in self._snapshot.reach(value) for name in holder.shared]
+        return value is MISSING or any(map(frames.is_of_meson, [value, *inner, *shared]))
+
+    def _is_loaded(self, name: str, after_line: int = 0) -> bool:
+        names = [it for it in self._nodes if isinstance(it, ast.Name) and it.id == name]
+        loads = [it for it in names if isinstance(it.ctx, ast.Load) and it.lineno > after_line]
+        is_shared = name in self._frame.f_code.co_freevars
+        return is_shared or not names or not all(map(source.is_printed, loads))
+
+    def _carry(self, loop: Repeat, now: dict[str, object]) -> None:
+        for name, carried in self._candidates.items():
+            after = now.get(name)
+            if isinstance(after, Placeholder) and source_of(after) is carried and not after._keys:
+                now[name] = self._before[name]
+                frames.assign(self._frame, {name: now[name]})
+                self._withdraw(carried, now)
+        used = set(map(source_of, placeholders_in([flow.uses(part) for part in flow.parts_in(loop)])))
+        for name, carried in self._candidates.items():
+            if carried in used:
+                carried.given["next"] = now.get(name)
+                carried.arguments = {key: flow.encode(name, value) for key, value in carried.given.items()}
+                flow.check_known(carried.arguments["next"])
+                loop.carried.append(carried)
+        own = {*loop.carried, *loop.candidates}
         for carried in loop.carried:
             if "next" not in carried.arguments:
-                raise MesonError(f"the loop{self._place} carries a value without a next one; {_REMEDY}")
-            if any(source_of(it) in loop.carried for it in placeholders_in(carried.arguments["next"])):
-                raise MesonError(
-                    f"cannot carry `{carried.name}` in the loop{self._place}: its next value contains a carried one; "
+                raise MesonError(f"the loop{loop.place} carries a value without a next one; {_REMEDY}")
+            if own.intersection(map(source_of, placeholders_in(carried.arguments["next"]))):
+                raise refusal(
+                    f"cannot carry `{carried.name}` in the loop{loop.place}: its next value contains a carried one; "
                     "compute it in a step"
                 )
 
-    def warn_about_sums(self) -> None:
-        """Warns about `total = add(total, item)`. This is no error, because the user may want the list."""
-        frame, now = self._end()
-        for name, before in self._before.items():
-            after = now.get(name, before)
-            is_result = isinstance(after, Placeholder) and isinstance(source_of(after), Call)
-            if after is not before and is_result and self._is_from_loop(after) and self._reads(frame, name):
-                warnings.warn(
-                    f"each iteration gets `{name}` from before the loop, and `{name}` becomes a list; to combine the "
-                    "results, give them another name, and pass it to a step after the loop",
-                    stacklevel=3,
-                )
+    def _withdraw(self, carried: Carried, now: dict[str, object]) -> None:
+        """Lets the uses of a variable that has not changed refer to its earlier placeholder again."""
+        first = carried.given["first"]
+        if isinstance(first, Placeholder):
+            values = [now, [it.after for it in self._snapshot.changes()], *map(flow.uses, flow.parts_in(self._loop))]
+            for used in list(placeholders_in([it for it in nested(values) if isinstance(it, Placeholder)])):
+                if source_of(used) is carried:
+                    used._source, used._keys = first._source, first._keys + used._keys
 
-    def _end(self) -> tuple[FrameType, dict[str, Any]]:
-        """Returns the function and its variables at the end of the block, and releases the function."""
-        frame, self._frame = self._frame, None
-        assert frame is not None
-        return frame, dict(frame.f_locals)
-
-    def _forget_copies(self, loop: Repeat, frame: FrameType, now: dict[str, Any]) -> None:
-        """Handles `old = state`, which has the value of the first round only."""
-        firsts = [it.given["first"] for it in loop.carried if it.name in self._before]
-        copies: dict[str, object] = {}
-        for name, value in now.items():
-            while isinstance(value, Placeholder) and value._whole is not None and all(value is not it for it in firsts):
-                value = value._whole
-            if any(value is it for it in firsts) and "STORE" in self._actions(frame, name):
-                if self._reads(frame, name):
-                    raise MesonError(
-                        f"cannot carry `{name}` in the loop{self._place}: assign the result of a step to it"
-                    )
-                copies[name] = Placeholder(Unclear(name, "the round", "in the loop, pass it through a step"))
-        frames.assign(frame, copies)
-
-    def _refuse_computed(self, loop: Repeat, frame: FrameType, name: str, before: object, after: object) -> None:
-        """Refuses `rate = rate / 2`, if a step of the loop has got one of its values."""
-        given = [value for user in _users(loop) for value in user.given.values()]
-        if (
-            frames.differ(before, after)
-            and self._reads(frame, name)
-            and any(it is before or it is after for it in given)
-        ):
-            raise MesonError(
-                f"the loop{self._place} would change `{name}` only once, not in each round; compute it in a step, or "
-                "from loop.round"
+    def _check(self, name: str, slot: Slot, before: object, after: object, holder: object) -> None:
+        """Reports a change that the following round or iteration would have to see."""
+        recording, place = flow.recording(), self._accesses.place(slot)
+        if not (self._accesses.may_read(slot) or self._keeps(after, before)):
+            may_be_empty = isinstance(self._loop, ForEach) and not self._loop.length()
+            if may_be_empty and isinstance(after, (int, float, str)) and self._is_loaded(name, self._last_line):
+                recording.warn(f"`{name}` changes also if the list is empty; compute it in a step", place)
+        elif isinstance(self._loop, Repeat):
+            recording.at_end.append(partial(self._report_lost, name, slot, before, after, holder))
+        elif self._is_from_loop(after) and before is not MISSING:
+            recording.warn(
+                f"each iteration gets `{name}` from before the loop, and `{name}` becomes a list; to combine the "
+                "results, give them another name, and pass it to a step after the loop",
+                place,
+            )
+        else:
+            recording.warn(
+                f"`{name}` changes only once, not in each iteration; assign the result of a step to a variable, which "
+                "is the list of all results after the loop",
+                place,
             )
 
+    def _report_lost(self, name: str, slot: Slot, before: object, after: object, holder: object) -> None:
+        """Refuses the change if the recorded steps get the value. Otherwise, each round may just set the same one."""
+        recording, place, parts = flow.recording(), self._accesses.place(slot), flow.parts_in(self._loop)
+        is_wrong = self._is_from_loop(after) and any(
+            it is holder for call in flow.calls(self._loop) for it in call.given.values()
+        )
+        if self._accesses.reads(slot):
+            later = [call for call in flow.calls(recording.blocks[0]) if call.created > self._time]
+            is_counter = {type(before), type(after)} <= {int, float}
+            is_wrong = is_wrong or _gets(parts, before) or (is_counter and _gets(later, after))
+        problem = f"the next round would not see it; compute it in a step and keep it in a variable, or {_REMEDY}"
+        if is_wrong:
+            raise refusal(f"cannot follow the change of `{name}`{place}: {problem}")
+        recording.warn(f"the loop makes the change of `{name}` only once, and {problem}", place)
+
     def _is_from_loop(self, value: object) -> bool:
-        found = placeholders_in([value, *_content(value).values()])
-        return any(source_of(it).created > self._time for it in found)
+        found = map(source_of, placeholders_in([it for it in nested(value) if isinstance(it, Placeholder)]))
+        return any(it.created > self._time for it in found)
 
-    def _reads(self, frame: FrameType, name: str) -> int:
-        """Returns how often the block reads a variable before it assigns it."""
-        return [*self._actions(frame, name), "STORE"].index("STORE")
-
-    def _actions(self, frame: FrameType, name: str) -> list[str]:
-        """Returns LOAD or STORE for each use of a variable in the block."""
-        found = []
-        for instruction in dis.get_instructions(frame.f_code):
-            if self._start < instruction.offset <= frame.f_lasti:
-                names = instruction.argval if isinstance(instruction.argval, tuple) else (instruction.argval,)
-                # Python 3.13 has instructions for two variables, like STORE_FAST_LOAD_FAST.
-                words = instruction.opname.split("_")
-                actions = [word for word in words if word in ("LOAD", "STORE")]
-                if {"FAST", "DEREF", "CLOSURE"}.intersection(words) and "CLEAR" not in words:
-                    found += [action for action, used in zip(actions, names) if used == name]
-        return found
-
-    def _carry(self, loop: Repeat, name: str, before: object, after: object, reads: int) -> None:
-        carried = Carried(name, before)
-        carried.arguments["next"] = flow.encode(name, after)
-        variable = Placeholder(carried)
-        if isinstance(before, Placeholder):
-            uses = _Replacement(before, variable, self._time).in_loop(loop)
-            has_alias = sum(value is before for value in self._before.values()) > 1
-            is_clear = uses == reads or not has_alias
-        else:
-            # A value like 0 is the same object everywhere, so only the number of uses shows that they are the variable.
-            places = [(user, key) for user in _users(loop) for key, value in user.given.items() if value is before]
-            is_clear = len(places) == reads
-            for user, key in places:
-                user.given[key] = user.arguments[key] = variable
-        if not is_clear:
-            raise MesonError(f"cannot tell where the loop{self._place} uses `{name}` of the round before; {_REMEDY}")
-        loop.carried.append(carried)
-
-    def _refuse_changed_content(self, loop: Repeat, name: str, value: object) -> None:
-        """Refuses code like `history.append(result)`, if a step of the loop has got the earlier content."""
-        before = self._contents[name]
-        new = [key for key, item in _content(value).items() if item is not before.get(key) and self._is_from_loop(item)]
-        earlier = [value, *(before[key] for key in new if key in before)]
-        if new and any(given is it for user in _users(loop) for given in user.given.values() for it in earlier):
-            raise MesonError(f"the next round of the loop{self._place} would not see the change of `{name}`; {_REMEDY}")
+    def _keeps(self, value: object, before: object) -> bool:
+        """Returns whether a branch in the loop leaves the earlier value."""
+        call = source_of(value) if isinstance(value, Placeholder) else None
+        if not isinstance(call, Call) or not call.variable or call.created < self._time:
+            return False
+        return any(it is before or self._keeps(it, before) for it in call.given.values())
 
 
-def _content(value: object) -> dict[Any, Any]:
-    if isinstance(value, list):
-        return dict(enumerate(value))
-    return frames.fields(value)
+def _can_be_first(value: object) -> bool:
+    try:
+        flow.check_known([it for it in nested(value) if isinstance(it, Placeholder)])
+    except MesonError:
+        return False
+    return not isinstance(value, flow.Block) and not hasattr(value, "__wrapped__")
 
 
-def _kept(loop: Repeat, name: str, value: object) -> int:
-    """Returns how many branches leave a variable with this value."""
-    choices = [it for part in flow.parts_in(loop) if isinstance(part, When) for it in part.choices]
-    return sum(given is value for it in choices if it.variable == name for given in it.given.values())
-
-
-def _users(loop: Repeat) -> list[Call | Carried]:
-    parts = flow.parts_in(loop)[1:]
-    carried = [it for part in parts if isinstance(part, Repeat) for it in part.carried]
-    return [*(part for part in parts if isinstance(part, Call)), *carried]
-
-
-class _Replacement:
-    """Replaces a placeholder, and the parts of it that were taken after `time`."""
-
-    def __init__(self, old: Placeholder, new: Placeholder, time: int) -> None:
-        self._old, self._new, self._time = old, new, time
-        self._uses = 0
-
-    def in_loop(self, loop: Repeat) -> int:
-        """Returns the number of uses."""
-        for user in [*_users(loop), *loop.carried]:
-            # The loop itself reads its first values before the first round.
-            keys = user.arguments.keys() - ({"first"} if user in loop.carried else set())
-            user.arguments.update({key: self._replace(user.arguments[key]) for key in keys})
-        for part in flow.parts_in(loop):
-            if isinstance(part, Call):
-                part.fields = self._replace(part.fields)
-            elif isinstance(part, (When, Repeat)):
-                part.condition = self._replace(part.condition)
-            elif isinstance(part, ForEach):
-                part.over = [(variable, self._replace(values)) for variable, values in part.over]
-        return self._uses
-
-    def _replace(self, value: Any) -> Any:
-        if value is self._old:
-            self._uses += 1
-            return self._new
-        if isinstance(value, Placeholder) and value._created > self._time:
-            source = source_of(value)
-            if isinstance(source, Computed):
-                source.operands = self._replace(source.operands)
-            whole = self._replace(value._whole)
-            return value if whole is value._whole else whole[value._keys[-1]]
-        if isinstance(value, Text):
-            return Text(self._replace(value.parts))
-        if isinstance(value, dict):
-            return {key: self._replace(item) for key, item in value.items()}
-        return [self._replace(item) for item in value] if isinstance(value, list) else value
+def _gets(parts: Iterable[Part], value: object) -> bool:
+    return any(it is value for part in parts if isinstance(part, Call) for it in nested([part.given, part.arguments]))

@@ -54,7 +54,8 @@ def of(workflow: Workflow, given: dict[str, object], uploads: Uploads) -> tuple[
         if is_open or (is_other and not holds(kind, values[name])):
             fields["type"] = kind if name in values and _converted(kind, values[name]) is not values[name] else "any"
         parameters.append((Parameter(name, fields["type"], default is None), {**fields, "doc": doc} if doc else fields))
-        parameters[-1][0].may_be_null = given.get(name, default) is None
+        parameters[-1][0].values = [it for it in [given.get(name, default)] if it is not parameter.empty]
+        parameters[-1][0].is_given = name in given
     # The coordinator names the unknown ones.
     values.update({name: _encode(name, "any", value, uploads) for name, value in given.items() if name not in values})
     return parameters, values

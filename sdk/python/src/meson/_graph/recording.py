@@ -2,21 +2,23 @@
 
 from __future__ import annotations
 
-import dis
-import os
 import re
+import warnings
 from typing import TYPE_CHECKING, Any
 
 from .. import MesonError, flow
 from .._runtime.functions import unwrapped
 from .._values.uploads import Uploads
 from ..flow import Recorded
-from ..placeholders import Placeholder, user_line
+from ..placeholders import DYNAMIC, PACKAGE, Placeholder, at_line, refusal, user_line
 from ..returned import NAME
-from . import parameters
+from . import dates, evidence, parameters, returns
 from .branches import Branches, add_choices
 from .carry import Variables
+from .checks import arguments, clocks
+from .checks.watch import Watch
 from .programs import add_step, passing_step
+from .rounds import add_round_steps
 from .search import add_search
 
 if TYPE_CHECKING:
@@ -29,19 +31,59 @@ class Recorder(flow.Recording):
     variables = Variables
     branches = Branches
     search = staticmethod(add_search)
+    condition = staticmethod(dates.comparable)
 
 
 def record(workflow: Workflow, declared: parameters.Parameters, uploads: Uploads) -> Recorded:
-    _refuse_is_none(workflow, {parameter.name for parameter, _ in declared if parameter.may_be_null})
-    with Recorder(workflow.__wrapped__, uploads, workflow.defaults) as root:
-        value = workflow.__wrapped__(**{parameter.name: Placeholder(parameter) for parameter, _ in declared})
-        result = None
-        if value is not None:
-            result = passing_step(NAME, {NAME: value})
-            flow.add(result)
-        add_choices(root)
+    recorder = Recorder(workflow.__wrapped__, uploads, workflow.defaults)
+    try:
+        with recorder as root:
+            result = _complete(recorder, _call(recorder, workflow.__wrapped__, [it for it, _ in declared]))
+    except MesonError:
+        recorder.warnings.clear()
+        raise
+    finally:
+        for undo in reversed(recorder.undo):
+            undo()
+        _show_warnings(recorder)
     _follow_regions(root)
     return Recorded(workflow, declared, root, result)
+
+
+def _call(recorder: Recorder, function: Any, declared: list[flow.Parameter]) -> object:
+    given = {parameter.name: Placeholder(parameter) for parameter in declared}
+    inner = unwrapped(function)[-1]
+    if inner.__code__.co_filename.startswith(PACKAGE):
+        return function(**given)
+    for parameter in declared:
+        parameter.annotation = returns.annotated(function, parameter.name)
+    clocks.check_defaults(inner.__code__, inner.__globals__)
+    recorder.watch = Watch(recorder)
+    return recorder.watch.run(function, given)
+
+
+def _complete(recorder: Recorder, value: object) -> flow.Call | None:
+    """Adds the steps of Meson, and runs the last checks. Returns the step with the value that the function returns."""
+    root, result = recorder.blocks[0], None
+    if value is not None:
+        with at_line(recorder.watch.last_line if recorder.watch else None):
+            result = passing_step(NAME, {NAME: value})
+            flow.add(result)
+    add_choices(root)
+    add_round_steps(root)
+    for check in recorder.at_end:
+        check()
+    if recorder.watch:
+        arguments.check(root)
+    return result
+
+
+def _show_warnings(recorder: Recorder) -> None:
+    if flow.is_open() and flow.recording().watch:
+        flow.recording().warnings.update(recorder.warnings)
+        return
+    for message, place in recorder.warnings:
+        warnings.warn_explicit(message + DYNAMIC, UserWarning, place.file, place.line)
 
 
 def _follow_regions(root: flow.Block) -> None:
@@ -54,33 +96,19 @@ def _follow_regions(root: flow.Block) -> None:
             call.fields["regions"] = regions
 
 
-def _refuse_is_none(workflow: Workflow, names: set[str]) -> None:
-    """Refuses `limit is None` for these parameters. A placeholder cannot answer this, nor notice it."""
-    code = unwrapped(workflow.__wrapped__)[-1].__code__
-    steps = list(dis.get_instructions(code)) if names else []
-    for first, second, third in zip(steps, steps[1:], steps[2:]):
-        name = first.argval[-1] if isinstance(first.argval, tuple) and first.argval else first.argval
-        if not (isinstance(name, str) and name in names and re.search("FAST|DEREF", first.opname)):
-            continue
-        if first.opname.startswith("STORE"):
-            names = names - {name}
-        elif second.opname.endswith("_NONE") or (second.argrepr == "None" and third.opname == "IS_OP"):
-            line = [line for offset, line in dis.findlinestarts(code) if offset <= first.offset][-1]
-            raise MesonError(
-                f"cannot use `{name} is None` in {os.path.basename(code.co_filename)}:{line}: the parameter is only "
-                f"known while the workflow runs; write `with when({name} == None):`, or decide in a step"
-            )
-
-
 def add_workflow(workflow: Any, params: dict[str, object], options: dict[str, Any]) -> Placeholder:
     """Adds a step that runs another workflow."""
     around = flow.recording()
     if not hasattr(workflow, "submit"):
         raise MesonError(f"cannot run {workflow!r} as a workflow{user_line()}; pass a function with @workflow")
     if workflow.__wrapped__ in around.workflows:
-        raise MesonError(f"the workflow {workflow.name} calls itself{user_line()}; use repeat()")
+        raise refusal(f"the workflow {workflow.name} calls itself{user_line()}; use repeat()")
     declared, _ = parameters.of(workflow, {}, around.uploads)
-    for _, fields in declared:
+    for parameter, fields in declared:
+        value = params.get(parameter.name)
+        if parameter.name in params:
+            parameter.values = evidence.values_of(value)
+        parameter.is_given = not isinstance(value, Placeholder) or evidence.is_complete(value)
         # Its values come from Python, and not from a command line.
         fields["type"] = "any"
     recorded = record(workflow, declared, around.uploads)

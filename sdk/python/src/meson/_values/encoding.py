@@ -59,7 +59,7 @@ class Encoder:
         # The modules and names of the classes and functions that a reader needs.
         self.code: set[tuple[str, str]] = set()
         self.depth = 0
-        self._has_warned = False
+        self.has_warned = False
         # The addresses of the values around the current one.
         self._open: set[int] = set()
 
@@ -119,8 +119,8 @@ class Encoder:
     def _warn_about_keys(self) -> None:
         import warnings
 
-        if not self._has_warned:
-            self._has_warned = True
+        if not self.has_warned:
+            self.has_warned = True
             warnings.warn(
                 f'the keys of a dict in `{self._name}` become strings, like "0" for 0; to keep them, wrap the dict in '
                 "meson.pickle(), or use @workflow(dynamic=True)",

@@ -43,9 +43,10 @@ class Uploads:
     def has(self, path: str) -> bool:
         return path.startswith(self._folder.name + os.sep)
 
-    def encode(self, name: str, value: object, place: str) -> Any:
+    def encode(self, name: str, value: object, place: str, warns: bool = True) -> Any:
         """Returns JSON with the paths of files. `place` is the line of the user."""
         encoder = Encoder(name, self.new_path)
+        encoder.has_warned = not warns
         try:
             encoded = encoder.encode(value)
             for file in encoder.files:

@@ -1,0 +1,91 @@
+"""Warns about times and random numbers that the function reads once, for many runs or rounds."""
+
+from __future__ import annotations
+
+import ast
+from collections.abc import Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from types import BuiltinFunctionType, CodeType, FrameType, MethodType
+
+from ... import flow
+from ...placeholders import Place
+from .. import frames, source
+from ..frames import Scope
+
+_TIME = "time; use meson.scheduled_at(), or read the clock in a step"
+_RANDOM = "random value; use meson.run_id(), or draw it in a step"
+_NOW = {"now", "utcnow", "today", "time", "time_ns"}
+# Functions that use the current time or a new seed, if they have only this number of arguments.
+_TIME_BY_DEFAULT = {"strftime": 1, "localtime": 0, "gmtime": 0, "ctime": 0, "asctime": 0}
+_GENERATORS = {"Random", "SystemRandom", "default_rng", "RandomState"}
+
+_is_deploying = ContextVar("meson_deploying", default=False)
+
+
+@contextmanager
+def deploying() -> Iterator[None]:
+    """States that the definitions from this block may serve many runs."""
+    token = _is_deploying.set(True)
+    try:
+        yield
+    finally:
+        _is_deploying.reset(token)
+
+
+def check_line(frame: FrameType, nodes: list[ast.AST]) -> None:
+    recording, scope = flow.recording(), Scope.of(frame)
+    is_in_loop = any(isinstance(it, (flow.Repeat, flow.ForEach)) for it in recording.blocks)
+    for node in nodes if is_in_loop else ():
+        if isinstance(node, ast.Call) and not source.is_printed(node):
+            takes_item = scope.peek(node.func) is next and any(isinstance(it, ast.Name) for it in node.args[:1])
+            if kind := "item; loop over a list" if takes_item else _kind(node, scope, True):
+                recording.warn(f"each pass of the loop gets the same {kind}", frames.place(frame))
+    if _is_deploying.get():
+        used = [it for it in nodes if not source.is_printed(it)]
+        _check_deployed(used, scope, frame.f_code, set(frame.f_locals))
+
+
+def check_defaults(code: CodeType, names: dict[str, object]) -> None:
+    """Checks `def train(day=date.today())`."""
+    node = source.function(code) if _is_deploying.get() else None
+    if node:
+        _check_deployed(list(ast.walk(node.args)), Scope(names), code, set())
+
+
+def _check_deployed(nodes: list[ast.AST], scope: Scope, code: CodeType, seen: set[str]) -> None:
+    """Checks expressions, and those of the constants of the module that they name."""
+    for node in nodes:
+        if isinstance(node, ast.Call) and _kind(node, scope, True):
+            has_seed = any(source.called(it) == "seed" for line in source.lines(code).values() for it in line)
+            if kind := _kind(node, scope, not has_seed and not _has_own_generator(node, scope)):
+                place = Place.of(code.co_filename, node.lineno)
+                flow.recording().warn(f"all runs of a deployed workflow get the same {kind}", place)
+        elif isinstance(node, ast.Name) and node.id not in seen:
+            seen.add(node.id)
+            for statement in source.module(code):
+                targets = getattr(statement, "targets", [getattr(statement, "target", None)])
+                if any(getattr(it, "id", "") == node.id for it in targets):
+                    _check_deployed(list(ast.walk(statement)), scope, code, seen)
+
+
+def _has_own_generator(call: ast.Call, scope: Scope) -> bool:
+    """Returns whether the call is like `generator.random()`. The creation of the generator tells if it has a seed."""
+    return isinstance(call.func, ast.Attribute) and not isinstance(scope.peek(call.func.value), type(ast))
+
+
+def _kind(call: ast.Call, scope: Scope, counts_draws: bool) -> str:
+    """Returns what the call reads, with the remedy. Empty: it always returns the same."""
+    function, arguments = scope.peek(call.func), len(call.args) + len(call.keywords)
+    if isinstance(function, type):
+        return _RANDOM if function.__name__ in _GENERATORS and not arguments else ""
+    if frames.is_of_meson(function):
+        return ""
+    name, module = getattr(function, "__name__", ""), str(getattr(function, "__module__", ""))
+    owner = function.__self__ if isinstance(function, (MethodType, BuiltinFunctionType)) else None
+    if isinstance(owner, type) or module in ("time", "pendulum", "arrow.api"):
+        return _TIME if name in _NOW or _TIME_BY_DEFAULT.get(name) == arguments else ""
+    if name in ("uuid1", "uuid4", "uuid7", "urandom") or module == "secrets" or (name in _GENERATORS and not arguments):
+        return _RANDOM
+    is_draw = f"{type(owner).__module__}.".startswith(("random.", "numpy.random.")) and name != "seed"
+    return _RANDOM if is_draw and counts_draws else ""
