@@ -113,6 +113,7 @@ pub(crate) fn table() -> Vec<Endpoint> {
         streamed(put("/v1/tasks/{task}/outputs/{digest}", TASK, FILTERED, "Store an output of an attempt", to(uploads::output))).query::<uploads::OutputQuery>().takes_media(BYTES).returns_nothing(204).also(&[422]),
         streamed(put("/v1/tasks/{task}/outputs/{digest}/pieces", TASK, FILTERED, "Store the list of pieces of an output", to(uploads::output_list))).takes_media(BYTES).returns_nothing(204).also(&[409, 422]),
         post("/v1/tasks/{task}/training", TASK, FILTERED, "Commit a checkpoint or the score of a trial", to(training::save)).takes::<SaveTraining>().returns::<TrainingState>(),
+        post("/v1/tasks/{task}/calls", TASK, NO_OWNER, "Call a step from a dynamic workflow, and read the results of its calls", to(tasks::call_steps)).takes_media(BYTES).returns_media(BYTES).also(&[409, 422]),
         put("/v1/tasks/{task}/curves", TASK, NO_OWNER, "Store the summary of an attempt's metrics", to(training::put_summary)).takes_media(BYTES).returns_nothing(204),
         post("/v1/tasks/{task}/messages", TASK, NO_OWNER, "Report progress or used resources of a running task", to(tasks::message)).takes_media(BYTES).returns_nothing(204),
         get(URLS_ROUTE, TASK, NO_OWNER, "List the URLs of the present coordinators", to(tasks::coordinators)).lists::<String>(),

@@ -2,13 +2,15 @@
 
 use std::net::IpAddr;
 
-use actix_web::HttpResponse;
 use actix_web::web::{Data, Json, Path, Payload};
+use actix_web::{HttpRequest, HttpResponse};
+use meson_protocol::calls::MAX_EXCHANGE_BYTES;
 use meson_protocol::task::{ExecutorMessage, GangHosts, GangMember, MAX_MESSAGE_BYTES};
+use meson_protocol::token::ClusterSecret;
 use meson_protocol::wire::WireError;
 use meson_protocol::worker::{MAX_WORKER_BYTES, WorkerRequest};
 
-use crate::access::Place;
+use crate::access::{Place, bearer};
 use crate::bundles::read as read_body;
 use crate::error::Refusal;
 use crate::logs::task_id;
@@ -58,6 +60,21 @@ pub(crate) async fn work(state: Data<ApiOptions>, task: Path<String>, body: Payl
     let answer = state.engine.work(worker, request).await?;
     let answer = answer.encode().map_err(invalid)?;
     Ok(HttpResponse::Ok().content_type(BYTES).body(answer))
+}
+
+pub(crate) async fn call_steps(
+    state: Data<ApiOptions>,
+    request: HttpRequest,
+    task: Path<String>,
+    body: Payload,
+) -> Response {
+    let task = task_id(&task)?;
+    let body = read_body(body, MAX_EXCHANGE_BYTES, "a call of a step").await?;
+    let exchange = serde_json::from_slice(&body)
+        .map_err(|error| Refusal::bad_request(error.to_string(), ""))?;
+    let entered_at = bearer(&request).and_then(ClusterSecret::entered_at);
+    let answer = state.engine.call_steps(task, entered_at, exchange).await?;
+    Ok(HttpResponse::Ok().content_type(BYTES).json(answer))
 }
 
 pub(crate) async fn join_gang(

@@ -11,6 +11,8 @@
 //!     output, progress    the files MESON_OUTPUT and MESON_PROGRESS
 //!     report/             the file MESON_REPORT with its images
 //!     training/           the folder MESON_CHECKPOINT, and the files MESON_SAVE, MESON_NOTICE and MESON_METRICS
+//!     calls, results/     the socket of a dynamic function, and the files that it has read
+//!     exception           what a step of a dynamic workflow has raised
 //!   tasks/.spare/         empty folders for later tasks
 //!   saving/<task id>/     the copy of a checkpoint, during its upload
 //!   logs/<task id>/

@@ -17,6 +17,7 @@
 
 pub mod api;
 pub mod backup;
+pub mod calls;
 pub mod curves;
 pub mod files;
 pub mod folder;

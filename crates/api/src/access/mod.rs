@@ -263,7 +263,7 @@ fn credential(request: &HttpRequest) -> Option<&str> {
     bearer(request).or_else(|| cookie::read(request))
 }
 
-fn bearer(request: &HttpRequest) -> Option<&str> {
+pub(crate) fn bearer(request: &HttpRequest) -> Option<&str> {
     let value = request
         .headers()
         .get(header::AUTHORIZATION)?

@@ -10,6 +10,7 @@
 
 mod batches;
 mod builtin;
+mod callee;
 mod command;
 mod confine;
 mod downgrade;
@@ -26,6 +27,7 @@ use utoipa::ToSchema;
 
 pub use self::batches::Batching;
 pub use self::builtin::Builtin;
+pub use self::callee::{CALL, Callee};
 pub(crate) use self::command::CALL_FUNCTION;
 pub use self::command::Command;
 pub use self::graph::Graph;
@@ -179,7 +181,8 @@ pub enum NodeKind {
     /// Runs the body once for each combination of the values of the loop variables, or with `zip` once
     /// for each position in their lists.
     ForEach {
-        /// Loop variables and their values. The last variable changes fastest.
+        /// Loop variables and their values. The last variable changes fastest. Empty: each iteration is a call of a dynamic
+        /// function, and the variable `call` has its arguments.
         over: Vec<(String, Items)>,
         /// Whether iteration `n` gets the value `n` of each list. The lists then have the same length.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -355,6 +358,7 @@ impl Step {
             {
                 ClusterVersion::V4
             }
+            _ if self.options.dynamic => ClusterVersion::V4,
             _ if self.cleanup || Batching::of(self).is_some() => ClusterVersion::V3,
             _ if self.priority != 0 || self.search.is_some() => ClusterVersion::V3,
             StepKind::Builtin(_) => ClusterVersion::V3,
@@ -563,6 +567,7 @@ impl NodeKind {
     /// Returns the variables that a loop defines for its body.
     pub fn variables(&self) -> Vec<&str> {
         match self {
+            _ if self.is_calls() => vec![CALL],
             Self::ForEach { over, .. } => over.iter().map(|(name, _)| name.as_str()).collect(),
             Self::Repeat { carry, .. } => carry.iter().map(|it| it.name.as_str()).collect(),
             _ => Vec::new(),
@@ -602,7 +607,7 @@ impl Definition {
     /// Returns the step with which each successful run ends, apart from cleanup steps. `None`: the flow ends with a loop, a
     /// condition or parallel branches.
     pub fn last_step(&self) -> Option<(NodeId, &Step)> {
-        let mut node = self.root;
+        let mut node = self.function().unwrap_or(self.root);
         loop {
             let is_work = |child: &NodeId| !self.is_cleanup(*child);
             let last = match &self.nodes.get(node.0 as usize)?.kind {

@@ -1,4 +1,4 @@
-//! Settings for the process of a step. They change its speed or its log, and not its result.
+//! Settings for the process of a step. They are no part of the key of its result.
 //!
 //! All releases store and send them as variables in `env`. They are converted when a step is read or written.
 
@@ -19,18 +19,21 @@ pub struct ProcessOptions {
     pub warm: bool,
     /// Each attempt starts a new interpreter.
     pub cold: bool,
+    /// The process is the function of a dynamic workflow, and can call steps.
+    pub dynamic: bool,
 }
 
 impl ProcessOptions {
     /// The value of each variable.
     pub const ON: &str = "1";
 
-    fn by_variable(&mut self) -> [(&'static str, &mut bool); 4] {
+    fn by_variable(&mut self) -> [(&'static str, &mut bool); 5] {
         [
             ("MESON_READ_ONLY_INPUTS", &mut self.read_only_inputs),
             ("MESON_ONE_LOG", &mut self.one_log),
             ("MESON_WARM", &mut self.warm),
             ("MESON_COLD", &mut self.cold),
+            ("MESON_DYNAMIC_FUNCTION", &mut self.dynamic),
         ]
     }
 

@@ -5,6 +5,7 @@ use std::borrow::Cow;
 
 use super::event::RunEvent;
 use super::failure::FailureClass;
+use super::journal::{Change, Entry};
 use super::key::RecordKey;
 use super::record::{
     EdgeCount, FlowEnd, GroupProgress, GroupRecord, GroupState, KillReason, PartialRetry, Record,
@@ -154,9 +155,11 @@ pub fn apply(records: &mut dyn RecordsMut, event: &RunEvent) {
         | RunEvent::AttemptRunning { .. }
         | RunEvent::AttemptUnreachable { .. }
         | RunEvent::AttemptFailed { .. }
+        | RunEvent::AttemptSuspended { .. }
         | RunEvent::TimerMoved { .. }
         | RunEvent::KillRequested { .. }
         | RunEvent::StepEnded { .. } => step(records, event),
+        RunEvent::Dynamic { instance, change } => dynamic(records, instance, change),
         RunEvent::LateUpdate { .. } => {}
         RunEvent::TodoSet { instance, todo } => {
             let key = RecordKey::Todo(instance.clone());
@@ -219,6 +222,35 @@ pub fn apply(records: &mut dyn RecordsMut, event: &RunEvent) {
             status.paused = None;
         }),
     }
+}
+
+fn dynamic(records: &mut dyn RecordsMut, instance: &Instance, change: &Change) {
+    let mut journal = state::journal(records);
+    match change.clone() {
+        Change::Raised { attempt, cause } => {
+            return records.put(
+                RecordKey::Cause(instance.clone()),
+                Record::Cause { attempt, cause },
+            );
+        }
+        Change::Suspension(suspension) => journal.suspension = Some(suspension),
+        Change::CalleeAdded { callee, digest } => {
+            records.put(RecordKey::Callee(journal.callees), Record::Callee(callee));
+            (journal.callees, journal.digest) = (journal.callees.saturating_add(1), digest);
+        }
+        Change::Appended(entry) => {
+            let has_failures = state::step_record(records, instance)
+                .is_some_and(|it| it.failures != [0; FailureClass::COUNT]);
+            // A function that makes progress can lose any number of processes.
+            if has_failures && matches!(entry, Entry::Started(_)) {
+                with_step(records, instance, |it| it.failures.fill(0));
+            }
+            let key = RecordKey::Entry(journal.entries);
+            journal.count(&entry);
+            records.put(key, Record::Entry(Box::new(entry)));
+        }
+    }
+    records.put(RecordKey::Journal, Record::Journal(Box::new(journal)));
 }
 
 fn with_status(records: &mut dyn RecordsMut, change: impl FnOnce(&mut RunStatus)) {
@@ -490,6 +522,10 @@ fn step(records: &mut dyn RecordsMut, event: &RunEvent) {
             step.place = None;
             step.kill = None;
             step.started_at = None;
+        }
+        RunEvent::AttemptSuspended { .. } => {
+            (step.state, step.phase) = (StepState::Waiting, StepPhase::BackOff);
+            (step.timer, step.failure, step.place, step.kill) = (None, None, None, None);
         }
         RunEvent::TimerMoved { timer, .. } => step.timer = Some(*timer),
         RunEvent::KillRequested { reason, .. } => {

@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use super::codec::{CodecError, decode, encode};
 use super::failure::Failure;
+use super::journal::Change;
 use super::record::{
     GroupProgress, ItemsList, KillReason, LoopProgress, PartialRetry, Pause, RunState, StepState,
     TaskPlacement, Todo,
@@ -229,6 +230,17 @@ pub enum RunEvent {
         retry_at: Timestamp,
         at: Timestamp,
     },
+    /// The attempt of a dynamic function has freed its resources. The next one waits for a call.
+    AttemptSuspended {
+        instance: Instance,
+        attempt: Attempt,
+        at: Timestamp,
+    },
+    /// The instance is a dynamic function, or a step that it has called.
+    Dynamic {
+        instance: Instance,
+        change: Box<Change>,
+    },
     /// A timer fired too early and was set again.
     TimerMoved {
         instance: Instance,
@@ -359,7 +371,10 @@ impl RunEvent {
     #[must_use]
     pub fn needs(&self) -> ClusterVersion {
         match self {
-            Self::CancelForced { .. } | Self::TrialAdvanced { .. } => ClusterVersion::V4,
+            Self::AttemptSuspended { .. }
+            | Self::Dynamic { .. }
+            | Self::CancelForced { .. }
+            | Self::TrialAdvanced { .. } => ClusterVersion::V4,
             Self::GraphMoved { .. }
             | Self::CheckpointSaved { .. }
             | Self::TrialScored { .. }
@@ -446,6 +461,8 @@ impl RunEvent {
             | Self::TrialPaused { instance }
             | Self::TrainingReset { instance }
             | Self::AttemptFailed { instance, .. }
+            | Self::AttemptSuspended { instance, .. }
+            | Self::Dynamic { instance, .. }
             | Self::TimerMoved { instance, .. }
             | Self::KillRequested { instance, .. }
             | Self::StepHeld { instance, .. }

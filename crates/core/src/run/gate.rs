@@ -128,9 +128,11 @@ fn awaited(
 }
 
 /// Returns the number of the signal that the step received in the last round of the innermost
-/// `repeat`. So each round waits for another signal.
+/// `repeat`, or in its last dynamic call. So each round waits for another signal.
 fn last_received(plan: &Plan, records: &dyn Records, instance: &Instance) -> Option<u64> {
-    let is_repeat = |node: &_| matches!(plan.kind(*node), NodeKind::Repeat { .. });
+    let is_repeat = |node: &_| {
+        matches!(plan.kind(*node), NodeKind::Repeat { .. }) || plan.kind(*node).is_calls()
+    };
     let level = plan.loops(instance.node).iter().rposition(is_repeat)?;
     (0..instance.path.0[level]).rev().find_map(|round| {
         let mut earlier = instance.clone();

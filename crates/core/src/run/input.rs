@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::failure::Failure;
+use super::journal::Request;
 use super::record::TaskPlacement;
 use super::result::Reuse;
 use super::seat::Seat;
@@ -93,6 +94,12 @@ pub enum Input {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         logged: Option<Vec<Logged>>,
     },
+    /// From a dynamic function, or from a step that it has called.
+    Dynamic {
+        instance: Instance,
+        attempt: Attempt,
+        request: Box<Request>,
+    },
     /// The attempt ended.
     Ended {
         instance: Instance,
@@ -158,7 +165,7 @@ impl Input {
     #[must_use]
     pub fn needs(&self) -> ClusterVersion {
         match self {
-            Self::ForceCancel { .. } => ClusterVersion::V4,
+            Self::ForceCancel { .. } | Self::Dynamic { .. } => ClusterVersion::V4,
             Self::Saved { .. } => ClusterVersion::V3,
             Self::RetryIterations { .. }
             | Self::Pause { .. }

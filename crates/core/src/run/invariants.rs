@@ -29,6 +29,7 @@ pub(super) fn broken_by(records: &dyn Records, event: &RunEvent) -> Option<&'sta
         RunEvent::AttemptLaunching { attempt, .. }
         | RunEvent::AttemptRunning { attempt, .. }
         | RunEvent::AttemptFailed { attempt, .. }
+        | RunEvent::AttemptSuspended { attempt, .. }
         | RunEvent::KillRequested { attempt, .. }
         | RunEvent::CheckpointSaved { attempt, .. } => (
             current == Some(*attempt),

@@ -31,6 +31,13 @@ pub enum RecordKey {
     PartialRetries,
     /// How many edges into a child of a graph the run has followed.
     Edges(Instance),
+    /// The counters of the journal of a dynamic workflow.
+    Journal,
+    /// An entry of that journal.
+    Entry(u32),
+    Callee(u32),
+    /// Why a called step has failed.
+    Cause(Instance),
 }
 
 /// Keys with an instance. Their records can be [scanned](super::Records::scan).
@@ -136,12 +143,16 @@ impl RecordKey {
             | Self::Resets
             | Self::Summary(_)
             | Self::Samples(_)
+            | Self::Journal
+            | Self::Entry(_)
+            | Self::Callee(_)
             | Self::PartialRetries => None,
             Self::Instance(instance)
             | Self::Outputs(instance)
             | Self::Items(instance, _)
             | Self::Live(instance)
             | Self::Todo(instance)
+            | Self::Cause(instance)
             | Self::Edges(instance) => Some(instance),
         }
     }
@@ -163,6 +174,10 @@ impl RecordKey {
             Self::Samples(_) => 9,
             Self::PartialRetries => 10,
             Self::Edges(_) => 11,
+            Self::Journal => 12,
+            Self::Entry(_) => 13,
+            Self::Callee(_) => 14,
+            Self::Cause(_) => 15,
         });
         if let Self::Summary(node) | Self::Samples(node) = self {
             bytes.extend_from_slice(&node.0.to_be_bytes());
@@ -171,8 +186,8 @@ impl RecordKey {
             bytes.extend_from_slice(&instance.node.0.to_be_bytes());
             push_path(&mut bytes, &instance.path);
         }
-        if let Self::Items(_, chunk) = self {
-            bytes.extend_from_slice(&chunk.to_be_bytes());
+        if let Self::Items(_, number) | Self::Entry(number) | Self::Callee(number) = self {
+            bytes.extend_from_slice(&number.to_be_bytes());
         }
         bytes
     }
@@ -211,6 +226,10 @@ impl RecordKey {
             9 if numbers.len() == 1 => Some(Self::Samples(NodeId(numbers[0]))),
             10 if bare => Some(Self::PartialRetries),
             11 => instance(numbers).map(Self::Edges),
+            12 if bare => Some(Self::Journal),
+            13 if numbers.len() == 1 => Some(Self::Entry(numbers[0])),
+            14 if numbers.len() == 1 => Some(Self::Callee(numbers[0])),
+            15 => instance(numbers).map(Self::Cause),
             _ => None,
         }
     }
@@ -233,10 +252,16 @@ mod tests {
             RecordKey::Header,
             RecordKey::PartialRetries,
             RecordKey::Resets,
+            RecordKey::Journal,
         ];
         for node in [0, 1, 255, 256, 70_000] {
             keys.push(RecordKey::Summary(NodeId(node)));
             keys.push(RecordKey::Samples(NodeId(node)));
+            keys.extend([
+                RecordKey::Entry(node),
+                RecordKey::Callee(node),
+                RecordKey::Cause(instance(node, &[7])),
+            ]);
             for index in [0, 1, 255, 256, 30_000] {
                 for family in [
                     Family::Instance,

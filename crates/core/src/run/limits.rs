@@ -36,6 +36,14 @@ pub const PARTIAL_RETRIES: usize = 16;
 /// Maximum number of steps to evaluate a condition for all iterations of a loop. See
 /// [`crate::expression::limits`].
 pub const SELECTION_FUEL: u64 = 50_000_000;
+/// Maximum number of calls of a dynamic function, since the last retry.
+pub const CALLS: u32 = 100_000;
+/// Maximum number of its callees. Each new one costs as much as the submission of the whole definition.
+pub const CALLEES: u32 = 1_000;
+/// Maximum size of the arguments of a call, as JSON. They must fit into a task (1 MiB).
+pub const ARGUMENTS_BYTES: usize = 512 << 10;
+/// Maximum size of the description of an exception.
+pub const EXCEPTION_BYTES: usize = 128 << 10;
 /// Maximum length of the reason for a cancellation or a pause, in bytes.
 pub const REASON_BYTES: usize = 1_024;
 /// Maximum number of infrastructure failures of a step instance. After the next one, it fails.

@@ -39,12 +39,14 @@
 //! * `reuse`: which earlier result a step can use instead of running.
 //! * `scope`, `launch`: collect the variables of expressions, and evaluate those of an attempt.
 //!   `gate`: steps that wait for a signal or a decision. `batches`: pages of results.
+//! * [`journal`](mod@journal), [`calls`]: the calls of a dynamic workflow, and their results.
 //! * `training`: the checkpoint and the scores of a step.
 //! * `decide`: the rules. It uses the other files, and they do not use it.
 
 mod apply;
 mod artifacts;
 mod batches;
+pub mod calls;
 pub mod codec;
 pub mod compare;
 mod decide;
@@ -55,6 +57,7 @@ mod failure;
 mod gate;
 pub mod input;
 mod invariants;
+pub mod journal;
 pub mod key;
 mod launch;
 mod launch_format;
@@ -97,5 +100,5 @@ pub use reuse::result_key;
 pub use seat::Seat;
 pub use select::{SelectError, select};
 pub use selection::Selection;
-pub use state::{continues_since, status, step_record, summary};
+pub use state::{continues_since, journal, status, step_record, summary};
 pub use training::{SavedFolder, Training};

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, OnceLock};
 
+use super::journal::CallId;
 use super::limits;
 use super::released::{self, Release};
 use crate::definition::{Definition, Graph, Items, Node, NodeKind, Step, StepKind};
@@ -21,6 +22,7 @@ pub struct Plan {
     expressions: HashMap<String, Compiled>,
     templates: HashMap<String, CompiledTemplate>,
     has_cleanups: bool,
+    function: Option<NodeId>,
     /// Only a retry needs them.
     releases: OnceLock<BTreeMap<NodeId, Vec<Release>>>,
 }
@@ -68,6 +70,7 @@ impl Plan {
             expressions: HashMap::new(),
             templates: HashMap::new(),
             has_cleanups: definition.steps().any(|(_, step)| step.cleanup),
+            function: definition.function(),
             releases: OnceLock::new(),
             definition: Arc::clone(&definition),
         };
@@ -148,6 +151,33 @@ impl Plan {
         } else {
             std::slice::from_ref(home)
         }
+    }
+
+    /// See [`Definition::function`].
+    pub fn function(&self) -> Option<Instance> {
+        self.function.map(|it| self.root().at(it))
+    }
+
+    /// Returns the loop with the calls of each callee.
+    pub fn callees(&self) -> &[NodeId] {
+        match self
+            .function
+            .and_then(|it| self.definition.node(it).parent)
+            .map(|it| self.kind(it))
+        {
+            Some(NodeKind::Parallel { branches, .. }) => branches.get(1..).unwrap_or_default(),
+            _ => &[],
+        }
+    }
+
+    /// Returns the loop of a call, and its iteration.
+    pub(super) fn call(&self, CallId(callee, iteration): CallId) -> Option<(Instance, Instance)> {
+        let calls = self.root().at(*self.callees().get(callee as usize)?);
+        let body = Instance {
+            node: *self.kind(calls.node).children().first()?,
+            path: calls.path.child(iteration),
+        };
+        Some((calls, body))
     }
 
     pub(super) fn has_cleanups(&self) -> bool {

@@ -11,6 +11,7 @@ use serde_json::Value;
 pub use super::codec::{CodecError, FORMAT};
 use super::codec::{counters, decode, encode};
 use super::failure::{Failure, FailureClass};
+use super::journal::{Cause, Entry, Journal, StoredCallee};
 use super::result::Reuse;
 use super::seat::Seat;
 use super::selection::Selection;
@@ -42,6 +43,13 @@ pub enum Record {
     Samples(Box<Samples>),
     PartialRetries(Vec<PartialRetry>),
     Edges(EdgeCount),
+    Journal(Box<Journal>),
+    Entry(Box<Entry>),
+    Callee(StoredCallee),
+    Cause {
+        attempt: Attempt,
+        cause: Cause,
+    },
 }
 
 /// Maximum length of the name and the value of a tag, in bytes.
@@ -505,7 +513,8 @@ pub enum StepPhase {
     LookUp,
     /// The end of the newest attempt.
     Attempt,
-    /// The start of the next attempt at [`StepRecord::timer`], or at the end of the run's pause.
+    /// The start of the next attempt at [`StepRecord::timer`], or at the end of the run's pause. A suspended dynamic
+    /// function has no timer until its call has ended.
     BackOff,
     /// Nothing: the step has ended.
     Ended,

@@ -97,7 +97,7 @@ impl Resolver<'_> {
         cache: &Cache,
         header: &RunHeader,
     ) -> Result<ResultKey, EvalError> {
-        let mut items = self.scope.items()?;
+        let mut items = self.scope.labels()?;
         for (_, item) in &mut items {
             *item = content_of(item);
         }

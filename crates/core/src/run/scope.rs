@@ -12,7 +12,7 @@ use super::plan::{Plan, common_loops, is_round};
 use super::record::{GroupProgress, ItemsList, Record, RunHeader, StepState};
 use super::records::Records;
 use super::state::{State, header};
-use crate::definition::{Carried, Items, NodeKind, Step};
+use crate::definition::{CALL, Carried, Items, NodeKind, Step};
 use crate::expression::{Compiled, EvalError, Reference};
 use crate::ids::{Instance, IterPath, NodeId};
 
@@ -183,6 +183,13 @@ impl<'a> Scope<'a> {
                 }),
             );
         }
+    }
+
+    /// Returns an object with all outputs of a step.
+    pub(super) fn all_outputs(&self, node: NodeId) -> Result<Value, EvalError> {
+        let (mut outputs, mut bytes_left) = (json!({}), limits::GATHERED_BYTES);
+        self.outputs(&mut outputs, node, None, &mut bytes_left)?;
+        Ok(outputs)
     }
 
     /// Adds one output of a step, or all of them, to the object of the step.
@@ -364,6 +371,11 @@ impl<'a> Scope<'a> {
 
     /// Returns the value of a loop variable. `None`: no enclosing loop has this variable.
     fn item(&self, name: &str) -> Result<Option<Value>, EvalError> {
+        if name == CALL
+            && let Some(arguments) = self.arguments()
+        {
+            return Ok(Some(arguments));
+        }
         let loops = self.state.plan.loops(self.at.node);
         for (level, around) in loops.iter().enumerate().rev() {
             if let NodeKind::ForEach { over, .. } = self.state.plan.kind(*around)
@@ -411,6 +423,32 @@ impl<'a> Scope<'a> {
         let compiled = plan.expression(expression)?;
         let scope = Scope { state, at: &at };
         scope.evaluate(compiled.references(), |context| compiled.evaluate(context))
+    }
+
+    /// Returns the arguments of the dynamic call around the instance.
+    fn arguments(&self) -> Option<Value> {
+        let plan = self.state.plan;
+        let calls = plan
+            .loops(self.at.node)
+            .first()
+            .filter(|it| plan.kind(**it).is_calls())?;
+        let key = RecordKey::Items(
+            plan.root().at(*calls),
+            self.at.path.0.first()?.checked_add(1)?,
+        );
+        match self.state.records.get(&key)?.into_owned() {
+            Record::Items(mut values) => values.pop(),
+            _ => None,
+        }
+    }
+
+    /// Returns what distinguishes the iterations of a step: its loop variables, or else the arguments of its dynamic call.
+    pub(super) fn labels(&self) -> Result<Vec<(String, Value)>, EvalError> {
+        let items = self.items()?;
+        Ok(match items.is_empty().then(|| self.arguments()).flatten() {
+            Some(Value::Object(arguments)) => arguments.into_iter().collect(),
+            _ => items,
+        })
     }
 
     /// Returns the variables of all enclosing `for_each`, with their values.

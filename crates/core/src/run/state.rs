@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+use super::journal::Journal;
 use super::key::RecordKey;
 use super::plan::Plan;
 use super::record::{
@@ -60,6 +61,14 @@ pub fn summary(records: &dyn Records, node: NodeId) -> StepSummary {
     match records.get(&RecordKey::Summary(node)).map(Cow::into_owned) {
         Some(Record::Summary(summary)) => *summary,
         _ => StepSummary::default(),
+    }
+}
+
+/// Returns the counters of the journal of a dynamic workflow.
+pub fn journal(records: &dyn Records) -> Journal {
+    match records.get(&RecordKey::Journal).map(Cow::into_owned) {
+        Some(Record::Journal(journal)) => *journal,
+        _ => Journal::default(),
     }
 }
 
@@ -203,6 +212,11 @@ impl<'a> State<'a> {
     /// Returns whether a user has named this step in the last retry that discarded its result. Such a retry discards no earlier
     /// node, and reopens only the nodes around the step.
     pub(super) fn is_named_by_retry(&self, instance: &Instance) -> bool {
+        if self.plan.function().is_some() {
+            return journal(self.records)
+                .repeated
+                .is_some_and(|it| self.plan.step_named(&it) == Some(instance.node));
+        }
         let (step, generation) = (instance.node, self.reset(instance.node).fresh_below);
         let fits = |(&node, reset): (&NodeId, &Reset)| {
             (reset.fresh_below != generation || node >= step)
@@ -357,9 +371,13 @@ impl<'a> State<'a> {
         (self.plan.is_cleanup(instance.node) && self.cleans_up()) || self.is_awaited(instance)
     }
 
-    /// Returns whether the flow waits for the instance: the run is not ending, and all enclosing nodes are active.
+    /// Returns whether the flow waits for the instance: all enclosing nodes are active, and the run is not ending, or its
+    /// dynamic function cleans up.
     pub(super) fn is_awaited(&self, instance: &Instance) -> bool {
-        if status(self.records).is_none_or(|status| status.is_ending()) {
+        let is_unwinding = || {
+            self.plan.function().is_some() && self.cleans_up() && journal(self.records).is_unwinding
+        };
+        if status(self.records).is_none_or(|status| status.is_ending()) && !is_unwinding() {
             return false;
         }
         let mut above = self.plan.parent(instance);

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{MAX_ITERATIONS, MAX_ROUNDS, Problems, references, steps};
-use crate::definition::{Items, NodeKind};
+use crate::definition::{Items, NodeKind, StepKind};
 use crate::ids::NodeId;
 
 /// Names that expressions cannot use as variables: Meson's own variables, and keywords of CEL
@@ -43,6 +43,7 @@ pub fn is_reserved(name: &str) -> bool {
 pub(super) fn check(problems: &mut Problems<'_>, level: usize) {
     let definition = problems.definition;
     params(problems);
+    function(problems);
     let mut names: BTreeSet<&str> = BTreeSet::new();
     for (id, step) in definition.steps() {
         variable_name(problems, Some(id), "name", "step", &step.name);
@@ -62,7 +63,14 @@ pub(super) fn check(problems: &mut Problems<'_>, level: usize) {
                 max_failures,
                 ..
             } => {
-                for_each(problems, over, *zip);
+                let is_callee = || {
+                    definition
+                        .function()
+                        .is_some_and(|it| definition.node(it).parent == node.parent)
+                };
+                if !node.kind.is_calls() || !is_callee() {
+                    for_each(problems, over, *zip);
+                }
                 if *max_parallel == Some(0) {
                     let message = "max_parallel is 0, so nothing would run";
                     let remedy = "use 1 or more, or leave it out";
@@ -84,6 +92,38 @@ pub(super) fn check(problems: &mut Problems<'_>, level: usize) {
                 problems.add(None, "parallel", "empty", message, "");
             }
             _ => {}
+        }
+    }
+}
+
+/// Checks the place and the settings of the function of a dynamic workflow.
+fn function(problems: &mut Problems<'_>) {
+    let definition = problems.definition;
+    let functions = definition.steps().filter(|(_, it)| it.options.dynamic);
+    for (number, (id, step)) in functions.enumerate() {
+        let mut around =
+            std::iter::successors(definition.node(id).parent, |it| definition.node(*it).parent)
+                .map(|it| &definition.node(it).kind);
+        let are_callees =
+            |others: &[NodeId]| others.iter().all(|it| definition.node(*it).kind.is_calls());
+        let is_placed = matches!(around.next(), Some(NodeKind::Parallel { branches, .. }) if branches.strip_prefix(&[id]).is_some_and(are_callees))
+            && around.all(|it| matches!(it, NodeKind::Sequence(_)));
+        let is_plain = matches!(step.kind, StepKind::Command(_))
+            && step.gang.is_single()
+            && step.cache.is_none()
+            && step.produces.is_empty()
+            && !step.cleanup
+            && !step.options.warm;
+        if number > 0 || !is_placed || !is_plain {
+            let message =
+                "a dynamic workflow has one function: a plain process, alone in a parallel node";
+            problems.add(
+                Some(id),
+                "env",
+                "bad_function",
+                message,
+                "use @workflow(dynamic=True) in Python",
+            );
         }
     }
 }

@@ -205,7 +205,8 @@ impl Checker<'_, '_> {
         };
         let requested = &self.step.resources;
         let cores = requested.cpus.0 / 1000;
-        if requested.cpus.0 == 0 {
+        // A dynamic function mostly waits, and its steps may need all cores.
+        if requested.cpus.0 == 0 && !self.step.options.dynamic {
             let message = "the step requests no processors".to_owned();
             add("cpus", message, "request at least 0.1");
         }

@@ -56,7 +56,7 @@ fn is_confined(node: &Node, reader: &Reader, run: &RunId) -> Result<bool, Engine
     }
     let plan = reader
         .header(run)?
-        .and_then(|it| reader.plan(&it.definition, node.definitions()).ok());
+        .and_then(|it| reader.plan(&it, node.definitions()).ok());
     Ok(plan.is_none_or(|it| !it.definition().residency.is_anywhere()))
 }
 

@@ -46,7 +46,7 @@ impl Store for Snapshot<'_> {
 impl Snapshot<'_> {
     /// Returns nothing if the definition is unreadable.
     fn failed_steps(&self, header: &RunHeader) -> Vec<String> {
-        let plan = self.reader.plan(&header.definition, self.definitions).ok();
+        let plan = self.reader.plan(header, self.definitions).ok();
         let view = plan.and_then(|plan| view::run(&plan, &self.reader.records(&header.id)));
         let steps = view.into_iter().flat_map(|view| view.steps);
         let failed = [StepState::Failed.name(), StepState::TimedOut.name()];

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use meson_core::definition::Definition;
-use meson_core::run::Plan;
+use meson_core::run::{Plan, Records, calls, journal};
 use sha2::{Digest, Sha256};
 
 use crate::foundation::error::EngineError;
@@ -74,6 +74,25 @@ impl Definitions {
         let plan = Arc::new(plan);
         self.insert(digest, Arc::clone(&plan));
         Ok(plan)
+    }
+
+    /// Returns a definition with all callees that the records of its run have.
+    pub(crate) fn with_callees(
+        &self,
+        plan: Arc<Plan>,
+        records: &dyn Records,
+    ) -> Result<Arc<Plan>, EngineError> {
+        let Some(journal) = plan
+            .function()
+            .map(|_| journal(records))
+            .filter(|it| it.callees as usize > plan.callees().len())
+        else {
+            return Ok(plan);
+        };
+        self.get(&journal.digest, || {
+            let grown = calls::with_callees(plan.definition(), records);
+            grown.map(|it| to_bytes(&it).map(Into::into)).transpose()
+        })
     }
 
     /// Returns the definition with this digest, if it is in the cache.

@@ -21,7 +21,7 @@ impl Reader {
         let Some(header) = self.header(run)? else {
             return Ok(launches);
         };
-        let plan = self.plan(&header.definition, definitions)?;
+        let plan = self.plan(&header, definitions)?;
         loop {
             let page = self.events(run, seen, EVENTS)?;
             let Some(last) = page.last() else {

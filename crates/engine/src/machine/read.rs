@@ -166,11 +166,17 @@ impl Reader {
             .collect()
     }
 
-    /// Returns a definition from the cache or from the state.
-    pub(crate) fn plan(&self, digest: &str, cache: &Definitions) -> Result<Arc<Plan>, EngineError> {
-        cache.get(digest, || {
+    /// Returns the present definition of a run, from the cache or from the state.
+    pub(crate) fn plan(
+        &self,
+        header: &RunHeader,
+        cache: &Definitions,
+    ) -> Result<Arc<Plan>, EngineError> {
+        let digest = &header.definition;
+        let submitted = cache.get(digest, || {
             self.view.get(&keys::definition(digest)).map_err(read_error)
-        })
+        })?;
+        cache.with_callees(submitted, &self.records(&header.id))
     }
 
     /// Returns the events of a run after number `after`, the oldest first.

@@ -362,6 +362,9 @@ impl Trace {
                 self.given_up = *given_up;
                 self.has_ended |= !given_up;
             }
+            RunEvent::AttemptSuspended { attempt, .. } => {
+                self.has_ended |= *attempt == self.attempt
+            }
             // A run can end a step as killed without a report.
             RunEvent::StepEnded { state, .. } if self.is_newest && !self.given_up => {
                 self.has_ended |= *state != StepState::Killed;
@@ -412,7 +415,7 @@ impl StepOf {
         let Some(header) = reader.header(&task.run)? else {
             return Ok(None);
         };
-        let plan = reader.plan(&header.definition, leader.node.definitions())?;
+        let plan = reader.plan(&header, leader.node.definitions())?;
         let Some(node) = plan.step_named(&task.step) else {
             return Ok(None);
         };

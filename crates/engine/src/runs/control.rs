@@ -120,7 +120,7 @@ where
         // If the actor cannot load the run, the caller gets the reason.
         let reader = leader.read().await?;
         let header = reader.existing_header(run)?;
-        reader.plan(&header.definition, leader.node.definitions())?;
+        reader.plan(&header, leader.node.definitions())?;
     }
     if let Some(actor) = leader.actor(run).await {
         match actor.send(message).await {

@@ -38,6 +38,7 @@ pub(crate) mod call;
 pub(crate) mod cleanup;
 pub(crate) mod control;
 mod copies;
+pub(crate) mod dynamic;
 pub(crate) mod guardian;
 pub(crate) mod ids;
 pub(crate) mod inbox;

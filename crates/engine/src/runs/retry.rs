@@ -38,7 +38,7 @@ impl ShardCall for RetryIterations {
                 // An earlier request was committed, but its reply was lost.
                 return Ok(repeated(&reader, &run, after));
             }
-            let plan = reader.plan(&header.definition, leader.node.definitions())?;
+            let plan = reader.plan(&header, leader.node.definitions())?;
             drop(reader);
             let step = |name: &String| {
                 let unknown = || EngineError::unknown_step(&run, name, plan.definition());

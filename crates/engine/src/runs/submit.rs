@@ -111,6 +111,7 @@ async fn create(node: &Node, submission: Submission) -> Result<RunId, EngineErro
         started_by,
         pause_before,
     } = submission;
+    definition.remove_callees();
     // A called workflow has the residency of its caller already.
     if parent.is_none() {
         let owner = owner.as_ref().unwrap_or(&definition.owner).clone();
@@ -140,7 +141,7 @@ async fn create(node: &Node, submission: Submission) -> Result<RunId, EngineErro
     let learned = profiles::learned(node, definition, run_owner).await;
     let waits = definition
         .steps()
-        .any(|(_, it)| matches!(it.kind, StepKind::Signal { .. }));
+        .any(|(_, it)| it.options.dynamic || matches!(it.kind, StepKind::Signal { .. }));
     let signals_before = match waits {
         true => signals::newest(node).await,
         false => BTreeMap::new(),
@@ -172,7 +173,8 @@ async fn create(node: &Node, submission: Submission) -> Result<RunId, EngineErro
         header.breakpoints.clone_from(&breakpoints);
         header.signals_before.clone_from(&signals_before);
         let mut steps = definition.steps();
-        header.dates_children = steps.any(|(_, it)| matches!(it.kind, StepKind::Workflow { .. }));
+        header.dates_children =
+            steps.any(|(_, it)| it.options.dynamic || matches!(it.kind, StepKind::Workflow { .. }));
         if let Some(owner) = &owner {
             header.owner.clone_from(owner);
         }

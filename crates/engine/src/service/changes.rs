@@ -161,7 +161,7 @@ impl ShardCall for ReadFacts {
     async fn serve(self, leader: Leader) -> Result<RunFacts, EngineError> {
         let reader = leader.read().await?;
         let header = reader.existing_header(&self.run)?;
-        let plan = reader.plan(&header.definition, leader.node.definitions())?;
+        let plan = reader.plan(&header, leader.node.definitions())?;
         let records = reader.records(&self.run);
         let steps = self
             .steps
@@ -247,7 +247,7 @@ impl FindEarlier {
             found.succeeded = Some((at, recent_run(reader, run)?));
         }
         if found.results.len() < COUNTED {
-            let plan = reader.plan(&header.definition, leader.node.definitions())?;
+            let plan = reader.plan(&header, leader.node.definitions())?;
             let records = reader.records(run);
             let steps = self.steps.iter();
             let steps = steps.map(|step| step_succeeded(&plan, &records, step));

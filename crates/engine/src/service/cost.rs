@@ -39,7 +39,7 @@ impl ShardCall for ReadCost {
     async fn serve(self, leader: Leader) -> Result<RunCost, EngineError> {
         let (node, reader) = (&leader.node, leader.read().await?);
         let header = reader.existing_header(&self.run)?;
-        let plan = reader.plan(&header.definition, node.definitions())?;
+        let plan = reader.plan(&header, node.definitions())?;
         let (mut ledger, mut seen) = (Ledger::new(plan.definition()), 0);
         let (ending, mut children) = (node.topology().ending_of(&self.run), Vec::new());
         let child = |event: &RunEvent| {

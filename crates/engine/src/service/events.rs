@@ -2,6 +2,7 @@
 
 use meson_core::definition::{Definition, StepKind};
 use meson_core::ids::{Attempt, Instance};
+use meson_core::run::journal::{Change, Entry};
 use meson_core::run::view::PauseView;
 use meson_core::run::{Decision, Failure, FailureClass, LateReport, RunEvent};
 use meson_core::units::Timestamp;
@@ -308,6 +309,15 @@ fn describe(event: &RunEvent) -> (&'static str, Option<Attempt>, String) {
             None,
             format!("the run continues, resumed by {by}"),
         ),
+        RunEvent::AttemptSuspended { attempt, .. } => (
+            "attempt_suspended",
+            Some(*attempt),
+            "has freed its resources until a call ends".to_owned(),
+        ),
+        RunEvent::Dynamic { change, .. } => {
+            let (kind, text) = of_dynamic(change);
+            (kind, None, text)
+        }
         RunEvent::StepHeld { .. } => (
             "step_held",
             None,
@@ -389,6 +399,41 @@ pub(super) fn cursor(at: Timestamp, run: &meson_core::ids::RunId) -> String {
 pub(super) fn read_cursor(text: &str) -> Option<(Timestamp, meson_core::ids::RunId)> {
     let (at, run) = text.split_once('-')?;
     Some((Timestamp(at.parse().ok()?), run.parse().ok()?))
+}
+
+/// Returns the kind and the text of a change in a dynamic workflow.
+fn of_dynamic(change: &Change) -> (&'static str, String) {
+    match change {
+        Change::CalleeAdded { .. } => (
+            "definition_extended",
+            "has extended the definition".to_owned(),
+        ),
+        Change::Appended(Entry::Defined { steps, .. }) => {
+            ("steps_added", format!("has added {}", steps.join(", ")))
+        }
+        Change::Appended(Entry::Started(call)) => {
+            ("call_started", format!("makes a call{}", call.place))
+        }
+        Change::Appended(Entry::Ended {
+            has_succeeded: true,
+            ..
+        }) => ("call_ended", "gets the result of a call".to_owned()),
+        Change::Appended(Entry::Ended { .. }) => {
+            ("call_ended", "gets the failure of a call".to_owned())
+        }
+        Change::Appended(Entry::Retried { .. }) => {
+            ("calls_retried", "makes its calls again".to_owned())
+        }
+        Change::Appended(Entry::Cancelled) => {
+            ("unwinding", "runs once more to clean up".to_owned())
+        }
+        Change::Suspension(it) if it.is_over => ("suspension_ended", "can continue".to_owned()),
+        Change::Suspension(_) => (
+            "suspension_requested",
+            "waits for a call, and ends its process".to_owned(),
+        ),
+        Change::Raised { .. } => ("exception_raised", "has raised an exception".to_owned()),
+    }
 }
 
 #[cfg(test)]

@@ -157,7 +157,7 @@ impl ShardCall for ListApprovals {
             let Some(header) = reader.header(&run)? else {
                 continue;
             };
-            let plan = reader.plan(&header.definition, node.definitions())?;
+            let plan = reader.plan(&header, node.definitions())?;
             add_approvals(&reader, &header, &plan, &mut found);
         }
         Ok(found)
@@ -277,7 +277,7 @@ impl Decide {
     async fn check(&self, leader: &Leader) -> Result<(Instance, Decision), EngineError> {
         let reader = leader.read().await?;
         let header = reader.existing_header(&self.run)?;
-        let plan = reader.plan(&header.definition, leader.node.definitions())?;
+        let plan = reader.plan(&header, leader.node.definitions())?;
         let found = plan.definition().step_named(&self.step);
         let (node, step) = found
             .ok_or_else(|| EngineError::unknown_step(&self.run, &self.step, plan.definition()))?;

@@ -381,7 +381,7 @@ impl ShardCall for ReadEvents {
                 let header = reader.existing_header(run)?;
                 let entries = reader.events(run, self.after, self.limit)?;
                 if !entries.is_empty() || wait.is_zero() {
-                    let plan = reader.plan(&header.definition, node.definitions())?;
+                    let plan = reader.plan(&header, node.definitions())?;
                     let definition = plan.definition();
                     let events = entries.iter().map(|entry| event_view(definition, entry));
                     return Ok(Json(events.collect()));
@@ -406,7 +406,7 @@ impl ShardCall for ReadDefinition {
     async fn serve(self, leader: Leader) -> Result<Json<Arc<Definition>>, EngineError> {
         let reader = leader.read().await?;
         let header = reader.existing_header(&self.run)?;
-        let plan = reader.plan(&header.definition, leader.node.definitions())?;
+        let plan = reader.plan(&header, leader.node.definitions())?;
         Ok(Json(Arc::clone(plan.definition())))
     }
 }

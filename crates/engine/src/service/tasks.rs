@@ -7,14 +7,17 @@ use meson_core::ids::TaskId;
 use meson_core::residency::Residency;
 use meson_core::run::SavedFolder;
 use meson_core::search::{Logged, Score};
+use meson_core::units::Timestamp;
 use meson_core::version::ClusterVersion;
+use meson_protocol::calls::{Answer, Exchange};
 use meson_protocol::task::{ExecutorMessage, TrainingState};
 
 use super::Engine;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
-use crate::machine::require;
+use crate::machine::{digests_in, require};
 use crate::runs::attempts::{AttemptAccess, JoinGang, MarkReport, ReadAccess, ReadPool, TellStep};
+use crate::runs::dynamic::CallSteps;
 use crate::runs::training::Save;
 
 impl Engine {
@@ -99,6 +102,33 @@ impl Engine {
                 },
             )
             .await
+    }
+
+    /// Commits a request of a dynamic function, and returns the news in its journal. `None`: the task is not its current attempt.
+    ///
+    /// # Errors
+    /// The call is invalid, or the run's shard is unavailable.
+    pub async fn call_steps(
+        &self,
+        task: TaskId,
+        entered_at: Option<Timestamp>,
+        exchange: Exchange,
+    ) -> Result<Option<Answer>, EngineError> {
+        let call = CallSteps {
+            task: task.clone(),
+            entered_at,
+            exchange,
+        };
+        let page = self.node.call(&ShardKey::run(&task.run), call).await?;
+        Ok(page.map(|page| {
+            let results = Vec::from_iter(page.entries.iter().map(|(_, result)| result));
+            let json = serde_json::to_vec(&results).unwrap_or_default();
+            let digests = digests_in(&json).map(|it| it.to_string());
+            let grants = digests
+                .map(|it| (it.clone(), self.node.secret().grant(&task, &it)))
+                .collect();
+            Answer { page, grants }
+        }))
     }
 
     /// Passes on a message of an executor about its task. It may get lost.

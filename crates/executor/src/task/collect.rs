@@ -154,7 +154,7 @@ fn can_be_stored(path: &Path) -> bool {
 }
 
 /// Stores all files in an output, and returns the output with artifacts in their place.
-fn upload_files<'a>(
+pub(super) fn upload_files<'a>(
     results: &'a mut Results<'_>,
     layout: &'a Layout,
     name: &'a str,

@@ -2,12 +2,13 @@
 //!
 //! 1. [`prepare`] creates the folder, and downloads the files of the workflow and the `inputs`.
 //! 2. `process_runner` or `warm_runner` runs the step as a process, under a `supervisor`. Containers run in [`crate::docker`].
-//!    Meanwhile, `training` commits its `checkpoints` and reads its metrics.
+//!    Meanwhile, `training` commits its `checkpoints` and reads its metrics. `calls` serves a dynamic function.
 //! 3. `collect` reads the outputs, and `results` stores their files.
 //!
 //! The worker sends [`TaskEvent`](crate::runner::TaskEvent)s. After the last one, `Ended`, none of its processes is
 //! left.
 
+mod calls;
 mod checkpoint_note;
 mod checkpoints;
 mod collect;
@@ -299,7 +300,7 @@ impl Attempt<'_> {
             Ok(training) => training,
             Err(failure) => return Outcome::failed(failure),
         };
-        let step = Box::pin(self.run_step(&provided.local, secrets, &mut stop_process));
+        let step = Box::pin(self.run_and_serve(&provided.local, secrets, &mut stop_process));
         let step = self.gpus.measure(step);
         let ((result, gpu), interruption) = tokio::select! {
             served = Box::pin(training.serve(step, stop, |it| has_succeeded(&it.0))) => served,
@@ -338,6 +339,14 @@ impl Attempt<'_> {
                 out_of_memory,
             } => {
                 if let Some(failure) = from_exit(exit, &self.last_errors()) {
+                    let reported = tokio::select! {
+                        biased;
+                        reported = calls::report_exception(self, secrets) => reported,
+                        _ = stop.requested() => return killed(usage),
+                    };
+                    if let Err(failure) = reported {
+                        return failed(failure, usage);
+                    }
                     let failure = self.with_line_endings(failure);
                     let failure = match self.payload.spec.files {
                         Some(_) => failure.without_other_files(),
@@ -385,6 +394,23 @@ impl Attempt<'_> {
                 "{script} has the line endings of Windows (CRLF); save it with those of Unix (LF)"
             )),
             None => failure,
+        }
+    }
+
+    /// Runs the step, and serves its calls if it is a dynamic function. That function exits when its socket is closed.
+    async fn run_and_serve(
+        &self,
+        artifacts: &LocalArtifacts,
+        secrets: &Secrets,
+        stop: &mut StopSignal,
+    ) -> Result<RunResult, TaskFailure> {
+        let mut step = std::pin::pin!(self.run_step(artifacts, secrets, stop));
+        let Some(listener) = calls::listen(self)? else {
+            return step.await;
+        };
+        tokio::select! {
+            result = &mut step => result,
+            served = Box::pin(calls::serve(self, listener, secrets)) => served.and(step.await),
         }
     }
 

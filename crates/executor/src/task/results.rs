@@ -92,11 +92,10 @@ impl<'a> Results<'a> {
 
     /// Returns the real path of a large file that only this attempt can change. Its processes have ended.
     fn own_file(&self, path: &Path) -> Option<PathBuf> {
-        // A warm process may still have the file open.
-        let path = path
-            .canonicalize()
-            .ok()
-            .filter(|_| self.attempt.home.is_none())?;
+        // A warm process or a dynamic function may still have the file open.
+        let path = path.canonicalize().ok().filter(|_| {
+            self.attempt.home.is_none() && !self.attempt.payload.spec.options.dynamic
+        })?;
         let meta = fs::metadata(&path).ok()?;
         let is_own = meta.is_file() && meta.nlink() == 1 && meta.uid() == Uid::effective().as_raw();
         let is_inside = path.starts_with(self.layout.root().canonicalize().ok()?);

@@ -8,6 +8,7 @@ use crate::ids::{Attempt, Instance, TaskId};
 use crate::run::event::{LateReport, RunEvent};
 use crate::run::failure::{Failure, FailureClass};
 use crate::run::input::Outcome;
+use crate::run::journal::Cause;
 use crate::run::limits;
 use crate::run::record::{AttemptPlacement, KillReason, StepPhase, StepRecord, StepState};
 use crate::run::state::header;
@@ -239,7 +240,7 @@ impl Transition<'_> {
             });
         }
         self.measure(instance, &record, outcome, usage);
-        if self.end_paused_trial(instance) {
+        if self.end_paused_trial(instance) || self.end_without_result(instance, &record, outcome) {
             return Ok(());
         }
         match outcome {
@@ -304,6 +305,9 @@ impl Transition<'_> {
         failure: Failure,
         given_up: Option<Timestamp>,
     ) {
+        if failure.class == FailureClass::OutOfMemory {
+            self.note_cause(instance, record.attempt, Cause::OutOfMemory);
+        }
         let message = truncate(&failure.message, Failure::MAX_MESSAGE_BYTES).to_owned();
         let failure = self.check_memory_limit(instance, record, Failure { message, ..failure });
         let failures = record.failures[failure.class as usize];

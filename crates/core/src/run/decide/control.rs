@@ -194,7 +194,13 @@ impl Transition<'_> {
         let (fresh, reopened) = match from {
             None if status.state == RunState::Succeeded => return Err(Rejected::NothingToRetry),
             None => (Vec::new(), Vec::new()),
-            Some(node) if self.plan.step(node).is_some() => self.nodes_from(node),
+            Some(node) if self.plan.step(node).is_some() => {
+                // A dynamic function runs again, and selects the calls to repeat.
+                let (mut fresh, reopened) =
+                    self.nodes_from(self.plan.function().map_or(node, |it| it.node.min(node)));
+                fresh.retain(|it| self.plan.callees().first().is_none_or(|first| it < first));
+                (fresh, reopened)
+            }
             Some(node) => return Err(Rejected::NoSuchStep { node: node.0 }),
         };
         self.emit(RunEvent::Retried {
@@ -204,6 +210,7 @@ impl Transition<'_> {
             only: None,
             at: self.now,
         });
+        self.retry_calls(from);
         self.enter_again(status);
         Ok(())
     }
@@ -231,6 +238,9 @@ impl Transition<'_> {
         }
         if status.state == RunState::Running {
             return Err(Rejected::StillRunning);
+        }
+        if self.plan.function().is_some() {
+            return Err(Rejected::IsDynamic);
         }
         let around = selection.of.node;
         if !self.plan.fits(&selection.of)

@@ -57,7 +57,8 @@ impl Transition<'_> {
                     instance: instance.clone(),
                     group,
                 });
-                for branch in branches {
+                // A dynamic function enters its callees itself.
+                for branch in branches.iter().filter(|it| !plan.kind(**it).is_calls()) {
                     let branch = Instance {
                         node: *branch,
                         path: instance.path.clone(),
@@ -126,6 +127,8 @@ impl Transition<'_> {
         };
         let plan = self.plan;
         match (plan.kind(parent.node), group.kind) {
+            _ if plan.function().as_ref() == Some(child) => self.function_ended(&parent, end),
+            (kind, _) if kind.is_calls() => self.call_ended(&parent, child, end.is_ok()),
             (NodeKind::Sequence(children), _) => {
                 let end = match plan.is_cleanup(child.node) {
                     true => self.result_before(child),

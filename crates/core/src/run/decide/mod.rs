@@ -12,6 +12,7 @@
 mod abandon;
 mod attempt;
 mod backoff;
+mod calls;
 mod cleanup;
 mod control;
 mod flow;
@@ -63,6 +64,12 @@ pub enum Rejected {
         limits::PARTIAL_RETRIES
     )]
     TooManyPartialRetries,
+    #[error(
+        "cannot retry some iterations of a dynamic workflow; retry the whole run, which keeps the results of its calls"
+    )]
+    IsDynamic,
+    #[error("{reason}")]
+    Call { reason: String },
     #[error("it {}", ended(*state))]
     Over { state: RunState },
     #[error("step {step} has already succeeded")]
@@ -230,6 +237,11 @@ impl Transition<'_> {
                 outcome,
                 usage,
             } => self.attempt_ended(instance, *attempt, outcome, usage.as_ref())?,
+            Input::Dynamic {
+                instance,
+                attempt,
+                request,
+            } => self.request(instance, *attempt, request)?,
             Input::Timer { instance, attempt } => {
                 self.check(instance, *attempt)?;
                 self.timer(instance, *attempt);
@@ -237,6 +249,7 @@ impl Transition<'_> {
         }
         self.run_queue();
         self.clean_up_idle_loops();
+        self.unwind();
         self.end_run_if_done();
         Ok(())
     }

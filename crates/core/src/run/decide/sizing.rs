@@ -98,6 +98,9 @@ impl Transition<'_> {
             };
         }
         let remedy = match step.auto {
+            _ if step.options.dynamic => {
+                "the limit of the workflow function; pass large results on as futures, from `step.start(…)`, or set `resources` in @workflow"
+            }
             Some(_) => "the limit of its max_mem",
             None if step.resources.stated => {
                 "as its resources state; increase them, or use resources = auto(…)"
@@ -107,7 +110,7 @@ impl Transition<'_> {
         Failure {
             class: FailureClass::Step,
             message: format!("{} (it had {mem}, {remedy})", failure.message),
-            ..failure
+            retryable: failure.retryable && !step.options.dynamic,
         }
     }
 

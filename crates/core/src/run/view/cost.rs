@@ -150,6 +150,7 @@ impl<'d> Ledger<'d> {
             (
                 RunEvent::AttemptFailed { at, .. }
                 | RunEvent::StepEnded { at, .. }
+                | RunEvent::AttemptSuspended { at, .. }
                 | RunEvent::StepHeld { at, .. },
                 _,
             ) => {

@@ -124,7 +124,7 @@ pub fn iterations(
 
 /// Returns the loop variables of a step instance with their values. Empty if they cannot be read.
 pub fn items(plan: &Plan, records: &dyn Records, instance: &Instance) -> BTreeMap<String, Value> {
-    let items = Scope::new(plan, records, instance).items();
+    let items = Scope::new(plan, records, instance).labels();
     items.unwrap_or_default().into_iter().collect()
 }
 

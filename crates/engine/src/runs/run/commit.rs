@@ -121,6 +121,11 @@ impl RunActor {
                     continue;
                 }
             };
+            if matches!(input.input, Input::Dynamic { .. })
+                && let Err(error) = self.run.add_callees(self.seed.node.definitions())
+            {
+                crash(error.to_string());
+            }
             if let Some(task) = lost.filter(|_| !events.is_empty()) {
                 self.seed.node.cleanup().log_is_short(task, LogEnd::Lost);
             }

@@ -23,7 +23,7 @@ use meson_core::units::Timestamp;
 use meson_core::version::ClusterVersion;
 
 use crate::foundation::error::EngineError;
-use crate::machine::{self, Reader};
+use crate::machine::{self, Definitions, Reader};
 use crate::runs::call::Leader;
 use crate::runs::limits::Claim;
 use crate::runs::node::Node;
@@ -83,7 +83,7 @@ impl LoadedRun {
     pub(super) async fn load(node: &Node, shard: &Shard, run: &RunId) -> Result<Self, EngineError> {
         let reader = Reader::local(shard).await?;
         let header = reader.existing_header(run)?;
-        let plan = reader.plan(&header.definition, node.definitions())?;
+        let plan = reader.plan(&header, node.definitions())?;
         let next_seq = reader.last_seq(run)? + 1;
         let mut records = reader.all_records(run).await?;
         if machine::require(shard, ClusterVersion::V2).await.is_err() {
@@ -130,6 +130,12 @@ impl LoadedRun {
             apply(&mut self.records, event);
         }
         Ok(events)
+    }
+
+    /// Adds the new callees of a dynamic function to the plan.
+    pub(super) fn add_callees(&mut self, cache: &Definitions) -> Result<(), EngineError> {
+        self.plan = cache.with_callees(Arc::clone(&self.plan), &self.records)?;
+        Ok(())
     }
 
     /// Counts events that were committed.

@@ -145,7 +145,7 @@ impl Follower<'_> {
                 new.insert(Followed { trace, seq: 0 })
             }
         };
-        let plan = reader.plan(trace.definition(), self.leader.node.definitions())?;
+        let plan = reader.plan(trace.header(), self.leader.node.definitions())?;
         // Spans have loop variables and errors, and the collector may be anywhere.
         let is_shared = plan.definition().residency.is_anywhere();
         loop {

@@ -91,9 +91,8 @@ impl<'c> RunTrace<'c> {
         }
     }
 
-    /// Returns the digest of the run's definition.
-    pub(super) fn definition(&self) -> &str {
-        &self.run.definition
+    pub(super) fn header(&self) -> &RunHeader {
+        &self.run
     }
 
     /// Returns when the run ended. `None`: it is active.
@@ -157,6 +156,15 @@ impl<'c> RunTrace<'c> {
                 let next = OpenAttempt::new(*attempt, *now);
                 let attempt = self.enter(instance, *now).attempt.replace(next);
                 self.attempt_spans(at, attempt, &withdrawn(now))
+            }
+            RunEvent::AttemptSuspended { at: now, .. } => {
+                let attempt = self.enter(instance, *now).attempt.take();
+                let end = End {
+                    at: *now,
+                    state: StepState::Waiting.name(),
+                    error: None,
+                };
+                self.attempt_spans(at, attempt, &end)
             }
             RunEvent::AttemptFailed {
                 failure, at: now, ..

@@ -300,7 +300,7 @@ impl ShardCall for ShowStep {
         let (node, run) = (&leader.node, &self.run);
         let reader = leader.read().await?;
         let header = reader.existing_header(run)?;
-        let plan = reader.plan(&header.definition, node.definitions())?;
+        let plan = reader.plan(&header, node.definitions())?;
         let unknown = || EngineError::unknown_step(run, &self.step, plan.definition());
         let step = plan.step_named(&self.step).ok_or_else(unknown)?;
         let (records, pool_of) = (reader.records(run), pool_of(node, run, &plan));
@@ -338,7 +338,7 @@ impl ShardCall for ShowUnfinished {
             });
         }
         let header = reader.existing_header(run)?;
-        let plan = reader.plan(&header.definition, node.definitions())?;
+        let plan = reader.plan(&header, node.definitions())?;
         let (records, pool_of) = (reader.records(run), pool_of(node, run, &plan));
         unfinished_steps(&plan, &records, &header, self.limit, &pool_of)
     }

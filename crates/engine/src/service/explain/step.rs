@@ -371,6 +371,9 @@ fn describe(record: &StepRecord, kind: &StepKind) -> String {
             at.to_rfc3339()
         );
     }
+    if record.phase == StepPhase::BackOff && record.timer.is_none() {
+        return "the function has freed its resources; it runs again when the call for which it waits has ended".to_owned();
+    }
     if record.phase == StepPhase::BackOff {
         return "ready to start".to_owned();
     }

@@ -1,0 +1,173 @@
+//! Reads the [journal](mod@super::journal) of a dynamic workflow for its function, with the results of the calls.
+
+use std::borrow::Cow;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::journal::{CallId, Cause, Entry};
+use super::key::{Family, RecordKey, Scan};
+use super::plan::Plan;
+use super::record::{GroupState, Record, StepState};
+use super::records::Records;
+use super::scope::Scope;
+use super::state::{group, journal, summary};
+use crate::definition::Definition;
+use crate::ids::{Attempt, Instance, NodeId};
+
+/// A page ends when it has this many entries, or results of this size.
+const PAGE_ENTRIES: usize = 1_000;
+const PAGE_BYTES: usize = 512 << 10;
+
+/// A part of the journal.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Page {
+    /// Each [`Entry::Ended`] since the last retry has a result.
+    pub entries: Vec<(Entry, Option<CallResult>)>,
+    /// The length of the journal.
+    pub total: u32,
+    /// Whether the attempt must end now.
+    pub is_suspended: bool,
+    /// Set if there is no new entry.
+    pub activity: Option<Activity>,
+}
+
+/// The tasks of the calls, while their function waits.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Activity {
+    /// These wait for resources, perhaps for those of the function.
+    pub queued: u32,
+    pub running: u32,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum CallResult {
+    Outputs(#[serde(with = "crate::json")] Value),
+    Failure {
+        /// The first step that has failed, with its iteration.
+        step: Option<(String, String)>,
+        message: String,
+        cause: Option<Cause>,
+    },
+}
+
+/// Returns the entries after the first `seen`, for an attempt of the function.
+pub fn page(plan: &Plan, records: &dyn Records, attempt: Attempt, seen: u32) -> Page {
+    let journal = journal(records);
+    let (mut entries, mut bytes) = (Vec::new(), 0);
+    for number in (seen..journal.entries).take(PAGE_ENTRIES) {
+        let Some(Record::Entry(entry)) =
+            records.get(&RecordKey::Entry(number)).map(Cow::into_owned)
+        else {
+            break;
+        };
+        let result = match *entry {
+            Entry::Ended { id, has_succeeded } if number >= journal.outdated => {
+                result(plan, records, id, has_succeeded)
+            }
+            _ => None,
+        };
+        bytes += serde_json::to_vec(&result).map_or(0, |it| it.len());
+        entries.push((*entry, result));
+        if bytes >= PAGE_BYTES {
+            break;
+        }
+    }
+    Page {
+        activity: entries.is_empty().then(|| activity(plan, records)),
+        entries,
+        total: journal.entries,
+        is_suspended: journal.suspension.is_some_and(|it| it.attempt == attempt),
+    }
+}
+
+/// Returns a definition with all callees of its run. `None`: a record is damaged.
+pub fn with_callees(definition: &Definition, records: &dyn Records) -> Option<Definition> {
+    let mut definition = definition.clone();
+    definition.remove_callees();
+    for number in 0..journal(records).callees {
+        let Record::Callee(callee) = &*records.get(&RecordKey::Callee(number))? else {
+            return None;
+        };
+        definition.add_callee(serde_json::from_str(&callee.nodes).ok()?);
+    }
+    Some(definition)
+}
+
+fn activity(plan: &Plan, records: &dyn Records) -> Activity {
+    let mut activity = Activity::default();
+    let steps = plan.definition().steps();
+    for (node, _) in steps.filter(|(_, it)| it.kind.has_task() && !it.options.dynamic) {
+        let summary = summary(records, node);
+        activity.queued += summary.count(StepState::Requested);
+        activity.running += summary.count(StepState::Running);
+    }
+    activity
+}
+
+fn result(
+    plan: &Plan,
+    records: &dyn Records,
+    id: CallId,
+    has_succeeded: bool,
+) -> Option<CallResult> {
+    let (_, body) = plan.call(id)?;
+    let without_step = |message: String| CallResult::Failure {
+        step: None,
+        message,
+        cause: None,
+    };
+    if has_succeeded {
+        let Record::Callee(callee) = &*records.get(&RecordKey::Callee(id.0))? else {
+            return None;
+        };
+        let outputs = Scope::new(plan, records, &body).all_outputs(callee.result);
+        return Some(
+            outputs.map_or_else(|error| without_step(error.to_string()), CallResult::Outputs),
+        );
+    }
+    let mut nodes = plan.subtree(body.node).into_iter();
+    Some(
+        nodes
+            .find_map(|node| failure(plan, records, node, &body))
+            .unwrap_or_else(|| {
+                without_step(match group(records, &body).map(|it| it.state.clone()) {
+                    Some(GroupState::Failed(error)) => error.into(),
+                    _ => "it has not succeeded".to_owned(),
+                })
+            }),
+    )
+}
+
+/// Returns the failure of the first iteration of a step within a call.
+fn failure(
+    plan: &Plan,
+    records: &dyn Records,
+    node: NodeId,
+    body: &Instance,
+) -> Option<CallResult> {
+    let (name, scan) = (
+        &plan.step(node)?.name,
+        Scan::below(Family::Instance, node, body.path.clone()),
+    );
+    let pages = std::iter::successors(Some(records.scan(&scan, None, PAGE_ENTRIES)), |page| {
+        Some(records.scan(&scan, Some(&page.last()?.0), PAGE_ENTRIES))
+    });
+    let (instance, step) = pages.flatten().find_map(|(key, record)| match record {
+        Record::Step(step) if step.failure.is_some() && step.state.is_ended() => {
+            Some((key.instance()?.clone(), step))
+        }
+        _ => None,
+    })?;
+    let cause = match records.get(&RecordKey::Cause(instance.clone())).as_deref() {
+        _ if step.state == StepState::TimedOut => Some(Cause::Timeout),
+        Some(Record::Cause { attempt, cause }) if *attempt == step.attempt => Some(cause.clone()),
+        _ => None,
+    };
+    Some(CallResult::Failure {
+        step: Some((name.clone(), instance.path.to_string())),
+        message: step.failure?.message,
+        cause,
+    })
+}

@@ -1,0 +1,339 @@
+//! Runs the calls of a dynamic function, and suspends, wakes and unwinds the function.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde_json::Value;
+use sha2::{Digest, Sha256};
+
+use super::{NodeResult, Rejected, Task, Transition, truncate};
+use crate::definition::{Callee, Definition};
+use crate::ids::{Attempt, Instance, NodeId};
+use crate::run::event::RunEvent;
+use crate::run::input::Outcome;
+use crate::run::journal::{Call, CallId, Cause, Change, Entry, Request, StoredCallee, Suspension};
+use crate::run::key::{Family, Scan};
+use crate::run::limits;
+use crate::run::plan::Plan;
+use crate::run::record::{
+    GroupProgress, KillReason, LoopProgress, RunState, StepPhase, StepRecord, StepState,
+};
+use crate::run::records::Records;
+use crate::run::state::{group, header, journal, status};
+
+/// Maximum length of the texts with which a function describes a call or a callee.
+const LABEL_BYTES: usize = 200;
+
+fn refused(reason: impl Into<String>) -> Rejected {
+    Rejected::Call {
+        reason: reason.into(),
+    }
+}
+
+impl Transition<'_> {
+    /// Handles a request. That of an attempt which is replaced or being killed changes nothing.
+    pub(super) fn request(
+        &mut self,
+        instance: &Instance,
+        attempt: Attempt,
+        request: &Request,
+    ) -> Result<(), Rejected> {
+        self.check(instance, attempt)?;
+        let is_current = |it: StepRecord| {
+            it.attempt == attempt && it.phase == StepPhase::Attempt && it.kill.is_none()
+        };
+        if !self.step_record(instance).is_some_and(is_current) || !self.state().is_awaited(instance)
+        {
+            return Ok(());
+        }
+        let journal = journal(&self.records);
+        match request {
+            Request::Raise(exception) if exception.len() <= limits::EXCEPTION_BYTES => {
+                self.note_cause(instance, attempt, Cause::Exception(exception.clone()));
+            }
+            _ if self.plan.function().as_ref() != Some(instance) => {
+                return Err(refused("only a dynamic workflow can call steps"));
+            }
+            _ if journal.suspension.is_some_and(|it| it.attempt == attempt) => {}
+            Request::Define { number, callee } if *number == journal.callees => {
+                self.define(instance, callee)?
+            }
+            Request::Start {
+                number,
+                call,
+                arguments,
+            } if *number == journal.calls => self.start_call(instance, call, arguments)?,
+            // Without an active call, nothing would wake the function.
+            &Request::Suspend { seen, until }
+                if seen == journal.entries
+                    && status(&self.records).is_some_and(|it| it.live > 1 || it.todo > 0) =>
+            {
+                self.change(
+                    instance,
+                    Change::Suspension(Suspension {
+                        attempt,
+                        until,
+                        is_over: false,
+                    }),
+                );
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn change(&mut self, instance: &Instance, change: Change) {
+        self.emit(RunEvent::Dynamic {
+            instance: instance.clone(),
+            change: Box::new(change),
+        });
+    }
+
+    /// Does nothing in a graph workflow.
+    pub(super) fn note_cause(&mut self, instance: &Instance, attempt: Attempt, cause: Cause) {
+        if self.plan.function().is_some() {
+            self.change(instance, Change::Raised { attempt, cause });
+        }
+    }
+
+    fn define(&mut self, function: &Instance, callee: &Callee) -> Result<(), Rejected> {
+        let journal = journal(&self.records);
+        if journal.callees >= limits::CALLEES {
+            return Err(refused(format!(
+                "the run has reached the limit of {} different steps; a step counts again for each set of options and each shell command, so pass changing values as arguments",
+                limits::CALLEES
+            )));
+        }
+        let mut definition = Definition::clone(self.plan.definition());
+        let first = definition.nodes.len();
+        definition.add_callee(callee.nodes.clone());
+        let plan = Plan::new(Arc::new(definition)).map_err(|problems| {
+            refused(Vec::from_iter(problems.iter().map(ToString::to_string)).join("; "))
+        })?;
+        let is_new = |node: &NodeId| node.0 as usize >= first;
+        let result = plan
+            .step_named(&callee.result)
+            .filter(is_new)
+            .ok_or_else(|| refused("the callee lacks the step with its result"))?;
+        let steps = plan
+            .definition()
+            .steps()
+            .filter(|(node, _)| is_new(node))
+            .map(|(_, it)| it.name.clone())
+            .collect();
+        let nodes =
+            serde_json::to_string(&callee.nodes).map_err(|error| refused(error.to_string()))?;
+        let submitted = header(&self.records)
+            .map(|it| it.definition.clone())
+            .unwrap_or_default();
+        let digest = hex::encode(Sha256::digest(format!(
+            "{submitted} {} {nodes}",
+            journal.digest
+        )));
+        self.change(
+            function,
+            Change::CalleeAdded {
+                callee: StoredCallee { nodes, result },
+                digest,
+            },
+        );
+        self.change(
+            function,
+            Change::Appended(Entry::Defined {
+                key: truncate(&callee.key, LABEL_BYTES).to_owned(),
+                steps,
+            }),
+        );
+        Ok(())
+    }
+
+    fn start_call(
+        &mut self,
+        function: &Instance,
+        call: &Call,
+        arguments: &BTreeMap<String, Value>,
+    ) -> Result<(), Rejected> {
+        if journal(&self.records).calls >= limits::CALLS {
+            return Err(refused(format!(
+                "the run has reached the limit of {} calls; end its loop or recursion, or use map()",
+                limits::CALLS
+            )));
+        }
+        let (calls, body) = self
+            .plan
+            .call(call.id)
+            .ok_or_else(|| refused("its callee is unknown"))?;
+        let mut total = match group(&self.records, &calls).map(|it| it.kind.clone()) {
+            Some(GroupProgress::ForEach(progress)) => progress.next,
+            _ => 0,
+        };
+        if call.id.1 > total || self.state().is_current(&body) {
+            return Err(refused("it is not the next call of its callee"));
+        }
+        if call.id.1 == total {
+            let arguments = Value::from_iter(arguments.clone());
+            let bytes = arguments.to_string().len();
+            if bytes > limits::ARGUMENTS_BYTES {
+                return Err(refused(format!(
+                    "its arguments have {bytes} bytes, more than the limit of {}; pass fewer futures at once",
+                    limits::ARGUMENTS_BYTES
+                )));
+            }
+            total += 1;
+            self.emit(RunEvent::ItemsStored {
+                instance: calls.clone(),
+                chunk: total,
+                values: vec![arguments],
+            });
+        }
+        let progress = LoopProgress {
+            total: Some(total),
+            next: total,
+            ..LoopProgress::default()
+        };
+        self.emit(RunEvent::Entered {
+            instance: calls,
+            group: GroupProgress::ForEach(progress),
+        });
+        let [fingerprint, place] =
+            [&call.fingerprint, &call.place].map(|it| truncate(it, LABEL_BYTES).to_owned());
+        self.change(
+            function,
+            Change::Appended(Entry::Started(Call {
+                fingerprint,
+                place,
+                ..call.clone()
+            })),
+        );
+        self.queue.push_back(Task::Enter(body));
+        Ok(())
+    }
+
+    /// Adds the end of a call to the journal, and wakes a function that waits for it.
+    pub(super) fn call_ended(&mut self, calls: &Instance, body: &Instance, has_succeeded: bool) {
+        let callee = self
+            .plan
+            .callees()
+            .iter()
+            .position(|it| *it == calls.node)
+            .and_then(|it| u32::try_from(it).ok());
+        let (Some(function), Some(callee), Some(&iteration)) =
+            (self.plan.function(), callee, body.path.0.first())
+        else {
+            return;
+        };
+        let id = CallId(callee, iteration);
+        self.change(
+            &function,
+            Change::Appended(Entry::Ended { id, has_succeeded }),
+        );
+        let waits = |it: &Suspension| !it.is_over && it.until.is_none_or(|until| until == id);
+        if let Some(suspension) = journal(&self.records).suspension.filter(waits) {
+            self.change(
+                &function,
+                Change::Suspension(Suspension {
+                    is_over: true,
+                    ..suspension
+                }),
+            );
+            self.wake(function, suspension.attempt);
+        }
+    }
+
+    /// Starts the next attempt of a suspended function. With a timer, it also starts at the end of a pause.
+    fn wake(&mut self, instance: Instance, attempt: Attempt) {
+        if self
+            .step_record(&instance)
+            .is_some_and(|it| it.attempt == attempt && it.phase == StepPhase::BackOff)
+        {
+            self.emit(RunEvent::TimerMoved {
+                instance,
+                attempt,
+                timer: self.now,
+            });
+        }
+    }
+
+    /// Handles the end of an attempt of the function that has no result, because it was suspended or has only cleaned up.
+    /// Returns false for all other attempts.
+    pub(super) fn end_without_result(
+        &mut self,
+        instance: &Instance,
+        record: &StepRecord,
+        outcome: &Outcome,
+    ) -> bool {
+        if self.plan.function().as_ref() != Some(instance) {
+            return false;
+        }
+        let (journal, attempt) = (journal(&self.records), record.attempt);
+        match journal.suspension.filter(|it| it.attempt == attempt) {
+            Some(suspension) if self.state().is_needed(instance) => {
+                self.emit(RunEvent::AttemptSuspended {
+                    instance: instance.clone(),
+                    attempt,
+                    at: self.now,
+                });
+                if suspension.is_over {
+                    self.wake(instance.clone(), attempt);
+                }
+            }
+            None if !journal.is_unwinding || !matches!(outcome, Outcome::Succeeded { .. }) => {
+                return false;
+            }
+            _ => self.end_step(instance, StepState::Killed, None, BTreeMap::new()),
+        }
+        true
+    }
+
+    /// Ends the node around the function with its result, and kills the calls that it has left.
+    pub(super) fn function_ended(&mut self, around: &Instance, end: NodeResult) {
+        for &calls in self.plan.callees() {
+            let error = end
+                .is_err()
+                .then(|| "the function has not succeeded".into());
+            self.emit(RunEvent::GroupEnded {
+                instance: around.at(calls),
+                error,
+            });
+        }
+        self.end(around.clone(), end);
+        self.kill_below(around, KillReason::Cancelled, None, None, false);
+    }
+
+    /// Adds a retry to the journal. Does nothing in a graph workflow.
+    pub(super) fn retry_calls(&mut self, from: Option<NodeId>) {
+        if let Some(function) = self.plan.function() {
+            let from = from.and_then(|it| Some(self.plan.step(it)?.name.clone()));
+            self.change(&function, Change::Appended(Entry::Retried { from }));
+        }
+    }
+
+    /// Runs the function once more when a cancellation has killed all steps, so that its `finally` blocks can call steps.
+    pub(super) fn unwind(&mut self) {
+        let Some(function) = self.plan.function() else {
+            return;
+        };
+        let is_due = status(&self.records).is_some_and(|it| {
+            it.state == RunState::Running
+                && it.live == 0
+                && it.cancelling.is_some()
+                && !it.is_forced
+        });
+        let journal = journal(&self.records);
+        if !is_due || !journal.is_guarded || journal.is_unwinding || self.state().is_done(&function)
+        {
+            return;
+        }
+        // The loops of killed calls must not continue.
+        for (key, _) in self
+            .records
+            .scan(&Scan::all(Family::Todo), None, usize::MAX)
+        {
+            if let Some(instance) = key.instance().cloned() {
+                self.emit(RunEvent::TodoDone { instance });
+            }
+        }
+        self.change(&function, Change::Appended(Entry::Cancelled));
+        self.start_attempt(function);
+    }
+}

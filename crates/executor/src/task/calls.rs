@@ -1,0 +1,213 @@
+//! Serves the function of a dynamic workflow, which has neither a token nor access to the store.
+//!
+//! The function connects to a socket in its task folder. Each line is a [`Message`], and its answer is `{"Ok": …}` or
+//! `{"Err": "…"}`. `sdk/python/src/meson/_dynamic/link.py` is the other side.
+
+use std::io::{self, Read};
+use std::time::Duration;
+
+use meson_core::run::journal::Request;
+use meson_core::run::{FailureClass, LaunchKind, limits};
+use meson_protocol::calls::{Answer, Exchange};
+use meson_protocol::files::open_file;
+use meson_protocol::task::TaskPayload;
+use reqwest::StatusCode;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::UnixListener;
+
+use super::results::Results;
+use super::{Attempt, collect, inputs};
+use crate::coordinators::{LONGEST_PAUSE, REQUEST_TIMEOUT, short_body};
+use crate::failure::TaskFailure;
+use crate::folder::Folder;
+use crate::layout::Layout;
+use crate::render::with_files;
+use crate::retry::Retry;
+use crate::secrets::Secrets;
+
+/// The names in the task folder: the socket, the folder for results, and the exception of a called step.
+const SOCKET: &str = "calls";
+const FETCHED: &str = "results";
+const EXCEPTION: &str = "exception";
+const MESSAGE_BYTES: u64 = 8 << 20;
+/// How long the coordinators may be unavailable before the attempt fails.
+const RETRY_FOR: Duration = Duration::from_secs(600);
+
+#[derive(Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Message {
+    /// Sends an [`Exchange`] to a coordinator.
+    Exchange(Value),
+    /// Returns a value with references instead of its files.
+    Store(Value),
+    /// Does the opposite.
+    Fetch(Value),
+}
+
+/// Opens the socket, before the process starts. `None`: the step is no dynamic function.
+pub(super) fn listen(attempt: &Attempt<'_>) -> Result<Option<UnixListener>, TaskFailure> {
+    // The full path can be too long for a socket.
+    let open = || UnixListener::bind(Folder::open(attempt.layout.root())?.entry(SOCKET));
+    attempt
+        .payload
+        .spec
+        .options
+        .dynamic
+        .then(open)
+        .transpose()
+        .map_err(broken)
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "for `map_err`")]
+fn broken(error: io::Error) -> TaskFailure {
+    TaskFailure::infrastructure(format!("cannot serve the calls of the function: {error}"))
+}
+
+/// Answers messages until the function closes its connection. Returns a failure after which another attempt may succeed.
+pub(super) async fn serve(
+    attempt: &Attempt<'_>,
+    listener: UnixListener,
+    secrets: &Secrets,
+) -> Result<(), TaskFailure> {
+    let mut socket = BufReader::new(listener.accept().await.map_err(broken)?.0);
+    let mut payload = attempt.payload.clone();
+    for number in 0u64.. {
+        let mut line = Vec::new();
+        if !(&mut socket)
+            .take(MESSAGE_BYTES)
+            .read_until(b'\n', &mut line)
+            .await
+            .is_ok_and(|read| read > 0)
+        {
+            break;
+        }
+        let answer = match serde_json::from_slice(&line) {
+            Ok(Message::Exchange(body)) if secrets.are_in_value(&body) => {
+                Err(TaskFailure::permanent(
+                    "it contains the value of a secret, which everyone who can see the run could read; give the secret to the step in `env`",
+                ))
+            }
+            Ok(Message::Exchange(body)) => exchange(attempt, &body).await.and_then(|answer| {
+                let Answer { page, grants } = answer.ok_or_else(|| {
+                    TaskFailure::infrastructure(
+                        "the run no longer waits for this attempt of its function",
+                    )
+                })?;
+                payload.grants.extend(grants);
+                Ok(json!(page))
+            }),
+            Ok(Message::Store(value)) => {
+                collect::upload_files(
+                    &mut Results::new(attempt, attempt.layout),
+                    attempt.layout,
+                    "argument",
+                    value,
+                )
+                .await
+            }
+            Ok(Message::Fetch(value)) => fetch(attempt, &mut payload, secrets, value, number).await,
+            Err(error) => Err(TaskFailure::permanent(format!(
+                "it is too long or too deep ({error}); pass less data at once"
+            ))),
+        };
+        let answer = match answer {
+            Err(failure) if failure.0.class == FailureClass::Infrastructure => return Err(failure),
+            other => other.map_err(|it| it.0.message),
+        };
+        if socket
+            .write_all(format!("{}\n", json!(answer)).as_bytes())
+            .await
+            .is_err()
+        {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// Downloads the files of a value as if it were the only input of an attempt.
+async fn fetch(
+    attempt: &Attempt<'_>,
+    payload: &mut TaskPayload,
+    secrets: &Secrets,
+    value: Value,
+    number: u64,
+) -> Result<Value, TaskFailure> {
+    let spec = &mut payload.spec;
+    // A running process cannot get further read-only folders, so all files are copies.
+    (spec.kind, spec.options) = (LaunchKind::Argv(Vec::new()), Default::default());
+    (spec.params, spec.env) = Default::default();
+    spec.inputs = [(FETCHED.to_owned(), value.clone())].into();
+    let layout = Layout::on_host(attempt.layout.root().join(FETCHED).join(number.to_string()));
+    std::fs::create_dir_all(layout.inputs()).map_err(broken)?;
+    let provided = inputs::provide(
+        &Attempt {
+            payload,
+            layout: &layout,
+            ..*attempt
+        },
+        secrets,
+    )
+    .await?;
+    with_files(&value, &provided.local, &layout)
+}
+
+/// Commits the exception that a called step has written, so that the function can raise it.
+pub(super) async fn report_exception(
+    attempt: &Attempt<'_>,
+    secrets: &Secrets,
+) -> Result<(), TaskFailure> {
+    let mut text = String::new();
+    let read = open_file(&attempt.layout.root().join(EXCEPTION)).and_then(|it| {
+        it.take(limits::EXCEPTION_BYTES as u64)
+            .read_to_string(&mut text)
+    });
+    // Each line has fewer details than the one before.
+    let is_public =
+        |line: &&str| serde_json::from_str(line).is_ok_and(|it| !secrets.are_in_value(&it));
+    if let Some(line) = text.lines().find(is_public).filter(|_| read.is_ok()) {
+        let request = Some(Request::Raise(line.to_owned()));
+        exchange(
+            attempt,
+            &json!(Exchange {
+                request,
+                ..Exchange::default()
+            }),
+        )
+        .await?;
+    }
+    Ok(())
+}
+
+/// Returns the answer of a coordinator. `None`: the attempt is not the current one of a function.
+async fn exchange(attempt: &Attempt<'_>, body: &Value) -> Result<Option<Answer>, TaskFailure> {
+    let coordinators = attempt.coordinators;
+    let path = format!("/v1/tasks/{}/calls", coordinators.task());
+    let mut retry = Retry::within(RETRY_FOR, LONGEST_PAUSE);
+    loop {
+        let response = coordinators.request(REQUEST_TIMEOUT, |client, url| {
+            client.post(format!("{url}{path}")).json(body)
+        });
+        let error = match response.await {
+            Ok(response) if response.status() == StatusCode::FORBIDDEN => return Ok(None),
+            Ok(response) if response.status().is_client_error() => {
+                return Err(TaskFailure::permanent(
+                    response.text().await.unwrap_or_default(),
+                ));
+            }
+            Ok(response) if !response.status().is_success() => short_body(response).await,
+            Ok(response) => match response.json().await {
+                Ok(answer) => return Ok(answer),
+                Err(error) => error.to_string(),
+            },
+            Err(error) => error,
+        };
+        if coordinators.count() == 0 || !retry.wait().await {
+            return Err(TaskFailure::infrastructure(format!(
+                "cannot reach a coordinator: {error}"
+            )));
+        }
+    }
+}

@@ -1,0 +1,32 @@
+//! The message with which the function of a dynamic workflow calls steps, and reads their results.
+
+use std::collections::BTreeMap;
+
+use meson_core::run::calls::Page;
+use meson_core::run::journal::Request;
+use serde::{Deserialize, Serialize};
+
+use crate::token::Secret;
+
+/// Maximum size of an [`Exchange`]. A callee can contain a whole workflow.
+pub const MAX_EXCHANGE_BYTES: usize = 3 << 20;
+
+/// The body of `POST /v1/tasks/{task}/calls`. The response is an [`Answer`], or null if the attempt is
+/// no longer the current one.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Exchange {
+    /// It is committed before the journal is read.
+    pub request: Option<Request>,
+    /// The number of entries of the journal that the function has read.
+    pub seen: u32,
+    /// How long the answer may wait for an entry that the request has not added itself.
+    pub wait_ms: u32,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Answer {
+    pub page: Page,
+    /// Permissions to read the files in its results, by their digests.
+    pub grants: BTreeMap<String, Secret>,
+}
