@@ -41,9 +41,17 @@ class Cluster:
         config = folder / "node.toml"
         if config.exists():
             config.write_text(config.read_text().replace("ADDRESS", self.address))
-        with self._log.open("w") as log:
-            arguments = [argument.replace("ADDRESS", self.address) for argument in command]
-            self._process = subprocess.Popen([program("mesond"), *arguments], cwd=folder, stdout=log, stderr=log)
+        self._start([program("mesond"), *(argument.replace("ADDRESS", self.address) for argument in command)])
+
+    def _start(self, command) -> None:
+        with self._log.open("a") as log:
+            self._process = subprocess.Popen(command, cwd=self._log.parent, stdout=log, stderr=log)
+
+    def kill_and_restart(self) -> None:
+        self._process.kill()
+        self._process.wait()
+        self._start(self._process.args)
+        self.wait()
 
     def wait(self) -> None:
         """Waits until the coordinator serves."""

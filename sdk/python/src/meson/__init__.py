@@ -70,6 +70,12 @@ if TYPE_CHECKING:
     from ._runtime.training import log as log
     from ._runtime.training import must_stop as must_stop
     from .workflows import run_workflow as run_workflow
+    from ._runtime.failures import Cancelled as Cancelled
+    from ._runtime.failures import StepFailed as StepFailed
+    from ._runtime.failures import StepOutOfMemory as StepOutOfMemory
+    from ._runtime.failures import StepTimeout as StepTimeout
+    from ._dynamic.futures import Future as Future
+    from .workflows import start as start
     from .workflows import workflow as workflow
 
     File = Path
@@ -77,9 +83,14 @@ if TYPE_CHECKING:
 
 # The module and the name of each public name.
 _NAMES = {
+    "Cancelled": ("meson._runtime.failures", "Cancelled"),
     "File": ("pathlib", "Path"),
+    "Future": ("meson._dynamic.futures", "Future"),
     "Run": ("meson.runs", "Run"),
     "RunFailed": ("meson.runs", "RunFailed"),
+    "StepFailed": ("meson._runtime.failures", "StepFailed"),
+    "StepOutOfMemory": ("meson._runtime.failures", "StepOutOfMemory"),
+    "StepTimeout": ("meson._runtime.failures", "StepTimeout"),
     "after": ("meson.options", "after"),
     "alias": ("meson._graph.aliases", "alias"),
     "approval": ("meson._graph.programs", "approval"),
@@ -124,6 +135,7 @@ _NAMES = {
     "secret": ("meson.options", "secret"),
     "sequence": ("meson.flow", "sequence"),
     "spark": ("meson._graph.programs", "spark"),
+    "start": ("meson.workflows", "start"),
     "step": ("meson.steps", "step"),
     "text": ("meson.placeholders", "text"),
     "uniform": ("meson._graph.sampling", "uniform"),
@@ -136,6 +148,7 @@ _NAMES = {
 if not TYPE_CHECKING:
     _USUAL = {"batches", "concat", "inputs", "items", "output", "params", "pickle", "r", "text"}
     _USUAL |= {"alias", "checkpoint", "checkpoint_dir", "integers", "log", "log_uniform", "must_stop", "promote", "uniform"}
+    _USUAL |= {"Cancelled", "Future", "start"}
     __all__ = ["MesonError", *sorted(_NAMES.keys() - _USUAL)]
 
 # The packages that a template has imported, although the step has not come to their import yet. See `forks`.

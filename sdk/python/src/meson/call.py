@@ -77,9 +77,9 @@ def _run(function: Function, values: Values, before_call: Callable[[], None] | N
     try:
         for name, value in outputs.items():
             if name in values.artifacts:
-                writer.artifact(name, value, values.artifacts[name])
+                writer.artifact(name, value, values.artifacts[name], function.is_exact)
             else:
-                writer.output(name, value)
+                writer.output(name, value, function.is_exact)
     except MesonError as error:
         raise _wrong(function, f"returned a wrong value: {error}") from None
 
@@ -178,7 +178,7 @@ def _print_reason() -> None:
         print(line, file=sys.stderr)
 
 
-def _fail(error: BaseException) -> NoReturn:
+def _fail(error: BaseException, would_recur: bool = False) -> NoReturn:
     """Prints an error without the calls of this package."""
     import traceback
 
@@ -202,7 +202,7 @@ def _fail(error: BaseException) -> NoReturn:
         # The executor keeps only the end of the log.
         reason = f"{reason[:400]}…{reason[-200:]}"
     _reason.append(f"{place}{reason}{_remedy(error)}")
-    sys.exit(NOT_RETRIED if is_final(error) else 1)
+    sys.exit(NOT_RETRIED if would_recur or is_final(error) else 1)
 
 
 def _remedy(error: BaseException) -> str:
@@ -261,7 +261,11 @@ class Call:
             self._function = self._function or self._load()
             _run(self._function, values, before_call)
         except Exception as error:
-            _fail(error)
+            if self._options.get("raises"):
+                from ._runtime import failures
+
+                failures.write(error)
+            _fail(error, self._options.get("dynamic", False))
         except SystemExit as exit:
             if exit.code is not None and not isinstance(exit.code, int):
                 _reason.append(str(exit.code))

@@ -30,8 +30,10 @@ _MAX_VALUE_BYTES = 4 << 20
 class Cells:
     """Collects the code for some of the global `names` of a notebook."""
 
-    def __init__(self, names: dict[str, Any]) -> None:
+    def __init__(self, names: dict[str, Any], keeps_options: bool = False) -> None:
         self._names = names
+        # A dynamic workflow reads the options of its steps on an agent.
+        self._keeps_options = keeps_options
         # The statements, by the name that they define.
         self._parts: dict[str, str] = {}
         self._user = ""
@@ -153,7 +155,7 @@ class Cells:
             found = self._names.get(first)
             if isinstance(found, ModuleType) and attributes:
                 found = getattr(found, attributes[0], None)
-            if found is sys.modules["meson.steps"].step:
+            if found is sys.modules["meson.steps"].step and not self._keeps_options:
                 node.decorator_list[position] = ast.parse("_meson.step", mode="eval").body
         function = next((it for it in self._functions(value) if it.__code__.co_name == node.name), None)
         if function is None:

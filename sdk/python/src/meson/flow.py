@@ -32,11 +32,12 @@ from .placeholders import (
     source_of,
     user_line,
 )
+from ._runtime import context
 from ._values.uploads import Uploads
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Collection
     from typing import Any, Literal, Union
 
     from ._graph.branches import Branches
@@ -460,6 +461,8 @@ def is_open() -> bool:
 
 def recording() -> Recording:
     found = _open.get()
+    if found is None and (running := context.caller()):
+        running.refuse(f"cannot use this block in a dynamic workflow{user_line()}; write `if`, `for`, `while` or step.start()")
     if found is None:
         raise MesonError(f"this call{user_line()} has an effect only in a function with @workflow")
     return found
@@ -545,6 +548,8 @@ class Recording:
         # This workflow, and those of which it is a step.
         self.workflows: list[object] = [*(around.workflows if around else []), workflow]
         self.defaults = defaults or {}
+        # Whether the calls are those of a dynamic workflow.
+        self.is_dynamic = False
         self.uploads = uploads
         # The open blocks, the innermost last.
         self.blocks = [Block()]
@@ -639,11 +644,11 @@ def calls(part: Part) -> list[Call]:
     return [inner for inner in parts_in(part) if isinstance(inner, Call)]
 
 
-def name_calls(flow: Block) -> list[Call]:
+def name_calls(flow: Block, others: Collection[str] = ()) -> list[Call]:
     """Gives each call another name, like `fit` and `fit_2`. Returns all calls."""
     found = calls(flow)
     # Expressions cannot name a step like `run`.
-    taken = set(KEYWORDS)
+    taken = {*KEYWORDS, *others}
     numbers: dict[str, int] = {}
     for call in found:
         number = numbers[call.step.name] = numbers.get(call.step.name, 0) + 1

@@ -353,7 +353,7 @@ class _Local:
         """Calls the function. If it returns nothing, adds the arguments that it has changed to `changed`."""
         step = call.step
         target = targets.locate(step)
-        function = Function(step.__name__, target.value if target else step, {**call.options, "value": step.returns_value})
+        function = Function(step.__name__, target.value if target else step, {"value": step.returns_value, **call.options})
         # A step on an agent has its own copy of each file.
         positional, named = function.read(self._copied(arguments))
         try:
@@ -362,7 +362,7 @@ class _Local:
             raise MesonError(f"{step.__name__}() has called sys.exit({exit.code!r})") from exit
         try:
             outputs = function.outputs(result, list(call.outputs), lambda name: False)
-            encoded = {name: encode(Encoder(name, self._files.new_path), name, it) for name, it in outputs.items()}
+            encoded = {name: encode(Encoder(name, self._files.new_path), name, it, function.is_exact) for name, it in outputs.items()}
         except MesonError as error:
             raise MesonError(f"{step.__name__}(){call.place}: {error}") from None
         if result is None:

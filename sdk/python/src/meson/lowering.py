@@ -14,18 +14,24 @@ from ._graph.templates import fitting_expression, template, with_templates
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from collections.abc import Collection
     from typing import Any
 
     from ._graph.compiler import Compiler
     from .flow import Part
 
 
-def nodes(flow: Block, params: list[Parameter], compiler: Compiler) -> list[dict[str, Any]]:
-    """Returns the nodes of a definition. The first one is the root."""
-    names = {call.name for call in name_calls(flow)}
+def nodes(
+    flow: Block, params: list[Parameter], compiler: Compiler, taken: Collection[str] = (), later: Collection[str] = ()
+) -> list[dict[str, Any]]:
+    """Returns the nodes of a definition. The first one is the root.
+
+    A dynamic workflow has further steps: those with the names in `taken`, and perhaps `later` ones.
+    """
+    names = {call.name for call in name_calls(flow, taken)}
     # The steps are in at least one block.
     limits.check_nodes(len(names) + 1)
-    lowering = _Lowering(names, params, compiler)
+    lowering = _Lowering({*names, *taken, *later}, params, compiler)
     lowering.visit(_normal(flow), None)
     batch_steps.complete(lowering.nodes)
     limits.check_nodes(len(lowering.nodes))

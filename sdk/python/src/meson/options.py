@@ -69,6 +69,9 @@ if TYPE_CHECKING:
         deadline: str
         notify: Sequence[str] | Mapping[str, Sequence[str]]
         max_runs: int
+        dynamic: bool
+        resources: Mapping[str, object] | Setting
+        files: Sequence[str | os.PathLike[str]]
         defaults: StepOptions
         triggers: Setting | Sequence[Setting]
 
@@ -325,6 +328,9 @@ _WORKFLOW: dict[str, Callable[[str, object], dict[str, Any]]] = {
     "schedule": _single("schedule", _schedule),
     "deadline": _single("deadline", _duration),
     "notify": _single("notify", _notify),
+    "dynamic": _single("dynamic", _truth),
+    "resources": _single("resources", _resources),
+    "files": _single("files", _paths),
     "defaults": _defaults,
     "max_runs": _single("max_runs", _integer),
     "triggers": _single("triggers", lambda name, value: _several("trigger", name, value)),
@@ -382,6 +388,10 @@ def step_fields(options: Mapping[str, object]) -> dict[str, Any]:
 def workflow_fields(options: Mapping[str, object]) -> dict[str, Any]:
     """Returns the fields of a definition."""
     fields = _fields("argument of workflow()", _WORKFLOW, options)
+    is_dynamic = fields.pop("dynamic", False)
+    for name in ("resources", "files"):
+        if fields.pop(name, None) and not is_dynamic:
+            raise MesonError(f'only a dynamic workflow has `{name}` of its own; for its steps, write defaults={{"{name}": ...}}')
     if "residency" in fields:
         fields.setdefault("region", fields["residency"][0])
         fields["residency"] = sorted(set(fields["residency"]))

@@ -15,6 +15,7 @@ from contextvars import ContextVar
 from itertools import count
 
 from . import MesonError
+from ._runtime import context
 from ._values.forms import OBJECT, Unknown
 
 TYPE_CHECKING = False
@@ -109,12 +110,12 @@ SCHEDULED = Scheduled("run.scheduled_at", "the scheduled time")
 
 def run_id() -> Any:
     """Returns the id of the run, for an argument of a step."""
-    return Placeholder(RUN_ID)
+    return running.run_id if (running := context.caller()) else Placeholder(RUN_ID)
 
 
 def scheduled_at() -> Any:
     """Returns the time of the schedule in UTC, for an argument of a step. Without a schedule, it is the start of the run."""
-    return Placeholder(SCHEDULED)
+    return running.scheduled_at if (running := context.caller()) else Placeholder(SCHEDULED)
 
 
 class Text:

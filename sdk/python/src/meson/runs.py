@@ -51,7 +51,7 @@ class Run:
         """What the workflow function has returned. Waits for the end of the run."""
         self.wait(show=False)
         steps = [node["kind"].get("step", {}) for node in self._client.get(path("runs", self.id, "definition"))["nodes"]]
-        last = [step["name"] for step in steps if step.get("flavour") == "return"]
+        last = [step["name"] for step in steps if step.get("flavour") in ("return", "dynamic")]
         return self[last[0]].result if last else None
 
     def wait(self, timeout: float | None = None, show: bool = True) -> Run:

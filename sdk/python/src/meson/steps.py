@@ -9,7 +9,7 @@ import os
 import sys
 
 from . import MesonError
-from ._runtime.context import plain_calls
+from ._runtime.context import caller, open_flow, plain_calls
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from typing_extensions import ParamSpec, Unpack
 
     from . import options
+    from ._dynamic.futures import Future
 
     Arguments = ParamSpec("Arguments")
     Result = TypeVar("Result")
@@ -136,8 +137,12 @@ class Step(Generic[Arguments, Result]):
         return f"<step {self.name}>"
 
     def __call__(self, *positional: Arguments.args, **named: Arguments.kwargs) -> Result:
-        flow = _open_flow()
+        if running := caller():
+            return running.call(self, positional, named)  # type: ignore[no-any-return]
+        flow = open_flow()
         if flow is None:
+            if "MESON_VALUES" in os.environ:
+                self._warn_about_options()
             plain_calls.append({})
             try:
                 return self.__wrapped__(*positional, **{**self._fixed, **named})  # type: ignore[arg-type]
@@ -150,6 +155,22 @@ class Step(Generic[Arguments, Result]):
         call = flow.Call(self.with_options(**missing) if missing else self, *self._bind(positional, {**self._fixed, **named}))
         flow.add(call)
         return Placeholder(call)  # type: ignore[return-value]
+
+    def _warn_about_options(self) -> None:
+        """Warns if another step calls this one, which needs more than a plain call gives it."""
+        lost = [name for name in ("resources", "gang", "env") if self._given.get(name)]
+        if lost and not os.environ.get("MESON_STEP", "").startswith(self._given.get("name") or self.__name__):
+            import warnings
+
+            remedy = "call it from a function with @workflow(dynamic=True)"
+            warnings.warn(f"{self.__name__}() runs inside of this step, without its own `{lost[0]}`; {remedy}", stacklevel=3)
+
+    def start(self, /, *positional: Any, **named: Any) -> Future[Result]:
+        """Starts the step in a dynamic workflow, and returns a future. Read it with `result()`, or pass it to a step."""
+        running = caller()
+        if running is None:
+            raise _wrong_call(f"{self.__name__}.start()", "it needs a function with @workflow(dynamic=True)")
+        return running.start(self, positional, named)
 
     def map(
         self,
@@ -168,8 +189,10 @@ class Step(Generic[Arguments, Result]):
             max_failures: The share of iterations that may fail, like 0.1 or "10%".
             zip: Runs the step for the first items of all lists, then for the second ones, and so on.
         """
+        if running := caller():
+            return running.call(self.map, positional, dict(named, max_parallel=max_parallel, max_failures=max_failures, zip=zip))
         items = self._names(positional, named)
-        flow = _open_flow()
+        flow = open_flow()
         if flow is None:
             from ._values.loops import combinations
 
@@ -204,11 +227,14 @@ class Step(Generic[Arguments, Result]):
             reduction: One of this many trials continues, until it has this many times the epochs.
             without_checkpoints: For trials that never save: each logged step is an epoch, and a stop is final.
         """
-        flow = _open_flow()
+        options = {name: value for name, value in locals().items() if name not in ("self", "space")}
+        if running := caller():
+            return running.call(self.search, (space,), options)
+        flow = open_flow()
         if flow is None:
             problem = "it needs a workflow; call it in a function with @workflow, and run that with local()"
             raise _wrong_call(f"{self.__name__}.search()", problem)
-        return flow.recording().search(self, space, locals())
+        return flow.recording().search(self, space, options)
 
     def partial(self, **named: object) -> Step[..., Result]:
         """Returns the step with some of its arguments, for example to pass the same value to each iteration of `map`."""
@@ -271,12 +297,6 @@ def _with_arguments(module: str, name: str, fixed: dict[str, object]) -> Any:
     from importlib import import_module
 
     return getattr(import_module(module), name).partial(**fixed)
-
-
-def _open_flow() -> Any:
-    """Returns the module `flow` if a workflow function is running."""
-    flow = sys.modules.get("meson.flow")
-    return flow if flow and flow.is_open() else None
 
 
 def _wrong_call(call: str, problem: str) -> MesonError:

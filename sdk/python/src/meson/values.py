@@ -62,16 +62,16 @@ def of_step() -> Values:
         return Values(json.load(file))
 
 
-def encode(encoder: Encoder, name: str, value: object) -> Any:
+def encode(encoder: Encoder, name: str, value: object, exact: bool = False) -> Any:
     """Returns a result as JSON.
 
     Raises:
         MesonError: Meson cannot store the value.
     """
     try:
-        if isinstance(value, os.PathLike) and hasattr(value, "exists") and not os.path.exists(value):
+        if not exact and isinstance(value, os.PathLike) and hasattr(value, "exists") and not os.path.exists(value):
             raise MesonError(f"there is no file {os.fspath(value)}; write it before the function returns")
-        return encoder.encode(value)
+        return encoder.encode(value, exact)
     except MesonError as error:
         raise MesonError(f"cannot store `{name}`: {error}") from None
     except RecursionError:
@@ -87,14 +87,14 @@ class Writer:
         # The number of files in them.
         self._files = 0
 
-    def output(self, name: str, value: object) -> None:
+    def output(self, name: str, value: object, exact: bool = False) -> None:
         """Appends an output to the file MESON_OUTPUT.
 
         Raises:
             MesonError: Meson cannot store the value.
         """
         encoder = Encoder(name, self.new_path)
-        encoded = encode(encoder, name, value)
+        encoded = encode(encoder, name, value, exact)
         self.append(name, encoded, len(encoder.files), encoder.depth)
 
     def append(self, name: str, value: object, files: int, depth: int) -> None:
@@ -110,7 +110,7 @@ class Writer:
         with open(os.environ["MESON_OUTPUT"], "ab") as file:
             file.write(b"%s=%s\n" % (name.encode(), line))
 
-    def artifact(self, name: str, value: object, target: str) -> None:
+    def artifact(self, name: str, value: object, target: str, exact: bool = False) -> None:
         """Writes an artifact to the path `target`.
 
         Raises:
@@ -119,7 +119,7 @@ class Writer:
         from ._values import long
 
         encoder = Encoder(name, self.new_path)
-        encoded = encode(encoder, name, value)
+        encoded = encode(encoder, name, value, exact and not isinstance(value, os.PathLike))
         if isinstance(value, os.PathLike) and is_file(encoded):
             long.copy(encoded[FILE], target)
             return

@@ -1,6 +1,6 @@
 """`@workflow`: a function that describes a workflow by calling steps.
 
-It is called once, where the user submits the workflow, and never on a coordinator or agent.
+That of a graph is called once, where the user submits the workflow. That of a dynamic workflow runs on an agent.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ import os
 import sys
 
 from . import MesonError
+from ._runtime.context import caller
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -18,6 +19,7 @@ if TYPE_CHECKING:
     from typing_extensions import Unpack
 
     from . import options
+    from ._dynamic.futures import Future
     from ._graph.compiler import Compiled
     from .local import LocalRun
     from .runs import Run
@@ -41,6 +43,9 @@ class Workflow:
         self._run = run
         self.name: str = given.get("name", function.__name__)
         self.defaults: dict[str, Any] = given.get("defaults") or {}
+        self.is_dynamic = bool(given.get("dynamic"))
+        # The object that its module has, before `with_options`.
+        self.decorated = self
         # An agent only imports the file of the function.
         self._fields = {} if "MESON_VALUES" in os.environ else self._read_options()
 
@@ -49,26 +54,52 @@ class Workflow:
 
         return workflow_fields({name: value for name, value in self._given.items() if name != "name"})
 
+    def of_function(self) -> dict[str, Any]:
+        """Returns the arguments for the step that runs a dynamic function."""
+        return {name: self._given[name] for name in ("resources", "files") if self._given.get(name)}
+
     def __repr__(self) -> str:
         return f"<workflow {self.name}>"
 
     def __call__(self, *arguments: object, **named: object) -> Any:
         """In another workflow, adds a step that runs this one. Returns what its function returns."""
-        import inspect
-
         from . import flow
-        from .placeholders import user_line
 
+        if self.is_dynamic and os.environ.pop("MESON_DYNAMIC_FUNCTION", ""):
+            from ._dynamic import remote
+
+            remote.run(self, arguments, named)
+        if running := caller():
+            return running.call_inline(self, arguments, named) if self.is_dynamic else self.start(*arguments, **named).result()
         if not flow.is_open():
             raise MesonError(
                 f"cannot call the workflow {self.name}() like a function; write {self.name}.submit(...) to run it on the "
                 f"cluster, or {self.name}.local(...) to run it here"
             )
+        return run_workflow(self, self._bind(arguments, named))
+
+    def _bind(self, arguments: tuple[object, ...], named: dict[str, object]) -> dict[str, object]:
+        import inspect
+
+        from .placeholders import user_line
+
         try:
-            bound = inspect.signature(self.__wrapped__).bind(*arguments, **named)
+            return dict(inspect.signature(self.__wrapped__).bind(*arguments, **named).arguments)
         except TypeError as error:
             raise MesonError(f"cannot call {self.__name__}(){user_line()}: {error}") from None
-        return run_workflow(self, dict(bound.arguments))
+
+    def start(self, /, *arguments: object, **named: object) -> Future[Any]:
+        """In a dynamic workflow, starts this one as a run of its own. Returns a future."""
+        running = caller()
+        if running is None:
+            raise MesonError(f"cannot call {self.__name__}.start() outside of a dynamic workflow; use submit()")
+        return running.start_workflow(self, self._bind(arguments, named), {})
+
+    def call_locally(self, values: dict[str, Any], is_exact: bool) -> Any:
+        """Runs a dynamic workflow for the `local()` of its caller. The parameters and the result are JSON."""
+        from ._dynamic.here import Here
+
+        return Here(self).result(values, is_exact)
 
     def definition(self) -> dict[str, Any]:
         """Returns the definition that coordinators store. The workflow language compiles to the same format."""
@@ -82,9 +113,10 @@ class Workflow:
 
     def local(self, /, **params: object) -> LocalRun:
         """Runs all steps here, one after the other, for tests and debuggers. Returns their results."""
-        from .local import run
+        from . import local
+        from ._dynamic import here
 
-        return run(self, params)
+        return (here if self.is_dynamic else local).run(self, params)  # type: ignore[no-any-return]
 
     def submit(self, /, **params: object) -> Run:
         """Starts a run on the cluster. `mesonctl` and this function use the same address and token."""
@@ -147,7 +179,11 @@ class Workflow:
         """
         run = {"force": force, "tags": tags, "key": key}
         chosen = {name: value for name, value in run.items() if value}
-        return Workflow(self.__wrapped__, {**self._given, **given}, {**self._run, **chosen})
+        if bool(given.get("dynamic", self.is_dynamic)) != self.is_dynamic:
+            raise MesonError("cannot change `dynamic` in with_options(): agents read it in the file; set it in @workflow")
+        changed = Workflow(self.__wrapped__, {**self._given, **given}, {**self._run, **chosen})
+        changed.decorated = self.decorated
+        return changed
 
     def fields(self) -> dict[str, Any]:
         """Returns the fields of a definition that the arguments of `@workflow` set."""
@@ -171,7 +207,23 @@ def run_workflow(
     """Adds a step that runs another workflow. A call of that workflow does the same, but has no arguments of `@step`."""
     from ._graph.recording import add_workflow
 
+    if running := caller():
+        return running.start_workflow(workflow, params or {}, dict(given)).result()
     return add_workflow(workflow, params or {}, dict(given))
+
+
+def start(function: Callable[..., Any], /, *arguments: Any, **named: Any) -> Future[Any]:
+    """Starts any call of a dynamic workflow, and returns a future: `start(fit.map, parts)`, `start(meson.python, "a.py")`."""
+    from .placeholders import user_line
+    from .steps import Step
+
+    running, step = caller(), getattr(function, "__self__", None)
+    if isinstance(function, (Step, Workflow)):
+        return function.start(*arguments, **named)
+    if running and (function in (step.map, step.search) if isinstance(step, Step) else hasattr(function, "adds_steps")):
+        return running.start(function, arguments, named)
+    remedy = "pass a step, its map or search, a workflow, or a program" if running else "use @workflow(dynamic=True)"
+    raise MesonError(f"cannot start {function!r}{user_line()}; {remedy}")
 
 
 @overload
@@ -185,7 +237,8 @@ def workflow(function: Any = None, /, **given: Any) -> Any:
         def train(month: str = "2026-12"):
             report(fit.map(split(month), depth=[2, 4, 8]))
 
-    The arguments have the names and meanings of the workflow language: docs/reference/language.md#workflow-and-parameters
+    With `dynamic=True`, the function runs on the cluster with real values: docs/guides/dynamic.md
+    The other arguments have the names and meanings of the workflow language: docs/reference/language.md#workflow-and-parameters
     """
     if function is None:
         return lambda function: workflow(function, **given)

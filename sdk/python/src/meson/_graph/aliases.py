@@ -6,6 +6,7 @@ import re
 from typing import Any
 
 from .. import MesonError, flow
+from .._runtime.context import adds_steps
 from .._values.uploads import Uploads
 from ..flow import Call
 from ..placeholders import Placeholder, user_line
@@ -17,6 +18,7 @@ _NAME = r"[A-Za-z_][A-Za-z0-9_-]{0,63}"
 _local: dict[str, list[dict[str, Any]]] = {}
 
 
+@adds_steps
 def alias(alias: str, *, name: str | None = None, title: str | None = None) -> Any:
     """Returns the version that an alias like `model@champion` names in this run, or None if it is not set."""
     _check("alias", alias)
@@ -25,6 +27,7 @@ def alias(alias: str, *, name: str | None = None, title: str | None = None) -> A
     return Placeholder(call)["artifact"]
 
 
+@adds_steps
 def promote(file: object, alias: str, *, name: str | None = None, title: str | None = None) -> Any:
     """Lets an alias name a result of a step, like a model or a path. Returns the id of this version."""
 

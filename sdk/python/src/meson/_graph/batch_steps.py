@@ -12,6 +12,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Literal
 
 from .. import MesonError, flow
+from .._runtime.context import adds_steps
 from .._values import long
 from .._values.encoding import decode
 from .._values.forms import FILE, is_file
@@ -53,6 +54,7 @@ _PLACE = ("where", "regions", "pool", "owner")
 _kept: list[Uploads] = []
 
 
+@adds_steps
 def batches(
     items: Any,
     size: Any,
@@ -97,6 +99,7 @@ def batches(
     return Placeholder(call)
 
 
+@adds_steps
 def concat(
     results: Any,
     *,

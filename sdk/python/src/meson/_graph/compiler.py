@@ -24,8 +24,8 @@ from ..cells import Cells
 from ..client import Client, path
 from ..flow import Call, Recorded
 from ..pickles import NOTEBOOK, main_name
-from . import limits, parameters
-from .recording import record
+from . import catalog, limits, parameters
+from .recording import add_workflow, record
 from .templates import ProjectFile
 
 if TYPE_CHECKING:
@@ -67,6 +67,13 @@ class Compiled(NamedTuple):
                 "cannot keep the data in its regions: the cluster needs version 4 for `residency`; ask its operator to "
                 "run `mesonctl cluster upgrade`"
             )
+        if cluster.get("version", 4) < 4 and any(
+            catalog.CATALOG in it.get("env", ()) for it in steps_of(self.definition)
+        ):
+            raise MesonError(
+                "cannot run a dynamic workflow: the cluster needs version 4 for it; ask its operator to run "
+                "`mesonctl cluster upgrade`"
+            )
         owner, region = self.definition.get("owner", ""), self.definition.get("region", "")
         place = {"owner": owner, "region": region, "residency": ",".join(sorted(_residency(self.definition)))}
         place = {name: value for name, value in place.items() if value}
@@ -87,11 +94,13 @@ def compile(workflow: Workflow, given: dict[str, object]) -> Compiled:
     declared, values = parameters.of(workflow, given, uploads)
     params = parameters.shortened(declared, values, uploads)
     recorded = record(workflow, declared, uploads)
+    catalog.add_callees(recorded, uploads, add_workflow)
     compiler = Compiler(recorded, uploads)
     definition = compiler.definition(recorded)
     # The search for code takes most of the time. It adds digests to cached steps, so the size is checked again.
     limits.check_bytes(definition)
     compiler.complete(definition)
+    catalog.take_out(recorded, definition, compiler.project.bundle)
     limits.check_bytes(definition)
     nulls = {parameter.name: None for parameter, _ in declared if parameter.is_null}
     return Compiled(definition, compiler.project.bundle, uploads, params, nulls)
@@ -151,6 +160,7 @@ class Compiler:
     def __init__(self, recorded: Recorded, uploads: Uploads) -> None:
         self.uploads = uploads
         self.project = Project(Bundle(_root(recorded)), is_live=True)
+        self._is_dynamic = any(call.options.get("dynamic") for call in _all_calls(recorded))
         self._listed: set[str] = set()
         self._cells: Cells | None = None
 
@@ -209,7 +219,7 @@ class Compiler:
                 "agents cannot import it; move it to the top level of the file, or assign the step to a global name"
             )
         if targets.is_notebook(target):
-            self._cells = self._cells or Cells(target.names)
+            self._cells = self._cells or Cells(target.names, self._is_dynamic)
             self._cells.add(target.name)
             file = f"{NOTEBOOK}.py"
         else:

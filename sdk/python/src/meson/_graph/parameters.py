@@ -43,11 +43,11 @@ def of(workflow: Workflow, given: dict[str, object], uploads: Uploads) -> tuple[
         fields: dict[str, Any] = {"name": name, "type": kind}
         # In a definition, null means that there is no default.
         if default is not parameter.empty and default is not None:
-            fields["default"] = _encode(name, kind, default, uploads)
+            fields["default"] = _encode(name, kind, default, uploads, workflow.is_dynamic)
             is_tuple = name not in hints and isinstance(fields["default"], list)
             fields["type"] = kind = "list" if is_tuple else kind
         if name in given:
-            values[name] = _encode(name, kind, given[name], uploads)
+            values[name] = _encode(name, kind, given[name], uploads, workflow.is_dynamic)
         # An annotation does not restrict values like NaN, paths and long lists, which JSON has as objects.
         is_open = default is None or any(isinstance(it, dict) for it in (fields.get("default"), values.get(name)))
         is_other = name in values and name not in hints and not isinstance(values[name], str)
@@ -61,7 +61,10 @@ def of(workflow: Workflow, given: dict[str, object], uploads: Uploads) -> tuple[
     return parameters, values
 
 
-def _encode(name: str, kind: str, value: Any, uploads: Uploads) -> Any:
+def _encode(name: str, kind: str, value: Any, uploads: Uploads, exact: bool = False) -> Any:
+    # The file of a path is uploaded, wherever it is.
+    if exact and not hasattr(value, "__fspath__"):
+        return uploads.encode(name, value, user_line(), exact=True)
     is_list = kind == "list" and (hasattr(value, "tolist") or isinstance(value, range))
     return uploads.encode(name, getattr(value, "tolist", lambda: list(value))() if is_list else value, user_line())
 

@@ -11,6 +11,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Union
 
 from .. import MesonError, flow
+from .._runtime.context import adds_steps
 from ..options import word
 from ..placeholders import Placeholder, text, user_line
 from ..returned import NAME
@@ -81,6 +82,7 @@ def _program(name: str) -> str:
         return file.read()
 
 
+@adds_steps
 def command(run: object = None, *, argv: Words | None = None, **options: Any) -> Any:
     """Runs a shell command, or a program with its arguments."""
     if (run is None) == (argv is None):
@@ -89,11 +91,13 @@ def command(run: object = None, *, argv: Words | None = None, **options: Any) ->
     return Placeholder(add_step("", {"command": kind}, options, "command"))
 
 
+@adds_steps
 def python(script: File, args: Words = (), **options: Any) -> Any:
     """Runs a script with `python3`."""
     return _run("python", ["python3", ProjectFile(os.fspath(script)), *_words("args", args)], options, script)
 
 
+@adds_steps
 def r(script: File | None = None, args: Words = (), *, call: str | None = None, **options: Any) -> Any:
     """Runs a script with `Rscript`, or calls a function like `fit.R:fit`."""
     file, _, function = (call or "").rpartition(":")
@@ -106,6 +110,7 @@ def r(script: File | None = None, args: Words = (), *, call: str | None = None, 
     return _run("r", ["Rscript", "--vanilla", "-e", _CALL_R, ProjectFile(file, f":{function}")], options, function)
 
 
+@adds_steps
 def scala(script: File, args: Words = (), **options: Any) -> Any:
     """Runs a script with `scala`, or a `.jar` with `spark-submit`."""
     if os.fspath(script).endswith(".jar"):
@@ -114,6 +119,7 @@ def scala(script: File, args: Words = (), **options: Any) -> Any:
     return _run("scala", argv, options, script)
 
 
+@adds_steps
 def external(url: object, **options: Any) -> Any:
     """Reads the version of data in a bucket or on shared storage. Steps that get the result get its path."""
     for name in options.keys() & {"cache", "inputs", "outputs", "produces"}:
@@ -128,6 +134,7 @@ def external(url: object, **options: Any) -> Any:
     return Placeholder(call)["data"]
 
 
+@adds_steps
 def hive(
     query: object,
     *,
@@ -148,6 +155,7 @@ def hive(
     return _run("hive", argv + (["--database", database] if database else []), options, file)
 
 
+@adds_steps
 def spark(
     app: File,
     args: Words = (),
@@ -172,6 +180,7 @@ def spark(
     return Placeholder(add_step("", {"spark": fields}, options, _name(path) or "spark"))
 
 
+@adds_steps
 def docker(
     image: object, args: Words = (), *, entrypoint: Words | None = None, mounts: Words = (), **options: Any
 ) -> Any:
@@ -187,11 +196,13 @@ def docker(
     return Placeholder(add_step("", {"docker": fields}, options, "docker"))
 
 
+@adds_steps
 def noop(**options: Any) -> None:
     """Does nothing."""
     add_step("", "noop", options, "noop")
 
 
+@adds_steps
 def wait_for(
     signal: object,
     *,
@@ -207,6 +218,7 @@ def wait_for(
     return Placeholder(add_step("", kind, options, "wait_for"))
 
 
+@adds_steps
 def approval(
     message: object,
     *,

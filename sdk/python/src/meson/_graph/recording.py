@@ -12,7 +12,7 @@ from .._values.uploads import Uploads
 from ..flow import Recorded
 from ..placeholders import DYNAMIC, PACKAGE, Placeholder, at_line, refusal, user_line
 from ..returned import NAME
-from . import dates, evidence, parameters, returns
+from . import catalog, dates, evidence, parameters, returns
 from .branches import Branches, add_choices
 from .carry import Variables
 from .checks import arguments, clocks
@@ -35,6 +35,8 @@ class Recorder(flow.Recording):
 
 
 def record(workflow: Workflow, declared: parameters.Parameters, uploads: Uploads) -> Recorded:
+    if workflow.is_dynamic:
+        return catalog.record(workflow, declared, uploads)
     recorder = Recorder(workflow.__wrapped__, uploads, workflow.defaults)
     try:
         with recorder as root:

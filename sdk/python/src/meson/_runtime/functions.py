@@ -53,6 +53,9 @@ class Function:
     positional: the number of arguments that a decorator gets by position
     parts:      the number of variables to which the workflow assigns the result
     joined:     `concat` joins the result with others. Workflow files pass this too
+    exact:      tuples, keys and subclasses in the result keep their types
+    raises:     a dynamic workflow gets the exception of the function
+    dynamic:    the function is such a workflow
     """
 
     def __init__(self, name: str, found: Any, options: dict[str, Any]) -> None:
@@ -63,6 +66,7 @@ class Function:
         step = next(filter(is_step, unwrapped(found)), None)
         self._returns_value: bool = options.get("value", step is not None and step.returns_value)
         self._keeps_tables = step is not None or "value" in options
+        self.is_exact: bool = options.get("exact", False)
         self.is_packed: bool = options.get("packed", False)
         self._inner = self._function if options.get("outer") else unwrapped(found)[-1]
         self.code: CodeType | None = getattr(unwrapped(found)[-1], "__code__", None)
@@ -130,10 +134,7 @@ class Function:
     def call(self, positional: list[object], named: dict[str, object]) -> object:
         """Runs the function to its end, also if it has `async` or `yield`."""
         try:
-            result = self._function(*positional, **named)
-            if type(result).__name__ in ("coroutine", "async_generator"):
-                result = _await(result)
-            return list(result) if type(result).__name__ == "generator" else result
+            return completed(self._function(*positional, **named))
         except SystemExit as exit:
             if exit.code not in (None, 0):
                 raise
@@ -173,6 +174,13 @@ class Function:
             names = ", ".join(f'"{name}": …' for name in missing)
             raise MesonError(f"returned {found}, but the step has the output `{missing[0]}`; write return {{{names}}}")
         return {name: result[name] for name in declared if name in result}
+
+
+def completed(result: Any) -> Any:
+    """Returns the value of a coroutine, the items of a generator, or any other result as it is."""
+    if type(result).__name__ in ("coroutine", "async_generator"):
+        result = _await(result)
+    return list(result) if type(result).__name__ == "generator" else result
 
 
 def _await(pending: Any) -> object:

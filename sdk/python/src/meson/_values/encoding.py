@@ -109,6 +109,8 @@ class Encoder:
         texts = [key for key in keys if key is not None and is_unicode(key)]
         if len(set(texts)) < len(keys) or OBJECT in texts or texts == [FLOAT]:
             return None
+        if exact and {"$artifact", "$external"}.intersection(texts):
+            return None
         if texts != list(value):
             self._warn_about_keys()
         fields = {key: self.encode(item, exact) for key, item in zip(texts, value.values())}

@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import json
 import os
+import shutil
 import tarfile
 import tempfile
 from typing import Any
@@ -22,8 +23,10 @@ _MAX_FOLDER_FILES = 200_000
 class Uploads:
     """Converts values to JSON, and keeps their files until it is deleted."""
 
-    def __init__(self) -> None:
-        self._folder = tempfile.TemporaryDirectory(prefix="meson-")
+    def __init__(self, inside: str | None = None) -> None:
+        self._folder = tempfile.TemporaryDirectory(prefix="meson-", dir=inside)
+        # Whether tuples, keys and subclasses keep their types, as in the calls of a dynamic workflow.
+        self.is_exact = False
         self._count = 0
         # The file with the content of each digest.
         self._files: dict[str, str] = {}
@@ -37,18 +40,23 @@ class Uploads:
         os.mkdir(folder)
         return os.path.join(folder, name)
 
+    def clear(self) -> None:
+        """Deletes the files."""
+        for name in os.listdir(self._folder.name):
+            shutil.rmtree(os.path.join(self._folder.name, name))
+
     def is_empty(self) -> bool:
         return not self._count
 
     def has(self, path: str) -> bool:
         return path.startswith(self._folder.name + os.sep)
 
-    def encode(self, name: str, value: object, place: str, warns: bool = True) -> Any:
+    def encode(self, name: str, value: object, place: str, warns: bool = True, exact: bool = False) -> Any:
         """Returns JSON with the paths of files. `place` is the line of the user."""
         encoder = Encoder(name, self.new_path)
         encoder.has_warned = not warns
         try:
-            encoded = encoder.encode(value)
+            encoded = encoder.encode(value, exact or self.is_exact)
             for file in encoder.files:
                 _check_size(file[FILE])
         except MesonError as error:

@@ -1,0 +1,208 @@
+"""What the function of a dynamic workflow does with its calls, on a cluster and in `local()`."""
+
+from __future__ import annotations
+
+import inspect
+import os
+import threading
+from abc import ABC, abstractmethod
+from collections.abc import Callable
+from datetime import datetime
+from typing import TYPE_CHECKING, Any, NoReturn
+
+from .. import MesonError
+from .._runtime import context
+from .._runtime.functions import completed
+from .._values.forms import OBJECT, is_file
+from .._values.uploads import Uploads
+from ..flow import Call
+from ..placeholders import user_line
+from ..steps import Step
+from .fragments import Fragment
+from .futures import Future, Outputs, Pending, Reference, futures_in, replace_futures
+
+if TYPE_CHECKING:
+    from ..workflows import Workflow
+
+# See `CALLS` in crates/core/src/run/limits.rs.
+MAX_CALLS = 100_000
+# The depth of the stack that a call needs.
+_FRAMES = 60
+
+
+class Caller(ABC):
+    """One execution of a workflow function."""
+
+    run_id: str
+    scheduled_at: datetime
+
+    def __init__(self, defaults: dict[str, Any], files: Uploads) -> None:
+        self._defaults, self._files = defaults, files
+        self._thread = os.getpid(), threading.get_ident()
+        self._calls: list[Pending] = []
+
+    @abstractmethod
+    def refuse(self, message: str) -> NoReturn:
+        """Fails the run. The function cannot catch that."""
+
+    @abstractmethod
+    def _submit(self, fragment: Fragment, result: Call, pending: Pending) -> None:
+        """Runs a call when the futures in its arguments have ended."""
+
+    @abstractmethod
+    def _wait(self, pending: Pending) -> None: ...
+
+    @abstractmethod
+    def _decode(self, value: Any) -> Any: ...
+
+    @abstractmethod
+    def _add_workflow(self, workflow: Workflow, params: dict[str, object], options: dict[str, Any]) -> Any: ...
+
+    def run(
+        self, function: Callable[..., Any], positional: tuple[Any, ...], named: dict[str, Any], is_exact: bool
+    ) -> Any:
+        """Calls the function, and waits for its calls. Returns its result as JSON; a graph needs it inexact."""
+        thread, is_nested = self._thread[1], self._thread[1] in context.callers
+        context.callers[thread] = self
+        try:
+            try:
+                result = completed(function(*positional, **named))
+                self._files.is_exact = False
+                result = self._files.encode(
+                    "result", dict(result) if type(result) is Outputs else result, "", exact=is_exact
+                )
+                result = replace_futures(result, self._json)
+            except Exception:
+                # A retry can then keep their results.
+                self._wait_for_all()
+                raise
+            self._wait_for_all()
+        finally:
+            context.callers[thread] = None
+            if not is_nested:
+                del context.callers[thread]
+        for call in self._calls:
+            if call.error is not None and not call.is_read:
+                raise MesonError(
+                    f"{call.name}(){call.place} has failed with {type(call.error).__name__}: {call.error}; the "
+                    "workflow has never read its future; to ignore a failure, call result() in a `try` block"
+                ) from call.error
+        return result
+
+    def _wait_for_all(self) -> None:
+        for call in reversed(self._calls):
+            self._wait(call)
+
+    def call(self, function: Any, positional: tuple[Any, ...], named: dict[str, Any]) -> Any:
+        """Runs the steps of a call, and returns their result."""
+        future = self.start(function, positional, named)
+        if isinstance(function, Step) and inspect.iscoroutinefunction(function.__wrapped__) and _has_event_loop():
+            return _awaited(future)
+        if (
+            function.__module__.startswith("meson.")
+            and function.__name__ in ("batches", "external")
+            and not future._value
+        ):
+            self._json(future)
+            return Reference(self, future._call, future._keys)
+        return future.result()
+
+    def call_inline(self, workflow: Workflow, positional: tuple[Any, ...], named: dict[str, Any]) -> Any:
+        """Calls another dynamic workflow as a part of this one."""
+        around, self._defaults = self._defaults, {**self._defaults, **workflow.defaults}
+        try:
+            return workflow.__wrapped__(*positional, **named)
+        finally:
+            self._defaults = around
+
+    def start_workflow(self, workflow: Workflow, params: dict[str, object], options: dict[str, Any]) -> Future[Any]:
+        return self.start(lambda: self._add_workflow(workflow, params, options), (), {}, not workflow.is_dynamic)
+
+    def start(
+        self, function: Any, positional: tuple[Any, ...], named: dict[str, Any], is_graph: bool = False
+    ) -> Future[Any]:
+        self._check_stack()
+        if len(self._calls) >= MAX_CALLS:
+            self.refuse(
+                f"cannot make the call{user_line()}: the run has reached the limit of {MAX_CALLS:,} calls; end its "
+                "loop or recursion, or use map()"
+            )
+        fragment = Fragment(self._files, self._defaults)
+        try:
+            returned = fragment.record(function, positional, named, is_graph)
+        except MesonError as error:
+            self.refuse(str(error))
+        result, keys = fragment.result_of(returned) if fragment.calls else (None, ("result",))
+        pending = Pending((fragment.calls[0].step if result else function).__name__, fragment.place)
+        future: Future[Any] = Future(self, pending, keys)
+        if result is None:
+            # A short list needs no step to be divided.
+            pending.has_ended, pending.outputs, future._value = True, {"result": returned}, [returned]
+            return future
+        for argument in futures_in(fragment.arguments):
+            argument._call.is_read = True
+        self._submit(fragment, result, pending)
+        self._calls.append(pending)
+        return future
+
+    def read(self, future: Future[Any]) -> Any:
+        self._check_stack()
+        value = self._json(future)
+        try:
+            value = self._decode(value)
+        except MesonError as error:
+            self.refuse(f"cannot read the result of {future._call.name}(){user_line()}: {error}, or pass its future on")
+        return value if future._keys else Outputs(value) or None
+
+    def _json(self, future: Future[Any]) -> Any:
+        """Waits for a future, and returns its value with references to the files."""
+        call = future._call
+        self._wait(call)
+        call.is_read = True
+        if call.error is not None:
+            raise call.error
+        value: Any = call.outputs
+        for key in future._keys:
+            value = _as_list(value) if isinstance(key, int) else value
+            if isinstance(value, dict) and (OBJECT in value or "$artifact" in value or is_file(value)):
+                value = self._files.encode("part", self._decode(value)[key], "", exact=True)
+            else:
+                value = value[key]
+        return value
+
+    def _arguments(self, fragment: Fragment) -> dict[str, Any]:
+        """Returns the arguments with the values of their ended futures, or raises the first exception."""
+        values = replace_futures(fragment.arguments, self._json)
+        return {name: _as_list(value) if name in fragment.lists else value for name, value in values.items()}
+
+    def _check_stack(self) -> None:
+        if self._thread != (os.getpid(), threading.get_ident()):
+            self.refuse(
+                f"cannot use a step from another thread or process{user_line()}: the order of the calls would be "
+                "random; use step.start() or step.map() in the workflow function, which run steps at the same time"
+            )
+        # Endless recursion must not end in the middle of a message.
+        _descend(_FRAMES)
+
+
+def _descend(levels: int) -> None:
+    if levels:
+        _descend(levels - 1)
+
+
+def _as_list(value: Any) -> Any:
+    tag = value.get(OBJECT, {}) if isinstance(value, dict) else {}
+    return tag["value"] if tag.get("type") in ("tuple", "set", "frozenset") else value
+
+
+def _has_event_loop() -> bool:
+    import asyncio
+
+    try:
+        return bool(asyncio.get_running_loop())
+    except RuntimeError:
+        return False
+
+
+async def _awaited(future: Future[Any]) -> Any:
+    return await future

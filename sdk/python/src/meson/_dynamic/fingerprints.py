@@ -1,0 +1,55 @@
+"""Digests with which a function that runs again recognizes its calls."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import os
+from typing import Any
+
+from .._values import long
+from .._values.forms import FILE, OBJECT, is_file
+from .futures import Future
+
+
+def of_json(value: object) -> str:
+    return hashlib.sha256(json.dumps(value).encode()).hexdigest()[:32]
+
+
+def of_arguments(value: object) -> str:
+    """Returns a digest of JSON with the content of its files, and without the values of its futures."""
+    return of_json(_stable(value))
+
+
+def _stable(value: Any) -> Any:
+    if isinstance(value, list):
+        return [_stable(item) for item in value]
+    if not isinstance(value, dict):
+        return {"$future": repr(value._keys)} if isinstance(value, Future) else value
+    if is_file(value):
+        return {FILE: _content(value[FILE])}
+    return {key: _stable(item) for key, item in value.items()}
+
+
+def _content(path: str) -> str:
+    """Leaves out the name of a file, which is random for a temporary one."""
+    if os.path.isdir(path):
+        entries = [(name, link, os.path.join(path, name)) for name, link in long.entries(path)]
+        return of_json([[name, link or os.path.isdir(file) or _content(file)] for name, link, file in entries])
+    digest = hashlib.sha256()
+    with open(path, "rb") as file:
+        while block := file.read(1 << 20):
+            digest.update(block)
+    return digest.hexdigest()
+
+
+def without_pickles(value: Any) -> Any:
+    """Keeps only the class of a library's object whose pickle may differ each time, like that of a tensor."""
+    if isinstance(value, list):
+        return [without_pickles(item) for item in value]
+    if not isinstance(value, dict):
+        return value
+    tag = value.get(OBJECT, {})
+    if tag.get("type") == "pickle" and "versions" in tag and ("torch" in tag["versions"] or is_file(tag["value"])):
+        return {OBJECT: tag["class"]}
+    return {key: without_pickles(item) for key, item in value.items()}

@@ -1,0 +1,111 @@
+"""Records one call as a small graph, with the code of graph workflows, and separates that graph from its arguments.
+
+Calls that differ only in their arguments give equal graphs. So a run stores each graph once, as a callee.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable
+from typing import Any
+
+from .. import flow
+from .._graph.recording import Recorder
+from .._values.uploads import Uploads
+from ..flow import Call, ForEach
+from ..placeholders import Placeholder, Source, Text, has_placeholder, source_of, user_line
+from ..steps import RESULT, Step
+from .futures import Future
+
+# See `CALL` in crates/core/src/definition/callee.rs.
+ARGUMENTS = Source("call", "the arguments")
+# The readers of their arguments expect lists and texts as keys, as in a graph.
+_LOOSE = ("meson._graph.programs", "meson._graph.batch_steps")
+
+
+class Fragment:
+    """A call of `function`, which would add steps to a graph."""
+
+    def __init__(self, files: Uploads, defaults: dict[str, Any]) -> None:
+        self.files, self._defaults = files, defaults
+        self.place = user_line()
+        # As JSON, with futures.
+        self.arguments: dict[str, Any] = {}
+        # The names of the arguments that must be lists.
+        self.lists: set[str] = set()
+
+    def record(
+        self, function: Callable[..., Any], positional: tuple[Any, ...], named: dict[str, Any], is_graph: bool
+    ) -> Any:
+        """Returns what the function returns, usually a placeholder. `is_graph`: it calls a graph workflow."""
+        self._is_program = function.__module__ == _LOOSE[0]
+        self.files.is_exact = not is_graph and function.__module__ not in _LOOSE
+        # Only these look at their arguments, and know placeholders.
+        if not isinstance(function, Step) and not is_graph:
+            positional = tuple(self._hidden(it, 0) for it in positional)
+            named = {name: it if name == "files" else self._hidden(it, 0) for name, it in named.items()}
+        with Recorder(self, self.files, self._defaults) as self.flow:
+            flow.recording().is_dynamic = True
+            returned = function(*positional, **named)
+        self.calls = flow.calls(self.flow)
+        for part in flow.parts_in(self.flow):
+            if isinstance(part, ForEach):
+                part.over = [(variable, self._argument(variable.name, values)) for variable, values in part.over]
+                self.lists.update(str(values._keys[0]) for _, values in part.over if isinstance(values, Placeholder))
+            elif isinstance(part, Call):
+                self._separate(part)
+        return returned
+
+    def result_of(self, returned: object) -> tuple[Call, tuple[Any, ...]]:
+        """Returns the step with the result of the call, and the path of that result in its outputs."""
+        call = source_of(returned) if isinstance(returned, Placeholder) else self.calls[-1]
+        assert isinstance(call, Call)
+        if isinstance(returned, Placeholder) and returned._keys:
+            return call, returned._keys
+        return call, call.outputs if len(call.outputs) == 1 and not self._is_program else ()
+
+    def _argument(self, name: str, value: Any) -> Any:
+        if has_placeholder(value):
+            return value
+        name = flow.free_name(name, set(self.arguments))
+        self.arguments[name] = value
+        return Placeholder(ARGUMENTS, (name,))
+
+    def _hidden(self, value: Any, depth: int) -> Any:
+        """Replaces futures by placeholders. For a program, also the files that this process has."""
+        is_file = self._is_program and depth > 0 and isinstance(value, os.PathLike)
+        if isinstance(value, Future) or is_file:
+            encoded = self.files.encode("file", value, self.place, exact=True)
+            return self._argument("value", encoded) if isinstance(value, Future) or "$file" in encoded else value
+        if isinstance(value, Text):
+            return Text([self._hidden(it, depth + 1) for it in value.parts])
+        if depth == 0 and self._is_program and type(value) in (list, tuple, dict):
+            items = value.items() if isinstance(value, dict) else enumerate(value)
+            hidden = {key: self._hidden(item, 1) for key, item in items}
+            return hidden if isinstance(value, dict) else list(hidden.values())
+        return value
+
+    def _separate(self, call: Call) -> None:
+        call.arguments = {name: self._argument(name, value) for name, value in call.arguments.items()}
+        if self._is_program and not call.is_external:
+            call.fields["kind"] = self._words("", call.fields["kind"])
+        elif not call.is_program:
+            call.options["raises"] = True
+            # A search reads the score in the outputs of a trial.
+            if "search" not in call.fields:
+                call.options["exact"] = True
+                if "produces" not in call.fields:
+                    call.options["value"] = True
+                    call.fields["outputs"], call.outputs = [RESULT], (RESULT,)
+
+    def _words(self, field: str, value: Any) -> Any:
+        """Makes arguments of the texts in the command of a program. They are data, so none is an expression."""
+        if isinstance(value, dict):
+            return {name: self._words(name, item) for name, item in value.items()}
+        if isinstance(value, list):
+            return [self._words("" if field == "argv" and not number else field, it) for number, it in enumerate(value)]
+        if isinstance(value, Text):
+            return Text([self._words("", it) for it in value.parts])
+        if isinstance(value, str) and field in ("argv", "args", "message"):
+            return self._argument("message" if field == "message" else "word", value)
+        return value.replace("${{", "$${{") if isinstance(value, str) else value

@@ -1,0 +1,307 @@
+"""Runs the function of a dynamic workflow on an agent.
+
+Each attempt runs it from its start. A call that the journal has at the same position must be equal, and gets the
+recorded result. Any other call is committed.
+"""
+
+from __future__ import annotations
+
+import inspect
+import os
+import re
+import signal
+import sys
+import time
+from collections import deque
+from dataclasses import dataclass
+from datetime import datetime
+from typing import TYPE_CHECKING, Any, NoReturn
+
+from .. import MesonError, flow
+from .._graph import catalog
+from .._graph.programs import add_step
+from .._runtime import failures
+from .._runtime.failures import Cancelled, StepFailed, StepOutOfMemory, StepTimeout
+from .._values.uploads import Uploads
+from ..call import NOT_RETRIED
+from ..placeholders import Placeholder
+from ..steps import RESULT
+from ..values import writer
+from . import fingerprints, guards
+from .callees import Callees
+from .caller import MAX_CALLS, Caller
+from .fragments import Fragment
+from .futures import Pending, futures_in
+from .journal import CallId, Journal
+from .link import Link, leave
+from .transfers import Transfers
+
+if TYPE_CHECKING:
+    from ..workflows import Workflow
+
+# Seconds without news after which the function frees its resources: if its calls only wait for resources, if some of
+# them run, and if they have no task.
+_BLOCKED, _SLOWED, _IDLE = 2, 60, 30
+# Seconds after its last recorded call at which a cancelled function is interrupted.
+_INTERRUPT = 2
+_REMEDY = (
+    "a workflow function must make the same calls each time, so move clocks, random numbers and the reading of "
+    "outside data into a step"
+)
+
+
+@dataclass
+class _Unsent:
+    """A call that may still wait for the futures in its arguments."""
+
+    fragment: Fragment
+    result: flow.Call
+    pending: Pending
+    key: str
+    # The fields of `Call` in crates/core/src/run/journal.rs.
+    fields: dict[str, Any]
+    missing: int = 0
+
+
+class Remote(Caller):
+    def __init__(self, workflow: Workflow) -> None:
+        files = Uploads(os.environ["MESON_SANDBOX"])
+        self._callees = Callees(list(inspect.signature(workflow.__wrapped__).parameters), files)
+        super().__init__(self._callees.defaults, files)
+        self.run_id = os.environ["MESON_RUN"]
+        self.scheduled_at = datetime.fromisoformat(os.environ[catalog.SCHEDULED_AT].replace("Z", "+00:00"))
+        self._link, self._journal = Link(), Journal()
+        self.transfers = Transfers(self._link, files)
+        self._position = 0
+        self._ids: dict[Pending, CallId] = {}
+        self._active: dict[CallId, Pending] = {}
+        # The calls that wait for a future, and those that can be committed now.
+        self._waiting: dict[Pending, list[_Unsent]] = {}
+        self._ready: deque[_Unsent] = deque()
+        self._is_cancelled = False
+        # What it costs to run the function again up to here.
+        self._busy_since, self._waited = time.monotonic(), 0.0
+        self._exchange(None)
+        if self._journal.calls:
+            print(
+                f"meson: the function runs again; its {len(self._journal.calls)} earlier call(s) do not",
+                file=sys.stderr,
+            )
+
+    def refuse(self, message: str) -> NoReturn:
+        print(message, file=sys.__stderr__, flush=True)
+        if os.getpid() != self._thread[0]:
+            raise MesonError(message)
+        leave(NOT_RETRIED)
+
+    def _add_workflow(self, workflow: Workflow, params: dict[str, object], options: dict[str, Any]) -> Any:
+        compiled = self._callees.find(workflow)
+        # These parameters have the default None.
+        inputs = {**dict.fromkeys(compiled["kind"]["workflow"]["params"]), **params}
+        own = {"name": re.sub(r"\W", "_", workflow.name), "retries": 0, "outputs": compiled.get("outputs", [])}
+        call = add_step("", "workflow", {**own, **options, "inputs": inputs})
+        call.workflow = flow.Recorded(workflow, [], flow.Block(), None)
+        return Placeholder(call)
+
+    def _submit(self, fragment: Fragment, result: flow.Call, pending: Pending) -> None:
+        is_in_handler = sys.exc_info()[1] is not None
+        if self._is_cancelled and not is_in_handler:
+            self.stop()
+        if self._journal.cancelled_at == self._position and not self._is_cancelled:
+            self._cancel()
+        try:
+            nodes = self._callees.nodes(fragment, set())
+            self.transfers.refuse_own_paths([nodes, fragment.arguments])
+            digests = [
+                fingerprints.of_arguments(it)
+                for it in (fingerprints.without_pickles(fragment.arguments), fragment.arguments)
+            ]
+            fields = {
+                "position": self._position,
+                "fingerprint": digests,
+                "place": fragment.place,
+                "is_in_handler": is_in_handler,
+                "releases": self._sources(fragment) if is_in_handler else [],
+                "is_guarded": guards.is_guarded(Caller.run.__code__),
+            }
+            # The function may change or delete the files before the call starts.
+            if self._position not in self._journal.calls:
+                fragment.arguments = {name: self.transfers.store(name, it) for name, it in fragment.arguments.items()}
+            self._files.clear()
+        except MesonError as error:
+            self.refuse(f"cannot call {pending.name}(){pending.place}: {error}")
+        self._position += 1
+        unsent = _Unsent(fragment, result, pending, fingerprints.of_json(nodes), fields)
+        for earlier in {it._call for it in futures_in(fragment.arguments) if not it._call.has_ended}:
+            self._waiting.setdefault(earlier, []).append(unsent)
+            unsent.missing += 1
+        if not unsent.missing:
+            self._ready.append(unsent)
+        self._send_ready()
+        if self._journal.cancelled_at == self._position and not self._is_cancelled:
+            signal.signal(signal.SIGALRM, lambda *_: self._cancel())
+            signal.alarm(_INTERRUPT)
+
+    def _sources(self, fragment: Fragment) -> list[CallId]:
+        """Returns the calls whose results are arguments of a call, as a whole or with one of their parts."""
+        found = {it._call for it in futures_in(fragment.arguments)}
+        values = [
+            it for it in fragment.arguments.values() if not isinstance(it, (bool, type(None))) and not [*futures_in(it)]
+        ]
+        for call in reversed(self._calls):
+            result = call.outputs.get(RESULT, call.outputs)
+            parts = [result, *(result.values() if isinstance(result, dict) else ())]
+            if any(it in parts for it in values):
+                found.add(call)
+                values = [it for it in values if it not in parts]
+        return sorted(self._ids[it] for it in found if it in self._ids)
+
+    def _send_ready(self) -> None:
+        while self._ready:
+            call = self._ready.popleft()
+            try:
+                arguments = self._arguments(call.fragment)
+            except Exception as error:
+                call.pending.error = error
+                self._end(call.pending)
+                continue
+            try:
+                self._send(call, arguments)
+            except MesonError as error:
+                self.refuse(f"cannot call {call.pending.name}(){call.pending.place}: {error}")
+
+    def _send(self, call: _Unsent, arguments: dict[str, Any]) -> None:
+        journal, pending = self._journal, call.pending
+        earlier = [it._call.outputs for it in futures_in(call.fragment.arguments)]
+        # A replay compares the first half. A retry compares all, because it may pass other objects.
+        halves = [fingerprints.of_json([call.key, it, earlier]) for it in call.fields["fingerprint"]]
+        recorded = journal.calls.get(call.fields["position"])
+        if recorded and not recorded["fingerprint"].startswith(halves[0]):
+            change = (
+                "with other arguments" if recorded["place"] in pending.place else f"instead of that{recorded['place']}"
+            )
+            self.refuse(f"the function ran again, and made the call{pending.place} {change}; {_REMEDY}")
+        if recorded is None and journal.cancelled_at is not None and call.fields["position"] < MAX_CALLS:
+            return
+        if recorded is None:
+            if call.key not in journal.callees:
+                nodes = self._callees.nodes(call.fragment, {name for steps in journal.steps for name in steps})
+                callee = {"key": call.key, "nodes": nodes, "result": call.result.name}
+                self._commit({"define": {"number": len(journal.steps), "callee": callee}})
+            fingerprint = "".join(halves)
+            recorded = {
+                **call.fields,
+                "fingerprint": fingerprint,
+                "id": journal.id_for(journal.callees[call.key], fingerprint),
+            }
+            arguments = {name: self.transfers.store(name, value) for name, value in arguments.items()}
+            self._commit({"start": {"number": len(journal.calls), "call": recorded, "arguments": arguments}})
+        id = self._ids[pending] = recorded["id"]
+        self._active[id] = pending
+        self._receive(id)
+
+    def _commit(self, request: dict[str, Any]) -> None:
+        before = len(self._journal.calls) + len(self._journal.steps)
+        self._exchange(request)
+        if len(self._journal.calls) + len(self._journal.steps) == before:
+            # The run is being cancelled, and will kill this attempt.
+            leave(1)
+
+    def _exchange(self, request: dict[str, Any] | None, wait: float = 0) -> dict[str, int] | None:
+        """Sends a request, and reads the journal to its end. Without news, returns the tasks by state."""
+        while True:
+            started = time.monotonic()
+            page = self._link.ask(
+                "exchange", {"request": request, "seen": self._journal.seen, "wait_ms": int(wait * 1000)}
+            )
+            self._waited += time.monotonic() - started if wait or request else 0
+            if page["is_suspended"]:
+                print("meson: the function frees its resources until its call has ended", file=sys.stderr)
+                self.stop()
+            for entry, result in page["entries"]:
+                if ended := self._journal.add(entry, result):
+                    self._receive(ended)
+            if self._journal.seen >= page["total"]:
+                activity: dict[str, int] | None = page["activity"]
+                return activity
+            request, wait = None, 0
+
+    def _receive(self, id: CallId) -> None:
+        """Ends a call if the function has made it, and the journal has its result."""
+        if id in self._active and id in self._journal.results:
+            pending, result = self._active.pop(id), self._journal.results.pop(id)
+            pending.outputs = result.get("outputs", {})
+            pending.error = _exception(result["failure"]) if "failure" in result else None
+            self._end(pending)
+
+    def _end(self, pending: Pending) -> None:
+        pending.has_ended = True
+        for call in self._waiting.pop(pending, ()):
+            call.missing -= 1
+            if not call.missing:
+                self._ready.append(call)
+
+    def _wait(self, pending: Pending) -> None:
+        if not pending.has_ended and self._journal.cancelled_at is not None and not self._is_cancelled:
+            self._cancel()
+        since = time.monotonic()
+        while not pending.has_ended:
+            tasks = self._exchange(None, 1 if time.monotonic() - since < 5 else 5)
+            if tasks is None:
+                since = time.monotonic()
+            elif tasks["queued"] or not tasks["running"]:
+                patience = _SLOWED if tasks["running"] else _BLOCKED if tasks["queued"] else _IDLE
+                if time.monotonic() - since >= patience + 2 * (time.monotonic() - self._busy_since - self._waited):
+                    until = None if self._waiting else self._ids[pending]
+                    self._exchange({"suspend": {"seen": self._journal.seen, "until": until}})
+            self._send_ready()
+
+    def _cancel(self) -> NoReturn:
+        """Raises `Cancelled` in the function. Its later calls have positions of their own."""
+        signal.alarm(0)
+        self._is_cancelled, self._position = True, MAX_CALLS
+        self._waiting.clear()
+        error = Cancelled("a user has cancelled the run")
+        for call in self._calls:
+            if not call.has_ended:
+                call.has_ended, call.error = True, error
+        raise error
+
+    def _wait_for_all(self) -> None:
+        if missed := [it for at, it in self._journal.calls.items() if self._position <= at < MAX_CALLS]:
+            error = sys.exc_info()[1]
+            end = "returned" if error is None else f"raised {error!r}"
+            self.refuse(f"the function ran again, and {end} before the call{missed[0]['place']}; {_REMEDY}")
+        super()._wait_for_all()
+
+    def _decode(self, value: Any) -> Any:
+        return self.transfers.read(value)
+
+    def stop(self) -> NoReturn:
+        """Ends an attempt that has no result. The run knows why."""
+        writer.append(RESULT, None, 0, 0)
+        leave(0)
+
+
+def _exception(failure: dict[str, Any]) -> Exception:
+    cause, (step, iteration) = failure["cause"], failure["step"] or ("", "")
+    message = f"step {step} ({iteration}) failed: {failure['message']}" if step else failure["message"]
+    raised = failures.read(cause["exception"]) if isinstance(cause, dict) else None
+    if raised is None:
+        return {"timeout": StepTimeout, "out_of_memory": StepOutOfMemory}.get(str(cause), StepFailed)(message)
+    raised.__cause__ = StepFailed(message)
+    return raised
+
+
+def run(workflow: Workflow, positional: tuple[Any, ...], named: dict[str, Any]) -> NoReturn:
+    """Runs an attempt, and writes its output."""
+    # The next attempt continues the function, so a stop must not run its `finally` blocks.
+    signal.signal(signal.SIGTERM, signal.SIG_DFL)
+    remote = Remote(workflow)
+    try:
+        result = remote.run(workflow.__wrapped__, positional, named, catalog.FOR_GRAPH not in os.environ)
+    except Cancelled:
+        remote._wait_for_all()
+        remote.stop()
+    writer.append(RESULT, remote.transfers.store(RESULT, result, is_output=True), 0, 0)
+    sys.exit(0)

@@ -1,0 +1,169 @@
+"""Dynamic workflows that lose their process, wait for resources, or are retried and cancelled."""
+
+import pytest
+from dynamic import load, noted, retry, until
+
+import meson
+
+
+@pytest.fixture(autouse=True)
+def _url(cluster, monkeypatch):
+    monkeypatch.setenv("MESON_URL", cluster.url)
+
+
+def failure(run):
+    with pytest.raises(meson.RunFailed) as raised:
+        run.wait(120, show=False)
+    return str(raised.value)
+
+
+def test_new_process_adopts_a_running_call(tmp_path):
+    text = """
+        @step
+        def slow():
+            note("slow")
+            await_file("again")
+            return 1
+
+        @workflow(dynamic=True)
+        def flow():
+            future = slow.start()
+            await_file("log")
+            if is_first("kill"):
+                os.kill(os.getpid(), 9)
+            is_first("again")
+            return future.result()
+    """
+    assert (load(tmp_path, text).submit().result, noted(tmp_path)) == (1, ["slow"])
+
+
+@pytest.mark.parametrize(
+    ("body", "message"),
+    [
+        ("same(time.time())", '"same(time.time())" with other arguments'),
+        ("first and same(1)", "returned before the call"),
+    ],
+)
+def test_other_calls_after_a_loss_fail_the_run(tmp_path, body, message):
+    text = f"""
+        @workflow(dynamic=True)
+        def flow():
+            first = is_first("kill")
+            try:
+                {body}
+            except BaseException:
+                same("caught")
+            if first:
+                os.kill(os.getpid(), 9)
+    """
+    error = failure(load(tmp_path, text).submit())
+    assert message in error and "into a step" in error and len(noted(tmp_path)) == 1
+
+
+def test_function_makes_room_for_its_step(tmp_path):
+    text = """
+        @workflow(dynamic=True, resources={"mem": "3g"})
+        def flow():
+            try:
+                return same.with_options(resources={"mem": "3g"})("large")
+            finally:
+                note("finally")
+    """
+    assert (load(tmp_path, text).submit().result, noted(tmp_path)) == ("large", ["large", "finally"])
+
+
+def test_retry_repeats_failures_and_what_was_released(tmp_path):
+    text = """
+        @step(retries=0)
+        def train(data, lease):
+            saved = meson.checkpoint_dir() / "epoch"
+            note("resume" if saved.exists() else "train")
+            saved.touch()
+            meson.checkpoint()
+            assert not is_first("fail")
+
+        @step
+        def release(lease):
+            note("release")
+
+        @workflow(dynamic=True)
+        def flow():
+            data, lease = same("data"), same("lease")
+            try:
+                train(data, lease)
+                return same("report")
+            finally:
+                release(lease)
+    """
+    run = load(tmp_path, text).submit()
+    assert "AssertionError" in failure(run)
+    assert retry(run).result == retry(run, **{"from": "train"}).result == "report"
+    expected = "data lease train release  lease resume report release  train report release"
+    assert noted(tmp_path) == expected.split()
+
+
+@pytest.mark.parametrize(("wait", "force"), [("hang()", False), ("hang.__wrapped__()", False), ("hang()", True)])
+def test_cancel_runs_finally_unless_forced(tmp_path, wait, force):
+    text = f"""
+        @step
+        def hang():
+            is_first("hangs")
+            await_file("end")
+
+        @workflow(dynamic=True)
+        def flow():
+            same("start")
+            try:
+                {wait}
+                return same("done")
+            except Exception:
+                same("caught")
+            finally:
+                same("release")
+    """
+    run = load(tmp_path, text).submit()
+    until((tmp_path / "hangs").exists)
+    run.cancel(force=force)
+    assert "cancelled" in failure(run)
+    before = ["start"] if force else ["start", "release"]
+    assert noted(tmp_path) == before
+    (tmp_path / "end").touch()
+    assert (retry(run).result, noted(tmp_path)) == ("done", [*before, "done", "release"])
+
+
+def test_approval_returns_the_decision(tmp_path, project):
+    text = """
+        @workflow(dynamic=True)
+        def flow():
+            return meson.approval(f"Publish {same(7)}?", choices=["yes", "later"]).choice
+    """
+    run = load(tmp_path, text).submit()
+    until(lambda: "Publish 7?" in project.start("mesonctl", "approvals").stdout)
+    project.run("mesonctl", "approve", run.id, "approval", "--choice", "later")
+    assert run.result == "later"
+
+
+def test_call_cannot_use_another_owner(tmp_path):
+    text = """
+        @workflow(dynamic=True)
+        def flow():
+            same.with_options(owner="others")(1)
+    """
+    assert "has another owner than the run" in failure(load(tmp_path, text).submit())
+
+
+def test_exception_does_not_show_a_secret(tmp_path, project):
+    text = """
+        @step(env={"KEY": meson.secret("dynamic-key")}, retries=0)
+        def leak():
+            raise KeyError(os.environ["KEY"])
+
+        @workflow(dynamic=True)
+        def flow():
+            try:
+                leak()
+            except KeyError as error:
+                return error.args[0]
+    """
+    meson.client.Client().put("/v1/secrets/dynamic-key", {"value": "open-sesame-123"})
+    assert load(tmp_path, text).submit().result == "the message contains a secret"
