@@ -108,13 +108,28 @@ pub(crate) fn state_text(state: &str, retry_at: Option<&str>) -> String {
     }
 }
 
+/// Returns whether a step is the function of a dynamic workflow.
+pub(crate) fn is_function(step: &StepView) -> bool {
+    step.kind == "dynamic"
+}
+
+/// Returns the state of a step. A function that has ended its process is `waiting`, like a step that has not started.
+pub(crate) fn step_state(step: &StepView) -> String {
+    let has_run = is_function(step) && step.attempts > 0;
+    let state = match step.state.as_str() {
+        "waiting" if has_run => "waits for a call",
+        state => state,
+    };
+    state_text(state, step.retry_at.as_deref())
+}
+
 pub(crate) fn state_cell(state: &str, text: &str) -> Cell {
     Cell::new(format!("{} {text}", mark(state))).styled(color(state))
 }
 
 /// Returns the state of a step in one line.
 pub(crate) fn step_line(step: &StepView) -> String {
-    let state = state_text(&step.state, step.retry_at.as_deref());
+    let state = step_state(step);
     let mut line = format!("{} {} {state}", mark(&step.state), step.name);
     if let Some(iterations) = &step.iterations {
         line.push_str(&format!(" {}/{}", iterations.succeeded, iterations.total));

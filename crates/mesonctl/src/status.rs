@@ -89,14 +89,16 @@ pub(crate) fn text(detail: &RunDetail, loops: &Loops, verbose: bool) -> String {
     }
     lines.extend(show::pause(run).map(|pause| format!("  {pause}")));
 
+    let is_dynamic = run.steps.iter().any(show::is_function);
+    let noun = if is_dynamic { "call" } else { "iteration" };
     let mut table = Table::new(&["STEP", "KIND", "STATE", "ATTEMPTS", "USED", DETAILS]);
     for step in &run.steps {
         let state = match step.state.as_str() {
             "waiting" if run.finished_at.is_some() => "not started".to_owned(),
-            state => state_text(state, step.retry_at.as_deref()),
+            _ => show::step_state(step),
         };
         let attempts = (step.attempts > 0).then(|| step.attempts.to_string());
-        let details = details(step, loops, verbose);
+        let details = details(step, loops, noun, verbose);
         let is_above = error == Some(format!("step {} failed: {details}", step.name));
         table.add_row([
             Cell::new(&step.name),
@@ -115,7 +117,7 @@ pub(crate) fn text(detail: &RunDetail, loops: &Loops, verbose: bool) -> String {
     let mut lines: Vec<String> = shown.into_iter().map(attempt).collect();
     if !counted.is_empty() {
         lines.push(format!(
-            "`mesonctl explain {}` shows why iterations wait",
+            "`mesonctl explain {}` shows why {noun}s wait",
             run.id
         ));
     }
@@ -139,6 +141,10 @@ fn heading(detail: &RunDetail) -> String {
         let millis = end.0.saturating_sub(start.0);
         return format!("{head} after {}", usage::seconds(millis));
     }
+    // The number of steps that will follow is not known.
+    if run.steps.iter().any(show::is_function) {
+        return head;
+    }
     let ended = run.steps.iter().filter(|step| show::is_done(&step.state));
     let left = detail.remaining_s.map(time_left);
     format!(
@@ -149,10 +155,10 @@ fn heading(detail: &RunDetail) -> String {
     )
 }
 
-fn details(step: &StepView, loops: &Loops, verbose: bool) -> String {
+fn details(step: &StepView, loops: &Loops, noun: &str, verbose: bool) -> String {
     if let Some(counted) = step.iterations {
         let is_search = loops.searches.contains(&step.name);
-        return iterations(counted, loops.progress.get(&step.name), is_search);
+        return iterations(counted, loops.progress.get(&step.name), noun, is_search);
     }
     match (&step.error, &step.skipped_by) {
         (Some(error), _) => errors::line(error, verbose),
@@ -168,7 +174,12 @@ fn details(step: &StepView, loops: &Loops, verbose: bool) -> String {
 }
 
 /// Returns counts like `18 iterations: 3 succeeded, 2 running, 13 waiting`.
-fn iterations(counted: Iterations, progress: Option<&StepProgress>, is_search: bool) -> String {
+fn iterations(
+    counted: Iterations,
+    progress: Option<&StepProgress>,
+    noun: &str,
+    is_search: bool,
+) -> String {
     let all = progress.map_or(counted, |it| it.iterations);
     let queued = progress.map_or(0, |it| u64::from(it.waiting()));
     let count = |state: &str| {
@@ -194,7 +205,7 @@ fn iterations(counted: Iterations, progress: Option<&StepProgress>, is_search: b
     let counts: Vec<String> = counts
         .map(|(count, name)| format!("{count} {name}"))
         .collect();
-    let noun = if is_search { "trial" } else { "iteration" };
+    let noun = if is_search { "trial" } else { noun };
     match all.total {
         0 => String::new(),
         1 => format!("1 {noun}: {}", counts.join(", ")),
@@ -254,7 +265,7 @@ mod tests {
             running: 0,
         };
         assert_eq!(
-            iterations(progress.iterations, Some(&progress), false),
+            iterations(progress.iterations, Some(&progress), "iteration", false),
             "8 iterations: 1 failed, 5 killed, 2 not started"
         );
     }
@@ -265,6 +276,28 @@ mod tests {
         ended.run.steps[0].state = "waiting".to_owned();
         let text = text(&ended, &Loops::default(), false);
         assert!(text.contains("· not started"), "{text}");
+    }
+
+    #[test]
+    fn dynamic_run_shows_calls_and_a_waiting_function() {
+        let mut detail: RunDetail = crate::snapshots::answer("failed");
+        detail.run.finished_at = None;
+        let mut callee = detail.run.steps[0].clone();
+        callee.iterations = Some(Iterations {
+            total: 2,
+            succeeded: 2,
+            failed: 0,
+            running: 0,
+        });
+        detail.run.steps.push(callee);
+        let function = &mut detail.run.steps[0];
+        function.kind = "dynamic".to_owned();
+        function.state = "waiting".to_owned();
+        function.attempts = 1;
+        let text = text(&detail, &Loops::default(), false);
+        assert!(text.contains("waits for a call"), "{text}");
+        assert!(text.contains("2 calls:"), "{text}");
+        assert!(!text.contains("steps ended"), "{text}");
     }
 
     #[test]

@@ -129,6 +129,14 @@ impl Canvas {
                 self.children(definition, node, &below);
             }
             NodeKind::Parallel { branches, join } => {
+                if let [only] = branches[..]
+                    && definition.function() == Some(only)
+                {
+                    let calls = format!("{below}└─ its calls appear during the run");
+                    self.part(definition, only, lead, below);
+                    self.lines.push(Line::Text(calls));
+                    return;
+                }
                 let text = match join {
                     Join::All => "in parallel",
                     Join::Any => "in parallel, until the first succeeds",
