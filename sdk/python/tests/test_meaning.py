@@ -40,6 +40,14 @@ def add(a, b) -> int:
 def split():
     return Split([1, 2], [3])
 
+@step
+def epochs_of(args):
+    return args.epochs
+
+@step(retries=0)
+def crash():
+    raise ValueError("diverged")
+
 @step(cleanup=True)
 def release(what=None): ...
 
@@ -62,6 +70,14 @@ with when(no):
     SETTINGS["train"]["epochs"] = args.rate = 2
 return SETTINGS, args.rate
 => [{"train": {"epochs": 9}}, 1]
+
+with for_each(item=[1, 2]) as item:
+    config = {"train": {"a": 9, "b": 1}, "name": "x"}
+    with when(item == 1):
+        config["train"]["a"] = 2
+    total = add(add(**config["train"]), len(config["name"]))
+return total
+=> [4, 11]
 
 options = {}
 with when(no):
@@ -174,6 +190,35 @@ with when(name == "us"):
 same(columns)
 => the change of `columns`
 
+with when(no):
+    SETTINGS["train"]["epochs"] = 2  # here
+same(SETTINGS["train"]["epochs"] * 2)
+=> the change of `SETTINGS`
+
+args = argparse.Namespace(epochs=9)
+with when(yes):
+    args.epochs = 2
+with otherwise():
+    args.epochs = 3  # here
+epochs_of(args)
+=> the change of `args`
+
+try:
+    crash()
+except ValueError:  # here
+    same(2)
+=> always fails
+
+@contextlib.contextmanager
+def rented():
+    try:
+        yield
+    finally:
+        same(2)  # here
+with rented():
+    crash()
+=> always fails
+
 state = State()
 with repeat() as loop:
     state.weight = add(state.weight, 1)  # here
@@ -224,6 +269,13 @@ try:
 except ValueError:  # here
     same(2)
 => `except` does not run
+
+try:
+    with when(no):
+        crash()
+finally:
+    same(2)  # here
+=> cleanup=True
 
 warnings = __import__("warnings")
 with warnings.catch_warnings():
@@ -280,6 +332,66 @@ same(f"{name!r}")  # here
 => instead of the value
 """
 
+# Each follows a `when` that sets `args.epochs` and an item of SETTINGS to 2, and needs the value before the run.
+NEEDS_THE_VALUE = """
+return same(SETTINGS["train"]["epochs"] * 2), same(f"e{args.epochs}")
+=> [4, "e2"]
+
+return epochs_of(args)
+=> 2
+
+train = SETTINGS["train"]
+return json.dumps(train), [same(it) for it in range(vars(args)["epochs"])]
+=> ['{"epochs": 2}', [0, 1]]
+
+return same.with_options(retries=SETTINGS.get("train")["epochs"])(doubled())
+=> 4
+
+for _ in range(2):
+    with when(yes):
+        args.epochs += 1
+return args.epochs
+=> 4
+
+with when(no):
+    args.epochs = 3
+with otherwise():
+    args.epochs = 4
+return epochs_of(args)
+=> 4
+
+with when(no):
+    args.epochs = 3
+with when(no):
+    same(args.epochs + 1)
+args.epochs = 5
+return epochs_of(args)
+=> 5
+
+def tuned(options):
+    with when(yes):
+        options.epochs = 3
+    return options.epochs
+return tuned(args) + 1
+=> 4
+
+with when(yes):
+    args.epochs = {3}
+return args.epochs
+=> {3}
+
+with repeat() as loop:
+    with when(yes):
+        args.epochs = 3
+    loop.until(same(args.epochs) > 0)
+with for_each(item=[1, 2]):
+    with when(yes):
+        args.epochs = 4
+    same(1)
+return args.epochs
+=> 4
+"""
+
 if sys.version_info >= (3, 10):
     REFUSED += "\nmatch yes:  # here\n    case True:\n        same(1)\n=> `match`\n"
     WARNED += "\nmatch same([1]):  # here\n    case [first]:\n        same(first)\n=> `match`\n"
@@ -330,6 +442,23 @@ def test_doubtful_result_has_a_warning_with_its_line(body, expected, tmp_path):
     with pytest.warns(UserWarning, match=f"{expected}.*dynamic=True") as caught:
         load(tmp_path, body).local()
     assert [it.lineno for it in caught if it.category is UserWarning] == [marked_line(body)]
+
+
+@examples(NEEDS_THE_VALUE)
+@pytest.mark.parametrize("condition", ["yes", "same(True)"])
+def test_item_that_python_needs_keeps_its_value(condition, body, expected, tmp_path):
+    start = "args = argparse.Namespace(epochs=9)\ndoubled = lambda: args.epochs * 2\n"
+    flow = load(tmp_path, f"{start}with when({condition}):\n    SETTINGS['train']['epochs'] = args.epochs = 2\n{body}")
+    with pytest.warns(UserWarning, match="dynamic=True") as caught:
+        assert flow.local().result == eval(expected)
+    assert any("also if the branch is skipped" in str(it.message) for it in caught)
+
+
+def test_mesonctl_warns_if_only_a_default_skips_a_change(project):
+    body = "args = argparse.Namespace(epochs=9)\nwith when(no):\n    args.epochs = 2\nepochs_of(args)"
+    project.write({"flow.py": module(body)})
+    done = project.start("mesonctl", "check", "flow.py")
+    assert (done.returncode, done.stderr.count("also if the branch is skipped")) == (0, 1)
 
 
 def test_deployment_warns_about_clock_and_chance(project):

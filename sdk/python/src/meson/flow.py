@@ -239,13 +239,13 @@ class ForEach(Block):
     def __enter__(self) -> Any:
         super().__enter__()
         frame = sys._getframe(1)
-        self._variables = None if frame.f_code.co_filename.startswith(PACKAGE) else recording().variables(self, frame)
+        self.variables = None if frame.f_code.co_filename.startswith(PACKAGE) else recording().variables(self, frame)
         variables = tuple(Placeholder(variable) for variable, _ in self.over)
         return variables[0] if len(variables) == 1 else variables
 
     def __exit__(self, *error: object) -> None:
-        if error[:1] == (None,) and self._variables:
-            self._variables.end()
+        if error[:1] == (None,) and self.variables:
+            self.variables.end()
         super().__exit__(*error)
         self.ended = next(clock)
 
@@ -366,12 +366,12 @@ class Repeat(Block):
 
     def __enter__(self) -> Repeat:
         super().__enter__()
-        self._variables = recording().variables(self, sys._getframe(1))
+        self.variables = recording().variables(self, sys._getframe(1))
         return self
 
     def __exit__(self, *error: object) -> None:
         if error[:1] == (None,):
-            self._variables.end()
+            self.variables.end()
         else:
             recording().at_end.append(self._refuse_exception)
         super().__exit__(*error)
@@ -481,7 +481,7 @@ def add(call: Call) -> None:
     _check_known([call.arguments, call.fields], flow)
     flow[-1].parts.append(call)
     if watch := recording().watch:
-        watch.note_step()
+        watch.note_step(call)
 
 
 def check_known(value: object) -> None:

@@ -31,6 +31,7 @@ class Write(NamedTuple):
     # The names in the assigned expression.
     names: list[str]
     line: int
+    is_constant: bool
 
 
 class Accesses:
@@ -55,6 +56,9 @@ class Accesses:
 
     def assigns(self, slot: Slot) -> bool:
         return any(it.slot in (slot, (slot[0], MISSING)) for it in self.writes)
+
+    def sets_constant(self, slot: Slot) -> bool:
+        return {it.is_constant for it in self.writes if it.slot == slot} == {True}
 
     def place(self, slot: Slot) -> Place:
         """Returns the line that assigns the slot, or the first one that can change it."""
@@ -134,7 +138,8 @@ class Accesses:
         elif isinstance(target, (ast.Name, ast.Attribute, ast.Subscript)):
             self._read_around(target, assigned, False)
             names = [source.ANYTHING] if self._branches else _names(value)
-            self.writes.append(Write(self._slot(target, assigned), names, self._line))
+            is_constant = isinstance(value, ast.Constant) and not isinstance(source.parent(target), ast.AugAssign)
+            self.writes.append(Write(self._slot(target, assigned), names, self._line, is_constant))
             assigned.add(self.writes[-1].slot)
 
     def _slot(self, node: ast.Name | ast.Attribute | ast.Subscript, assigned: set[Slot]) -> Slot:

@@ -3,7 +3,8 @@
 The workflow function runs both blocks, so Python would keep the last value. This module replaces it by the result of a
 step that chooses between both values. The flow contains such a step only if something uses its result.
 
-The same holds for an item or attribute that a block assigns. Other changes of objects, like a new key, are reported.
+The same holds for an item or attribute that a block assigns, unless Python needs its value later. Such an item, and
+other changes of objects, like a new key, are reported.
 """
 
 from __future__ import annotations
@@ -14,14 +15,16 @@ from types import FrameType, SimpleNamespace
 from typing import Any
 
 from .. import MesonError, flow
-from ..flow import Block, Call, Unclear, When
+from ..flow import Block, Call, Parameter, Unclear, When
 from ..placeholders import Computed, Place, Placeholder, keys_of, placeholders_in, refusal, source_of
 from ..returned import CONDITION, NAME, OTHERWISE
 from . import evidence, frames, source
 from .accesses import Accesses, Slot, slot_of
+from .checks.clocks import is_deploying
 from .frames import MISSING
 from .programs import passing_step
-from .state import Change, Snapshot, differ, nested
+from .state import Change, Holder, Snapshot, differ, nested
+from .uses import Uses
 
 
 class Branches:
@@ -37,6 +40,9 @@ class Branches:
         self._items: dict[Slot, Change] = {}
         # The changes that take effect in each run, by the value of the condition for their block.
         self._unfollowed: dict[tuple[bool, Slot], tuple[Change, Place]] = {}
+        # The items that keep the last assigned value, each with the lines of the steps that get it.
+        self._kept: dict[Slot, set[int]] = {}
+        self._lines: dict[Slot, Place] = {}
         # The steps that choose between lists or dicts, each with their content at that time.
         self._copies: dict[Call, list[object]] = {}
         recording, variables = flow.recording(), self._snapshot.variables
@@ -69,6 +75,8 @@ class Branches:
         frames.assign(self._frame, changed)
         for change in self._items.values():
             change.holder.write(change.key, change.before)
+        while self._kept:
+            del self._unfollowed[True, self._kept.popitem()[0]]
         self._snapshot.refresh()
         self._start(frames.owner(frame))
 
@@ -83,7 +91,7 @@ class Branches:
         for change in self._snapshot.changes():
             slot = slot_of(change)
             if self._can_follow(change):
-                found[slot] = change
+                found[slot], self._lines[slot] = change, self._accesses.place(slot)
             if slot not in found or change.before is MISSING:
                 self._unfollowed[branch, slot] = change, self._accesses.place(slot)
         return found
@@ -91,25 +99,41 @@ class Branches:
     def _can_follow(self, change: Change) -> bool:
         """A helper may count or cache in its objects, and could not do that with a placeholder in them."""
         holder, value = change.holder, change.holder.value
-        is_record = isinstance(value, (dict, SimpleNamespace)) or hasattr(type(value), "__dataclass_fields__")
-        is_data = (is_record and holder.depth == 0) or self._accesses.assigns(slot_of(change))
+        is_data = _is_local_record(holder) or self._accesses.assigns(slot_of(change))
         is_result = isinstance(change.after, Placeholder) and not isinstance(value, list)
         return change.after is not MISSING and holder.is_writable(change.key) and (is_data or is_result)
 
     def _choose(self, variables: dict[str, Any], items: dict[Slot, Change]) -> None:
         """Sets the values after the block. The arguments have those for a false condition."""
+        uses = Uses(self._frame, self.node) if self._items or items else None
         # A chosen value can contain deeper objects.
         for slot, change in sorted({**self._items, **items}.items(), key=lambda it: -it[1].holder.depth):
             then, otherwise = (it[slot].after if slot in it else change.before for it in (self._items, items))
             value = change.after
             if then is not MISSING and otherwise is not MISSING:
-                value = self._choice(change.holder.name, then, otherwise) if differ(then, otherwise) else then
                 for branch in (True, False) if change.before is MISSING else ():
                     del self._unfollowed[branch, slot]
+                if uses and differ(then, otherwise):
+                    value = self._item_choice(change, then, otherwise, uses)
+                    if value is MISSING:
+                        value, self._kept[slot] = change.after, uses.step_lines(change)
+                        self._unfollowed[slot not in items, slot] = change, self._lines[slot]
             change.holder.write(change.key, value)
             flow.recording().undo.append(partial(_undo, change, value))
         names = [name for name, value in self._then.items() if differ(value, variables.get(name, value))]
         frames.assign(self._frame, {name: self._choice(name, self._then[name], variables[name]) for name in names})
+
+    def _item_choice(self, change: Change, then: object, otherwise: object, uses: Uses) -> object:
+        """Returns MISSING if a placeholder could stop a program that is right whenever the branch runs."""
+        holder = change.holder
+        if _is_local_record(holder) or isinstance(self._when.condition, bool):
+            return self._choice(holder.name, then, otherwise)
+        loops = [it.variables for it in flow.recording().blocks if isinstance(it, (flow.ForEach, flow.Repeat))]
+        outlives_loop = any(it and it.is_older(holder.value) for it in loops)
+        if not isinstance(change.after, Placeholder) and (outlives_loop or not uses.only_pass_on(change)):
+            return MISSING
+        value = self._choice(holder.name, then, otherwise)
+        return MISSING if isinstance(value, Placeholder) and isinstance(source_of(value), Unclear) else value
 
     def _choice(self, name: str, then: object, otherwise: object) -> object:
         condition = self._when.condition
@@ -153,19 +177,32 @@ class Branches:
                 recording.warn(f"{problem}; assign it before the block", place)
 
     def _report_change(self, branch: bool, change: Change, place: Place, later: list[Call]) -> None:
-        """Refuses a change if this run skips its branch, and a later step gets the object. Otherwise warns."""
+        """Refuses a change if this run skips its branch, and a later step gets the object or item. Otherwise warns."""
         name, holder = change.holder.name, change.holder.value
         if isinstance(holder, list) and change.before is MISSING:
             message = f"`{name}` gets its new items also if the branch is skipped; write {name} = [*{name}, ...]"
             return flow.recording().warn(message, place)
         problem = "takes effect also if the branch is skipped; assign a changed copy to the variable"
-        is_skipped = any(it is (not branch) for it in evidence.values_of(self._when.condition))
+        sources = map(source_of, placeholders_in(self._when.condition))
+        # Neither mesonctl nor a deployment passes the parameters of the run, so their defaults prove nothing.
+        is_open = is_deploying() and any(isinstance(it, Parameter) and not it.is_given for it in sources)
+        is_skipped = not is_open and any(it is (not branch) for it in evidence.values_of(self._when.condition))
+        is_overwritten = differ(change.holder.read(change.key), change.after) and slot_of(change) in self._kept
         # The result of a skipped step is None, which later steps may expect.
-        if is_skipped and not isinstance(change.after, Placeholder):
+        if is_skipped and not is_overwritten and not isinstance(change.after, Placeholder):
             sure = [it for it in later if not any(isinstance(block, (When, flow.Otherwise)) for block in it.blocks)]
-            if any(it is holder for call in sure for it in nested(call.given)):
+            lines = {it.place.line for it in sure if it.place.file == place.file}
+            gets_item = lines.intersection(self._kept.get(slot_of(change), ()))
+            if gets_item or any(it is holder for call in sure for it in nested(call.given)):
                 raise refusal(f"cannot follow the change of `{name}`{place}: it {problem}")
         flow.recording().warn(f"the change of `{name}` {problem}", place)
+
+
+def _is_local_record(holder: Holder) -> bool:
+    """Returns whether its items count as variables of the function."""
+    value = holder.value
+    is_record = isinstance(value, (dict, SimpleNamespace)) or hasattr(type(value), "__dataclass_fields__")
+    return is_record and holder.depth == 0
 
 
 def _undo(change: Change, written: object) -> None:

@@ -53,6 +53,10 @@ class Variables:
         for change in self._snapshot.changes():
             self._check(change.holder.name, slot_of(change), change.before, change.after, change.holder.value)
 
+    def is_older(self, value: object) -> bool:
+        """Returns whether an object has existed before the loop."""
+        return bool(self._snapshot.reach(value))
+
     def _changing(self) -> list[str]:
         """Returns the variables that may get a placeholder. Python must be able to calculate with the others."""
         writes = [it for it in self._accesses.writes if it.slot[0] == LOCAL]
@@ -140,7 +144,7 @@ class Variables:
         )
         if self._accesses.reads(slot):
             later = [call for call in flow.calls(recording.blocks[0]) if call.created > self._time]
-            is_counter = {type(before), type(after)} <= {int, float}
+            is_counter = {type(before), type(after)} <= {int, float} and not self._accesses.sets_constant(slot)
             is_wrong = is_wrong or _gets(parts, before) or (is_counter and _gets(later, after))
         problem = f"the next round would not see it; compute it in a step and keep it in a variable, or {_REMEDY}"
         if is_wrong:

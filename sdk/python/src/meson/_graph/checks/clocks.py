@@ -33,6 +33,10 @@ def deploying() -> Iterator[None]:
         _is_deploying.reset(token)
 
 
+def is_deploying() -> bool:
+    return _is_deploying.get()
+
+
 def check_line(frame: FrameType, nodes: list[ast.AST]) -> None:
     recording, scope = flow.recording(), Scope.of(frame)
     is_in_loop = any(isinstance(it, (flow.Repeat, flow.ForEach)) for it in recording.blocks)

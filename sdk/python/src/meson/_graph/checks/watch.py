@@ -62,7 +62,7 @@ class Watch:
         self._conditions: dict[FrameType, tuple[Placeholder, range]] = {}
         # The functions that return from a branch, with its steps.
         self._returning: dict[FrameType, tuple[flow.Block, Place]] = {}
-        self._steps = 0
+        self._steps: list[flow.Call] = []
         # For the id of each open context manager: the number of steps before it, and its line.
         self._managers: dict[int, tuple[int, Place]] = {}
 
@@ -90,13 +90,13 @@ class Watch:
         """Returns the condition for `model is None`, which Python has answered for the placeholder."""
         return self._conditions.pop(frame)[0] if isinstance(value, bool) and frame in self._conditions else value
 
-    def note_step(self) -> None:
-        self._steps += 1
+    def note_step(self, call: flow.Call) -> None:
+        self._steps.append(call)
         frame: FrameType | None = sys._getframe(1)
         while self._root and frame and frame is not self._root:
             if self._is_of_user.get(frame.f_code.co_filename) and not (line := self._line(frame)).has_added_step:
                 line.has_added_step = True
-                handlers.check_try(frame)
+                handlers.check_try(frame, [call])
             frame = frame.f_back
 
     def _on_call(self, frame: FrameType, event: str, argument: object) -> Any:
@@ -212,11 +212,11 @@ class Watch:
         if frame.f_code.co_name == "__enter__":
             owner = frames.owner(frame)
             if self._is_of_user.get(owner.f_code.co_filename):
-                self._managers[id(manager)] = self._steps, frames.place(owner)
+                self._managers[id(manager)] = len(self._steps), frames.place(owner)
         elif id(manager) in self._managers:
             steps, place = self._managers.pop(id(manager))
-            if steps < self._steps:
-                handlers.check_manager(manager, frame, place)
+            if steps < len(self._steps):
+                handlers.check_manager(manager, frame, place, self._steps[steps:])
 
 
 def _as_refusal(frame: FrameType, error: BaseException, trace: Any) -> BaseException | None:
