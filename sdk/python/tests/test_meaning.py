@@ -477,7 +477,8 @@ def test_function_without_source_is_carried_and_checked():
         return names["flow"].local().result
 
     loop = "a, n = 0, 2\nwith repeat() as loop:\n    a = add(a, n + 1)\n    loop.until(a > 5)\nn = same(a)\nreturn n"
-    assert run(loop) == 6
+    with pytest.warns(UserWarning, match="cannot read its source"):
+        assert run(loop) == 6
     with pytest.raises(MesonError, match="nothing is None"):
         run("same(1 if nothing is None else 2)")
     with pytest.warns(UserWarning, match="the `try` in flow"):

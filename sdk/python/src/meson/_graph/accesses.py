@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from types import FrameType
 from typing import Any, NamedTuple
 
+from .. import flow
 from ..placeholders import Place
 from . import frames, source
 from .frames import MISSING, Scope
@@ -45,6 +46,12 @@ class Accesses:
         self._locals = {*frame.f_code.co_varnames, *frame.f_code.co_cellvars, *frame.f_code.co_freevars}
         self._line = self._branches = 0
         self._statements(source.body(frame), set())
+        if not source.module(frame.f_code):
+            flow.recording().warn(
+                f"the blocks of {frame.f_code.co_name}() can give a wrong result, because Meson cannot read its "
+                "source; define the function in a file or a notebook",
+                frames.place(frame, frame.f_code.co_firstlineno),
+            )
 
     def reads(self, slot: Slot) -> bool:
         """Returns whether the block names the earlier value."""
