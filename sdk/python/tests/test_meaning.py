@@ -261,6 +261,10 @@ WARNED = """
 same(2 if no is True else 1)  # here
 => the same answer
 
+with when(no):
+    same(1 if yes is True else 2)  # here
+=> the same answer
+
 same(next(it for it in [same(1)] if it is not None))  # here
 => the same answer
 

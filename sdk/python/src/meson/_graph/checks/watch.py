@@ -203,7 +203,8 @@ class Watch:
             own = [call for part in branch.parts for call in flow.calls(part)]
             if value is not None and not (isinstance(value, Placeholder) and source_of(value) in own):
                 self._warn_about_jump(place)
-        if frame.f_back and frame.f_back in self._asking:
+        # Python 3.9 ends a block while its last line is still the current one.
+        if frame.f_back and frame.f_back in self._asking and frame.f_code.co_name != "__exit__":
             self._asking[frame.f_back][1].note_result(frame, value)
             self._ask(frame.f_back)
 
