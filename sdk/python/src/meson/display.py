@@ -24,18 +24,21 @@ class Lines:
 
     def __init__(self, url: str) -> None:
         self._url = url
-        self._printed: set[str] = set()
+        self._printed: dict[str, str] = {}
         # The classic console of Windows prints escape sequences as text. Windows Terminal sets WT_SESSION.
         self._is_terminal = sys.stderr.isatty() and (sys.platform != "win32" or "WT_SESSION" in os.environ)
 
     def update(self, view: dict[str, Any]) -> None:
         if not self._printed:
             self._print(self._url)
-            self._printed.add("")
+            self._printed[""] = self._url
         for step in view["steps"]:
-            if step["state"] in _ENDED and step["name"] not in self._printed:
-                self._printed.add(step["name"])
-                self._print(f"{step['name']}: {_state(step)}")
+            name, state = step["name"], _state(step)
+            # A step can run again after its line, as in a dynamic workflow.
+            is_due = name not in self._printed or (view["finished_at"] and self._printed[name] != state)
+            if step["state"] in _ENDED and is_due:
+                self._printed[name] = state
+                self._print(f"{name}: {state}")
         if view["finished_at"]:
             self._print(f"run {view['id']} {view['state']}")
         elif self._is_terminal:
