@@ -1,3 +1,5 @@
+import { isFunction } from "./dynamic";
+
 /** A colour of the tokens: `var(--failed)`, the class `failed` for chips, and `s-failed` for filled shapes. */
 export type Look = "succeeded" | "running" | "waiting" | "failed" | "cached" | "idle";
 
@@ -41,6 +43,7 @@ const STATES: Record<string, State> = {
   ...STEP_STATES,
   approval: state("waiting", "needs approval"),
   signal: state("waiting", "needs a signal"),
+  suspended: state("waiting", "waits for a call"),
   // These are states of runs.
   queued: state("waiting", "queued"),
   paused: state("waiting", "paused"),
@@ -60,7 +63,8 @@ export function stateOf(name: string): State {
 }
 
 /** Returns the name of a step's state. Steps that wait for a person or a signal do not count as running. */
-export function stepState({ kind, state }: { kind: string; state: string }): string {
+export function stepState({ kind, state, attempts }: { kind: string; state: string; attempts: number }): string {
+  if (state === "waiting" && attempts > 0 && isFunction({ kind })) return "suspended";
   if (state !== "running") return state;
   return { approval: "approval", wait_for: "signal" }[kind] ?? state;
 }

@@ -6,6 +6,7 @@ import { Card } from "../../parts/Card";
 import { Problem } from "../../parts/Problem";
 import { Time } from "../../parts/Time";
 import { formatCount } from "../../parts/amounts";
+import { isFunction } from "../../parts/dynamic";
 import { formatItems } from "../step/place";
 import { RetryMany, canRetry } from "./RetryMany";
 import { whereFailed } from "./loops";
@@ -33,7 +34,11 @@ export function Failures({ run, step, within, onOpen, onShow }: Props) {
     <Card
       title="Failures by cause"
       className="failures"
-      actions={groups.length > 0 && !canRetry(run) && <span className="muted">Retry them when the run has ended</span>}
+      actions={
+        groups.length > 0 &&
+        !canRetry(run) &&
+        !run.steps.some(isFunction) && <span className="muted">Retry them when the run has ended</span>
+      }
     >
       {groups.length === 0 && <p className="content muted">Nothing has failed{run.finished_at ? "" : " so far"}.</p>}
       <ul>
@@ -73,11 +78,11 @@ export function Failures({ run, step, within, onOpen, onShow }: Props) {
 }
 
 /** What the iterations of a group have in common. */
-function Common({ group: { count, items, common, host, first_at, last_at } }: { group: FailureGroup }) {
+function Common({ group: { count, iteration, items, common, host, first_at, last_at } }: { group: FailureGroup }) {
   const variables = common ? `all with ${formatItems(common)}` : `different ${Object.keys(items).join(", ")}`;
   return (
     <>
-      {count === 1 ? formatItems(items) : variables}
+      {Object.keys(items).length === 0 ? `like call ${iteration}` : count === 1 ? formatItems(items) : variables}
       {host && ` · on ${host}`}
       {first_at && (
         <>

@@ -64,7 +64,7 @@ export function Found({ ref, run, step, within, progress: { variables, numbers }
       head: "Iteration",
       cell: ({ iteration, items }) => (
         <button type="button" className="cover link" onClick={() => onOpen(iteration)}>
-          {formatItems(items)}
+          {formatItems(items) || `call ${iteration}`}
         </button>
       ),
     },

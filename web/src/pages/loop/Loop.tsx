@@ -10,10 +10,12 @@ import { Page } from "../../parts/Page";
 import { Problem } from "../../parts/Problem";
 import { formatShort } from "../../parts/Time";
 import { formatCount, formatPlural } from "../../parts/amounts";
+import { isCalls } from "../../parts/dynamic";
 import { stateOf } from "../../parts/states";
 import { useUrlValue } from "../../parts/url";
 import { stepNamed, stepsIn } from "../step/place";
 import { Answers } from "./Answers";
+import { CallChoice } from "./CallChoice";
 import { Failures } from "./Failures";
 import { Found } from "./Found";
 import { Grid } from "./Grid";
@@ -36,11 +38,14 @@ const IS_ABOVE = "above the loop";
 export default function Loop() {
   const { run: id = "", step: name = "" } = useParams();
   const [params, setParams] = useSearchParams();
-  const [within, setWithin] = useUrlValue("within");
+  const [chosen, setWithin] = useUrlValue("within");
   const [where, setWhere] = useUrlValue("where");
   const iteration = params.get("iteration");
   const found = useRef<HTMLDivElement>(null);
   const { run, definition, error } = useRun(id);
+  const loops = definition ? loopsAround(definition, name) : [];
+  const isInCall = loops.length > 1 && loops.some(isCalls);
+  const within = chosen || (isInCall ? "0" : "");
   const progress = api.useQuery("get", "/v1/runs/{run}/steps/{step}/progress", {
     params: { path: { run: id, step: name }, query: { within } },
   });
@@ -68,7 +73,6 @@ export default function Loop() {
   const problem = error ?? progress.error;
   if (!run || !definition || !progress.data)
     return <Page title={name}>{problem ? <Problem error={problem} /> : <Loading />}</Page>;
-  const loops = loopsAround(definition, name);
   const forEach = forEachAround(definition, name);
   const loop = forEach.at(-1);
   const step = run.steps.find((step) => step.name === name);
@@ -86,6 +90,7 @@ export default function Loop() {
   const inner = progress.data.variables.filter((variable) => !outer.includes(variable.name));
   const { failures, numbers, durations } = progress.data;
   const search = stepNamed(definition, name)?.search;
+  const over = [...(within ? [] : outer), loop.over.map(([name]) => name).join(loop.zip ? ", " : " × ")].join(" × ");
   const common = { run, step: name, within };
   return (
     <Page
@@ -99,8 +104,14 @@ export default function Loop() {
       }
       info={
         <span className="soft">
-          {formatPlural(progress.data.iterations.total, search ? "trial" : "iteration")} over{" "}
-          <b>{[...(within ? [] : outer), loop.over.map(([name]) => name).join(loop.zip ? ", " : " × ")].join(" × ")}</b>
+          {formatPlural(progress.data.iterations.total, search ? "trial" : over ? "iteration" : "call")}
+          {over && (
+            <>
+              {" "}
+              over <b>{over}</b>
+            </>
+          )}
+          {isInCall && chosen && ` in call ${chosen}`}
           {search && (
             <>
               {" "}
@@ -112,6 +123,7 @@ export default function Loop() {
       actions={
         <>
           {outer.length > 0 && <Outer run={id} step={name} names={outer} within={within} onChange={setWithin} />}
+          {isInCall && <CallChoice run={id} step={name} call={Number(within)} onChange={setWithin} />}
           {siblings.length > 1 && <Siblings run={id} definition={definition} names={siblings} />}
         </>
       }
@@ -137,7 +149,7 @@ export default function Loop() {
       <Suspense>{!search && <LoopCurves {...common} where={where} onOpen={openCurves} />}</Suspense>
       <div className="cards">
         {(failures.count > 0 || (!search && !run.finished_at)) && <Failures {...common} onOpen={open} onShow={show} />}
-        {!search && (failures.count > 0 || numbers.length > 0 || durations) && (
+        {!search && over && (failures.count > 0 || numbers.length > 0 || durations) && (
           <HeatMap {...common} run={id} progress={progress.data} onShow={show} />
         )}
       </div>

@@ -26,6 +26,7 @@ export function forEachAround(definition: Definition, step: string): NodeKindFor
 
 /** Returns the variables of an iteration, if the workflow file contains all their values. */
 export function itemsAt({ over, zip }: NodeKindForEach, index: number): Items | undefined {
+  if (over.length === 0) return undefined;
   const items: [string, unknown][] = [];
   let rest = index;
   for (const [name, values] of over.toReversed()) {

@@ -3,12 +3,13 @@ import { Link, useSearchParams } from "wouter";
 import type { Definition, Iterations, Node, RunDetail, StepView } from "../../api/schema";
 import { StateStrip } from "../../parts/StateStrip";
 import { Duration } from "../../parts/Time";
+import { isFunction } from "../../parts/dynamic";
 import { stateOf, stepState } from "../../parts/states";
 import { useWidth } from "../../parts/useWidth";
 import { selectStep, stepsIn } from "../step/place";
 import { type Box, draw } from "./layout";
 import "./flow.css";
-import { formatCount } from "../../parts/amounts";
+import { formatCount, formatPlural } from "../../parts/amounts";
 
 const NARROW_PX = 560;
 
@@ -112,8 +113,9 @@ function Detail({ step, run }: { step: StepView; run: RunDetail }) {
   const state = stepState(step);
   const percent = run.live.find((attempt) => attempt.step === step.name)?.percent;
   if (["waiting", "activated"].includes(state)) return kind;
-  if (iterations?.total) {
+  if (iterations?.total && !(state === "approval" && run.steps.some(isFunction))) {
     const { total, succeeded, failed } = iterations;
+    if (succeeded === total && run.steps.some(isFunction)) return formatPlural(total, "call");
     const part = failed > 0 ? `${formatCount(failed)} failed` : formatCount(succeeded);
     return `${part} of ${formatCount(total)}`;
   }

@@ -9,6 +9,7 @@ import { StateChip } from "../../parts/StateChip";
 import { Duration, Time, formatShort } from "../../parts/Time";
 import { formatPlural } from "../../parts/amounts";
 import { formatDuration } from "../../parts/durations";
+import { isFunction } from "../../parts/dynamic";
 import { workflowOf } from "../../parts/ids";
 import { useKeys } from "../../parts/keys";
 import { isDone, stateOf, stepState } from "../../parts/states";
@@ -108,6 +109,9 @@ export default function Run() {
 
 /** Returns what people want to see first: a failure, then a question to them, then what runs. */
 function mostInteresting(steps: StepSummary[]): StepSummary | undefined {
+  // A dynamic function can catch the failures of its calls, and shows the others itself.
+  const caller = steps.find((step) => isFunction(step) && step.attempts > 0);
+  if (caller) return steps.find((step) => stepState(step) === "approval") ?? caller;
   const looks = steps.map((step) => stateOf(stepState(step)).look);
   const found = (["failed", "waiting", "running"] as const)
     .map((look) => looks.indexOf(look))
@@ -117,12 +121,15 @@ function mostInteresting(steps: StepSummary[]): StepSummary | undefined {
 
 function Summary({ run }: { run: RunDetail }) {
   const done = run.steps.filter((step) => isDone(step.state)).length;
+  const calls = run.steps.reduce((sum, step) => sum + (step.iterations?.total ?? 0), 0);
   const { remaining_s, started_at, finished_at } = run;
   return (
     <>
       <StateChip state={run.state} />
       <span className="soft num">
-        {done} of {formatPlural(run.steps.length, "step")}
+        {run.steps.some(isFunction)
+          ? formatPlural(calls, "call")
+          : `${done} of ${formatPlural(run.steps.length, "step")}`}
         {started_at && (
           <>
             {" "}

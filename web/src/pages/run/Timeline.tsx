@@ -4,11 +4,15 @@ import type { RunDetail, StepView } from "../../api/schema";
 import { Card } from "../../parts/Card";
 import { useClock } from "../../parts/Time";
 import { formatDuration } from "../../parts/durations";
+import { isFunction } from "../../parts/dynamic";
 import { type Look, stateOf, stepState } from "../../parts/states";
+import { processesOf } from "./attempts";
 import { type Span, scaleOf } from "./scale";
 
 /** The times of larger loops are not read. */
 const MAX_ITERATIONS = 500;
+/** After this many events, the pauses of a dynamic function are not drawn. */
+const MAX_EVENTS = 1000;
 
 interface Bar extends Span {
   look: Look;
@@ -30,12 +34,24 @@ export function Timeline({ run }: { run: RunDetail }) {
       }),
     ),
   });
+  // The view of a step has only the times of its newest attempt.
+  const replayed = run.steps.find((step) => isFunction(step) && (step.attempts > 1 || stepState(step) === "suspended"));
+  const { data: events } = api.useQuery(
+    "get",
+    "/v1/runs/{run}/events",
+    { params: { path: { run: run.id }, query: { limit: MAX_EVENTS } } },
+    { enabled: Boolean(replayed) },
+  );
   const barOf = ({ started_at, finished_at }: Pick<StepView, "started_at" | "finished_at">, state: string): Bar[] => {
     if (!started_at) return [];
     const end = Date.parse(finished_at ?? run.finished_at ?? "") || now;
     return [{ start: Date.parse(started_at), end, look: stateOf(state).look }];
   };
   const rows: Row[] = run.steps.map((step) => {
+    if (step === replayed && events) {
+      const processes = processesOf(step.name, events, events.length >= MAX_EVENTS);
+      return { step, spans: processes.flatMap((one) => barOf(one, one.state ?? stepState(step))) };
+    }
     const inLoop = iterations[loops.indexOf(step)]?.data?.items;
     return { step, spans: inLoop?.flatMap((one) => barOf(one, one.state)) ?? barOf(step, stepState(step)) };
   });

@@ -1,4 +1,5 @@
 import type { Definition, Node, Step } from "../../api/schema";
+import { isCalls, isFunction } from "../../parts/dynamic";
 import { arrange } from "./layers";
 
 /** A box of the drawing. Coordinates are in pixels, from the top left corner. */
@@ -52,7 +53,13 @@ export function draw(definition: Definition, width: number, isNarrow: boolean): 
         room,
         isNarrow,
       );
-    if ("parallel" in kind) return branches(kind.parallel.branches.map((child) => drawNode(child, inside)));
+    if ("parallel" in kind) {
+      const children = kind.parallel.branches.map((child) => drawNode(child, inside));
+      const first = nodes[kind.parallel.branches[0] ?? -1]?.kind;
+      if (!first || !("step" in first) || !isFunction({ kind: first.step.flavour ?? "" })) return branches(children);
+      const callees = children.length > 1 ? frame(wrap(children.slice(1), inside), inside, node, "calls") : EMPTY;
+      return rows([children[0]!, callees], room, true);
+    }
     if ("graph" in kind) {
       const children = kind.graph.children.map((child) => drawNode(child, inside));
       const drawing = graph(children, kind.graph.after, id === root ? room : inside);
@@ -60,6 +67,7 @@ export function draw(definition: Definition, width: number, isNarrow: boolean): 
     }
     const body = (child: number, label: string) => frame(drawNode(child, inside), inside, node, label);
     if ("for_each" in kind) {
+      if (isCalls(node)) return drawNode(kind.for_each.body, room);
       const { over, zip } = kind.for_each;
       return body(kind.for_each.body, `for each ${over.map(([name]) => name).join(zip ? ", " : " × ")}`);
     }
@@ -153,6 +161,19 @@ function turn(fromX: number, fromY: number, toX: number, toY: number): Point[] {
     [toX, between],
     [toX, toY - 1],
   ];
+}
+
+/** Places drawings like the words of a text. They have no arrows, because only the function knows their order. */
+function wrap(all: Drawing[], room: number): Drawing {
+  let [x, y, width, height] = [0, 0, 0, 0];
+  const parts = all.map((drawing) => {
+    if (x > 0 && x + drawing.width > room) [x, y] = [0, height + BRANCH_GAP];
+    const part = move(drawing, x, y);
+    [width, height] = [Math.max(width, x + drawing.width), Math.max(height, y + drawing.height)];
+    x += drawing.width + BRANCH_GAP;
+    return part;
+  });
+  return join(width, height, parts);
 }
 
 function stack(all: Drawing[]): Drawing {

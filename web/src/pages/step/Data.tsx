@@ -16,7 +16,7 @@ export const hasResults = ({ outputs, iteration }: Execution) =>
   iteration ? filesIn(outputs).length > 0 : Object.values(outputs).some((value) => value !== null);
 
 /** The values that a step gets and returns. The files that it returns have a preview. */
-export function Data({ settings, execution }: { settings: Step; execution: Execution }) {
+export function Data({ settings, execution, isCall }: { settings: Step; execution: Execution; isCall: boolean }) {
   const {
     inputs = {},
     open = [],
@@ -36,12 +36,12 @@ export function Data({ settings, execution }: { settings: Step; execution: Execu
       />
       {error && <Problem error={error} />}
       <Values title="Artifacts" values={artifacts} />
-      <Values title="Loop variables" values={execution.items} />
+      {(!isCall || execution.iteration?.includes("-")) && <Values title="Loop variables" values={execution.items} />}
       <Values title="Inputs" values={inputs} />
       {open.length > 0 && (
         <p className="muted">
-          Shown as written: {open.join(", ")}. Such a value is calculated, comes from a long loop, or does not exist
-          yet.
+          Shown as written: {open.join(", ")}. Such a value is calculated, comes from{" "}
+          {isCall ? "the call of a map or a search" : "a long loop"}, or does not exist yet.
         </p>
       )}
       <Values title="Parameters of the run" values={params} />

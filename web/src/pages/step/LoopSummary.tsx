@@ -3,6 +3,7 @@ import { useDefinition } from "../../api/definition";
 import type { StepView } from "../../api/schema";
 import { StateStrip } from "../../parts/StateStrip";
 import { formatPlural } from "../../parts/amounts";
+import { isCalls } from "../../parts/dynamic";
 import { stepNamed } from "./place";
 
 /** The way to all iterations of a step in a loop. */
@@ -15,7 +16,7 @@ export function LoopSummary({ run, step: { name, iterations } }: { run: string; 
       <StateStrip iterations={iterations} />
       <Link href={`/runs/${run}/loops/${name}`} className="btn">
         {iterations.total > 1 && "All "}
-        {formatPlural(iterations.total, isSearch ? "trial" : "iteration")}
+        {formatPlural(iterations.total, isSearch ? "trial" : definition?.nodes.some(isCalls) ? "call" : "iteration")}
       </Link>
     </div>
   );

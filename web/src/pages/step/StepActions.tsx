@@ -5,6 +5,7 @@ import { useCan } from "../../api/session";
 import { Button } from "../../parts/Button";
 import { Confirm } from "../../parts/Dialog";
 import { whereItems } from "../../parts/cel";
+import { isFunction } from "../../parts/dynamic";
 import { isDone } from "../../parts/states";
 import type { Execution } from "./place";
 
@@ -24,18 +25,25 @@ export function StepActions({ run, step, execution: { state, iteration, items } 
   if (!mayChange) return null;
   const path = { run: run.id, step: step.name };
   const done = isDone(state);
+  const isCall = Boolean(step.iterations) && run.steps.some(isFunction);
   const isInLoop = Object.keys(items).length > 0;
   // In nested loops, the server selects iterations of the outermost loop only.
   const isNested = iteration?.includes("-");
-  const again = done ? { from: step.name } : isInLoop && !isNested ? { where: whereItems(items) } : {};
+  const again = done || isCall ? { from: step.name } : isInLoop && !isNested ? { where: whereItems(items) } : {};
   return (
     <>
       {run.finished_at && state !== "upstream_failed" && (
         <Button busy={retry.isPending} onClick={() => retry.mutate({ params: { path }, body: again })}>
-          {!done ? "Retry" : isInLoop ? "Run the whole loop again" : "Retry from here"}
+          {isCall
+            ? "Retry from its first call"
+            : !done
+              ? "Retry"
+              : isInLoop
+                ? "Run the whole loop again"
+                : "Retry from here"}
         </Button>
       )}
-      {run.state !== "succeeded" && SKIPPABLE.includes(state) && (
+      {run.state !== "succeeded" && !isCall && !isFunction(step) && SKIPPABLE.includes(state) && (
         <Button onClick={() => setSkipping(true)}>Skip…</Button>
       )}
       {isSkipping && (

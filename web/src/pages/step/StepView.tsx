@@ -2,6 +2,7 @@ import { type ReactNode, Suspense, lazy, useState } from "react";
 import type { Definition, RunDetail, StepView as StepSummary } from "../../api/schema";
 import { Problem } from "../../parts/Problem";
 import { type TabContent, Tabs } from "../../parts/Tabs";
+import { isFunction } from "../../parts/dynamic";
 import { stepState } from "../../parts/states";
 import { useUrlValue } from "../../parts/url";
 import { TrialChip } from "../loop/TrialChip";
@@ -81,7 +82,7 @@ export function StepView({ run, definition, step, title, children }: Props) {
     tabs.push({
       id: "data",
       title: "Inputs and outputs",
-      content: () => <Data settings={settings} execution={execution} />,
+      content: () => <Data isCall={run.steps.some(isFunction)} settings={settings} execution={execution} />,
     });
     if (hasTask) {
       tabs.push({
@@ -99,7 +100,7 @@ export function StepView({ run, definition, step, title, children }: Props) {
         {execution && (
           <TrialChip
             status={statusOf(
-              { ...execution, state: stepState({ kind: step.kind, state: execution.state }) },
+              { ...execution, state: stepState({ ...execution, kind: step.kind }) },
               hasEnded(run, step),
             )}
           />

@@ -5,6 +5,7 @@ import { Button } from "../../parts/Button";
 import { Problem } from "../../parts/Problem";
 import { Explanation, Prose } from "../../parts/Prose";
 import { Time } from "../../parts/Time";
+import { iterationNoun } from "../../parts/dynamic";
 import { stepState } from "../../parts/states";
 import { Approval } from "./Approval";
 import { Progress } from "./Progress";
@@ -14,7 +15,7 @@ import { formatPlural } from "../../parts/amounts";
 
 /** The queue changes without events of the run. */
 const REFRESH_MS = 5000;
-const WAITING = ["waiting", "activated", "ready", "requested", "launching", "unreachable", "signal"];
+const WAITING = ["waiting", "activated", "ready", "requested", "launching", "unreachable", "signal", "suspended"];
 
 interface Props {
   run: RunDetail;
@@ -26,7 +27,7 @@ interface Props {
 /** Why a step failed or is not running, with the action that helps. A running step shows its progress. */
 export function Why(props: Props) {
   const { run, step, execution } = props;
-  const state = stepState({ kind: step.kind, state: execution.state });
+  const state = stepState({ ...execution, kind: step.kind });
   if (execution.error && ["failed", "timed_out", "killed"].includes(state)) return <Failure {...props} />;
   if (run.finished_at) return null;
   if (state === "approval") return <Approval run={run.id} step={step.name} iteration={execution.iteration} />;
@@ -61,7 +62,9 @@ function Failure({ run, step, execution: { error, attempts, iteration } }: Props
           {details.join("\n")}
         </pre>
       )}
-      {iteration !== undefined && others > 0 && <p>{formatPlural(others, "other iteration")} failed too.</p>}
+      {iteration !== undefined && others > 0 && (
+        <p>{formatPlural(others, `other ${iterationNoun(run.steps)}`)} failed too.</p>
+      )}
       {history && history.runs > 0 && (
         <p>
           It succeeded in {history.succeeded} of {formatPlural(history.runs, "recent run")}

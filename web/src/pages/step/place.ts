@@ -1,4 +1,5 @@
 import { api } from "../../api/client";
+import { isFunction } from "../../parts/dynamic";
 import type { Task } from "../../parts/report/files";
 import { formatReadable } from "../../parts/values";
 import type { Definition, IterationView, Node, RunDetail, Step, StepView } from "../../api/schema";
@@ -68,7 +69,8 @@ export type Execution = Pick<
 
 /**
  * Returns the execution of a step that a page shows. In a loop, that is the given iteration. Without one, it is the first failed
- * iteration of a `for_each`, else the first one, and the newest round of a `repeat`.
+ * iteration of a `for_each`, else the first one, and the newest round of a `repeat`. Of the calls of a dynamic function, an
+ * active one comes first, because the function may have caught the failures.
  */
 export function useExecution(
   run: RunDetail,
@@ -84,7 +86,8 @@ export function useExecution(
     { params: { path } },
     { enabled: !wanted && hasFailures },
   );
-  const iteration = wanted || failures.data?.groups[0]?.iteration || "";
+  const active = run.steps.some(isFunction) ? run.live.find((live) => live.step === step.name) : undefined;
+  const iteration = wanted || active?.iteration || failures.data?.groups[0]?.iteration || "";
   const isRepeated = !iteration && !step.iterations;
   const list = api.useQuery(
     "get",

@@ -1,5 +1,6 @@
 // The variables of one execution of a step. The rules are those of crates/core/src/run/scope.rs.
 import type { Definition, IterationView, Node, RunDetail } from "../../api/schema";
+import { isCalls } from "../../parts/dynamic";
 import { isDone } from "../../parts/states";
 import { stepNode } from "./place";
 import { type Lookup, evaluate } from "./template";
@@ -43,6 +44,8 @@ function lookupAt(stored: Stored, place: Place): Lookup {
     if (name === "params") return run.params;
     if (name === "run") return { id: run.id, workflow: run.workflow, scheduled_at: run.scheduled_at ?? run.created_at };
     if (path.length < loops.length) return outputsOf(stored, { ...place, path: [] }, name);
+    // Inside a `map` or a search, the items are the variables of that loop, and the arguments are not known.
+    if (name === "call" && loops.some(isCalls)) return loops.length === 1 ? items : undefined;
     for (const [level, { kind }] of [...loops.entries()].reverse()) {
       if ("for_each" in kind && kind.for_each.over.some(([variable]) => variable === name)) return items[name];
       const carried = "repeat" in kind ? kind.repeat.carry?.find((it) => it.name === name) : undefined;
