@@ -11,7 +11,7 @@ use futures::future::try_join_all;
 use meson_chaos::combinations::game::Game;
 use meson_chaos::combinations::generate::{self, Means};
 use meson_chaos::combinations::real::RealCluster;
-use meson_chaos::combinations::{referee, shrink::shrink, source};
+use meson_chaos::combinations::{dynamic, referee, shrink::shrink, source};
 use tokio::task::LocalSet;
 
 /// A cluster is replaced after this many games, long before its limit of aliases.
@@ -26,6 +26,9 @@ struct Arguments {
     /// The seed of the first one
     #[arg(long, default_value_t = 1)]
     first: u64,
+    /// Seeds that are multiples of this number give dynamic workflows; 0 for none
+    #[arg(long, default_value_t = 7)]
+    dynamic: u64,
     /// Number of clusters; each plays one game at a time
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u64).range(1..))]
     jobs: u64,
@@ -35,7 +38,7 @@ struct Arguments {
     /// Seconds after which a move counts as hanging
     #[arg(long, default_value_t = 60)]
     patience: u64,
-    /// Make each game with a fault as small as possible
+    /// Make each graph with a fault as small as possible
     #[arg(long)]
     shrink: bool,
     /// Keep the data and the logs of a cluster with a fault
@@ -53,7 +56,10 @@ struct Player<'a> {
 
 impl Player<'_> {
     /// The inner result has the number of processes, or the fault.
-    async fn play(&mut self, game: &Game) -> Result<Result<u32>> {
+    async fn play(
+        &mut self,
+        game: impl AsyncFnOnce(&RealCluster, &str) -> Result<u32>,
+    ) -> Result<Result<u32>> {
         self.games += 1;
         let mut cluster = match self
             .cluster
@@ -66,7 +72,7 @@ impl Player<'_> {
                     .await?
             }
         };
-        let result = match referee::play(&cluster, game, &format!("g{}", self.games)).await {
+        let result = match game(&cluster, &format!("g{}", self.games)).await {
             Ok(processes) => cluster.check_nothing_runs().await.map(|()| processes),
             fault => fault,
         };
@@ -80,6 +86,40 @@ impl Player<'_> {
         Ok(result)
     }
 
+    async fn play_graph(&mut self, game: &Game) -> Result<Result<u32>> {
+        Box::pin(self.play(async |cluster, name| referee::play(cluster, game, name).await)).await
+    }
+
+    /// Returns the number of processes. `None`: it has printed a fault.
+    async fn play_seed(&mut self, seed: u64) -> Result<Option<u32>> {
+        if seed.checked_rem(self.arguments.dynamic) == Some(0) {
+            let game = dynamic::Game::of_seed(seed);
+            let end = Box::pin(
+                self.play(async |cluster, name| dynamic::play(cluster, &game, name).await),
+            )
+            .await?;
+            if let Err(fault) = &end {
+                println!("seed {seed}:\n{game}\n{fault:#}");
+                println!("repeat: cargo xtask combinations --first {seed} --games 1 --dynamic 1\n");
+            }
+            return Ok(end.ok());
+        }
+        let game = generate::game(
+            seed,
+            Means {
+                is_real: true,
+                expires_in: 300,
+            },
+        );
+        match self.play_graph(&game).await? {
+            Ok(processes) => Ok(Some(processes)),
+            Err(fault) => {
+                self.report(seed, game, fault).await;
+                Ok(None)
+            }
+        }
+    }
+
     async fn report(&mut self, seed: u64, mut game: Game, mut fault: anyhow::Error) {
         let kind = |it: &anyhow::Error| {
             it.root_cause()
@@ -89,7 +129,7 @@ impl Player<'_> {
                 .map(str::to_owned)
         };
         if self.arguments.shrink {
-            let has_fault = async |game: &Game| match Box::pin(self.play(game)).await {
+            let has_fault = async |game: &Game| match self.play_graph(game).await {
                 Ok(Err(other)) if kind(&other) == kind(&fault) => {
                     fault = other;
                     true
@@ -99,7 +139,9 @@ impl Player<'_> {
             game = shrink(game, has_fault).await;
         }
         println!("seed {seed}:\n{}\n{fault:#}", source::describe(&game));
-        println!("repeat: cargo xtask combinations --first {seed} --games 1 --shrink\n");
+        println!(
+            "repeat: cargo xtask combinations --first {seed} --games 1 --dynamic 0 --shrink\n"
+        );
     }
 }
 
@@ -122,19 +164,9 @@ async fn main() -> Result<ExitCode> {
         };
         while games.get() < arguments.games {
             let seed = arguments.first + games.replace(games.get() + 1);
-            let game = generate::game(
-                seed,
-                Means {
-                    is_real: true,
-                    expires_in: 300,
-                },
-            );
-            match Box::pin(player.play(&game)).await? {
-                Ok(count) => processes.update(|it| it + count),
-                Err(fault) => {
-                    faults.update(|it| it + 1);
-                    player.report(seed, game, fault).await;
-                }
+            match player.play_seed(seed).await? {
+                Some(count) => processes.update(|it| it + count),
+                None => faults.update(|it| it + 1),
             }
         }
         anyhow::Ok(())

@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::Result;
 use meson_core::ids::{RunId, TaskId};
 use serde_json::Value;
+use tokio::time::{Instant, sleep};
 
 use super::game::Key;
 use super::source::Files;
@@ -101,4 +102,27 @@ pub trait Cluster {
 
     /// Returns whether the process has carried out the order, and waits for another one.
     async fn order(&self, puppet: &Puppet, order: Order) -> bool;
+}
+
+/// Pauses between the looks at a cluster.
+pub(super) struct Wait {
+    since: Instant,
+    pub(super) limit: Duration,
+    shortest: Duration,
+}
+
+impl Wait {
+    pub(super) fn of<C: Cluster>(cluster: &C) -> Self {
+        Self {
+            since: Instant::now(),
+            limit: cluster.patience(),
+            shortest: Duration::from_millis(if C::HAS_FAULTS { 60 } else { 15 }),
+        }
+    }
+
+    /// Returns false if the time is over.
+    pub(super) async fn again(&self) -> bool {
+        sleep((self.since.elapsed() / 2).clamp(self.shortest, Duration::from_secs(1))).await;
+        self.since.elapsed() < self.limit
+    }
 }

@@ -22,6 +22,7 @@ struct History {
     busy: BTreeSet<Key>,
     /// Since the last retry.
     succeeded: BTreeSet<Key>,
+    calls: usize,
     /// The number of the newest attempt, and that of the newest one that has ended.
     attempts: BTreeMap<Key, (u32, u32)>,
 }
@@ -70,6 +71,11 @@ impl Histories {
         self.0.get(run).is_some_and(|it| it.has_ended)
     }
 
+    /// Returns the number of calls of a dynamic function since the last retry.
+    pub(super) fn calls(&self, run: &RunId) -> usize {
+        self.0.get(run).map_or(0, |it| it.calls)
+    }
+
     /// Returns whether the run has given up the attempt of a process.
     pub(super) fn is_stale(&self, puppet: &Puppet, key: &Key) -> bool {
         let attempts = self
@@ -91,7 +97,8 @@ impl History {
             event.step.as_ref().and_then(|it| Key::parse(it, paths)),
         ) {
             ("run_ended", _) => self.has_ended = true,
-            ("retried", _) => (self.has_ended, self.succeeded) = Default::default(),
+            ("retried", _) => (self.has_ended, self.succeeded, self.calls) = Default::default(),
+            ("call_started", _) => self.calls += 1,
             ("step_ready" | "step_held" | "attempt_started", Some(key)) => {
                 ensure!(
                     !self.succeeded.contains(&key),

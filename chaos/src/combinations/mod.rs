@@ -10,6 +10,7 @@
 //! happens at a time, and the model can name each process that must exist. Each process returns a new number, so a stale value shows.
 
 pub mod cluster;
+pub mod dynamic;
 pub mod game;
 pub mod generate;
 mod histories;

@@ -19,6 +19,7 @@ use tokio::time::timeout;
 use self::puppets::Puppets;
 use self::site::{Site, output};
 use super::cluster::{Cluster, Order, Puppet, Request, RunRequest};
+use super::dynamic::source::SCRIPT;
 use super::source::{Files, LIMIT, MAIN};
 
 pub struct RealCluster {
@@ -179,8 +180,13 @@ impl Cluster for RealCluster {
         let mesonctl = async |line: String| self.mesonctl(&Files::new(), &line).await;
         let text = match request {
             Request::Submit(files, key, force) => {
+                let main = if files.contains_key(SCRIPT) {
+                    SCRIPT
+                } else {
+                    MAIN
+                };
                 let line = format!(
-                    "run {MAIN} --key {key}{}",
+                    "run {main} --key {key}{}",
                     if force { " --force" } else { "" }
                 );
                 return Ok(json!({ "id": self.mesonctl(&files, &line).await? }));

@@ -12,9 +12,9 @@ use anyhow::{Context, Result, ensure};
 use futures::future::join_all;
 use meson_core::ids::RunId;
 use serde_json::Value;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::timeout;
 
-use super::cluster::{Cluster, Order, Puppet, Request, RunRequest};
+use super::cluster::{Cluster, Order, Puppet, Request, RunRequest, Wait};
 use super::game::{Game, Key, Kind, Move, Node, Process, Reaction, Removal};
 use super::histories::Histories;
 use super::model::Model;
@@ -70,21 +70,6 @@ struct Referee<'a, C> {
     processes: u32,
 }
 
-/// Pauses between the looks at a cluster.
-struct Wait {
-    since: Instant,
-    limit: Duration,
-    shortest: Duration,
-}
-
-impl Wait {
-    /// Returns false if the time is over.
-    async fn again(&self) -> bool {
-        sleep((self.since.elapsed() / 2).clamp(self.shortest, Duration::from_secs(1))).await;
-        self.since.elapsed() < self.limit
-    }
-}
-
 impl<C: Cluster> Referee<'_, C> {
     async fn play(&mut self, moves: &[Move]) -> Result<()> {
         self.begin().await.context("at the start")?;
@@ -105,12 +90,7 @@ impl<C: Cluster> Referee<'_, C> {
     }
 
     fn wait(&self) -> Wait {
-        let shortest = Duration::from_millis(if C::HAS_FAULTS { 60 } else { 15 });
-        Wait {
-            since: Instant::now(),
-            limit: self.cluster.patience(),
-            shortest,
-        }
+        Wait::of(self.cluster)
     }
 
     fn has(&self, kind: Kind) -> bool {

@@ -1,5 +1,7 @@
 //! The referee of [`crate::combinations`] plays its games during the faults.
 
+mod function;
+mod journal;
 mod requests;
 
 use std::cell::{Cell, RefCell};
@@ -19,7 +21,7 @@ use tokio::time::sleep;
 use super::users::Users;
 use crate::combinations::cluster::{Cluster, Order, Puppet, Request};
 use crate::combinations::generate::{Means, game};
-use crate::combinations::{referee, source};
+use crate::combinations::{dynamic, referee, source};
 use crate::sim::steps::is_puppet;
 
 pub(super) async fn story(users: Users) -> Result<String> {
@@ -29,21 +31,35 @@ pub(super) async fn story(users: Users) -> Result<String> {
         is_real: false,
         expires_in: if users.shared.clocks_jump { 0 } else { 20 },
     };
-    let (mut games, mut processes) = (0, 0);
+    let (mut games, mut functions, mut processes) = (0, 0, 0);
     while users.go_on(games) {
-        let (game, name) = (game(users.draw(0..u64::MAX), means), format!("g{games}"));
+        let (seed, name) = (users.draw(0..u64::MAX), format!("g{games}"));
         let cluster = Simulated {
             users: &users,
             name: &name,
             seen: 0.into(),
             trainings: RefCell::default(),
         };
-        processes += Box::pin(referee::play(&cluster, &game, &name))
-            .await
-            .with_context(|| source::describe(&game) + "\n")?;
+        processes += if seed.is_multiple_of(3) {
+            functions += 1;
+            let game = dynamic::Game::of_seed(seed);
+            let end = tokio::select! {
+                biased;
+                fault = Box::pin(function::serve(&users, &name, &game.body)) => Err(fault),
+                end = Box::pin(dynamic::play(&cluster, &game, &name)) => end,
+            };
+            end.with_context(|| format!("{game}\n"))?
+        } else {
+            let game = game(seed, means);
+            Box::pin(referee::play(&cluster, &game, &name))
+                .await
+                .with_context(|| source::describe(&game) + "\n")?
+        };
         games += 1;
     }
-    Ok(format!("{games} games with {processes} processes"))
+    Ok(format!(
+        "{games} games ({functions} dynamic) with {processes} processes"
+    ))
 }
 
 struct Simulated<'a> {

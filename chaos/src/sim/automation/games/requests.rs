@@ -12,8 +12,9 @@ use meson_protocol::api::{DecideApproval, SubmitRun, Verdict};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use super::content;
+use super::{content, function};
 use crate::combinations::cluster::{Request, RunRequest};
+use crate::combinations::dynamic::source::SCRIPT;
 use crate::combinations::source::{Files, LIMIT, MAIN};
 use crate::sim::automation::users::{QUIET, Users};
 
@@ -51,10 +52,16 @@ pub(super) async fn send(users: &Users, request: Request) -> Result<Value> {
     };
     let (answer, is_first) = match request {
         Request::Submit(files, key, force) => {
+            // The key of a dynamic game is its name.
+            let definition = if files.contains_key(SCRIPT) {
+                function::definition(&key)?
+            } else {
+                compile(files)?
+            };
             let request = SubmitRun {
                 key: Some(key),
                 force,
-                ..SubmitRun::new(compile(files)?)
+                ..SubmitRun::new(definition)
             };
             users
                 .request(request, async |engine: Engine, it| {
