@@ -16,6 +16,7 @@ mod carry;
 mod chance;
 mod cleanup;
 mod control;
+mod dynamic;
 mod expressions;
 mod flow;
 mod flows;
