@@ -10,7 +10,7 @@
 //! * [`graphs`]: graphs of steps beside their critical path.
 //! * [`data`]: large inputs and outputs.
 //! * [`batches`]: a table in batches beside a plain loop.
-//! * [`training`]: metrics and searches beside MLflow and Optuna.
+//! * [`scripts`]: metrics and searches beside MLflow and Optuna, and dynamic workflows beside Prefect.
 //! * [`torch`]: a gang of PyTorch on each kind of pool.
 //! * [`history`]: lists, new runs and a restart with many workflows and finished runs.
 //! * [`retention`]: many short runs that are deleted again. Disk usage and commit times must stay constant.
@@ -31,8 +31,8 @@ mod offers;
 mod peers;
 mod python;
 mod retention;
+mod scripts;
 mod torch;
-mod training;
 mod usage;
 mod workers;
 mod workflows;
@@ -49,7 +49,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 #[derive(Parser)]
 struct Options {
     /// Measure only these parts.
-    #[arg(long, value_delimiter = ',', value_parser = ["matching", "offers", "scale", "engine", "launches", "python", "workers", "functions", "graphs", "data", "batches", "training", "torch", "history", "retention", "cluster", "capacity", "memory", "regions", "distance", "failover", "interface", "peers"])]
+    #[arg(long, value_delimiter = ',', value_parser = ["matching", "offers", "scale", "engine", "launches", "python", "workers", "functions", "graphs", "data", "batches", "training", "dynamic", "torch", "history", "retention", "cluster", "capacity", "memory", "regions", "distance", "failover", "interface", "peers"])]
     only: Vec<String>,
     /// Show how long each stage of a commit on three coordinators takes, and each stage of a launch. Measures nothing else.
     #[arg(long)]
@@ -133,8 +133,8 @@ fn main() -> anyhow::Result<()> {
     if wanted("batches") {
         batches::measure(&mut table, &plan)?;
     }
-    if wanted("training") {
-        training::measure(&mut table)?;
+    for part in ["training", "dynamic"].into_iter().filter(|it| wanted(it)) {
+        scripts::measure(part, &mut table)?;
     }
     // Only on request, because of its download.
     if options.only.iter().any(|only| only == "torch") {

@@ -16,7 +16,7 @@ const POSTGRESQL: Need = Need {
 };
 
 /// The other engines and the libraries of the parts in Python.
-const PYTHON_PEERS: [&str; 12] = [
+const PYTHON_PEERS: [&str; 13] = [
     "ray==2.61.0",
     "dask[distributed]==2026.11.0",
     "scikit-learn==1.9.1",
@@ -25,6 +25,7 @@ const PYTHON_PEERS: [&str; 12] = [
     "huggingface_hub==2.8.0",
     "pyarrow==26.0.1",
     "optuna==5.1.0",
+    "prefect==3.9.8",
     "mlflow-skinny==3.19.0",
     // MLflow needs these for SQLite.
     "sqlalchemy==2.1.10",
@@ -55,7 +56,11 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     {
         bench.env("MESON_KUBERNETES", programs);
     }
-    if !selects || ["python", "training", "batches"].into_iter().any(names) {
+    if !selects
+        || ["python", "training", "dynamic", "batches"]
+            .into_iter()
+            .any(names)
+    {
         let python = cache()?.join("python-peers");
         setup::venv(&python, &PYTHON_PEERS)?;
         bench.env("MESON_PYTHON_PEERS", python.join("bin"));

@@ -18,6 +18,7 @@ const FRONT_END: &[&str] = &[
     "branches",
     "cache",
     "constructs",
+    "dynamic_referee",
     "equality",
     "generated",
     "graphs",

@@ -1,4 +1,4 @@
-//! Metrics and searches beside MLflow and Optuna. `benches/peers/training.py` measures them.
+//! The parts that a script in `benches/peers` measures alone: `training` and `dynamic`.
 
 use anyhow::{Context, ensure};
 use meson_tests::Dev;
@@ -6,15 +6,15 @@ use meson_tests::Dev;
 use crate::figures::Table;
 use crate::python::script;
 
-pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
+pub(crate) fn measure(part: &str, table: &mut Table) -> anyhow::Result<()> {
     let dev = Dev::start(&[]);
-    let output = script("training.py", &dev)?
+    let output = script(&format!("{part}.py"), &dev)?
         .env("OMP_NUM_THREADS", "1")
         .env("MLFLOW_DISABLE_TELEMETRY", "true")
         .stderr(std::process::Stdio::inherit())
         .output()
         .context("cannot start Python")?;
-    ensure!(output.status.success(), "cannot measure the training");
+    ensure!(output.status.success(), "cannot measure the part {part}");
     for line in String::from_utf8_lossy(&output.stdout).lines() {
         if let [figure, value, goal] = line.split('\t').collect::<Vec<_>>()[..] {
             table.add(figure, value, goal);
