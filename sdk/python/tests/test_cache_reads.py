@@ -91,7 +91,9 @@ def test_code_counts_however_the_step_finds_it(project):
 def test_function_of_a_workflow_file_counts_its_arguments(project):
     flow = """
         fit = python(call = "steps.py:fit", outputs = ["n"], cache = True)
-        workflow(name = "by-name", params = {"rate": 1, "other": 1}, flow = fit)
+        rate = param(default = 1)
+        other = param(default = 1)
+        workflow(name = "by-name", params = [rate, other], flow = fit)
     """
     project.write({"steps.py": "def fit(rate=0):\n    return rate", "flow.star": flow})
     for param, word in [("rate=1", "n=1"), ("other=2", "memoized"), ("rate=2", "n=2")]:

@@ -1,6 +1,7 @@
 """What dynamic workflows can call, and what they get back. Each runs with `local()` and on a cluster."""
 
 import pytest
+from conftest import Cluster
 from dynamic import load, noted
 
 import meson
@@ -234,7 +235,18 @@ def test_futures_start_without_waiting_for_each_other(tmp_path):
     assert load(tmp_path, text).submit().result == (3_000_000, False)
 
 
-def test_timeout_and_memory_have_exception_types(tmp_path):
+@pytest.fixture
+def limits_memory(tmp_path, monkeypatch):
+    cluster = Cluster(tmp_path, "dev", "--http", "ADDRESS", "--data", "data", "--enforce-memory")
+    monkeypatch.setenv("MESON_URL", cluster.url)
+    try:
+        cluster.wait()
+        yield
+    finally:
+        cluster.stop()
+
+
+def test_timeout_and_memory_have_exception_types(tmp_path, limits_memory):
     text = """
         @step(retries=0)
         def use(megabytes, seconds):
@@ -245,10 +257,10 @@ def test_timeout_and_memory_have_exception_types(tmp_path):
         @workflow(dynamic=True)
         def flow():
             try:
-                use.with_options(timeout="300ms")(0, 600)
+                use.with_options(timeout="300ms")(0, 30)
             except meson.StepTimeout:
                 note("timeout")
-            for memory, seconds in [(64, 600), (512, 0)]:
+            for memory, seconds in [(64, 30), (512, 0)]:
                 try:
                     return use.with_options(resources={"mem": f"{memory}m"})(200, seconds)
                 except meson.StepOutOfMemory:
@@ -257,7 +269,7 @@ def test_timeout_and_memory_have_exception_types(tmp_path):
     assert (load(tmp_path, text).submit().result, noted(tmp_path)) == (200, ["timeout", "64"])
 
 
-def test_result_beyond_the_memory_names_futures(tmp_path):
+def test_result_beyond_the_memory_names_futures(tmp_path, limits_memory):
     text = """
         @step(resources={"mem": "1g"})
         def large():
@@ -266,7 +278,7 @@ def test_result_beyond_the_memory_names_futures(tmp_path):
         @workflow(dynamic=True, resources={"mem": "80m"})
         def flow():
             data = large()
-            time.sleep(600)
+            time.sleep(30)
     """
     with pytest.raises(meson.RunFailed, match="pass large results on as futures"):
         load(tmp_path, text).submit().wait(show=False)

@@ -284,10 +284,17 @@ impl Decide {
         let StepKind::Approval { choices, .. } = &step.kind else {
             return Err(self.refused(format!("{} is not an approval", self.step)));
         };
-        let instance = Instance {
+        let mut instance = Instance {
             node,
             path: self.iteration.clone(),
         };
+        // The only call of a dynamic function needs no number.
+        if let ([calls], []) = (plan.loops(node), &self.iteration.0[..])
+            && plan.callees().contains(calls)
+            && meson_core::run::summary(&reader.records(&self.run), *calls).expected == 1
+        {
+            instance.path = instance.path.child(0);
+        }
         if !plan.fits(&instance) {
             return Err(self.refused(match plan.loops(node).len() {
                 0 => format!("{} is not in a loop", self.step),

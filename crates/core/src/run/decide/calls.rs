@@ -68,6 +68,7 @@ impl Transition<'_> {
                 if seen == journal.entries
                     && status(&self.records).is_some_and(|it| it.live > 1 || it.todo > 0) =>
             {
+                let until = until.filter(|it| self.is_under_way(*it));
                 self.change(
                     instance,
                     Change::Suspension(Suspension {
@@ -80,6 +81,13 @@ impl Transition<'_> {
             _ => {}
         }
         Ok(())
+    }
+
+    fn is_under_way(&self, call: CallId) -> bool {
+        let state = self.state();
+        self.plan.call(call).is_some_and(|(_, body)| {
+            state.is_current(&body) && !state.is_done(&body) && !state.has_failed(&body)
+        })
     }
 
     fn change(&mut self, instance: &Instance, change: Change) {

@@ -95,9 +95,9 @@ class Caller(ABC):
 
     def call(self, function: Any, positional: tuple[Any, ...], named: dict[str, Any]) -> Any:
         """Runs the steps of a call, and returns their result."""
-        future = self.start(function, positional, named)
         if isinstance(function, Step) and inspect.iscoroutinefunction(function.__wrapped__) and _has_event_loop():
-            return _awaited(future)
+            return _awaited(self.start(function, positional, named))
+        future = self.start(function, positional, named, waits=True)
         if (
             function.__module__.startswith("meson.")
             and function.__name__ in ("batches", "external")
@@ -119,7 +119,12 @@ class Caller(ABC):
         return self.start(lambda: self._add_workflow(workflow, params, options), (), {}, not workflow.is_dynamic)
 
     def start(
-        self, function: Any, positional: tuple[Any, ...], named: dict[str, Any], is_graph: bool = False
+        self,
+        function: Any,
+        positional: tuple[Any, ...],
+        named: dict[str, Any],
+        is_graph: bool = False,
+        waits: bool = False,
     ) -> Future[Any]:
         self._check_stack()
         if len(self._calls) >= MAX_CALLS:
@@ -134,6 +139,7 @@ class Caller(ABC):
             self.refuse(str(error))
         result, keys = fragment.result_of(returned) if fragment.calls else (None, ("result",))
         pending = Pending((fragment.calls[0].step if result else function).__name__, fragment.place)
+        pending.is_awaited = waits
         future: Future[Any] = Future(self, pending, keys)
         if result is None:
             # A short list needs no step to be divided.

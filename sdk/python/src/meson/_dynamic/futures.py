@@ -29,6 +29,8 @@ class Pending:
     def __init__(self, name: str, place: str) -> None:
         self.name, self.place = name, place
         self.has_ended = False
+        # Whether the function waits for it at once.
+        self.is_awaited = False
         # As JSON, with references to files.
         self.outputs: dict[str, Any] = {}
         self.error: BaseException | None = None

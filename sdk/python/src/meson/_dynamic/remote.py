@@ -195,14 +195,16 @@ class Remote(Caller):
                 "id": journal.id_for(journal.callees[call.key], fingerprint),
             }
             arguments = {name: self.transfers.store(name, value) for name, value in arguments.items()}
-            self._commit({"start": {"number": len(journal.calls), "call": recorded, "arguments": arguments}})
+            start = {"number": len(journal.calls), "call": recorded, "arguments": arguments}
+            # The answer then has the result of a short call.
+            self._commit({"start": start}, 0.5 if pending.is_awaited and not self._ready else 0)
         id = self._ids[pending] = recorded["id"]
         self._active[id] = pending
         self._receive(id)
 
-    def _commit(self, request: dict[str, Any]) -> None:
+    def _commit(self, request: dict[str, Any], wait: float = 0) -> None:
         before = len(self._journal.calls) + len(self._journal.steps)
-        self._exchange(request)
+        self._exchange(request, wait)
         if len(self._journal.calls) + len(self._journal.steps) == before:
             # The run is being cancelled, and will kill this attempt.
             leave(1)
