@@ -195,6 +195,48 @@ def test_endless_recursion_is_a_recursion_error(result):
     assert result(text) == "too deep"
 
 
+def test_texts_of_a_command_line_get_their_types(result):
+    text = """
+        from datetime import date
+        from typing import Optional
+
+        @workflow(dynamic=True)
+        def flow(day: date, n: int = None, flag: Optional[bool] = None, shape=(1, 1), name: Optional[str] = None):
+            return day.year, n * 2, flag, shape, name
+    """
+    assert result(text, day="2020-01-02", n="3", flag="false", shape="2,3", name="7") == (2020, 6, False, (2, 3), "7")
+
+
+def test_after_orders_calls_without_data(result, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "days").write_text("first")
+    text = """
+        @step
+        def slow(file):
+            time.sleep(0.3)
+            note(file.read_text())
+
+        @workflow(dynamic=True)
+        def flow():
+            same.after(slow.start(meson.external("days"))).start("second")
+    """
+    assert (result(text), noted(tmp_path)) == (None, ["first", "second"])
+
+
+def test_local_warns_about_a_lost_change_of_a_folder(tmp_path):
+    text = """
+        @step
+        def add_file(folder):
+            (folder / "new").touch()
+
+        @workflow(dynamic=True)
+        def flow():
+            add_file(Path(FOLDER))
+    """
+    with pytest.warns(UserWarning, match="changes its argument `folder`"):
+        load(tmp_path, text).local()
+
+
 def test_programs_get_texts_and_files(tmp_path):
     (tmp_path / "show.py").write_text("import sys, meson\nmeson.output(text=open(sys.argv[1]).read() + sys.argv[2])")
     text = """
@@ -210,9 +252,9 @@ def test_programs_get_texts_and_files(tmp_path):
             try:
                 meson.command("exit 3", retries=0)
             except meson.StepFailed as error:
-                return texts, str(error)
+                return texts, error.exit_code
     """
-    assert load(tmp_path, text).submit().result == (["file ${{ 1 }}"] * 2, "step command (0) failed: exit status 3")
+    assert load(tmp_path, text).submit().result == (["file ${{ 1 }}"] * 2, 3)
 
 
 def test_futures_start_without_waiting_for_each_other(tmp_path):

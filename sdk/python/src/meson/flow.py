@@ -550,6 +550,8 @@ class Recording:
         self.defaults = defaults or {}
         # Whether the calls are those of a dynamic workflow.
         self.is_dynamic = False
+        # The working directory of the user, if this process has another one.
+        self.folder = ""
         self.uploads = uploads
         # The open blocks, the innermost last.
         self.blocks = [Block()]

@@ -61,6 +61,7 @@ class Step(Generic[Arguments, Result]):
         given: dict[str, Any],
         fixed: dict[str, object],
         homes: tuple[dict[str, Any], ...] = (),
+        awaited: tuple[object, ...] = (),
     ) -> None:
         # `meson.call` and `inspect` find the function here.
         self.__wrapped__ = function
@@ -72,6 +73,7 @@ class Step(Generic[Arguments, Result]):
         self.__module__ = getattr(named, "__module__", None) or ""
         # The global names of the modules that were running when it was made. One of them may be its own name.
         self.homes = homes
+        self.awaited = awaited
         self._given = given
         self._fixed = fixed
         # Whether the result is a single value, also if it is None or a dict.
@@ -238,11 +240,17 @@ class Step(Generic[Arguments, Result]):
 
     def partial(self, **named: object) -> Step[..., Result]:
         """Returns the step with some of its arguments, for example to pass the same value to each iteration of `map`."""
-        return Step(self.__wrapped__, self._given, {**self._fixed, **named}, self.homes)
+        return Step(self.__wrapped__, self._given, {**self._fixed, **named}, self.homes, self.awaited)
+
+    def after(self, *futures: Future[Any]) -> Step[Arguments, Result]:
+        """Returns the step with futures that must succeed first, without their values: `report.after(saved).start()`."""
+        if caller() is None:
+            raise _wrong_call(f"{self.__name__}.after()", "it needs a function with @workflow(dynamic=True)")
+        return Step(self.__wrapped__, self._given, self._fixed, self.homes, (*self.awaited, *futures))
 
     def with_options(self, **given: Unpack[options.StepOptions]) -> Step[Arguments, Result]:
         """Returns the step with other arguments of `@step`: `fit.with_options(name="fit_all", retries=5)(table)`."""
-        return Step(self.__wrapped__, {**self._given, **given}, self._fixed, self.homes)
+        return Step(self.__wrapped__, {**self._given, **given}, self._fixed, self.homes, self.awaited)
 
     def _bind(self, positional: tuple[object, ...], named: dict[str, object]) -> tuple[dict[str, object], dict[str, Any]]:
         """Returns the arguments of a call by name, and the options for `Function`."""

@@ -27,6 +27,7 @@ class Callees:
         with open(os.path.join(self._root, os.environ[catalog.CATALOG]), encoding="utf-8") as file:
             self._catalog = json.load(file)
         self.defaults: dict[str, Any] = pickle.loads(pickles.from_text(self._catalog["defaults"]))
+        self.folder: str = self._catalog["folder"]
         self.uploads = uploads
         self._params = [flow.Parameter(name, "any", False) for name in params]
 

@@ -18,7 +18,8 @@ from .._values.uploads import Uploads
 from ..flow import Call
 from ..placeholders import user_line
 from ..steps import Step
-from .fragments import Fragment
+from .annotations import converted
+from .fragments import AFTER, Fragment
 from .futures import Future, Outputs, Pending, Reference, futures_in, replace_futures
 
 if TYPE_CHECKING:
@@ -35,6 +36,8 @@ class Caller(ABC):
 
     run_id: str
     scheduled_at: datetime
+    # The working directory of the user.
+    folder: str
 
     def __init__(self, defaults: dict[str, Any], files: Uploads) -> None:
         self._defaults, self._files = defaults, files
@@ -66,7 +69,7 @@ class Caller(ABC):
         context.callers[thread] = self
         try:
             try:
-                result = completed(function(*positional, **named))
+                result = completed(function(*positional, **converted(function, named)))
                 self._files.is_exact = False
                 result = self._files.encode(
                     "result", dict(result) if type(result) is Outputs else result, "", exact=is_exact
@@ -116,6 +119,8 @@ class Caller(ABC):
             self._defaults = around
 
     def start_workflow(self, workflow: Workflow, params: dict[str, object], options: dict[str, Any]) -> Future[Any]:
+        if not hasattr(workflow, "submit"):
+            self.refuse(f"cannot run {workflow!r} as a workflow{user_line()}; pass a function with @workflow")
         return self.start(lambda: self._add_workflow(workflow, params, options), (), {}, not workflow.is_dynamic)
 
     def start(
@@ -132,7 +137,7 @@ class Caller(ABC):
                 f"cannot make the call{user_line()}: the run has reached the limit of {MAX_CALLS:,} calls; end its "
                 "loop or recursion, or use map()"
             )
-        fragment = Fragment(self._files, self._defaults)
+        fragment = Fragment(self._files, self._defaults, self.folder)
         try:
             returned = fragment.record(function, positional, named, is_graph)
         except MesonError as error:
@@ -179,6 +184,7 @@ class Caller(ABC):
     def _arguments(self, fragment: Fragment) -> dict[str, Any]:
         """Returns the arguments with the values of their ended futures, or raises the first exception."""
         values = replace_futures(fragment.arguments, self._json)
+        values.pop(AFTER, None)
         return {name: _as_list(value) if name in fragment.lists else value for name, value in values.items()}
 
     def _check_stack(self) -> None:

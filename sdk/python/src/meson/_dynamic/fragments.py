@@ -9,7 +9,7 @@ import os
 from collections.abc import Callable
 from typing import Any
 
-from .. import flow
+from .. import MesonError, flow
 from .._graph.recording import Recorder
 from .._values.uploads import Uploads
 from ..flow import Call, ForEach
@@ -19,6 +19,8 @@ from .futures import Future
 
 # See `CALL` in crates/core/src/definition/callee.rs.
 ARGUMENTS = Source("call", "the arguments")
+# The argument with the futures of `Step.after`. The step does not get it.
+AFTER = "(after)"
 # The readers of their arguments expect lists and texts as keys, as in a graph.
 _LOOSE = ("meson._graph.programs", "meson._graph.batch_steps")
 
@@ -26,8 +28,8 @@ _LOOSE = ("meson._graph.programs", "meson._graph.batch_steps")
 class Fragment:
     """A call of `function`, which would add steps to a graph."""
 
-    def __init__(self, files: Uploads, defaults: dict[str, Any]) -> None:
-        self.files, self._defaults = files, defaults
+    def __init__(self, files: Uploads, defaults: dict[str, Any], folder: str) -> None:
+        self.files, self._defaults, self._folder = files, defaults, folder
         self.place = user_line()
         # As JSON, with futures.
         self.arguments: dict[str, Any] = {}
@@ -46,6 +48,7 @@ class Fragment:
             named = {name: it if name == "files" else self._hidden(it, 0) for name, it in named.items()}
         with Recorder(self, self.files, self._defaults) as self.flow:
             flow.recording().is_dynamic = True
+            flow.recording().folder = self._folder
             returned = function(*positional, **named)
         self.calls = flow.calls(self.flow)
         for part in flow.parts_in(self.flow):
@@ -87,6 +90,10 @@ class Fragment:
 
     def _separate(self, call: Call) -> None:
         call.arguments = {name: self._argument(name, value) for name, value in call.arguments.items()}
+        if call.step.awaited:
+            if not all(isinstance(it, Future) for it in call.step.awaited):
+                raise MesonError(f"cannot call {call.name}.after(){self.place}: pass futures, from step.start()")
+            self.arguments[AFTER] = list(call.step.awaited)
         if self._is_program and not call.is_external:
             call.fields["kind"] = self._words("", call.fields["kind"])
         elif not call.is_program:

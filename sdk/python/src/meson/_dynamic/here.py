@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from .. import MesonError, flow, local
@@ -34,6 +35,7 @@ class Here(Caller):
         self._local = local._Local(self._files)
         self._known = dict(self._local._run)
         self.run_id, self.scheduled_at = self._known[RUN_ID], decode(self._known[SCHEDULED])
+        self.folder = os.getcwd()
         self._refusal = ""
         # By the name of the step.
         self.rows: dict[str, list[Row]] = {}
@@ -72,6 +74,8 @@ class Here(Caller):
             if ARGUMENTS in known and (result.workflow or isinstance(error.__cause__, SystemExit)):
                 pending.error = StepFailed(f"step {result.name} failed: {type(error).__name__}: {error}")
                 pending.error.__cause__ = error
+                if isinstance(error.__cause__, SystemExit) and not result.workflow:
+                    pending.error.exit_code = code if isinstance(code := error.__cause__.code, int) else 1
         finally:
             context.callers[self._thread[1]] = self
         pending.has_ended = True

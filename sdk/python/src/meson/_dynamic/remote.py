@@ -11,6 +11,7 @@ import os
 import re
 import signal
 import sys
+import tempfile
 import time
 from collections import deque
 from dataclasses import dataclass
@@ -68,7 +69,7 @@ class Remote(Caller):
         files = Uploads(os.environ["MESON_SANDBOX"])
         self._callees = Callees(list(inspect.signature(workflow.__wrapped__).parameters), files)
         super().__init__(self._callees.defaults, files)
-        self.run_id = os.environ["MESON_RUN"]
+        self.run_id, self.folder = os.environ["MESON_RUN"], self._callees.folder
         self.scheduled_at = datetime.fromisoformat(os.environ[catalog.SCHEDULED_AT].replace("Z", "+00:00"))
         self._link, self._journal = Link(), Journal()
         self.transfers = Transfers(self._link, files)
@@ -290,7 +291,11 @@ def _exception(failure: dict[str, Any]) -> Exception:
     message = f"step {step} ({iteration}) failed: {failure['message']}" if step else failure["message"]
     raised = failures.read(cause["exception"]) if isinstance(cause, dict) else None
     if raised is None:
-        return {"timeout": StepTimeout, "out_of_memory": StepOutOfMemory}.get(str(cause), StepFailed)(message)
+        error = {"timeout": StepTimeout, "out_of_memory": StepOutOfMemory}.get(str(cause), StepFailed)(message)
+        # See `from_exit` in crates/executor/src/failure.rs.
+        if status := re.match(r"exit status (\d+)", failure["message"]):
+            error.exit_code = int(status[1])
+        return error
     raised.__cause__ = StepFailed(message)
     return raised
 
@@ -299,6 +304,8 @@ def run(workflow: Workflow, positional: tuple[Any, ...], named: dict[str, Any]) 
     """Runs an attempt, and writes its output."""
     # The next attempt continues the function, so a stop must not run its `finally` blocks.
     signal.signal(signal.SIGTERM, signal.SIG_DFL)
+    # Only its own files travel to steps. A path elsewhere stays a path, whether it exists in a replay or not.
+    tempfile.tempdir = tempfile.mkdtemp(dir=os.environ["MESON_SANDBOX"])
     remote = Remote(workflow)
     try:
         result = remote.run(workflow.__wrapped__, positional, named, catalog.FOR_GRAPH not in os.environ)

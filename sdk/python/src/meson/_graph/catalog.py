@@ -135,6 +135,7 @@ def take_out(recorded: Recorded, definition: dict[str, Any], bundle: Bundle) -> 
                 key_of(call.workflow.workflow if call.workflow else call.step): steps[call] for call in calls[1:]
             },
             "packages": {packages_key(it): steps[it]["inputs"][PACKAGES] for it in calls if it.step.packages},
+            "folder": os.getcwd(),
             "own_packages": function.get("inputs", {}).get(PACKAGES),
             "names": [name for name, position in numbers.items() if position <= number],
             "files": {path: bundle.digest(path) for path in sorted(bundle.files)},

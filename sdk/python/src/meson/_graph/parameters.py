@@ -28,7 +28,7 @@ _MAX_DEPTH = 100
 def of(workflow: Workflow, given: dict[str, object], uploads: Uploads) -> tuple[Parameters, dict[str, Any]]:
     """Returns the parameters with their fields in a definition, and the given values as JSON."""
     try:
-        hints = _hints(workflow.__wrapped__)
+        hints = hints_of(workflow.__wrapped__)
     except NameError as error:
         raise MesonError(
             f"cannot read the types of {workflow.name}(): {error}; import the name at the top of the file"
@@ -52,7 +52,7 @@ def of(workflow: Workflow, given: dict[str, object], uploads: Uploads) -> tuple[
         is_open = default is None or any(isinstance(it, dict) for it in (fields.get("default"), values.get(name)))
         is_other = name in values and name not in hints and not isinstance(values[name], str)
         if is_open or (is_other and not holds(kind, values[name])):
-            fields["type"] = kind if name in values and _converted(kind, values[name]) is not values[name] else "any"
+            fields["type"] = kind if name in values and converted(kind, values[name]) is not values[name] else "any"
         parameters.append((Parameter(name, fields["type"], default is None), {**fields, "doc": doc} if doc else fields))
         parameters[-1][0].values = [it for it in [given.get(name, default)] if it is not parameter.empty]
         parameters[-1][0].is_given = name in given
@@ -69,7 +69,7 @@ def _encode(name: str, kind: str, value: Any, uploads: Uploads, exact: bool = Fa
     return uploads.encode(name, getattr(value, "tolist", lambda: list(value))() if is_list else value, user_line())
 
 
-def _hints(function: Any) -> dict[str, Any]:
+def hints_of(function: Any) -> dict[str, Any]:
     hints, names = {}, getattr(inspect.unwrap(function), "__globals__", {})
     try:
         return get_type_hints(function, include_extras=True)
@@ -95,14 +95,14 @@ def holds(kind: str, value: object) -> bool:
     return kind == "any" or _TYPES.get(type(value)) == kind or (kind == "float" and type(value) is int)
 
 
-def _converted(kind: str, value: Any, default: Any = None) -> Any:
+def converted(kind: str, value: Any, default: Any = None) -> Any:
     """Converts a text to the type of its parameter, as a coordinator does."""
     if not isinstance(value, str) or kind in ("string", "any"):
         return value
     try:
         if kind == "list" and not value.lstrip().startswith(("[", "{")):
             items = [item.strip() for item in value.split(",") if item.strip()]
-            numbers = [_converted("number", item) for item in items]
+            numbers = [converted("number", item) for item in items]
             has_texts = isinstance(default, list) and any(isinstance(it, str) for it in default[:1])
             are_numbers = all(type(it) in (int, float) and abs(it) < math.inf for it in numbers)
             return numbers if are_numbers and not has_texts else items
@@ -141,5 +141,5 @@ def bound(workflow: str, parameters: Parameters, given: dict[str, Any]) -> dict[
                 f"the parameter {name!r} of workflow {workflow} is missing; write {workflow}.local({name}=...)"
             )
         default = fields.get("default")
-        values[parameter] = _converted(parameter.kind, given[name], default) if name in given else default
+        values[parameter] = converted(parameter.kind, given[name], default) if name in given else default
     return values

@@ -127,7 +127,7 @@ def external(url: object, **options: Any) -> Any:
     if isinstance(url, str) and "://" in url and not url.startswith(("s3://", "gs://", "az://")):
         raise MesonError(f"external(){user_line()} cannot read {url}; use a path, or s3://, gs:// or az://")
     if isinstance(url, os.PathLike) or (isinstance(url, str) and "://" not in url and not url.startswith("${{")):
-        url = os.path.abspath(url)
+        url = os.path.abspath(os.path.join(flow.recording().folder, url))
     options = {**options, "inputs": {"url": word("url", url)}, "outputs": ["data"]}
     call = add_step("external", {"command": {"argv": ["sh", "-c", _EXTERNAL]}}, options)
     call.is_external = True

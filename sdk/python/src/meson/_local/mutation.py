@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import filecmp
 import os
+from pathlib import Path
 from typing import Any
 
 from .._runtime.functions import Function
@@ -29,7 +31,9 @@ def changed(function: Function, given: dict[str, Any], positional: list[object],
 
 def _differs(a: Any, b: Any, seen: set[int]) -> bool:
     """Returns False for values that it cannot compare."""
-    if a is b or isinstance(a, os.PathLike):
+    if isinstance(a, os.PathLike):
+        return bool(a != b and (_sizes(a) != _sizes(b) if os.path.isdir(a) else not filecmp.cmp(a, b, shallow=False)))
+    if a is b:
         return False
     if type(a) is not type(b):
         return True
@@ -52,3 +56,7 @@ def _differs(a: Any, b: Any, seen: set[int]) -> bool:
     # Private attributes and properties can be caches.
     names = [it for it in {*before, *after} if it[0] != "_" and not hasattr(getattr(type(a), it, None), "__get__")]
     return any(_differs(before.get(name), after.get(name), seen) for name in names)
+
+
+def _sizes(folder: os.PathLike[str]) -> dict[Path, int]:
+    return {it.relative_to(folder): it.stat().st_size for it in Path(folder).rglob("*") if it.is_file()}

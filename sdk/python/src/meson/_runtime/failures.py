@@ -17,6 +17,9 @@ _LINE_BYTES = 60 << 10
 class StepFailed(Exception):
     """A call has failed without an exception of Python, such as a program, a called graph or a rejected approval."""
 
+    # Set if the process has exited by itself.
+    exit_code: int | None = None
+
 
 class StepTimeout(StepFailed, TimeoutError):
     """A step has run longer than its `timeout`."""
