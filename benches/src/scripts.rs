@@ -8,7 +8,7 @@ use crate::python::script;
 
 pub(crate) fn measure(part: &str, table: &mut Table) -> anyhow::Result<()> {
     let dev = Dev::start(&[]);
-    let output = script(&format!("{part}.py"), &dev)?
+    let output = script(format!("{part}.py"), &dev)?
         .env("OMP_NUM_THREADS", "1")
         .env("MLFLOW_DISABLE_TELEMETRY", "true")
         .stderr(std::process::Stdio::inherit())
