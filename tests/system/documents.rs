@@ -237,7 +237,8 @@ fn guarantees_name_tests_that_exist() {
             let (name, file) = link.trim_start_matches("[`").split_once("`](").expect(link);
             let file = page.with_file_name(file.trim_end_matches([')', ',', '.']));
             let source = std::fs::read_to_string(file).expect(link);
-            assert!(source.contains(&format!("fn {name}(")), "{link}");
+            let has = |keyword| source.contains(&format!("{keyword} {name}("));
+            assert!(has("fn") || has("def"), "{link}");
         }
     }
 }
