@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import linecache
 import os
+import re
 import shutil
 import sys
 from bdb import BdbQuit
@@ -12,6 +14,7 @@ from typing import Any
 
 from .._client.curves import continued
 from .._runtime import training
+from .._runtime.functions import unwrapped
 from ..call import NOT_RETRIED, is_final
 from ..flow import Call
 
@@ -50,7 +53,8 @@ class Attempts(training.Attempt):
     @contextmanager
     def as_step(self, call: Call, env: dict[str, str]) -> Iterator[None]:
         """Gives a function the command line and the variables that it has on an agent, and restores its folder."""
-        variables = {"MESON_RUN": "local", "MESON_STEP": call.name, "MESON_ATTEMPT": str(self._number), **env}
+        own = {"MESON_RUN": "local", "MESON_STEP": call.name, "MESON_ATTEMPT": str(self._number)}
+        variables = {**{name: value for name, value in own.items() if _is_required(name, call)}, **env}
         argv, folder, before = sys.argv, os.getcwd(), {name: os.environ.get(name) for name in variables}
         sys.argv = argv[:1]
         training.local_attempts.append(self)
@@ -92,3 +96,13 @@ def _ends_step(error: Exception, call: Call) -> bool:
         return False
     # `local()` reports `sys.exit` as a `MesonError`.
     return not isinstance(error.__cause__, SystemExit) or error.__cause__.code in _FINAL_CODES
+
+
+def _is_required(variable: str, call: Call) -> bool:
+    """Returns whether the file of a step reads a variable only as `environ[…]`.
+
+    Code that allows for its absence may use that to recognize a local run, and to leave out real effects.
+    """
+    code = getattr(unwrapped(call.step)[-1], "__code__", None)
+    source = "".join(linecache.getlines(code.co_filename)) if code else ""
+    return 0 < source.count(variable) == len(re.findall(rf"environ\[.{variable}.\]", source))
