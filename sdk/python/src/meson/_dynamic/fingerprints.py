@@ -16,9 +16,13 @@ def of_json(value: object) -> str:
     return hashlib.sha256(json.dumps(value).encode()).hexdigest()[:32]
 
 
-def of_arguments(value: object) -> str:
-    """Returns a digest of JSON with the content of its files, and without the values of its futures."""
-    return of_json(_stable(value))
+def of_arguments(value: object) -> list[str]:
+    """Returns two digests of JSON: one without the pickles that may differ each time, and one with them.
+
+    Both have the content of its files, and neither has the values of its futures.
+    """
+    stable = _stable(value)
+    return [of_json(_without_pickles(stable)), of_json(stable)]
 
 
 def _stable(value: Any) -> Any:
@@ -43,13 +47,13 @@ def _content(path: str) -> str:
     return digest.hexdigest()
 
 
-def without_pickles(value: Any) -> Any:
+def _without_pickles(value: Any) -> Any:
     """Keeps only the class of a library's object whose pickle may differ each time, like that of a tensor."""
     if isinstance(value, list):
-        return [without_pickles(item) for item in value]
+        return [_without_pickles(item) for item in value]
     if not isinstance(value, dict):
         return value
     tag = value.get(OBJECT, {})
     if tag.get("type") == "pickle" and "versions" in tag and ("torch" in tag["versions"] or is_file(tag["value"])):
         return {OBJECT: tag["class"]}
-    return {key: without_pickles(item) for key, item in value.items()}
+    return {key: _without_pickles(item) for key, item in value.items()}

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import inspect
-import os
 import re
 import sys
 from functools import cache
 from types import CodeType, FrameType
 
-_PACKAGE = os.path.join(os.path.dirname(os.path.dirname(__file__)), "")
+from ..placeholders import PACKAGE
+
 # A wrong match only costs one more start of the function.
 _GUARD = re.compile(r"^\s*(finally\b|(async\s+)?with\b|except\s*:)|\b(Cancelled|BaseException)\b", re.MULTILINE)
 
@@ -27,6 +27,6 @@ def is_guarded(outermost: CodeType) -> bool:
 @cache
 def _has_guard(code: CodeType) -> bool:
     try:
-        return not code.co_filename.startswith(_PACKAGE) and bool(_GUARD.search(inspect.getsource(code)))
+        return not code.co_filename.startswith(PACKAGE) and bool(_GUARD.search(inspect.getsource(code)))
     except OSError:
         return True

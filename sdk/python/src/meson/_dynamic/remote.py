@@ -113,13 +113,9 @@ class Remote(Caller):
         try:
             nodes = self._callees.nodes(fragment, set())
             self.transfers.refuse_own_paths([nodes, fragment.arguments])
-            digests = [
-                fingerprints.of_arguments(it)
-                for it in (fingerprints.without_pickles(fragment.arguments), fragment.arguments)
-            ]
             fields = {
                 "position": self._position,
-                "fingerprint": digests,
+                "fingerprint": fingerprints.of_arguments(fragment.arguments),
                 "place": fragment.place,
                 "is_in_handler": is_in_handler,
                 "releases": self._sources(fragment) if is_in_handler else [],
