@@ -17,6 +17,7 @@ use utoipa::IntoParams;
 use crate::access::{Caller, Place, Sight};
 use crate::content::to_user;
 use crate::error::Refusal;
+use crate::logs::task_id;
 use crate::options::ApiOptions;
 use crate::runs::coverage;
 use crate::uploads::digest as parse_digest;
@@ -116,13 +117,38 @@ pub(crate) async fn register(
     let ((name, id), digest) = (path.into_inner(), parse_digest(&body.digest)?);
     let owner = caller.chosen_owner(body.owner.as_ref())?;
     let found = locate(&state, &sight, &digest, &owner).await?;
+    let task = body.task.as_deref().map(task_id).transpose()?;
+    if let Some(task) = &task {
+        sight.check_run(&task.run).await?;
+        if sight.engine.summary(&task.run).await?.owner != owner {
+            let problem = format!("run {} has another owner than the artifact", task.run);
+            return Err(Refusal::bad_request(
+                problem,
+                "set `owner` to the owner of the run",
+            ));
+        }
+    }
+    if body.file.as_deref().is_some_and(|it| !is_file_name(it)) {
+        return Err(Refusal::bad_request(
+            "`file` is not the name of a file",
+            "use 1 to 255 bytes without a slash",
+        ));
+    }
     let blob = ArtifactRef {
-        name,
+        name: body.file.clone().unwrap_or_else(|| name.clone()),
         digest: digest.to_string(),
         bytes: Bytes(found.bytes),
         directory: body.directory,
     };
-    Ok(HttpResponse::Ok().json(sight.engine.register_artifact(blob, &id, owner).await?))
+    let registered = sight
+        .engine
+        .register_artifact(blob, (&name, &id), owner, task)
+        .await?;
+    Ok(HttpResponse::Ok().json(registered))
+}
+
+fn is_file_name(name: &str) -> bool {
+    !matches!(name, "" | "." | "..") && name.len() <= 255 && !name.contains(['/', '\0'])
 }
 
 #[derive(Deserialize, IntoParams)]

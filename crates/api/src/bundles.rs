@@ -1,7 +1,7 @@
 //! Bundles: the packed files of workflows, by digest.
 //!
 //! A bundle has no owner. So if any owner is hidden from a caller, the digest is not enough to read or use a bundle. The
-//! caller must have uploaded it, or must be able to read a registered workflow that has it.
+//! caller must have uploaded it, or must be able to read a registered workflow that has it. To read it, a run is enough.
 
 use actix_web::HttpResponse;
 use actix_web::error::PayloadError;
@@ -9,6 +9,7 @@ use actix_web::http::StatusCode;
 use actix_web::web::{Data, Path, Payload, Query};
 use bytes::Bytes;
 use meson_artifacts::Digest;
+use meson_core::ids::RunId;
 use meson_core::owner::Owner;
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -23,6 +24,8 @@ use crate::options::ApiOptions;
 pub(crate) struct BundleQuery {
     /// A registered workflow that has the bundle. Needed if other owners are private.
     workflow: Option<String>,
+    /// A run that has the bundle, instead of `workflow`.
+    run: Option<String>,
 }
 
 #[derive(Deserialize, IntoParams)]
@@ -82,7 +85,9 @@ pub(crate) async fn get(
     query: Query<BundleQuery>,
 ) -> Result<HttpResponse, Refusal> {
     caller.check_bundle(&digest)?;
-    check(&state, &caller, &sight, &digest, query.workflow.as_deref()).await?;
+    if !is_of_run(&sight, &digest, query.run.as_deref()).await? {
+        check(&state, &caller, &sight, &digest, query.workflow.as_deref()).await?;
+    }
     access.bodies.respond(state.engine.bundle(&digest)).await
 }
 
@@ -130,6 +135,14 @@ pub(crate) async fn check(
             "upload the bundle first; to read it, name its workflow with `?workflow=NAME`",
         )),
     }
+}
+
+async fn is_of_run(sight: &Sight, digest: &str, run: Option<&str>) -> Result<bool, Refusal> {
+    let Some(run) = run.and_then(|it| it.parse::<RunId>().ok()) else {
+        return Ok(false);
+    };
+    sight.check_run(&run).await?;
+    Ok(sight.engine.run(&run).await?.run.bundle.as_deref() == Some(digest))
 }
 
 async fn is_used(sight: &Sight, digest: &str, workflow: Option<&str>) -> Result<bool, Refusal> {

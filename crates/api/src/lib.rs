@@ -48,6 +48,7 @@ mod reports;
 mod requests;
 mod routes;
 mod runs;
+mod scores;
 mod secrets;
 mod server;
 mod sign_in;

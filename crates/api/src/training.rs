@@ -172,7 +172,7 @@ pub(crate) async fn curves(
 }
 
 /// Joins the summaries of the attempts of one step or iteration.
-async fn views(attempts: &[(LogKey, Store)]) -> Result<Vec<CurveView>, Error> {
+pub(crate) async fn views(attempts: &[(LogKey, Store)]) -> Result<Vec<CurveView>, Error> {
     let mut summaries = Vec::new();
     for (attempt, store) in attempts {
         // `put_summary` has checked it.

@@ -147,6 +147,8 @@ pub(crate) enum Command {
         /// Maximum number of runs to show.
         #[arg(long, default_value_t = 20)]
         limit: usize,
+        #[command(flatten)]
+        ranking: crate::ranking_args::Ranking,
     },
     /// Show the state of a run and of its steps.
     Status {

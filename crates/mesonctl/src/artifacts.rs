@@ -27,7 +27,11 @@ pub(crate) async fn run(
         ArtifactCommand::Show { name, id, owner } => {
             let artifact: ArtifactView =
                 client.get(&path(&name, &id)?, &owner_query(owner)).await?;
-            show::print(json, &artifact, show::artifact)
+            let scores = match json {
+                true => String::new(),
+                false => crate::ranking::of_version(client, artifact.run.as_str()).await,
+            };
+            show::print(json, &artifact, |it| show::artifact(it) + &scores)
         }
         ArtifactCommand::Fetch {
             name,
@@ -57,6 +61,8 @@ pub(crate) async fn run(
                         digest,
                         directory,
                         owner,
+                        task: None,
+                        file: None,
                     },
                 )
                 .await?;

@@ -53,6 +53,8 @@ mod pause;
 mod pool;
 mod profile;
 mod python;
+mod ranking;
+mod ranking_args;
 #[cfg(test)]
 #[path = "../../../docs/reference/generate.rs"]
 mod reference;
@@ -175,12 +177,16 @@ async fn run(cli: Cli) -> Result<(), Failure> {
             state,
             condition,
             limit,
+            ranking,
         } => {
             let filter = runs::RunFilter {
                 workflow,
                 state,
                 condition,
             };
+            if ranking.is_wanted() {
+                return ranking.print(&client()?, &filter, limit, json).await;
+            }
             let page = runs::list(&client()?, &filter, limit, true).await?;
             show::warn_missing_shards("runs", &page.missing);
             show::print(json, &page, show::runs)

@@ -47,7 +47,9 @@ impl Engine {
                 continue;
             };
             let mut registered = self.artifacts_with(name, &id).await?.into_iter();
-            let same = registered.find(|it| it.owner == entry.owner && it.digest == blob.digest);
+            let same = registered.find(|it| {
+                it.owner == entry.owner && it.digest == blob.digest && it.file == blob.name
+            });
             // If other content has replaced it in the registry, its step is unknown.
             found.push(same.unwrap_or(ArtifactView {
                 name: name.to_owned(),
@@ -56,6 +58,7 @@ impl Engine {
                 digest: blob.digest,
                 bytes: blob.bytes.0,
                 directory: blob.directory,
+                file: blob.name,
                 run,
                 step: String::new(),
                 task: String::new(),

@@ -51,17 +51,18 @@ impl Engine {
         Ok(found.into_iter().map(artifact_view).collect())
     }
 
-    /// Registers stored content that no step has produced. It replaces an artifact with this name and id.
+    /// Registers stored content, which the attempt `task` may have produced. It replaces an artifact with this name and id.
     ///
     /// # Errors
     /// The name or the id is invalid, an upgrade is not finished, or the shard is unavailable.
     pub async fn register_artifact(
         &self,
         blob: ArtifactRef,
-        id: &str,
+        (name, id): (&str, &str),
         owner: Owner,
+        task: Option<TaskId>,
     ) -> Result<ArtifactView, EngineError> {
-        let (name, action) = (blob.name.clone(), PutArtifact::ACTION);
+        let (name, action) = (name.to_owned(), PutArtifact::ACTION);
         let is_id = !id.trim().is_empty()
             && id.len() <= ARTIFACT_ID_BYTES
             && !id.contains(char::is_control);
@@ -78,7 +79,9 @@ impl Engine {
         if let Some(shard) = self.node.shard_at(&key) {
             require(&shard, ClusterVersion::V3).await?;
         }
-        let task: TaskId = "upload.upload.1".parse().map_err(codec)?;
+        let task: TaskId = task
+            .map_or_else(|| "upload.upload.1".parse(), Ok)
+            .map_err(codec)?;
         let entry = ArtifactEntry {
             outputs: [(name.clone(), blob.to_value())].into(),
             name,
@@ -171,6 +174,7 @@ pub(super) fn artifact_view(entry: ArtifactEntry) -> ArtifactView {
         digest: entry.blob.digest,
         bytes: entry.blob.bytes.0,
         directory: entry.blob.directory,
+        file: entry.blob.name,
         run: entry.run,
         step: entry.step,
         task: entry.task.to_string(),

@@ -60,7 +60,9 @@ pub use self::sign_on::{
     FinishSignOn, ProviderView, SignOnJob, SignOnStarted, SignedOn, StartSignOn,
 };
 pub use self::stream::StepEvent;
-pub use self::training::{AliasVersion, AliasView, CurveView, RunCurves, SetAlias};
+pub use self::training::{
+    AliasVersion, AliasView, CurveView, RunCurves, RunScores, ScoreView, SetAlias,
+};
 pub use self::workflows::{
     BackfillStarted, BackfillView, DeployWorkflow, OmittedRun, PauseWorkflow, RecentRun,
     ScheduleTimes, ScheduleView, StartBackfill, StartRun, VersionDetail, VersionView,
@@ -156,6 +158,12 @@ pub struct RegisterArtifact {
     /// Default: the first owner of the token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owner: Option<Owner>,
+    /// The attempt that has produced the content. Its run must have the same owner.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub task: Option<String>,
+    /// The name of the file or folder that steps get. Default: the name of the artifact.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub file: Option<String>,
 }
 
 /// An artifact in the registry.
@@ -173,6 +181,9 @@ pub struct ArtifactView {
     pub bytes: u64,
     /// Whether the blob is a packed directory.
     pub directory: bool,
+    /// The name of the file or folder that steps get. Its ending tells Python how to read it.
+    #[serde(default)]
+    pub file: String,
     /// The run, step and attempt that produced the artifact. Run and step are `upload` after `mesonctl artifacts put`.
     pub run: RunId,
     pub step: String,

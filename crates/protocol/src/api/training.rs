@@ -1,8 +1,11 @@
 //! Curves of metrics, and aliases of artifacts.
 
+use std::collections::BTreeMap;
+
 use meson_core::ids::RunId;
 use meson_core::owner::Owner;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use utoipa::ToSchema;
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -36,6 +39,34 @@ pub struct CurveView {
     /// The number of logged values, and of those that are NaN or infinite.
     pub logged: u64,
     pub not_finite: u64,
+}
+
+/// The figures by which runs are ranked.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct RunScores {
+    /// The parameters of the run, and the values of the best trial of each search.
+    pub settings: BTreeMap<String, Value>,
+    /// In the order of the steps, and by name.
+    pub scores: Vec<ScoreView>,
+    /// The steps that have logged metrics, but have no iteration that represents them.
+    pub omitted: Vec<String>,
+    /// Names an attempt whose values are left out, because its store is down.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub missing: Option<String>,
+}
+
+/// One logged metric of one step.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct ScoreView {
+    pub step: String,
+    /// The best trial of a search, the last round of a `repeat`, or the only iteration. Empty outside of loops.
+    pub iteration: String,
+    pub name: String,
+    /// `null`: it is NaN or infinite.
+    pub last: Option<f64>,
+    /// The lowest and the highest finite value. `null`: there is none.
+    pub min: Option<f64>,
+    pub max: Option<f64>,
 }
 
 /// A movable name for one version of an artifact.

@@ -1,0 +1,243 @@
+//! The logged metrics of a run as its results: one last, lowest and highest value for each step and metric.
+
+use std::collections::BTreeMap;
+
+use actix_web::HttpResponse;
+use actix_web::web::{Data, Path};
+use meson_artifacts::{Error, LogKey, Store};
+use meson_core::ids::RunId;
+use meson_core::run::Reuse;
+use meson_core::run::view::{RunView, StepView};
+use meson_engine::ErrorKind;
+use meson_protocol::api::{CurveView, RunScores, ScoreView};
+use serde_json::Value;
+
+use crate::error::Refusal;
+use crate::options::ApiOptions;
+use crate::runs::run_id;
+use crate::training::views;
+
+/// Maximum number of runs through which a reused result is followed.
+const MAX_REUSES: usize = 32;
+
+/// A step outside of loops, or one iteration.
+struct Execution {
+    iteration: String,
+    outputs: BTreeMap<String, Value>,
+    reuse: Option<String>,
+}
+
+pub(crate) async fn show(
+    state: Data<ApiOptions>,
+    run: Path<String>,
+) -> Result<HttpResponse, Refusal> {
+    let id = run_id(&run)?;
+    let run = state.engine.run(&id).await?.run;
+    let keys = state
+        .stores
+        .summaries(&run.id, None)
+        .await
+        .map_err(unreadable)?;
+    let lost = state.engine.attempts_without_store(&id).await?;
+    let mut found = RunScores {
+        settings: run.params.clone(),
+        missing: lost
+            .first()
+            .map(|(task, problem)| format!("the values of {task} are missing: {problem}")),
+        ..RunScores::default()
+    };
+    let mut winners = best_trials(&state, &id, &run, &mut found.settings).await?;
+    for step in &run.steps {
+        let execution = match winners.remove(&step.name) {
+            Some(trial) => iteration(&state, &id, step, &trial).await?,
+            None => only_execution(&state, &id, step).await?,
+        };
+        let mut curves = Vec::new();
+        if let Some(execution) = execution {
+            curves = curves_of(&keys, &step.name, &execution).await?;
+            if curves.is_empty() {
+                curves = reused_curves(&state, &run, &step.name, execution).await?;
+            }
+        }
+        if curves.is_empty() && keys.iter().any(|(it, _)| it.step == step.name) {
+            found.omitted.push(step.name.clone());
+        }
+        found.scores.extend(curves.into_iter().map(score));
+    }
+    Ok(HttpResponse::Ok().json(found))
+}
+
+fn unreadable(error: Error) -> Refusal {
+    Refusal::store("read metrics", &error)
+}
+
+/// Returns the best iteration of each finished search by its step, and adds its values to `settings`.
+async fn best_trials(
+    state: &ApiOptions,
+    id: &RunId,
+    run: &RunView,
+    settings: &mut BTreeMap<String, Value>,
+) -> Result<BTreeMap<String, String>, Refusal> {
+    let mut found = BTreeMap::new();
+    for chooser in run.steps.iter().filter(|it| it.kind == "best_trial") {
+        let definition = state.engine.definition(id).await?;
+        let search = definition
+            .step_named(&chooser.name)
+            .and_then(|(_, it)| definition.trials_of(it));
+        let Some(((_, trials, _), best)) = search.zip(only_execution(state, id, chooser).await?)
+        else {
+            continue;
+        };
+        let Some(trial) = best.outputs.get("trial").and_then(Value::as_u64) else {
+            continue;
+        };
+        found.insert(trials.name.clone(), inside(&best.iteration, trial));
+        for (name, value) in best
+            .outputs
+            .get("params")
+            .and_then(Value::as_object)
+            .into_iter()
+            .flatten()
+        {
+            let name = match settings.contains_key(name) {
+                true => format!("{}.{name}", trials.name),
+                false => name.clone(),
+            };
+            settings.insert(name, value.clone());
+        }
+    }
+    Ok(found)
+}
+
+/// Returns the position of an iteration in an outer one, which is empty outside of loops.
+fn inside(outer: &str, number: u64) -> String {
+    match outer {
+        "" => number.to_string(),
+        _ => format!("{outer}-{number}"),
+    }
+}
+
+/// Returns the step itself, its last round, or its only iteration. `None`: it has several iterations, or none.
+async fn only_execution(
+    state: &ApiOptions,
+    id: &RunId,
+    step: &StepView,
+) -> Result<Option<Execution>, Refusal> {
+    match (&step.iterations, step.round) {
+        (None, None) => iteration(state, id, step, "").await,
+        (None, Some(round)) => {
+            iteration(state, id, step, &round.saturating_sub(1).to_string()).await
+        }
+        (Some(all), None) if all.total == 1 => next_iteration(state, id, step, None).await,
+        (Some(_), _) => Ok(None),
+    }
+}
+
+async fn iteration(
+    state: &ApiOptions,
+    id: &RunId,
+    step: &StepView,
+    position: &str,
+) -> Result<Option<Execution>, Refusal> {
+    if position.is_empty() {
+        return Ok(Some(Execution {
+            iteration: String::new(),
+            outputs: step.outputs.clone(),
+            reuse: step.reuse.clone(),
+        }));
+    }
+    let (outer, last) = position.rsplit_once('-').unwrap_or(("", position));
+    let before = last.parse::<u64>().ok().and_then(|it| it.checked_sub(1));
+    // An outer position sorts before all positions in it.
+    let after = before.map_or_else(|| outer.to_owned(), |it| inside(outer, it));
+    let next = next_iteration(
+        state,
+        id,
+        step,
+        Some(after.as_str()).filter(|it| !it.is_empty()),
+    )
+    .await?;
+    Ok(next.filter(|it| it.iteration == position))
+}
+
+async fn next_iteration(
+    state: &ApiOptions,
+    id: &RunId,
+    step: &StepView,
+    after: Option<&str>,
+) -> Result<Option<Execution>, Refusal> {
+    let page = state.engine.iterations(id, &step.name, after, 1).await?;
+    Ok(page.items.into_iter().next().map(|it| Execution {
+        iteration: it.iteration,
+        outputs: it.outputs,
+        reuse: it.reuse,
+    }))
+}
+
+async fn curves_of(
+    keys: &[(LogKey, Store)],
+    step: &str,
+    execution: &Execution,
+) -> Result<Vec<CurveView>, Refusal> {
+    let own = keys
+        .iter()
+        .filter(|(it, _)| it.step == step && it.iteration == execution.iteration);
+    let mut attempts: Vec<_> = own.cloned().collect();
+    attempts.sort_by_key(|(it, _)| it.attempt);
+    views(&attempts).await.map_err(unreadable)
+}
+
+/// Returns the curves from the run that has computed a reused result, if that run still has the same result.
+async fn reused_curves(
+    state: &ApiOptions,
+    run: &RunView,
+    step: &str,
+    mut execution: Execution,
+) -> Result<Vec<CurveView>, Refusal> {
+    let prefix = Reuse::From(String::new()).to_string();
+    for _ in 0..MAX_REUSES {
+        let source = execution
+            .reuse
+            .as_deref()
+            .and_then(|it| it.strip_prefix(&prefix));
+        let Some(id) = source.and_then(|it| run_id(it).ok()) else {
+            break;
+        };
+        let source = match state.engine.run(&id).await {
+            Err(error) if error.kind() == ErrorKind::NotFound => break,
+            source => source?.run,
+        };
+        // The run of another owner may be private.
+        let same = source
+            .steps
+            .iter()
+            .find(|it| it.name == step && source.owner == run.owner);
+        let Some(same) = same else { break };
+        let earlier = iteration(state, &id, same, &execution.iteration).await?;
+        let Some(earlier) = earlier.filter(|it| it.outputs == execution.outputs) else {
+            break;
+        };
+        let keys = state
+            .stores
+            .summaries(&source.id, Some(step))
+            .await
+            .map_err(unreadable)?;
+        let curves = curves_of(&keys, step, &earlier).await?;
+        if !curves.is_empty() {
+            return Ok(curves);
+        }
+        execution = earlier;
+    }
+    Ok(Vec::new())
+}
+
+fn score(curve: CurveView) -> ScoreView {
+    ScoreView {
+        min: curve.values.iter().copied().reduce(f64::min),
+        max: curve.values.iter().copied().reduce(f64::max),
+        last: curve.last,
+        step: curve.step,
+        iteration: curve.iteration,
+        name: curve.name,
+    }
+}
