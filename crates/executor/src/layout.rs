@@ -6,6 +6,7 @@
 //!     others/             the files of the workflow that are not in the key of a cached function
 //!     in/                 inputs
 //!     out/                artifacts that the process writes
+//!     kept/               the written files that the step keeps, during their upload
 //!     spark/              temporary files of Spark
 //!     values              the file MESON_VALUES
 //!     output, progress    the files MESON_OUTPUT and MESON_PROGRESS
@@ -89,6 +90,10 @@ impl Layout {
 
     pub fn artifact(&self, name: &str) -> PathBuf {
         self.artifacts().join(name)
+    }
+
+    pub fn kept(&self) -> PathBuf {
+        self.root.join("kept")
     }
 
     pub fn values(&self) -> PathBuf {

@@ -12,7 +12,7 @@ use meson_protocol::files::open_file;
 use serde_json::Value;
 
 use super::results::Results;
-use super::{Attempt, external, file_order};
+use super::{Attempt, external, file_order, workdir};
 use crate::environment::variable;
 use crate::failure::TaskFailure;
 use crate::layout::Layout;
@@ -44,7 +44,9 @@ pub(super) async fn outputs(
         .iter()
         .map(|artifact| artifact.name.clone())
         .collect();
-    let parsed = outputs::parse(&content, &spec.outputs, &produced)?;
+    let mut declared = spec.outputs.clone();
+    declared.retain(|name| name != workdir::OUTPUT || !attempt.workdir.keeps());
+    let parsed = outputs::parse(&content, &declared, &produced)?;
     // JSON may have written a value with escapes.
     if parsed
         .values
@@ -77,6 +79,14 @@ pub(super) async fn outputs(
         };
         let stored = results.store(name, &path).await?;
         all.insert(name.clone(), file_order::reference(&stored, path).await?);
+    }
+    if declared.len() < spec.outputs.len() {
+        let folder = attempt.workdir.gather(attempt, &secrets.masker()).await?;
+        let stored = results.store(workdir::OUTPUT, &folder).await?;
+        all.insert(
+            workdir::OUTPUT.to_owned(),
+            file_order::reference(&stored, folder).await?,
+        );
     }
     results.keep().await;
     Ok(all)

@@ -3,7 +3,7 @@
 //! 1. [`prepare`] creates the folder, and downloads the files of the workflow and the `inputs`.
 //! 2. `process_runner` or `warm_runner` runs the step as a process, under a `supervisor`. Containers run in [`crate::docker`].
 //!    Meanwhile, `training` commits its `checkpoints` and reads its metrics. `calls` serves a dynamic function.
-//! 3. `collect` reads the outputs, and `results` stores their files.
+//! 3. `collect` reads the outputs, and `results` stores their files. `workdir` keeps or names the other `written` files.
 //!
 //! The worker sends [`TaskEvent`](crate::runner::TaskEvent)s. After the last one, `Ended`, none of its processes is
 //! left.
@@ -25,8 +25,11 @@ mod retention;
 mod supervisor;
 mod training;
 mod warm_runner;
+mod workdir;
+mod written;
 
 use std::path::Path;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -40,6 +43,7 @@ use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
 use self::inputs::Provided;
 use self::training::{Interruption, Training};
+use self::workdir::Workdir;
 use crate::coordinators::{Clients, Coordinators};
 use crate::docker;
 use crate::environment;
@@ -142,6 +146,7 @@ pub async fn run(
                         coordinators: &coordinators,
                         events: &events,
                         gpus: &gpus,
+                        workdir: &Workdir::default(),
                     };
                     attempt.run(&mut stop).await
                 }
@@ -237,6 +242,7 @@ struct Attempt<'a> {
     coordinators: &'a Coordinators,
     events: &'a EventSender,
     gpus: &'a Claim,
+    workdir: &'a Workdir,
 }
 
 impl Attempt<'_> {
@@ -272,6 +278,10 @@ impl Attempt<'_> {
         {
             failure.message = secrets.masker().mask(&failure.message);
         }
+        let succeeded = matches!(&outcome, Outcome::Completed(it) if it.failure.is_none());
+        self.workdir
+            .report(self, &secrets.masker(), succeeded)
+            .await;
         outcome
     }
 
@@ -307,6 +317,10 @@ impl Attempt<'_> {
             never = report.follow() => match never {},
         };
         drop(progress);
+        self.workdir.has_checkpoint.store(
+            training.has_checkpoint.load(Ordering::Relaxed),
+            Ordering::Relaxed,
+        );
         report.finish().await;
         let RunResult { cause, usage } = match result {
             Ok(result) => result,

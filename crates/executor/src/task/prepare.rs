@@ -144,6 +144,7 @@ pub(super) async fn download(
             TaskFailure::infrastructure(format!("cannot write {}: {error}", file.display()))
         })?;
     }
+    attempt.workdir.prepare(attempt, artifacts).await?;
     Ok(provided)
 }
 

@@ -59,6 +59,7 @@ impl<'a> Results<'a> {
                 other => TaskFailure::infrastructure(message).retryable(other.is_retryable()),
             }
         })?;
+        self.attempt.workdir.mark_stored(path);
         Ok(ArtifactRef {
             name: name.to_owned(),
             digest: blob.digest.to_string(),

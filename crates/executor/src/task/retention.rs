@@ -118,6 +118,7 @@ impl Retention {
             let remove = |folder: &Path| report(folder, spare.recycle(folder, &place));
             // The store has the checkpoint.
             remove(&layout.training());
+            report(&layout.kept(), remove_old(&layout.kept()));
             if succeeded {
                 for folder in [layout.work(), layout.inputs(), layout.artifacts()] {
                     remove(&folder);

@@ -74,7 +74,7 @@ pub(super) struct Training<'a> {
     /// Stops the process.
     stop: watch::Sender<Option<Duration>>,
     has_ended: CancellationToken,
-    has_checkpoint: AtomicBool,
+    pub(super) has_checkpoint: AtomicBool,
     has_notice: AtomicBool,
     has_saved_after_notice: CancellationToken,
     is_stopped: AtomicBool,
