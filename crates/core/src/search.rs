@@ -31,6 +31,9 @@ pub struct Search {
     /// Whether each logged step is an epoch, and a stopped trial never continues. Needs cluster version 4.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub without_checkpoints: bool,
+    /// The names of settings that no variable can have, like `optimizer.lr`, by variable. Needs cluster version 4.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub names: BTreeMap<String, String>,
 }
 
 /// A step of the metric, and its value there.
@@ -182,6 +185,7 @@ mod tests {
             first_rung: 1,
             reduction: 3,
             without_checkpoints: false,
+            names: BTreeMap::new(),
         }
     }
 

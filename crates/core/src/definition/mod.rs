@@ -354,7 +354,7 @@ impl Step {
             _ if self
                 .search
                 .as_ref()
-                .is_some_and(|it| it.without_checkpoints) =>
+                .is_some_and(|it| it.without_checkpoints || !it.names.is_empty()) =>
             {
                 ClusterVersion::V4
             }

@@ -129,6 +129,7 @@ fn search(trials: usize, at_once: u32) -> Definition {
         first_rung: 1,
         reduction: 3,
         without_checkpoints: false,
+        names: Default::default(),
     };
     let trial = step("a").with(|it| it.search = Some(settings));
     let best = noop("best").with(|it| {

@@ -133,6 +133,7 @@ fn settings(args: &Arguments<'_>) -> Result<Search, Fault> {
         first_rung: args.integer("first_rung", 0)?.unwrap_or(1),
         reduction: args.integer("reduction", 2)?.unwrap_or(3),
         without_checkpoints: args.boolean("without_checkpoints")?,
+        names: Default::default(),
     })
 }
 

@@ -5,6 +5,8 @@ The flow becomes a tree, stored as a flat list. A parent comes before its childr
 
 from __future__ import annotations
 
+import re
+
 from ._graph import batch_steps, edges, limits
 from .flow import Block, Call, ForEach, Parallel, Parameter, Repeat, When, flat, free_name, name_calls
 from ._runtime.functions import Function
@@ -115,7 +117,7 @@ class _Lowering:
         return {**fields, "max_rounds": loop.max_rounds, **({"carry": carry} if carry else {})}
 
     def _name(self, variable: Source) -> None:
-        name = variable.name if variable.name.isascii() and variable.name[0].isalpha() else "item"
+        name = re.sub(r"\W", "_", variable.name) if variable.name.isascii() and variable.name[:1].isalpha() else "item"
         variable.name = free_name(f"{name}_" if name in RESERVED else name, self._taken)
         self._taken.add(variable.name)
 
@@ -138,6 +140,10 @@ class _Lowering:
             self._visible[variable.name] = variable
         body = self.visit(_body(loop), number)
         self._visible, self._taken = around, taken
+        names = {variable.name: name for (variable, _), name in zip(over, loop.given) if variable.name != name}
+        trial = self.nodes[body]["kind"].get("step", {})
+        if "search" in trial and not all(name.isidentifier() for name in names.values()):
+            trial["search"]["names"] = names
         return {
             "over": [[variable.name, values] for variable, values in over],
             **({"zip": True} if loop.zip else {}),

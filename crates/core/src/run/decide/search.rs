@@ -199,6 +199,7 @@ impl Transition<'_> {
         let items = items.map_err(|error| error.to_string())?.into_iter();
         let params: serde_json::Map<_, _> = items
             .filter(|(name, _)| own.contains(&name.as_str()))
+            .map(|(name, value)| (search.names.get(&name).cloned().unwrap_or(name), value))
             .collect();
         let scores: Vec<Value> = trials
             .iter()
