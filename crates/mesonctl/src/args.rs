@@ -80,11 +80,11 @@ pub(crate) enum Command {
         #[command(flatten)]
         params: Params,
     },
-    /// Start a run of a workflow file or of a registered workflow, and print the run's id.
+    /// Start a run of a workflow file or of a registered workflow, and print the run's id. Or run a command, and follow its log.
     Run {
         /// Workflow file, like `train.star` or `pipeline.py`, or the name of a registered workflow: `train` or `train@3`.
-        #[arg(value_name = "FILE|NAME[@VERSION]", value_hint = ValueHint::FilePath)]
-        workflow: String,
+        #[arg(value_name = "FILE|NAME[@VERSION]", value_hint = ValueHint::FilePath, required_unless_present = "command")]
+        workflow: Option<String>,
         #[command(flatten)]
         params: Params,
         /// Add a tag to the run, for filters. Can be repeated.
@@ -102,7 +102,11 @@ pub(crate) enum Command {
         /// Pause the run when it reaches this step. Can be repeated.
         #[arg(long, value_name = "STEP")]
         pause_before: Vec<String>,
+        #[command(flatten)]
+        script: Box<crate::script_args::ScriptArgs>,
     },
+    /// Download the files that a command has written, or another output that is a file or folder.
+    Fetch(crate::script_args::FetchArgs),
     /// Run one step of a workflow file alone, and print its log and its outputs.
     Step(StepArgs),
     /// Register a new version of a workflow, with its schedule.

@@ -112,7 +112,7 @@ async fn fetch(
     to: Option<PathBuf>,
     file: Option<PathBuf>,
 ) -> Result<(), Failure> {
-    let mut query = owner_query(owner);
+    let query = owner_query(owner);
     let artifact: ArtifactView = client.get(&path(name, id)?, &query).await?;
     let blob = BlobRef::from_parts(&artifact.digest, artifact.bytes, artifact.directory);
     let blob = blob.map_err(|error| {
@@ -135,6 +135,22 @@ async fn fetch(
         .and_then(Path::file_name)
         .unwrap_or(name.as_ref());
     let target = to.unwrap_or_else(|| own_name.into());
+    let (content, what) = (
+        format!("{}/content", path(name, id)?),
+        format!("{name} {id}"),
+    );
+    save(client, (&content, query), &what, &blob, file, &target).await
+}
+
+/// Downloads `blob`, or its `file`, from a route with a query. Prints `target`, which must not exist.
+pub(crate) async fn save(
+    client: &Client,
+    (content, mut query): (&str, Vec<(&str, String)>),
+    what: &str,
+    blob: &BlobRef,
+    file: Option<PathBuf>,
+    target: &Path,
+) -> Result<(), Failure> {
     if target.exists() {
         return Err(Failure::input(format!(
             "{} exists already; choose another path with --to",
@@ -148,22 +164,24 @@ async fn fetch(
     // Only a download of the same content may continue this file.
     let key = Digest::of(format!("{} {file:?}", blob.digest).as_bytes()).to_hex();
     let part = target.with_file_name(format!(".meson-{}.part", &key[..16]));
-    let content = format!("{}/content", path(name, id)?);
-    let _lock = transfers::download(client, &content, &query, &part).await?;
+    let _lock = transfers::download(client, content, &query, &part).await?;
     // The coordinator has verified the pieces of a part.
     let is_part = file.is_some() && part.metadata().is_ok_and(|it| it.len() < blob.bytes);
     let verified = if is_part {
         Ok(())
     } else {
-        verify_download(&blob, &part)
+        verify_download(blob, &part)
     };
     let saved = verified.map_err(|_| {
-        Failure::unreachable(format!("cannot store {name} {id}: the download does not have the digest {}; repeat the command", blob.digest))
+        Failure::unreachable(format!(
+            "cannot store {what}: the download does not have the digest {}; repeat the command",
+            blob.digest
+        ))
     });
-    let saved = saved.and_then(|()| match artifact.directory {
-        true => unpack_download(&part, file.as_deref(), &target)
+    let saved = saved.and_then(|()| match blob.is_directory() {
+        true => unpack_download(&part, file.as_deref(), target)
             .map_err(|error| Failure::input(error.to_string())),
-        false => save_file(&part, &target)
+        false => save_file(&part, target)
             .map_err(|error| Failure::input(format!("cannot write {}: {error}", target.display()))),
     });
     let _ = std::fs::remove_file(&part);

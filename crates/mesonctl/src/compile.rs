@@ -110,7 +110,7 @@ fn installs_packages(definition: &Definition) -> bool {
     })
 }
 
-fn packed((answer, folder): (Answer, TempDir)) -> Workflow {
+pub(crate) fn packed((answer, folder): (Answer, TempDir)) -> Workflow {
     Workflow {
         definition: answer.definition,
         files: answer.files,
@@ -143,7 +143,7 @@ pub(crate) async fn readable(
 }
 
 /// Checks the definition as a coordinator does.
-fn validated(workflow: Workflow) -> Result<Workflow, Failure> {
+pub(crate) fn validated(workflow: Workflow) -> Result<Workflow, Failure> {
     let Err(problems) = meson_core::validate::validate(&workflow.definition) else {
         return Ok(workflow);
     };

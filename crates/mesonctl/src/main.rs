@@ -2,6 +2,7 @@
 //!
 //! `main` parses the arguments and calls one function for each command. Imports point down this list:
 //!
+//! * [`script`]: runs a command without a workflow file. [`fetch`]: downloads its files.
 //! * [`workflow`]: checks and submits workflows. [`step`]: runs one step alone. [`registry`]: registered workflows. [`watch`]: follows a
 //!   run. [`profile`]: resource usage of recent runs. [`runs`]: lists runs, and changes many at once.
 //!   [`status`]: a run and its steps. [`pause`]: pauses runs and skips steps. [`failures`]: failed iterations by cause. [`logs`],
@@ -40,6 +41,7 @@ mod errors;
 mod explain;
 mod failure;
 mod failures;
+mod fetch;
 mod gates;
 mod limits;
 mod local;
@@ -61,6 +63,8 @@ mod reference;
 mod registry;
 mod replies;
 mod runs;
+mod script;
+mod script_args;
 mod secrets;
 mod shape;
 mod shell;
@@ -150,6 +154,7 @@ async fn run(cli: Cli) -> Result<(), Failure> {
             wait,
             force,
             pause_before,
+            script,
         } => {
             let options = workflow::SubmitOptions {
                 wait,
@@ -160,8 +165,12 @@ async fn run(cli: Cli) -> Result<(), Failure> {
                 key,
             };
             local::start_if_needed(&target()?, timeout).await?;
+            let Some(workflow) = workflow.or_else(|| script::as_workflow(&script)) else {
+                return Box::pin(script::run(&client()?, &script, &params.params, options)).await;
+            };
             workflow::start(&client()?, &workflow, &params.params, options).await
         }
+        Command::Fetch(args) => fetch::run(&client()?, args).await,
         Command::Step(args) => {
             local::start_if_needed(&target()?, timeout).await?;
             step::run(&client()?, args, json).await

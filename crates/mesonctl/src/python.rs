@@ -34,6 +34,9 @@ pub(crate) struct Answer {
     /// The files that values in the definition refer to.
     #[serde(default)]
     pub(crate) uploads: Vec<PathBuf>,
+    /// Tags for the run of a command, such as its git commit.
+    #[serde(default)]
+    pub(crate) tags: BTreeMap<String, String>,
 }
 
 /// Returns the answer with the folder that has its files. `None`: this machine has no usable Python.

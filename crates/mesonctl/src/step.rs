@@ -137,7 +137,11 @@ async fn output(
     Ok(Some(values.collect()))
 }
 
-async fn iterations(client: &Client, run: &str, step: &str) -> Result<Vec<IterationView>, Failure> {
+pub(crate) async fn iterations(
+    client: &Client,
+    run: &str,
+    step: &str,
+) -> Result<Vec<IterationView>, Failure> {
     let path = format!("{}/steps/{}/iterations", run_path(run)?, valid_name(step)?);
     let mut all = Vec::new();
     let mut after = None;

@@ -194,7 +194,7 @@ pub(crate) async fn send(
 }
 
 /// Prints the id of a new run. With `--wait`, follows the run.
-async fn report(
+pub(crate) async fn report(
     client: &Client,
     accepted: &RunAccepted,
     options: &SubmitOptions,

@@ -53,6 +53,7 @@ if TYPE_CHECKING:
     from ._graph.programs import scala as scala
     from ._graph.programs import spark as spark
     from ._graph.programs import wait_for as wait_for
+    from ._graph.scripts import Script as Script
     from .runs import Run as Run
     from .runs import RunFailed as RunFailed
     from ._graph.sampling import integers as integers
@@ -88,6 +89,7 @@ _NAMES = {
     "Future": ("meson._dynamic.futures", "Future"),
     "Run": ("meson.runs", "Run"),
     "RunFailed": ("meson.runs", "RunFailed"),
+    "Script": ("meson._graph.scripts", "Script"),
     "StepFailed": ("meson._runtime.failures", "StepFailed"),
     "StepOutOfMemory": ("meson._runtime.failures", "StepOutOfMemory"),
     "StepTimeout": ("meson._runtime.failures", "StepTimeout"),
@@ -148,7 +150,7 @@ _NAMES = {
 if not TYPE_CHECKING:
     _USUAL = {"batches", "concat", "inputs", "items", "output", "params", "pickle", "r", "text"}
     _USUAL |= {"alias", "checkpoint", "checkpoint_dir", "integers", "log", "log_uniform", "must_stop", "promote", "uniform"}
-    _USUAL |= {"Cancelled", "Future", "start"}
+    _USUAL |= {"Cancelled", "Future", "Script", "start"}
     __all__ = ["MesonError", *sorted(_NAMES.keys() - _USUAL)]
 
 # The packages that a template has imported, although the step has not come to their import yet. See `forks`.

@@ -8,6 +8,7 @@ import io
 import os
 import sys
 import tarfile
+import warnings
 from collections.abc import Iterator
 
 from . import MesonError
@@ -16,8 +17,8 @@ SAME_PACKAGES = ".meson-packages/requirements.txt"
 
 # See `MAX_BUNDLE_BYTES` and `MAX_UNPACKED_BYTES` in crates/artifacts/src/bundle.rs.
 _MAX_BYTES = 16 << 20
-_MAX_UNPACKED_BYTES = 256 << 20
-_MAX_FILES = 100_000
+MAX_UNPACKED_BYTES = 256 << 20
+MAX_FILES = 100_000
 
 _REMEDY = "pass data to the workflow as an argument of type pathlib.Path, or read it from shared storage"
 
@@ -32,6 +33,8 @@ class Bundle:
         # Why each file is in it, for errors.
         self._reasons: dict[str, str] = {}
         self._bytes = 0
+        # What to do if it is too large.
+        self.remedy = _REMEDY
 
     def path_of(self, file: str) -> str | None:
         """Returns the path of a file in the bundle. `None`: it is outside of the root. A link keeps its name."""
@@ -48,13 +51,14 @@ class Bundle:
         if path is None:
             raise MesonError(f"cannot use {what}: {full} is not in {self.root}; move it there, or link it there")
         found = []
+        _warn_about_private_files(full, what)
         try:
             # Sizes come first, so that a folder with gigabytes is refused before it is read.
             size = 0
             for inside in _files_below(full):
                 found.append(inside)
                 size += os.path.getsize(inside)
-                if size > _MAX_UNPACKED_BYTES or len(found) > _MAX_FILES:
+                if size > MAX_UNPACKED_BYTES or len(found) > MAX_FILES:
                     raise MesonError(f"cannot use {what}: it is too large for the limit of 16 MB; {_REMEDY}")
         except OSError as error:
             raise MesonError(
@@ -70,7 +74,7 @@ class Bundle:
             return
         try:
             with open(file, "rb") as opened:
-                content = opened.read(_MAX_UNPACKED_BYTES + 1)
+                content = opened.read(MAX_UNPACKED_BYTES + 1)
                 self.put(path, content, what, _permissions(opened.fileno(), content))
         except OSError as error:
             raise MesonError(f"cannot use {what}: {error.strerror} ({file})") from None
@@ -78,7 +82,7 @@ class Bundle:
     def put(self, path: str, content: bytes, what: str, mode: int = 0o644) -> None:
         self.files[path], self._reasons[path] = (mode, content), what
         self._bytes += len(content)
-        if self._bytes > _MAX_UNPACKED_BYTES:
+        if self._bytes > MAX_UNPACKED_BYTES:
             raise self._too_large()
 
     def digest(self, path: str) -> str:
@@ -100,7 +104,7 @@ class Bundle:
         largest = max(self.files, key=lambda path: len(self.files[path][1]))
         return MesonError(
             f"cannot upload the files of the workflow: they have {self._bytes >> 20} MB, more than the limit of 16 MB; "
-            f"the largest is {largest}, for {self._reasons[largest]}; {_REMEDY}"
+            f"the largest is {largest}, for {self._reasons[largest]}; {self.remedy}"
         )
 
 
@@ -115,6 +119,15 @@ class _Limited(io.BytesIO):
         if self.tell() + len(data) > _MAX_BYTES:
             raise self._bundle._too_large()
         return super().write(data)
+
+
+def _warn_about_private_files(folder: str, what: str) -> None:
+    if found := [name for name in (".git", ".env", ".venv") if os.path.exists(os.path.join(folder, name))]:
+        message = (
+            f"{what} also sends {' and '.join(found)} to the cluster, even if git ignores them; name only the files "
+            "that the step needs, or use meson.Script, which respects .gitignore"
+        )
+        warnings.warn(message, stacklevel=1)
 
 
 def _files_below(path: str) -> Iterator[str]:

@@ -550,6 +550,8 @@ class Recording:
         self.defaults = defaults or {}
         # Whether the calls are those of a dynamic workflow.
         self.is_dynamic = False
+        # In a dynamic workflow, replaces a future or a file by a placeholder.
+        self.separate: Callable[[Any], Any] = lambda value: value
         # The working directory of the user, if this process has another one.
         self.folder = ""
         self.uploads = uploads

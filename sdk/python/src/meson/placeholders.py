@@ -161,6 +161,8 @@ class Placeholder(Unknown):
             raise AttributeError(name)
         if not self._keys and name in (*(self._source.outputs or ()), *self._source.field_names()):
             return self[name]
+        if name in ("map", "search") and self._source.is_program:
+            raise MesonError(f'cannot use .{name} on {self._describe()}{user_line()}; write meson.Script("a.py").{name}(...)')
         if name == "keys":
             self._refuse("use ** or .keys() with", 'pass the whole dict, or name each argument: rate=value["rate"]')
         remedy = f'do it in a step, or write ["{name}"] for a field of a dict or dataclass, and [0] for one of a tuple'

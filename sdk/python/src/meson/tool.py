@@ -9,13 +9,17 @@ import json
 import os
 import shutil
 import sys
-from typing import Any
+import warnings
+from typing import TYPE_CHECKING, Any
 
 from . import MesonError
 from ._shipping import local_packages
 from ._shipping.project import Project
 from .bundle import Bundle
 from .call import module_name
+
+if TYPE_CHECKING:
+    from ._graph.compiler import Compiled
 
 
 def main(folder: str) -> None:
@@ -24,7 +28,10 @@ def main(folder: str) -> None:
     # This package is imported, and the folder must not hide modules of the user.
     del sys.path[0]
     try:
-        answer, bundle = _python_file(request, folder) if "file" in request else _language_file(request)
+        if "script" in request:
+            answer, bundle = _command(request["script"], folder)
+        else:
+            answer, bundle = _python_file(request, folder) if "file" in request else _language_file(request)
         answer.update(files=sorted(bundle.files), bundle=os.path.join(folder, "bundle"))
         with open(answer["bundle"], "wb") as packed:
             packed.write(bundle.pack()[1])
@@ -71,11 +78,26 @@ def _python_file(request: dict[str, Any], folder: str) -> tuple[dict[str, Any], 
         raise MesonError(f"{file} {problem}; write {names or '@workflow above a function'}")
     with deploying():
         compiled = chosen[0].compile()
+    return _answer(compiled, folder), compiled.bundle
+
+
+def _command(request: dict[str, Any], folder: str) -> tuple[dict[str, Any], Bundle]:
+    from ._scripts import command
+
+    with warnings.catch_warnings(record=True) as caught:
+        compiled = command.compile(request)
+    for warning in caught:
+        if warning.category is UserWarning:
+            print(f"warning: {warning.message}", file=sys.stderr)
+    return {**_answer(compiled, folder), "tags": command.tags(request["command"])}, compiled.bundle
+
+
+def _answer(compiled: Compiled, folder: str) -> dict[str, Any]:
     uploads = []
     for number, path in enumerate(compiled.uploads.used_by(compiled.definition).values()):
         # This process deletes its own files when it ends.
         uploads.append(shutil.copyfile(path, os.path.join(folder, f"upload-{number}")))
-    return {"definition": compiled.definition, "params": compiled.nulls, "uploads": uploads}, compiled.bundle
+    return {"definition": compiled.definition, "params": compiled.nulls, "uploads": uploads}
 
 
 def _import(file: str) -> Any:

@@ -214,13 +214,15 @@ def run_workflow(
 
 def start(function: Callable[..., Any], /, *arguments: Any, **named: Any) -> Future[Any]:
     """Starts any call of a dynamic workflow, and returns a future: `start(fit.map, parts)`, `start(meson.python, "a.py")`."""
+    from ._graph.scripts import Script
     from .placeholders import user_line
     from .steps import Step
 
     running, step = caller(), getattr(function, "__self__", None)
     if isinstance(function, (Step, Workflow)):
         return function.start(*arguments, **named)
-    if running and (function in (step.map, step.search) if isinstance(step, Step) else hasattr(function, "adds_steps")):
+    is_loop = isinstance(step, (Step, Script)) and function in (step.map, step.search)
+    if running and (is_loop or isinstance(function, Script) or hasattr(function, "adds_steps")):
         return running.start(function, arguments, named)
     remedy = "pass a step, its map or search, a workflow, or a program" if running else "use @workflow(dynamic=True)"
     raise MesonError(f"cannot start {function!r}{user_line()}; {remedy}")

@@ -22,7 +22,8 @@ ARGUMENTS = Source("call", "the arguments")
 # The argument with the futures of `Step.after`. The step does not get it.
 AFTER = "(after)"
 # The readers of their arguments expect lists and texts as keys, as in a graph.
-_LOOSE = ("meson._graph.programs", "meson._graph.batch_steps")
+_PROGRAMS = ("meson._graph.programs", "meson._graph.scripts")
+_LOOSE = (*_PROGRAMS, "meson._graph.batch_steps")
 
 
 class Fragment:
@@ -40,15 +41,16 @@ class Fragment:
         self, function: Callable[..., Any], positional: tuple[Any, ...], named: dict[str, Any], is_graph: bool
     ) -> Any:
         """Returns what the function returns, usually a placeholder. `is_graph`: it calls a graph workflow."""
-        self._is_program = function.__module__ == _LOOSE[0]
+        self._is_program = function.__module__ in _PROGRAMS
         self.files.is_exact = not is_graph and function.__module__ not in _LOOSE
         # Only these look at their arguments, and know placeholders.
         if not isinstance(function, Step) and not is_graph:
             positional = tuple(self._hidden(it, 0) for it in positional)
-            named = {name: it if name == "files" else self._hidden(it, 0) for name, it in named.items()}
+            named = {name: it if name in ("files", "keep") else self._hidden(it, 0) for name, it in named.items()}
         with Recorder(self, self.files, self._defaults) as self.flow:
             flow.recording().is_dynamic = True
             flow.recording().folder = self._folder
+            flow.recording().separate = lambda value: self._hidden(value, 1)
             returned = function(*positional, **named)
         self.calls = flow.calls(self.flow)
         for part in flow.parts_in(self.flow):

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from .. import MesonError, flow, lowering, packages
 from .._client.shell import Shell
 from .._runtime.functions import is_step, unwrapped
-from .._shipping import installed, left_behind, local_packages, seeds, syntax, targets
+from .._shipping import installed, left_behind, local_packages, seeds, syntax, targets, worktree
 from .._shipping.modules import Module
 from .._shipping.project import Project, steps_of
 from .._values.forms import FLOAT, OBJECT
@@ -73,6 +73,11 @@ class Compiled(NamedTuple):
             raise MesonError(
                 "cannot run a dynamic workflow: the cluster needs version 4 for it; ask its operator to run "
                 "`mesonctl cluster upgrade`"
+            )
+        if cluster.get("version", 4) < 4 and any("names" in it.get("search", ()) for it in steps_of(self.definition)):
+            raise MesonError(
+                "cannot search settings with dots or dashes in their names: the cluster needs version 4 for them; ask "
+                "its operator to run `mesonctl cluster upgrade`"
             )
         owner, region = self.definition.get("owner", ""), self.definition.get("region", "")
         place = {"owner": owner, "region": region, "residency": ",".join(sorted(_residency(self.definition)))}
@@ -137,12 +142,7 @@ def _root(recorded: Recorded) -> str:
 
     If it lacks files that the steps name, a folder around it is used that has them, such as the project around `src`.
     """
-    function = unwrapped(recorded.workflow.__wrapped__)[-1]
-    if targets.is_cell(function.__code__.co_filename) or "__file__" not in function.__globals__:
-        first = os.getcwd()
-    else:
-        module = targets.module_of(function.__globals__)
-        first = module.import_folder or os.path.dirname(module.file)
+    first = targets.home_of(recorded.workflow.__wrapped__)
     calls = _all_calls(recorded)
     files = [file for it in calls for file in [*it.step.files, *(it.step.packages or ())[1:], *_named_files(it.fields)]]
     files = [file for file in files if file != SAME_PACKAGES]
@@ -196,7 +196,10 @@ class Compiler:
         return add
 
     def _add(self, call: Call, file: str) -> list[str]:
-        paths = self.project.bundle.add(file, f"the file {file!r} of step {call.step.name}{call.place}")
+        if isinstance(file, worktree.Worktree):
+            paths = worktree.add(self.project.bundle, file.without)
+        else:
+            paths = self.project.bundle.add(file, f"the file {file!r} of step {call.step.name}{call.place}")
         for added in paths:
             if added.endswith(".py"):
                 self.project.add_file(added)

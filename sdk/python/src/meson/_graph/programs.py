@@ -16,6 +16,7 @@ from ..options import word
 from ..placeholders import Placeholder, text, user_line
 from ..returned import NAME
 from ..steps import Step
+from . import workdir
 from .templates import ProjectFile
 
 Words = Sequence[object]
@@ -50,6 +51,7 @@ def passing_step(name: str, inputs: dict[str, object], function: str = "choice")
 def _call(function: str, kind: Any, options: dict[str, Any], name: str) -> flow.Call:
     if options.get("warm"):
         raise MesonError(f"this step{user_line()} cannot be warm: only a function with @step can; remove `warm`")
+    options = workdir.lower(options)
     inputs = options.pop("inputs", None) or {}
     step = Step(program, {**options, "name": options.get("name") or name or function}, {})
     step.__name__ = step.name
@@ -68,10 +70,10 @@ def _settings(name: str, values: Settings | None) -> dict[str, object]:
 
 
 def _run(function: str, argv: list[object], options: dict[str, Any], file: File = "") -> Any:
-    return Placeholder(add_step(function, {"command": {"argv": argv}}, options, _name(file)))
+    return Placeholder(add_step(function, {"command": {"argv": argv}}, options, name_of(file)))
 
 
-def _name(file: File) -> str:
+def name_of(file: File) -> str:
     """Returns the name of a file, if a step can have it."""
     stem = os.path.basename(file).partition(".")[0].replace("-", "_")
     return stem if stem.isascii() and stem[:1].isalpha() and stem.isidentifier() else ""
@@ -177,7 +179,7 @@ def spark(
         "master": None if master is None else word("master", master),
         "conf": _settings("conf", conf),
     }
-    return Placeholder(add_step("", {"spark": fields}, options, _name(path) or "spark"))
+    return Placeholder(add_step("", {"spark": fields}, options, name_of(path) or "spark"))
 
 
 @adds_steps

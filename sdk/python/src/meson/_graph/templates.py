@@ -23,10 +23,15 @@ class ProjectFile(NamedTuple):
     suffix: str = ""
 
 
+def literal(text: str) -> str:
+    """Returns a template without expressions."""
+    return text.replace("${{", "$${{")
+
+
 def template(name: str, value: object, uploads: Uploads, place: str) -> str:
     """Returns a template that gives the value while the workflow runs."""
     if isinstance(value, str) and len(value) <= _MAX_TEXT:
-        return value.replace("${{", "$${{")
+        return literal(value)
     return f"${{{{ {fitting_expression(name, value, uploads, place)} }}}}"
 
 

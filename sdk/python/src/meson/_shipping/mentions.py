@@ -17,6 +17,7 @@ from typing import Any
 
 from .._runtime.functions import is_step
 from . import syntax
+from .worktree import Worktree
 
 # The first argument of these functions is a file of the project.
 _PROGRAMS = {"python", "r", "scala", "spark", "hive"}
@@ -51,6 +52,9 @@ class Mentions:
         if isinstance(value, sys.modules["meson.workflows"].Workflow):
             self.workflows.append(value)
             return [value.__wrapped__] if value.is_dynamic else []
+        if (scripts := sys.modules.get("meson._graph.scripts")) and isinstance(value, scripts.Script):
+            self.files.update(value.files())
+            return []
         if isinstance(value, (dict, list, tuple, set, frozenset)):
             return [*value, *(value.values() if isinstance(value, dict) else ())]
         if isinstance(value, functools.partial):
@@ -127,6 +131,8 @@ def _imports(function: FunctionType) -> Iterator[ModuleType]:
 def _files(function: FunctionType) -> Iterator[str]:
     for node in _nodes(function):
         if isinstance(node, ast.Call):
+            if syntax.dotted(node.func)[-1:] == ("Script",):
+                yield Worktree(".")
             # `meson.start(meson.python, "a.py")` names the program in its first argument.
             words = [node.func, *node.args]
             named = [then for first, then in zip(words, words[1:]) if _PROGRAMS.intersection(syntax.dotted(first)[-1:])]

@@ -144,3 +144,13 @@ def _changed_constant(module: Module, name: str, value: object) -> int:
     if literal is None or literal[1] in ([], {}) or isinstance(literal[1], set):
         return 0
     return literal[0] if _differs(module, name, value) else 0
+
+
+def home_of(workflow: Any) -> str:
+    """Returns the folder in which Python has found the function of a workflow. Without a file, the current folder."""
+    function = unwrapped(workflow)[-1]
+    names = function.__globals__
+    if is_cell(function.__code__.co_filename) or "__file__" not in names or names["__name__"].startswith("meson."):
+        return os.getcwd()
+    module = module_of(names)
+    return module.import_folder or os.path.dirname(module.file)

@@ -1,0 +1,120 @@
+//! `mesonctl run -- COMMAND`: runs a command in a copy of the current folder. `meson._scripts.command` builds its workflow.
+
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::time::Duration;
+
+use meson_protocol::api::RunDetail;
+use serde_json::json;
+
+use crate::arguments::Arguments;
+use crate::client::Client;
+use crate::failure::Failure;
+use crate::logs::{self, LogFilter};
+use crate::paths::run_path;
+use crate::script_args::ScriptArgs;
+use crate::workflow::{self, SubmitOptions};
+use crate::{compile, explain, python, show};
+
+/// If the command has not started after this time, the user gets the reason.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// The exit code of a process that SIGINT has ended.
+const INTERRUPTED: i32 = 130;
+
+/// Returns the workflow in `mesonctl run -- train.star`: a single word that is not a program.
+pub(crate) fn as_workflow(args: &ScriptArgs) -> Option<String> {
+    let [word] = &args.command[..] else {
+        return None;
+    };
+    let is_executable = |path: &Path| {
+        (path.metadata()).is_ok_and(|it| it.is_file() && it.permissions().mode() & 0o111 != 0)
+    };
+    let is_program = match word.contains('/') {
+        true => is_executable(Path::new(word)) && !word.ends_with(".star"),
+        false => std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default())
+            .any(|folder| is_executable(&folder.join(word))),
+    };
+    let without_options = ScriptArgs {
+        command: args.command.clone(),
+        ..ScriptArgs::default()
+    };
+    (!is_program && *args == without_options).then(|| word.clone())
+}
+
+pub(crate) async fn run(
+    client: &Client,
+    args: &ScriptArgs,
+    params: &[(String, String)],
+    mut options: SubmitOptions,
+) -> Result<(), Failure> {
+    if !params.is_empty() {
+        return Err(Failure::input(
+            "cannot use --param with a command; write its arguments after `--`",
+        ));
+    }
+    let (mut answer, folder) = python::ask(&json!({ "script": args }))?.ok_or_else(|| {
+        Failure::input("cannot pack the project: there is no python3, version 3.9 or later, in the PATH; install it")
+    })?;
+    for (name, value) in std::mem::take(&mut answer.tags) {
+        options.tags.entry(name).or_insert(value);
+    }
+    let compiled = compile::validated(compile::packed((answer, folder)))?;
+    let arguments = Arguments::read(&[], &[], &compiled.params).await?;
+    let accepted = workflow::send(client, compiled, arguments, &options).await?;
+    if args.detach || options.json {
+        options.wait = !args.detach;
+        return workflow::report(client, &accepted, &options).await;
+    }
+    let id = accepted.id.as_str();
+    eprintln!("run {id}: {}", client.page(id));
+    tokio::select! {
+        result = Box::pin(follow(client, id)) => result,
+        Ok(()) = tokio::signal::ctrl_c() => {
+            eprintln!("\nthe run continues; to follow it: mesonctl logs {id} --follow; to stop it: mesonctl cancel {id}");
+            std::process::exit(INTERRUPTED)
+        }
+    }
+}
+
+/// Prints the log until the run ends, and then its result. Only the command writes to the standard output.
+async fn follow(client: &Client, id: &str) -> Result<(), Failure> {
+    let all = LogFilter {
+        step: None,
+        iteration: None,
+        attempt: None,
+        stream: None,
+    };
+    let mut log = Box::pin(logs::print(client, id, &all, true));
+    tokio::select! {
+        printed = &mut log => printed?,
+        _ = explain_waiting(client, id) => log.await?,
+    }
+    let RunDetail { run, .. } = client.get(&run_path(id)?, &[]).await?;
+    if run.state != "succeeded" {
+        let cause = run.error.as_deref().and_then(|it| it.lines().next());
+        let cause = cause.map(|it| format!(": {it}")).unwrap_or_default();
+        return Err(Failure::RunFailed(format!(
+            "run {id} {}{cause}\nto continue from its checkpoint, if it has one: mesonctl run --from {id} …",
+            run.state
+        )));
+    }
+    if let Some(step) = run.steps.last()
+        && let [Some(trial), Some(score), Some(params)] =
+            ["trial", "score", "params"].map(|it| step.outputs.get(it))
+    {
+        eprintln!("trial {trial} is the best, with the score {score}: {params}");
+    }
+    eprintln!("run {id} succeeded; to get its files: mesonctl fetch {id}");
+    Ok(())
+}
+
+async fn explain_waiting(client: &Client, id: &str) -> Result<(), Failure> {
+    tokio::time::sleep(PATIENCE).await;
+    let path = run_path(id)?;
+    let detail: RunDetail = client.get(&path, &[]).await?;
+    if show::is_active(&detail.run.state) && detail.live.iter().all(|it| it.host.is_none()) {
+        let explanation = client.get(&format!("{path}/explain"), &[]).await?;
+        eprintln!("{}", explain::text(&explanation, None, false));
+    }
+    Ok(())
+}

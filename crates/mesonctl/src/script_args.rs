@@ -1,0 +1,88 @@
+//! The arguments of `mesonctl run -- COMMAND`, which `meson._scripts.command` reads as JSON, and of `mesonctl fetch`.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use serde::Serialize;
+
+#[derive(Args, Default, PartialEq, Serialize)]
+#[group(conflicts_with = "workflow")]
+#[command(next_help_heading = "Options for a command")]
+pub(crate) struct ScriptArgs {
+    /// After `--`: a command to run in a copy of the current folder, like `python train.py --lr 0.1`.
+    #[arg(last = true, value_name = "COMMAND")]
+    pub(crate) command: Vec<String>,
+    /// Print the id of the run, and do not follow the log of the command.
+    #[arg(long, conflicts_with = "wait")]
+    pub(crate) detach: bool,
+    /// Name of the workflow. By default, that of the current folder.
+    #[arg(long)]
+    pub(crate) name: Option<String>,
+    /// Processor cores for the command.
+    #[arg(long)]
+    pub(crate) cpus: Option<String>,
+    /// Memory for the command, like `8g`.
+    #[arg(long)]
+    pub(crate) mem: Option<String>,
+    /// GPUs for the command.
+    #[arg(long)]
+    pub(crate) gpus: Option<u32>,
+    /// Disk space for the command, like `50g`.
+    #[arg(long)]
+    pub(crate) disk: Option<String>,
+    /// Set an environment variable. Can be repeated.
+    #[arg(long, value_name = "NAME=VALUE")]
+    pub(crate) env: Vec<String>,
+    /// Set an environment variable to a stored secret. Can be repeated.
+    #[arg(long, value_name = "NAME=SECRET")]
+    pub(crate) secret: Vec<String>,
+    /// Also send this file or folder of the project, even if it is large or ignored. Can be repeated.
+    #[arg(long, value_name = "PATH")]
+    pub(crate) data: Vec<String>,
+    /// Keep only the written files below this path. Can be repeated.
+    #[arg(long, value_name = "PATH")]
+    pub(crate) keep: Vec<String>,
+    /// The folder in which the command saves its checkpoints. `meson.checkpoint()` commits it.
+    #[arg(long, value_name = "PATH")]
+    pub(crate) checkpoint: Option<String>,
+    /// Search the values of a flag: `depth=2,4,8` or `optimizer.lr=log_uniform(1e-4,1)`. Can be repeated.
+    #[arg(long, value_name = "NAME=VALUES")]
+    pub(crate) search: Vec<String>,
+    /// The metric of the search, if lower is better.
+    #[arg(long, value_name = "METRIC", requires = "search")]
+    pub(crate) minimize: Option<String>,
+    /// The metric of the search, if higher is better.
+    #[arg(long, value_name = "METRIC", requires = "search")]
+    pub(crate) maximize: Option<String>,
+    /// Number of trials. By default all combinations of lists, or 20 with a range.
+    #[arg(long, requires = "search")]
+    pub(crate) trials: Option<u32>,
+    /// How a trial gets a flag. By default `--{name}={value}`; Hydra needs `{name}={value}`.
+    #[arg(
+        long,
+        value_name = "FORMAT",
+        requires = "search",
+        allow_hyphen_values = true
+    )]
+    pub(crate) flag_format: Option<String>,
+    /// Set another argument of the step or the search, like `timeout=2h` or `max_parallel=4`. Can be repeated.
+    #[arg(long, value_name = "NAME=VALUE")]
+    pub(crate) option: Vec<String>,
+}
+
+#[derive(Args)]
+pub(crate) struct FetchArgs {
+    /// Id of the run.
+    pub(crate) run: String,
+    /// Name of the step. By default, the only one with files, apart from loops.
+    pub(crate) step: Option<String>,
+    /// Iteration or trial of the step, like `3`.
+    #[arg(long, requires = "step")]
+    pub(crate) iteration: Option<String>,
+    /// Name of the output, if the step has several with files.
+    #[arg(long, value_name = "NAME")]
+    pub(crate) output: Option<String>,
+    /// Path to create. By default, one in the folder `meson-files`, which git ignores.
+    #[arg(long, value_name = "PATH")]
+    pub(crate) to: Option<PathBuf>,
+}

@@ -1,0 +1,78 @@
+"""The arguments `keep`, `checkpoint` and `data` of a program. crates/executor/src/task/workdir.rs carries them out."""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from .. import MesonError, flow
+from .._shipping.targets import home_of
+from ..placeholders import user_line
+from .templates import literal
+
+_VARIABLE, _OUTPUT = "MESON_WORKDIR", "files"
+
+
+def linked(options: Mapping[str, Any]) -> list[str]:
+    """Returns the paths that become links: those of the data, and then that of the checkpoint."""
+    checkpoint = [options["checkpoint"]] if options.get("checkpoint") else []
+    paths = [*_paths("data", options.get("data")), *_paths("checkpoint", checkpoint)]
+    for path in paths:
+        if path == "." or sum(f"{path}/".startswith(f"{it}/") for it in paths) > 1:
+            raise MesonError(
+                f"cannot use {path!r} for `data` or `checkpoint`{user_line()}: it is the whole project, or in another "
+                "of their paths; name separate folders"
+            )
+    return paths
+
+
+def lower(options: dict[str, Any]) -> dict[str, Any]:
+    """Replaces the three arguments by a variable, inputs and an output."""
+    links, options = linked(options), dict(options)
+    keep, data = _paths("keep", options.pop("keep", None)), options.pop("data", None) or ()
+    settings: dict[str, object] = {}
+    if options.pop("checkpoint", None):
+        settings["checkpoint"] = links[-1]
+        keep.append(links.pop())
+    if keep:
+        if _OUTPUT in (options.get("outputs") or ()):
+            raise MesonError(f"cannot keep files{user_line()}: the step has its own output {_OUTPUT!r}; rename that")
+        settings["keep"] = keep
+        options["outputs"] = [*(options.get("outputs") or ()), _OUTPUT]
+    if data:
+        names = [f"linked_data_{number}" for number in range(len(links))]
+        values = data.values() if isinstance(data, Mapping) else map(_in_project, links)
+        settings["data"] = dict(zip(links, names))
+        options["inputs"] = {**(options.get("inputs") or {}), **dict(zip(names, values))}
+    if settings:
+        options["env"] = {**(options.get("env") or {}), _VARIABLE: literal(json.dumps(settings))}
+    return options
+
+
+def _paths(name: str, given: Any) -> list[str]:
+    if isinstance(given, (str, os.PathLike, int)) or not all(isinstance(it, (str, os.PathLike)) for it in given or ()):
+        example = 'checkpoint="out"' if name == "checkpoint" else f'{name}=["out"]'
+        raise MesonError(f"cannot use this `{name}`{user_line()}: it has the wrong type; write {example}")
+    paths = [os.path.normpath(it).replace(os.sep, "/") for it in given or ()]
+    for path in paths:
+        if os.path.isabs(path) or path.split("/")[0] == ".." or "*" in path:
+            raise MesonError(
+                f"cannot use {path!r} for `{name}`{user_line()}: it is a pattern, or not relative to the project; "
+                "name a file or folder in the project"
+            )
+    return paths
+
+
+def _in_project(path: str) -> Path:
+    recording = flow.recording()
+    if recording.is_dynamic:
+        remedy = f'pass it to the workflow as a pathlib.Path, and write data={{"{path}": value}}'
+        raise MesonError(f"cannot send {path}{user_line()}: a dynamic workflow does not run on your machine; {remedy}")
+    home = home_of(recording.workflows[-1])
+    for folder in (home, os.getcwd()):
+        if Path(folder, path).exists():
+            return Path(folder, path)
+    raise MesonError(f"cannot use {path!r} for `data`{user_line()}: it does not exist in {home}; correct the path")

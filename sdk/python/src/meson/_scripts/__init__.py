@@ -1,0 +1,1 @@
+"""Runs a command without a workflow file."""

@@ -1,0 +1,111 @@
+"""The workflow of `mesonctl run -- COMMAND`. crates/mesonctl/src/script_args.rs describes the request."""
+
+from __future__ import annotations
+
+import json
+import math
+import os
+import re
+import shlex
+from typing import Any
+
+from .. import MesonError
+from .._graph import sampling
+from .._graph.compiler import Compiled
+from .._graph.scripts import SEARCH, Script
+from .._graph.templates import literal
+from .._shipping.worktree import git, is_versioned
+from ..options import gang, secret
+from ..placeholders import Place, at_line
+from ..workflows import Workflow
+
+# See `MAX_TAG_BYTES` in crates/core/src/run/record.rs.
+_MAX_TAG_BYTES = 256
+_OF_WORKFLOW = ("owner", "region", "residency", "replication", "retention")
+_RANGE = re.compile(r"(uniform|log_uniform|integers)\(([^,]*),([^,]*)\)")
+
+
+def compile(request: dict[str, Any]) -> Compiled:
+    options = _options(request)
+    space = {name: _values(name, text) for name, text in _pairs(request, "search").items()}
+    search = {name: options.pop(name) for name in SEARCH if name in options and space}
+    if all(isinstance(it, list) for it in space.values()):
+        search.setdefault("trials", math.prod(map(len, space.values())))
+    if space and ("minimize" in search) == ("maximize" in search):
+        raise MesonError("--search needs one metric that the command logs; add either --minimize or --maximize")
+    of_workflow = {name: options.pop(name) for name in _OF_WORKFLOW if name in options}
+
+    def command() -> None:
+        script = Script(request["command"], **options)
+        if space:
+            script.search(space, **search)
+        else:
+            script()
+
+    folder = re.sub(r"[^A-Za-z0-9_-]", "_", os.path.basename(os.getcwd()))[:50]
+    name = request["name"] or (folder if folder[:1].isalpha() else f"project_{folder}")
+    with at_line(Place(" on the command line")):
+        return Workflow(command, {"name": name, **of_workflow}, {}).compile()
+
+
+def tags(command: list[str]) -> dict[str, str]:
+    """Returns the command, the git commit, and whether the folder differs from that commit."""
+    found = {"command": shlex.join(command)}
+    if len(encoded := found["command"].encode()) > _MAX_TAG_BYTES:
+        found["command"] = encoded[: _MAX_TAG_BYTES - 3].decode(errors="ignore") + "..."
+    if is_versioned(".") and (commit := git(".", "rev-parse", "--verify", "HEAD")):
+        changes = git(".", "--no-optional-locks", "status", "--porcelain", "--untracked-files=normal", ".")
+        found.update(git_commit=commit.strip(), git_dirty=json.dumps(changes != ""))
+    return found
+
+
+def _options(request: dict[str, Any]) -> dict[str, Any]:
+    # As in a shell, the command starts a new process, and an error ends it.
+    options: dict[str, Any] = {"retries": 0, "cold": True}
+    options.update({name: _json(text) for name, text in _pairs(request, "option").items()})
+    if "gang" in options:
+        options["gang"] = gang(options["gang"])
+    env: dict[str, object] = {name: literal(text) for name, text in _pairs(request, "env").items()}
+    env.update({name: secret(text) for name, text in _pairs(request, "secret").items()})
+    resources = {it: _json(str(request[it])) for it in ("cpus", "mem", "gpus", "disk") if request[it] is not None}
+    flags = {it: request[it] for it in ("keep", "checkpoint", "data", "flag_format", "minimize", "maximize", "trials")}
+    flags.update(env=env, resources=resources)
+    return {**options, **{name: value for name, value in flags.items() if value not in (None, [], {})}}
+
+
+def _pairs(request: dict[str, Any], flag: str) -> dict[str, str]:
+    found: dict[str, str] = {}
+    for pair in request[flag]:
+        name, equals, value = pair.partition("=")
+        if not name or not equals or name in found:
+            raise MesonError(f"cannot use --{flag} {pair}: write NAME=VALUE, once for each name")
+        found[name] = value
+    return found
+
+
+def _json(text: str) -> Any:
+    """Returns the text itself if it is not JSON."""
+    try:
+        return json.loads(text)
+    except ValueError:
+        return text
+
+
+def _values(name: str, text: str) -> Any:
+    """Reads a range, a list in JSON, or values with commas between them."""
+    if found := _RANGE.fullmatch(text):
+        return getattr(sampling, found[1])(_json(found[2]), _json(found[3]))
+    if isinstance(listed := _json(text), list):
+        return listed
+    if re.search(r"[(\[{]", text) or "" in text.split(","):
+        raise MesonError(
+            f"cannot read --search {name}={text}: write values like 2,4,8, a list in JSON, or one of "
+            "uniform(0,1), log_uniform(1e-4,1) and integers(1,8)"
+        )
+    return [_exact(it) for it in text.split(",")]
+
+
+def _exact(text: str) -> object:
+    """Returns a number only if the command then gets the same text. So `1.10` and `007` stay as they are."""
+    is_number = re.fullmatch(r"-?\d{1,15}(\.\d+)?", text) and str(_json(text)) == text
+    return _json(text) if is_number else text
