@@ -1,5 +1,6 @@
 //! The current address of each pool's broker.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use dashmap::DashMap;
@@ -20,6 +21,8 @@ pub(crate) struct BrokerDirectory {
 
 #[derive(Default)]
 struct Entry {
+    /// The number of the newest [`LocalBroker`].
+    generation: AtomicU64,
     local: watch::Sender<Option<BrokerLink>>,
     /// Whether the local broker has a session with the resource manager.
     local_session: watch::Sender<Session>,
@@ -109,39 +112,13 @@ impl BrokerDirectory {
         self.entry(pool).local_session.subscribe()
     }
 
-    /// Sets the broker on this coordinator.
-    pub(crate) fn publish(&self, pool: &str, link: Option<BrokerLink>) {
+    /// Gives the place of the pool's broker on this coordinator to a broker that is about to start.
+    pub(crate) fn replace_local(&self, pool: &str) -> LocalBroker {
         let entry = self.entry(pool);
-        let remote = lock(&entry.remote);
-        entry.local.send_replace(link.clone());
-        entry.update_reachability(&remote);
-        entry
-            .current
-            .send_replace(link.or_else(|| remote.link.clone()));
-    }
-
-    /// Sets whether the broker on this coordinator has a session with the resource manager.
-    pub(crate) fn publish_session(&self, pool: &str, session: bool) {
-        let entry = self.entry(pool);
-        let remote = lock(&entry.remote);
-        entry.local_session.send_replace(session.into());
-        entry.update_reachability(&remote);
-    }
-
-    /// Sets whether attempts wait although the broker on this coordinator knows no agent.
-    pub(crate) fn publish_lack_of_agents(&self, pool: &str, lacks: bool) {
-        let entry = self.entry(pool);
-        let remote = lock(&entry.remote);
-        let next = if lacks {
-            Session::NoAgents
-        } else {
-            Session::Open
-        };
-        let change =
-            |it: &mut Session| *it != Session::Closed && std::mem::replace(it, next) != next;
-        if entry.local_session.send_if_modified(change) {
-            entry.update_reachability(&remote);
-        }
+        let generation = entry.generation.fetch_add(1, Ordering::SeqCst) + 1;
+        let local = LocalBroker { entry, generation };
+        local.publish(None);
+        local
     }
 
     /// Sets the broker on another coordinator. It has no session until it reports one.
@@ -170,7 +147,77 @@ impl BrokerDirectory {
     }
 }
 
+/// Publishes the state of one broker on this coordinator, until a later broker of the pool replaces it.
+///
+/// If a pool moves between two shards with the same leader, its new broker can start before the old one stops.
+pub(crate) struct LocalBroker {
+    entry: Arc<Entry>,
+    generation: u64,
+}
+
+impl LocalBroker {
+    /// Locks the entry. `None`: this broker has been replaced.
+    fn lock(&self) -> Option<MutexGuard<'_, Remote>> {
+        let remote = lock(&self.entry.remote);
+        (self.entry.generation.load(Ordering::SeqCst) == self.generation).then_some(remote)
+    }
+
+    /// Sets the broker's address. `None`: it does not run.
+    pub(crate) fn publish(&self, link: Option<BrokerLink>) {
+        let Some(remote) = self.lock() else { return };
+        self.entry.local.send_replace(link.clone());
+        self.entry.update_reachability(&remote);
+        let current = link.or_else(|| remote.link.clone());
+        self.entry.current.send_replace(current);
+    }
+
+    /// Sets whether the broker has a session with the resource manager.
+    pub(crate) fn publish_session(&self, session: bool) {
+        let Some(remote) = self.lock() else { return };
+        self.entry.local_session.send_replace(session.into());
+        self.entry.update_reachability(&remote);
+    }
+
+    /// Sets whether attempts wait although the broker knows no agent.
+    pub(crate) fn publish_lack_of_agents(&self, lacks: bool) {
+        let Some(remote) = self.lock() else { return };
+        let next = if lacks {
+            Session::NoAgents
+        } else {
+            Session::Open
+        };
+        let change =
+            |it: &mut Session| *it != Session::Closed && std::mem::replace(it, next) != next;
+        if self.entry.local_session.send_if_modified(change) {
+            self.entry.update_reachability(&remote);
+        }
+    }
+}
+
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     // A panic while the lock was held leaves a valid value.
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn replaced_broker_does_not_withdraw_its_successor() {
+        let brokers = BrokerDirectory::default();
+        let old = brokers.replace_local("gpu");
+        let new = brokers.replace_local("gpu");
+        new.publish_session(true);
+        let address = brokers.watch("gpu");
+
+        old.publish_lack_of_agents(true);
+        old.publish_session(false);
+        old.publish(None);
+        assert_eq!(*brokers.watch_local_session("gpu").borrow(), Session::Open);
+        assert!(!address.has_changed().unwrap());
+
+        new.publish(None);
+        assert!(address.has_changed().unwrap());
+    }
 }

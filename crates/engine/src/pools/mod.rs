@@ -30,6 +30,6 @@ mod regions;
 pub(crate) mod remote_broker;
 mod route;
 
-pub(crate) use self::directory::BrokerDirectory;
+pub(crate) use self::directory::{BrokerDirectory, LocalBroker};
 pub(crate) use self::reachability::Reachability;
 pub(crate) use self::route::{Decision, Route};

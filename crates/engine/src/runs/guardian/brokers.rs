@@ -16,6 +16,7 @@ use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::foundation::topology::Topology;
 use crate::machine::{self, Command, Reader, Response};
+use crate::pools::LocalBroker;
 use crate::runs::attempts::IsWanted;
 use crate::runs::call::{Leader, ShardCall, shard_call};
 use crate::runs::node::Node;
@@ -39,7 +40,14 @@ impl Guardian {
         };
         let topology = node.topology();
         for pool in pools(&topology) {
-            self.start_broker(pool, term, 0, ctx);
+            let host = Host {
+                local: node.brokers().replace_local(&pool),
+                pool,
+                term,
+                node: node.clone(),
+                shard: shard.clone(),
+            };
+            self.start_broker(Arc::new(host), 0, ctx);
         }
         let renewal = async move {
             let mut leadership = shard.leadership();
@@ -61,28 +69,22 @@ impl Guardian {
 
     /// Starts the broker of a pool. If that fails, tries again after a pause that grows with each
     /// failure.
-    fn start_broker(&self, pool: String, term: Term, failures: u32, ctx: &mut Context<Self>) {
-        let team = self.team.as_ref().filter(|team| team.term == term);
+    fn start_broker(&self, host: Arc<Host>, failures: u32, ctx: &mut Context<Self>) {
+        let team = self.team.as_ref().filter(|team| team.term == host.term);
         let (Some(factory), Some(team)) = (&self.node.options().brokers, team) else {
             return;
         };
-        let host = Host {
-            pool: pool.clone(),
-            term,
-            node: self.node.clone(),
-            shard: self.shard.clone(),
-        };
         let context = BrokerContext {
-            pool: pool.clone(),
+            pool: host.pool.clone(),
             clock: Arc::clone(&self.node.options().clock),
             metrics: self.node.metrics().broker.clone(),
-            host: Arc::new(host),
+            host: Arc::<Host>::clone(&host),
         };
         if let Err(error) = factory.start(&team.supervisor, context) {
             let pause = self.node.timing().broker_retry * (1 << failures.min(PAUSE_DOUBLINGS));
-            error!(%pool, %error, ?pause, "cannot start the pool's broker, trying again");
+            error!(pool = %host.pool, %error, ?pause, "cannot start the pool's broker, trying again");
             ctx.run_later(pause, move |guardian, ctx| {
-                guardian.start_broker(pool, term, failures + 1, ctx);
+                guardian.start_broker(host, failures + 1, ctx);
             });
         }
     }
@@ -91,6 +93,7 @@ impl Guardian {
 /// Connects the broker of one pool to the engine, for one term of its shard.
 struct Host {
     pool: String,
+    local: LocalBroker,
     /// Commits of the broker are rejected when this term is over.
     term: Term,
     node: Node,
@@ -142,18 +145,16 @@ impl BrokerHost for Host {
     }
 
     fn publish(&self, link: Option<BrokerLink>) {
-        self.node.brokers().publish(&self.pool, link);
+        self.local.publish(link);
     }
 
     fn publish_session(&self, session: bool) {
-        self.node.brokers().publish_session(&self.pool, session);
+        self.local.publish_session(session);
     }
 
     fn publish_lack_of_agents(&self, lacks: bool) {
         let lacks = lacks && self.node.peer_table().version() >= Some(ClusterVersion::V4);
-        self.node
-            .brokers()
-            .publish_lack_of_agents(&self.pool, lacks);
+        self.local.publish_lack_of_agents(lacks);
     }
 
     fn restarted(&self) {
