@@ -149,7 +149,7 @@ pub(crate) async fn ready(state: Data<ApiOptions>) -> Result<HttpResponse, Refus
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct BackupQuery {
-    /// `runs` or `shared`.
+    /// `workflows`, `runs-only` or `shared`. `runs` has the first two together.
     part: String,
     /// Copy the most complete replica that can be reached, even if the shard has no leader.
     #[serde(default)]
@@ -162,10 +162,9 @@ pub(crate) async fn backup(
     shard: Path<u16>,
     query: Query<BackupQuery>,
 ) -> Result<HttpResponse, Refusal> {
-    let part = query.part.parse()?;
     let copy = state
         .engine
-        .backup(shard.into_inner(), part, query.unconfirmed)
+        .backup(shard.into_inner(), &query.part, query.unconfirmed)
         .await?;
     Ok(HttpResponse::Ok()
         .content_type("application/octet-stream")

@@ -55,8 +55,8 @@ pub mod step {
     pub use crate::runs::step::{Action, Event, StepState};
 }
 pub use service::{
-    BackupPart, Coverage, Engine, EventBatch, Health, IterationFilter, MatrixRequest, RunFilter,
-    StreamEvent, Submitter, TokenError, Watched,
+    Coverage, Engine, EventBatch, Health, IterationFilter, MatrixRequest, RunFilter, StreamEvent,
+    Submitter, TokenError, Watched,
 };
 
 // Tests in `runs` need the same helpers as the integration tests, and messages that are private.

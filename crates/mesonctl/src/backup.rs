@@ -6,7 +6,7 @@ use std::path::Path;
 
 use futures::StreamExt;
 use meson_protocol::api::ClusterView;
-use meson_protocol::backup::{FORMAT, MANIFEST, Manifest, NO_REPLICA, PARTS, digests, file};
+use meson_protocol::backup::{MANIFEST, Manifest, NO_REPLICA, Part, digests, file, format_of};
 
 use crate::client::Client;
 use crate::clock;
@@ -52,7 +52,8 @@ pub(crate) async fn run(
     let leaderless = cluster.shards.iter().filter(|it| it.leader.is_none());
     let mut unconfirmed: Vec<u16> = leaderless.map(|it| it.id).collect();
     let (mut bytes, mut missing) = (0, Vec::new());
-    for part in PARTS {
+    let format = format_of(cluster.version);
+    for &part in Part::of_format(format) {
         for shard in 0..shards {
             let (path, is_leaderless) =
                 (file(&unfinished, shard, part), unconfirmed.contains(&shard));
@@ -79,13 +80,17 @@ pub(crate) async fn run(
     missing.dedup();
     unconfirmed.retain(|shard| partial && !missing.contains(shard));
     let manifest = Manifest {
-        format: FORMAT,
+        format,
         taken_at,
         shards,
         nodes: cluster.nodes.iter().map(|node| node.id).collect(),
         version: cluster.version,
-        digests: digests(&unfinished, (0..shards).filter(|it| !missing.contains(it)))
-            .map_err(failed)?,
+        digests: digests(
+            &unfinished,
+            format,
+            (0..shards).filter(|it| !missing.contains(it)),
+        )
+        .map_err(failed)?,
         unconfirmed,
         missing,
     };
@@ -115,7 +120,7 @@ pub(crate) async fn run(
 async fn copy(
     client: &Client,
     shard: u16,
-    part: &str,
+    part: Part,
     unconfirmed: bool,
     path: &Path,
 ) -> Result<u64, Failure> {
@@ -123,7 +128,7 @@ async fn copy(
         |error: std::io::Error| Failure::input(format!("cannot write {}: {error}", path.display()));
     let route = format!("/v1/cluster/shards/{shard}/backup");
     let query = [
-        ("part", part.to_owned()),
+        ("part", part.name().to_owned()),
         ("unconfirmed", unconfirmed.to_string()),
     ];
     let (_, body) = client.bytes(&route, &query).await?;

@@ -11,7 +11,7 @@ use anyhow::Context;
 use meson_consensus::{Converted, Options, ShardId};
 use meson_core::version::ClusterVersion;
 use meson_engine::machine::{Positional, ShardMachine};
-use meson_protocol::backup::{FORMAT, MANIFEST, Manifest, PARTS, file};
+use meson_protocol::backup::{MANIFEST, Manifest, Part, file, format_of};
 
 use crate::config::Config;
 use crate::system;
@@ -64,23 +64,25 @@ fn write_backup(
     if manifest.exists() {
         std::fs::remove_file(&manifest)?;
     }
+    let version = Some(ClusterVersion::V1.0);
+    let format = format_of(version);
     for (shard, (term, index)) in converted.shards() {
         tracing::info!(%shard, term, index, "shard converted up to this log entry");
         // The node is stopped, so the order of the parts does not matter.
-        for part in PARTS {
+        for &part in Part::of_format(format) {
             let path = file(folder, shard.get(), part);
-            converted.write_backup(*shard, |_| part == PARTS[0], &path)?;
+            converted.write_backup(*shard, |_| part == Part::RunsAndWorkflows, &path)?;
         }
     }
     let text = serde_json::to_vec_pretty(&Manifest {
         unconfirmed: Vec::new(),
         missing: Vec::new(),
         digests: BTreeMap::new(),
-        format: FORMAT,
+        format,
         taken_at: system::now().to_rfc3339(),
         shards,
         nodes,
-        version: Some(ClusterVersion::V1.0),
+        version,
     })?;
     Ok(std::fs::write(manifest, text)?)
 }

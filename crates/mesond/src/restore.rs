@@ -11,7 +11,7 @@ use meson_core::version::ClusterVersion;
 use meson_engine::bootstrap::{new_incarnation, write_restored_record};
 use meson_engine::error::listed;
 use meson_engine::{ShardMachine, StoredState, Topology};
-use meson_protocol::backup::{FORMAT, MANIFEST, Manifest, PARTS, digests, file};
+use meson_protocol::backup::{FORMAT, MANIFEST, Manifest, Part, digests, file};
 
 use crate::config::{Config, ConfigError};
 use crate::notes::Notes;
@@ -69,9 +69,9 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
     }
     let backups: BTreeMap<ShardId, Vec<PathBuf>> = (0..manifest.shards)
         .map(|shard| {
-            let files = PARTS.map(|part| file(&options.backup, shard, part));
-            let files = files
-                .into_iter()
+            let files = Part::of_format(manifest.format)
+                .iter()
+                .map(|part| file(&options.backup, shard, *part))
                 .filter(|_| !manifest.missing.contains(&shard));
             (ShardId::new(shard), files.collect())
         })
@@ -155,8 +155,8 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
 fn check_digests(folder: &Path, manifest: &Manifest) -> anyhow::Result<()> {
     let shards = (0..manifest.shards)
         .filter(|it| !manifest.digests.is_empty() && !manifest.missing.contains(it));
-    let found =
-        digests(folder, shards).with_context(|| format!("cannot read {}", folder.display()))?;
+    let found = digests(folder, manifest.format, shards)
+        .with_context(|| format!("cannot read {}", folder.display()))?;
     match manifest.digests.iter().find(|(name, it)| found.get(*name) != Some(it)) {
         Some((name, _)) => Err(ConfigError::Argument(format!(
             "cannot restore: {name} belongs to another backup than {MANIFEST}; copy the whole folder again"

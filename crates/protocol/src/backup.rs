@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! backup.json           describes the backup; written last
-//! shard-0.runs …        the runs of each shard, and all other state that is not in the next file
+//! shard-0.workflows …   the registered workflows of each shard, with their schedules and triggers; from format 2 on
+//! shard-0.runs …        the runs of each shard, and all state that is not in another file
 //! shard-0.shared …      the bundles and artifact entries of each shard
 //! ```
 
@@ -11,18 +12,70 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader};
 use std::path::{Path, PathBuf};
 
+use meson_core::version::ClusterVersion;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-/// The parts of a shard's state, in the order of reading. Runs come first, because they refer to
-/// the other part.
-pub const PARTS: [&str; 2] = ["runs", "shared"];
+/// A part of a shard's state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Part {
+    /// Registered workflows, and how far their schedules and triggers have come.
+    Workflows,
+    /// Everything that is neither in [`Workflows`](Self::Workflows) nor in [`Shared`](Self::Shared).
+    Runs,
+    /// Both of these parts in one, for format 1.
+    RunsAndWorkflows,
+    /// Bundles and artifacts.
+    Shared,
+}
+
+impl Part {
+    pub const ALL: [Self; 4] = [
+        Self::Workflows,
+        Self::Runs,
+        Self::RunsAndWorkflows,
+        Self::Shared,
+    ];
+
+    /// Returns the parts of a backup, in the order of copying.
+    ///
+    /// Shards change while they are copied, so each part is copied from all shards before the next one. A schedule refers to
+    /// the runs that it has started, and a run to its bundle and artifacts. In this order, the backup has all of those.
+    #[must_use]
+    pub fn of_format(format: u32) -> &'static [Self] {
+        match format {
+            ..=1 => &[Self::RunsAndWorkflows, Self::Shared],
+            _ => &[Self::Workflows, Self::Runs, Self::Shared],
+        }
+    }
+
+    /// Returns its name in the HTTP API.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Workflows => "workflows",
+            Self::Runs => "runs-only",
+            Self::RunsAndWorkflows => "runs",
+            Self::Shared => "shared",
+        }
+    }
+}
 
 /// The name of the file with the [`Manifest`].
 pub const MANIFEST: &str = "backup.json";
 
-/// The format that this release writes, and the newest one that it reads.
-pub const FORMAT: u32 = 1;
+/// The newest format that this release reads.
+pub const FORMAT: u32 = 2;
+
+/// Returns the format for a cluster version. Each release that can run this version can write and restore it.
+#[must_use]
+pub fn format_of(version: Option<u32>) -> u32 {
+    if version >= Some(ClusterVersion::V4.0) {
+        FORMAT
+    } else {
+        1
+    }
+}
 
 /// The cause in the error for a shard that a partial backup leaves out.
 pub const NO_REPLICA: &str = "no reachable node has a replica";
@@ -74,8 +127,13 @@ impl Manifest {
 
 /// Returns the path of a part of a shard.
 #[must_use]
-pub fn file(folder: &Path, shard: u16, part: &str) -> PathBuf {
-    folder.join(format!("shard-{shard}.{part}"))
+pub fn file(folder: &Path, shard: u16, part: Part) -> PathBuf {
+    let ending = if part == Part::Runs {
+        "runs"
+    } else {
+        part.name()
+    };
+    folder.join(format!("shard-{shard}.{ending}"))
 }
 
 /// Returns the SHA-256 of each file of these shards, by the name of the file. They show that the files belong together.
@@ -84,9 +142,12 @@ pub fn file(folder: &Path, shard: u16, part: &str) -> PathBuf {
 /// A file cannot be read.
 pub fn digests(
     folder: &Path,
+    format: u32,
     shards: impl Iterator<Item = u16>,
 ) -> io::Result<BTreeMap<String, String>> {
-    let names = shards.flat_map(|shard| PARTS.map(|part| file(Path::new(""), shard, part)));
+    let parts = Part::of_format(format);
+    let names =
+        shards.flat_map(|shard| parts.iter().map(move |it| file(Path::new(""), shard, *it)));
     let digest = |name: PathBuf| {
         let mut reader = BufReader::with_capacity(1 << 20, File::open(folder.join(&name))?);
         let mut hasher = Sha256::new();

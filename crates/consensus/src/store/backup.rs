@@ -46,7 +46,7 @@ impl StateSnapshot {
 }
 
 /// Creates a data directory from backups. Each shard has one or more, which together contain its
-/// state. The first one determines the index at which the shard's log continues.
+/// state. The newest one determines the index at which the shard's log continues.
 pub(crate) fn restore(
     root: &Path,
     options: &Options,
@@ -89,7 +89,7 @@ fn restore_shard(
         let failed = |error: io::Error| StoreError::new(format!("read {}", path.display()), error);
         let file = SnapshotFile::open(path).map_err(failed)?;
         let meta = write_records(store, shard, generation, &file).map_err(failed)?;
-        last = last.or(meta.last_log_id);
+        last = last.max(meta.last_log_id);
     }
     let applied = match (last, files) {
         (Some(last), _) => Some((last.leader_id.term, last.index)),

@@ -38,6 +38,19 @@ pub use self::state::{Changes, Entry, RunFacts, State, Store, Timing};
 pub use self::vocabulary::{Answer, Decision, Error, Input, Kind, Question, Reply, Subject};
 use crate::version::ClusterVersion;
 
+/// The tables of registered workflows, with their schedules and triggers.
+///
+/// They must agree with each other, but may be older than the rest of a restored cluster: a repeated start gives no second run.
+pub const WORKFLOW_TABLES: [&str; 7] = [
+    workflows::WorkflowEntry::TABLE,
+    workflows::VersionEntry::TABLE,
+    workflows::DefinitionEntry::TABLE,
+    triggers::Subscription::TABLE,
+    triggers::Position::TABLE,
+    triggers::Cause::TABLE,
+    outbox::Starts::TABLE,
+];
+
 /// Decides about one input. An error changes nothing.
 pub fn decide(state: &State<'_>, input: Input) -> Result<Decision, Error> {
     let mut draft = Draft::new(state);

@@ -10,6 +10,7 @@ use meson_core::matching::Shape;
 use meson_core::run::Allocation;
 use meson_core::run::Seat;
 use meson_core::units::Timestamp;
+use meson_protocol::backup::Part;
 use serde::{Deserialize, Serialize};
 
 /// The first message of a stream between coordinators.
@@ -20,7 +21,7 @@ pub(crate) enum Opening {
     /// Requests a copy of a shard, for a coordinator without a replica.
     Backup {
         shard: u16,
-        is_shared: bool,
+        part: Part,
         unconfirmed: bool,
     },
 }

@@ -64,12 +64,9 @@ impl Engine {
         match wire::decode::<Opening>("the first message of a stream", &opening) {
             Ok(Opening::Backup {
                 shard,
-                is_shared,
+                part,
                 unconfirmed,
-            }) => {
-                self.send_backup(shard, is_shared, unconfirmed, stream)
-                    .await
-            }
+            }) => self.send_backup(shard, part, unconfirmed, stream).await,
             Ok(Opening::Broker { pool }) => {
                 let (cluster, brokers) = (self.node.cluster(), self.node.brokers());
                 broker_connection::serve(cluster, brokers, from, pool, stream).await;

@@ -1,18 +1,14 @@
-//! Copies the state of a shard while the cluster is running.
-//!
-//! Shards are copied one after the other. A run can refer to a bundle or an artifact in another
-//! shard, which was stored before the run. So a backup first copies the runs of all shards, and
-//! then the bundles and artifacts. Then everything that a restored run needs is in the backup.
+//! Copies the state of a shard while the cluster is running. [`Part::of_format`] explains the order of the copies.
 
 use std::io::{self, Write};
-use std::str::FromStr;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use meson_consensus::{Consistency, FrameStream, NodeId, ReplicaLog, Shard, Urgency, View};
-use meson_protocol::backup::NO_REPLICA;
+use meson_core::automation::WORKFLOW_TABLES;
+use meson_protocol::backup::{NO_REPLICA, Part};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
@@ -47,35 +43,26 @@ impl ShardCall for ReadApplied {
     }
 }
 
-/// A part of a shard's state.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum BackupPart {
-    /// Everything except [`Shared`](Self::Shared). Must be copied first, for all shards.
-    Runs,
-    /// Bundles and artifacts.
-    Shared,
+fn part_named(name: &str) -> Result<Part, EngineError> {
+    let part = Part::ALL.into_iter().find(|it| it.name() == name);
+    part.ok_or_else(|| EngineError::BadInput {
+        action: BACK_UP,
+        reason: format!("unknown part {name:?}"),
+        remedy: format!("use one of {}", Part::ALL.map(Part::name).join(", ")),
+    })
 }
 
-impl FromStr for BackupPart {
-    type Err = EngineError;
-
-    fn from_str(text: &str) -> Result<Self, EngineError> {
-        match text {
-            "runs" => Ok(Self::Runs),
-            "shared" => Ok(Self::Shared),
-            _ => Err(EngineError::BadInput {
-                action: BACK_UP,
-                reason: format!("unknown part {text:?}"),
-                remedy: "use `runs` or `shared`".to_owned(),
-            }),
-        }
-    }
-}
-
-impl BackupPart {
-    fn contains(self, key: &[u8]) -> bool {
-        let shared = key.starts_with(keys::BUNDLES) || key.starts_with(keys::ARTIFACTS);
-        shared == (self == Self::Shared)
+fn contains(part: Part, key: &[u8]) -> bool {
+    let is_shared = key.starts_with(keys::BUNDLES) || key.starts_with(keys::ARTIFACTS);
+    let entry = key.strip_prefix(keys::ENTRIES).unwrap_or_default();
+    let is_of_workflow = WORKFLOW_TABLES
+        .iter()
+        .any(|it| entry.starts_with(it.as_bytes()));
+    match part {
+        Part::Workflows => is_of_workflow,
+        Part::Runs => !is_shared && !is_of_workflow,
+        Part::RunsAndWorkflows => !is_shared,
+        Part::Shared => is_shared,
     }
 }
 
@@ -87,13 +74,14 @@ impl Engine {
     /// With `unconfirmed`, it copies the most complete replica that is reachable, and needs no leader.
     ///
     /// # Errors
-    /// The shard does not exist, or has no leader or no reachable replica.
+    /// The part or the shard does not exist, or the shard has no leader or no reachable replica.
     pub async fn backup(
         &self,
         shard: u16,
-        part: BackupPart,
+        part: &str,
         unconfirmed: bool,
     ) -> Result<Chunks, EngineError> {
+        let part = part_named(part)?;
         let shard = self.shard(shard, BACK_UP)?;
         let own = self.node.consensus().node_id();
         let source = if unconfirmed {
@@ -108,12 +96,11 @@ impl Engine {
         if source == own {
             return self.copy_replica(shard, part, unconfirmed).await;
         }
-        let is_shared = part == BackupPart::Shared;
         self.fetch_backup(
             source,
             &Opening::Backup {
                 shard,
-                is_shared,
+                part,
                 unconfirmed,
             },
         )
@@ -178,15 +165,10 @@ impl Engine {
     pub(super) async fn send_backup(
         &self,
         shard: u16,
-        is_shared: bool,
+        part: Part,
         unconfirmed: bool,
         mut stream: FrameStream,
     ) {
-        let part = if is_shared {
-            BackupPart::Shared
-        } else {
-            BackupPart::Runs
-        };
         let sent = async {
             let chunks = self
                 .copy_replica(shard, part, unconfirmed)
@@ -211,7 +193,7 @@ impl Engine {
     async fn copy_replica(
         &self,
         shard: u16,
-        part: BackupPart,
+        part: Part,
         unconfirmed: bool,
     ) -> Result<Chunks, EngineError> {
         let view = self.current_view(shard, unconfirmed).await?;
@@ -221,7 +203,7 @@ impl Engine {
                 chunks,
                 next: BytesMut::new(),
             };
-            let written = view.write_backup(|key| part.contains(key), &mut out);
+            let written = view.write_backup(|key| contains(part, key), &mut out);
             if let Err(error) = written.and_then(|()| out.flush()) {
                 // The client may have disconnected.
                 let _ = out.chunks.blocking_send(Err(error));

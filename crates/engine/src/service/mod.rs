@@ -73,7 +73,6 @@ use meson_actors::{Supervisor, SupervisorOptions};
 use meson_consensus::ConsensusNode;
 use tokio::sync::watch;
 
-pub use self::backup::BackupPart;
 pub use self::health::Health;
 pub use self::lists::Coverage;
 pub use self::run_filter::RunFilter;

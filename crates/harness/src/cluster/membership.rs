@@ -1,11 +1,13 @@
 //! Adds, removes and restores coordinators, as an operator does.
 
 use std::collections::BTreeSet;
+use std::process::Stdio;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use tokio::process::Command;
 
-use super::{Cluster, READY};
+use super::{Cluster, READY, SyncDelay};
 use crate::settings::Group;
 
 impl Cluster {
@@ -78,21 +80,45 @@ impl Cluster {
     /// # Errors
     /// The command fails.
     pub async fn mesonctl(&self, arguments: &[&str]) -> Result<String> {
-        let urls: Vec<_> = self.present.iter().map(|it| self.layout.url(*it)).collect();
-        self.run(
-            "mesonctl",
-            &[&["--url", &urls.join(",")], arguments].concat(),
-        )
-        .await
+        self.run("mesonctl", &[&["--url", &self.urls()], arguments].concat())
+            .await
+    }
+
+    fn urls(&self) -> String {
+        Vec::from_iter(self.present.iter().map(|it| self.layout.url(*it))).join(",")
+    }
+
+    /// Writes a backup to a slow disk. So the shards change between their copies, as in a large cluster.
+    pub(crate) async fn back_up_slowly(&self, folder: &str) -> Result<()> {
+        let disk = SyncDelay::is_possible().then(SyncDelay::default);
+        disk.iter().for_each(|it| it.set(Duration::from_secs(1)));
+        let arguments = ["--url", &self.urls(), "backup", folder];
+        self.run_on(disk, "mesonctl", &arguments).await.map(drop)
     }
 
     pub(super) async fn run(&self, program: &str, arguments: &[&str]) -> Result<String> {
+        self.run_on(None, program, arguments).await
+    }
+
+    async fn run_on(
+        &self,
+        disk: Option<SyncDelay>,
+        program: &str,
+        arguments: &[&str],
+    ) -> Result<String> {
         let mut command = Command::new(self.layout.program(program)?);
         command
             .args(arguments)
             .env_remove("MESON_TOKEN")
-            .env_remove("MESON_CA");
-        let output = command.kill_on_drop(true).output().await?;
+            .env_remove("MESON_CA")
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .kill_on_drop(true);
+        let process = match disk {
+            Some(disk) => disk.around(|| Ok(command.spawn()?))?,
+            None => command.spawn()?,
+        };
+        let output = process.wait_with_output().await?;
         let error = String::from_utf8_lossy(&output.stderr);
         ensure!(
             output.status.success(),

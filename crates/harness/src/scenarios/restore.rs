@@ -57,7 +57,7 @@ pub(super) async fn restore(stage: &mut Stage) -> Result<()> {
     };
 
     save(1).await?;
-    stage.cluster.mesonctl(&["backup", &path("backup")]).await?;
+    stage.cluster.back_up_slowly(&path("backup")).await?;
     save(2).await?;
     save(3).await?;
     print(stage, LINES[0]).await?;
