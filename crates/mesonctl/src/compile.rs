@@ -52,9 +52,14 @@ pub(crate) fn python_file(file: &Path) -> Option<(&str, Option<&str>)> {
     }
 }
 
-pub(crate) async fn compile(client: &Client, file: &Path) -> Result<Workflow, Failure> {
+/// Compiles for one run with these parameters. `None`: for any run.
+pub(crate) async fn compile(
+    client: &Client,
+    file: &Path,
+    params: Option<&[(String, String)]>,
+) -> Result<Workflow, Failure> {
     if let Some((file, name)) = python_file(file).filter(|(file, _)| !is_language(file)) {
-        let answer = python::ask(&json!({ "file": file, "workflow": name }))?;
+        let answer = python::ask(&json!({ "file": file, "workflow": name, "params": params }))?;
         let workflow = answer.map(packed).ok_or_else(|| {
             Failure::input(format!(
                 "cannot compile {file}: there is no python3, version 3.9 or later, in the PATH; activate the environment of your project"

@@ -37,7 +37,7 @@ pub(crate) async fn deploy(
     note: String,
     json: bool,
 ) -> Result<(), Failure> {
-    let compiled = compile(client, file).await?;
+    let compiled = compile(client, file, None).await?;
     warn(&compiled.warnings);
     let path = workflow_path(&compiled.definition.name)?;
     Shell::of(client).await?.give_to_all(&compiled.definition)?;

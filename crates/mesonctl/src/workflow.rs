@@ -35,7 +35,7 @@ pub(crate) async fn prepare(
     file: &Path,
     params: &[(String, String)],
 ) -> Result<(Workflow, Arguments), Failure> {
-    let workflow = compile(client, file).await?;
+    let workflow = compile(client, file, Some(params)).await?;
     let arguments = Arguments::read(params, &workflow.definition.params, &workflow.params).await?;
     workflow.check(file, &arguments.values)?;
     Ok((workflow, arguments))
@@ -48,7 +48,7 @@ pub(crate) async fn check(
     json: bool,
 ) -> Result<(), Failure> {
     let compiled = match params {
-        [] => compile(client, file).await?,
+        [] => compile(client, file, None).await?,
         _ => prepare(client, file, params).await?.0,
     };
     if json {

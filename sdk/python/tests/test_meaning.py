@@ -465,6 +465,28 @@ def test_mesonctl_warns_if_only_a_default_skips_a_change(project):
     assert (done.returncode, done.stderr.count("also if the branch is skipped")) == (0, 1)
 
 
+def test_mesonctl_judges_by_the_parameters_of_the_run(project):
+    source = """
+        from typing import Optional
+        from meson import step, workflow
+
+        @step(retries=0)
+        def work(rows):
+            assert rows == 3, repr(rows)
+
+        @workflow
+        def judged(dry_run: bool = True, rows: Optional[int] = None):
+            if dry_run is not True:
+                work(rows)
+    """
+    project.write({"flow.py": source})
+    for params in [(), ("--param", "dry_run=true")]:
+        assert "cannot use `dry_run is not True`" in project.error("mesonctl", "run", "flow.py", *params)
+    project.run("mesonctl", "run", "flow.py", "--param", "dry_run=false", "--param", "rows=3", "--wait")
+    done = project.start("mesonctl", "deploy", "flow.py")
+    assert done.returncode == 0 and "has the same answer in each run" in done.stderr, done.stderr
+
+
 def test_deployment_warns_about_clock_and_chance(project):
     body = "same([random.Random(1).random(), TODAY])\nsame(uuid.uuid4())\nsame(datetime.now())\nprint(time.time())"
     main = "TODAY = date.today()\nif __name__ == '__main__':\n    flow.with_options(name='frozen').deploy()"

@@ -65,6 +65,7 @@ def _language_file(request: dict[str, Any]) -> tuple[dict[str, Any], Bundle]:
 
 def _python_file(request: dict[str, Any], folder: str) -> tuple[dict[str, Any], Bundle]:
     from ._graph.checks.clocks import deploying
+    from ._graph.compiler import compile
     from .workflows import Workflow
 
     file, wanted = request["file"], request["workflow"]
@@ -77,7 +78,7 @@ def _python_file(request: dict[str, Any], folder: str) -> tuple[dict[str, Any], 
         problem = f"has no workflow {wanted}" if wanted else "has several workflows" if own else "has no workflow"
         raise MesonError(f"{file} {problem}; write {names or '@workflow above a function'}")
     with deploying():
-        compiled = chosen[0].compile()
+        compiled = compile(chosen[0], {}, None if request["params"] is None else dict(request["params"]))
     return _answer(compiled, folder), compiled.bundle
 
 

@@ -15,12 +15,11 @@ from types import FrameType, SimpleNamespace
 from typing import Any
 
 from .. import MesonError, flow
-from ..flow import Block, Call, Parameter, Unclear, When
+from ..flow import Block, Call, Unclear, When
 from ..placeholders import Computed, Place, Placeholder, keys_of, placeholders_in, refusal, source_of
 from ..returned import CONDITION, NAME, OTHERWISE
 from . import evidence, frames, source
 from .accesses import Accesses, Slot, slot_of
-from .checks.clocks import is_deploying
 from .frames import MISSING
 from .programs import passing_step
 from .state import Change, Holder, Snapshot, differ, nested
@@ -183,10 +182,7 @@ class Branches:
             message = f"`{name}` gets its new items also if the branch is skipped; write {name} = [*{name}, ...]"
             return flow.recording().warn(message, place)
         problem = "takes effect also if the branch is skipped; assign a changed copy to the variable"
-        sources = map(source_of, placeholders_in(self._when.condition))
-        # Neither mesonctl nor a deployment passes the parameters of the run, so their defaults prove nothing.
-        is_open = is_deploying() and any(isinstance(it, Parameter) and not it.is_given for it in sources)
-        is_skipped = not is_open and any(it is (not branch) for it in evidence.values_of(self._when.condition))
+        is_skipped = any(it is (not branch) for it in evidence.values_of(self._when.condition))
         is_overwritten = differ(change.holder.read(change.key), change.after) and slot_of(change) in self._kept
         # The result of a skipped step is None, which later steps may expect.
         if is_skipped and not is_overwritten and not isinstance(change.after, Placeholder):

@@ -25,6 +25,7 @@ from ..client import Client, path
 from ..flow import Call, Recorded
 from ..pickles import NOTEBOOK, main_name
 from . import catalog, limits, parameters
+from .checks.clocks import is_deploying
 from .recording import add_workflow, record
 from .templates import ProjectFile
 
@@ -94,9 +95,12 @@ class Compiled(NamedTuple):
         return shell
 
 
-def compile(workflow: Workflow, given: dict[str, object]) -> Compiled:
+def compile(workflow: Workflow, given: dict[str, object], texts: dict[str, str] | None = None) -> Compiled:
+    """Compiles for a run with the `given` values, or with the `texts` of a command line."""
     uploads = Uploads()
     declared, values = parameters.of(workflow, given, uploads)
+    if is_deploying() and not workflow.is_dynamic:
+        parameters.expect(workflow, declared, texts)
     params = parameters.shortened(declared, values, uploads)
     recorded = record(workflow, declared, uploads)
     catalog.add_callees(recorded, uploads, add_workflow)

@@ -61,6 +61,30 @@ def of(workflow: Workflow, given: dict[str, object], uploads: Uploads) -> tuple[
     return parameters, values
 
 
+def expect(workflow: Workflow, parameters: Parameters, texts: dict[str, str] | None) -> None:
+    """Sets the values that the run will get from a command line. `None`: any run may follow, so defaults prove nothing."""
+    hints = hints_of(workflow.__wrapped__)
+    for parameter, fields in parameters:
+        text = (texts or {}).get(parameter.name)
+        # mesonctl reads `@FILE` later.
+        if texts is None or (text or "").startswith("@"):
+            parameter.values = []
+        elif text is not None:
+            kind = _type(_without_none(hints.get(parameter.name)))[0] if parameter.is_null else parameter.kind
+            value = converted(kind, text, fields.get("default"))
+            parameter.values, parameter.is_given = [text], True
+            if holds(kind, value):
+                parameter.values = [value]
+                parameter.kind = fields["type"] = kind
+
+
+def _without_none(hint: Any) -> Any:
+    """Returns `int` for `int | None`."""
+    options = get_args(get_args(hint)[0] if hasattr(hint, "__metadata__") else hint)
+    others = [it for it in options if it is not type(None)]
+    return others[0] if len(options) == 2 and len(others) == 1 else hint
+
+
 def _encode(name: str, kind: str, value: Any, uploads: Uploads, exact: bool = False) -> Any:
     # The file of a path is uploaded, wherever it is.
     if exact and not hasattr(value, "__fspath__"):
