@@ -78,7 +78,7 @@ def _python_file(request: dict[str, Any], folder: str) -> tuple[dict[str, Any], 
         problem = f"has no workflow {wanted}" if wanted else "has several workflows" if own else "has no workflow"
         raise MesonError(f"{file} {problem}; write {names or '@workflow above a function'}")
     with deploying():
-        compiled = compile(chosen[0], {}, None if request["params"] is None else dict(request["params"]))
+        compiled = compile(chosen[0], {}, None if request.get("params") is None else dict(request["params"]))
     return _answer(compiled, folder), compiled.bundle
 
 

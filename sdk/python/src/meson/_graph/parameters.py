@@ -62,7 +62,7 @@ def of(workflow: Workflow, given: dict[str, object], uploads: Uploads) -> tuple[
 
 
 def expect(workflow: Workflow, parameters: Parameters, texts: dict[str, str] | None) -> None:
-    """Sets the values that the run will get from a command line. `None`: any run may follow, so defaults prove nothing."""
+    """Sets the values that a run gets from a command line. `None`: any run may follow, so defaults prove nothing."""
     hints = hints_of(workflow.__wrapped__)
     for parameter, fields in parameters:
         text = (texts or {}).get(parameter.name)
