@@ -2,6 +2,7 @@
 //!
 //! All values go to a stream beside the logs. Their [`Summary`] is uploaded whenever it has changed.
 
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::io;
@@ -24,6 +25,8 @@ use crate::masking::Masker;
 use crate::scores::Scores;
 use crate::tensorboard::EventFiles;
 
+/// If this file exists, the step logs the names in its event files too, but at other steps.
+const SEPARATE: &str = "metrics.separate";
 /// The size of one read. No line may be longer.
 const READ_BYTES: usize = 64 << 10;
 /// A summary is sent again later if its upload takes longer.
@@ -170,7 +173,13 @@ impl Metrics {
         for root in &self.roots {
             self.events.search(root);
         }
-        if self.events.read(|name, point| self.values.add(name, point)) {
+        let is_separate =
+            LazyCell::new(|| self.training.entry(SEPARATE).symlink_metadata().is_ok());
+        let is_damaged = self.events.read(|name, point| match *is_separate {
+            true => self.values.add(&format!("tensorboard/{name}"), point),
+            false => self.values.add(name, point),
+        });
+        if is_damaged {
             self.values.note("event", || {
                 "a damaged record in an event file of TensorBoard is left out".to_owned()
             });

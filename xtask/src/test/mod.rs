@@ -33,7 +33,7 @@ pub(crate) struct Options {
     /// Run only the short tests that need neither root nor a server, without the checks.
     #[arg(long)]
     quick: bool,
-    /// Run only the long tests of Rust, which a full run leaves out.
+    /// Run only the long tests, which a full run leaves out. The filter `callbacks` selects those with PyTorch.
     #[arg(long, conflicts_with = "quick")]
     long: bool,
     /// Skip the checks of `cargo xtask verify`.
@@ -49,7 +49,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
         left_out: LeftOut::new()?,
     };
     let result = match (&options.filter, options.quick) {
-        (filter, _) if options.long => run.filtered("long", filter.as_deref().unwrap_or("::")),
+        (filter, _) if options.long => run.long(filter.as_deref()),
         (Some(filter), true) => run.filtered("quick", filter),
         (Some(filter), false) => run.filtered("default", filter),
         (None, true) => run.quick(),
@@ -133,6 +133,18 @@ impl TestRun {
                 joined(python),
             ]
         }))
+    }
+
+    fn long(&self, filter: Option<&str>) -> anyhow::Result<()> {
+        let callbacks = || {
+            self.build()?;
+            self.quiet_suite("tests of the callbacks", &Tools::new()?, python::callbacks)
+        };
+        match filter {
+            Some("callbacks") => callbacks(),
+            Some(filter) => self.filtered("long", filter),
+            None => all_passed(vec![self.filtered("long", "::"), callbacks()]),
+        }
     }
 
     /// Runs some tests. If a test reports a missing tool, installs it and runs that test again.

@@ -34,6 +34,14 @@ const FRONT_END: &[&str] = &[
 /// the few modules that they import.
 const FOR_FRONT_END: &[&str] = &["--no-compile", "pytest", "pandas", "pyarrow", "ipython"];
 
+const FOR_CALLBACKS: &[&str] = &[
+    "pytest",
+    "lightning==2.6.6",
+    "transformers==5.27.1",
+    "accelerate==1.16.0",
+    "tensorboardX",
+];
+
 /// Returns the Python package and the examples that have tests. A system test runs those of the Metaflow extension.
 pub(super) fn folders() -> anyhow::Result<BTreeSet<String>> {
     let files = shell::files()?;
@@ -67,6 +75,21 @@ pub(super) fn front_end(version: Option<&str>) -> anyhow::Result<Command> {
     }
     let mut pytest = pytest(&venv, PACKAGE)?;
     pytest.args(FRONT_END.iter().map(|name| format!("tests/test_{name}.py")));
+    Ok(pytest)
+}
+
+/// Installs the training libraries, and returns the command for the tests of their callbacks.
+pub(super) fn callbacks() -> anyhow::Result<Command> {
+    // The build on PyPI would bring several gigabytes of CUDA.
+    let packages = ["python=3.12", "pytorch-cpu", "libblas=*=*openblas", "pip"];
+    let programs = from_conda(
+        "callbacks",
+        setup::conda("callbacks", &packages, "torchrun")?,
+    )?;
+    let mut install = program(programs.join("python3"));
+    shell::run_quietly(install.args(["-m", "pip", "install"]).args(FOR_CALLBACKS))?;
+    let mut pytest = pytest(&setup::conda_folder("callbacks"), PACKAGE)?;
+    pytest.arg("tests/long_callbacks.py");
     Ok(pytest)
 }
 

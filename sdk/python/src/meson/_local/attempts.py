@@ -57,6 +57,7 @@ class Attempts(training.Attempt):
         variables = {**{name: value for name, value in own.items() if _is_required(name, call)}, **env}
         argv, folder, before = sys.argv, os.getcwd(), {name: os.environ.get(name) for name in variables}
         sys.argv = argv[:1]
+        self.trainings = 0
         training.local_attempts.append(self)
         try:
             os.environ.update(variables)

@@ -76,7 +76,7 @@ class Watcher:
             Unsafe: A fork would differ from a new process.
         """
         top = module.partition(".")[0]
-        is_library = top != "meson" and _is_library(top)
+        is_library = module.startswith("meson.callbacks") if top == "meson" else _is_library(top)
         if is_library:
             self._watch_seeds()
         self._variables.clear()

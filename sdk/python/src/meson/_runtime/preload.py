@@ -277,7 +277,7 @@ class _Search:
             raise _End
         if is_certain:
             self.add(name, *names)
-        elif not is_own and [name, *names] not in self.imports:
+        elif (not is_own or name.startswith("meson.callbacks")) and [name, *names] not in self.imports:
             raise _End
         return name
 

@@ -30,6 +30,8 @@ class Attempt:
         self._folder: TemporaryDirectory[str] | None = None
         # The step, the name and the value.
         self.values: list[tuple[int, str, float]] = []
+        # The calls of `begin_training` in this attempt.
+        self.trainings = 0
 
     def folder(self) -> str:
         from tempfile import TemporaryDirectory
@@ -121,6 +123,24 @@ def _request(file: str) -> None:
     finally:
         if is_unhandled:
             signal.signal(signal.SIGTERM, signal.SIG_DFL)
+
+
+def begin_training() -> int:
+    """Counts the trainings of this attempt, from 1. With this number, a second fold does not resume the first one."""
+    if attempt := _attempt():
+        attempt.trainings += 1
+        return attempt.trainings
+    # In a file, because each training can have its own process.
+    with open(os.environ["MESON_SAVE"] + ".trainings", "ab") as file:
+        file.write(b".")
+        return file.tell()
+
+
+def separate_event_files() -> None:
+    """Prefixes the curves of TensorBoard with `tensorboard/`, for a step that logs them at other steps too."""
+    if not _attempt():
+        with open(os.environ["MESON_METRICS"] + ".separate", "wb"):
+            pass
 
 
 def must_stop() -> bool:

@@ -1,0 +1,9 @@
+"""The callback for a `Trainer` of `pytorch_lightning`."""
+
+from pytorch_lightning import Callback
+
+from ._lightning import Hooks
+
+
+class MesonCallback(Hooks, Callback):  # type: ignore[misc]
+    """Logs the metrics and commits a checkpoint after each epoch. `fit()` continues from the last one."""
