@@ -17,7 +17,7 @@ const NOT_PLAYED: [&str; 4] = [
     // They start runs. The stories of the simulation have them.
     "cron every after on_signal",
     // The time would decide, and not the referee.
-    "timeout",
+    "timeout max_silence",
 ];
 
 fn games() -> impl Iterator<Item = Game> {

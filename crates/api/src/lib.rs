@@ -54,6 +54,7 @@ mod server;
 mod sign_in;
 mod sign_on;
 mod slots;
+mod stacks;
 mod starting;
 mod stream;
 mod sweeps;

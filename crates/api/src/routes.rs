@@ -13,6 +13,7 @@ use actix_web::{HttpRequest, HttpResponse, ResponseError, Route};
 use meson_core::definition::Definition;
 use meson_core::run::view::{FailureGroups, IterationPage, Matrix, RunCost, StepProgress};
 use meson_protocol::api::*;
+use meson_protocol::heartbeat::{Heartbeat, Instruction, RequestStacks, RunStacks};
 use meson_protocol::task::{
     GangHosts, GangMember, InputPieces, SaveTraining, TaskSecrets, TrainingState, UploadPlace,
 };
@@ -24,8 +25,8 @@ use crate::error::Refusal;
 use crate::openapi::{BYTES, Body, JSON, Shape};
 use crate::{
     aliases, artifacts, bundles, cluster, gates, inputs, interface, log_search, logs, openapi,
-    owners, pause, pools, reports, runs, scores, secrets, sign_in, sign_on, slots, stream, sweeps,
-    tasks, tokens, training, uploads, whose, workflows,
+    owners, pause, pools, reports, runs, scores, secrets, sign_in, sign_on, slots, stacks, stream,
+    sweeps, tasks, tokens, training, uploads, whose, workflows,
 };
 
 const PUBLIC: Permission = Permission::Public;
@@ -70,6 +71,7 @@ pub(crate) fn table() -> Vec<Endpoint> {
         post("/v1/runs/{run}/retry", AUTHOR, OF_RUN, "Retry a finished run, or resume a stuck one", to(runs::retry)).takes::<RetryRun>().returns::<RunRetried>(),
         post("/v1/runs/{run}/pause", AUTHOR, OF_RUN, "Pause a run: running steps continue, and no others start", to(pause::pause)).takes::<PauseRun>().returns::<Empty>(),
         post("/v1/runs/{run}/resume", AUTHOR, OF_RUN, "End the pause of a run", to(pause::resume)).returns::<Empty>(),
+        post("/v1/runs/{run}/stacks", AUTHOR, OF_RUN, "Request the stacks of the running Python steps", to(stacks::request)).takes::<RequestStacks>().returns::<RunStacks>(),
         post("/v1/runs/{run}/steps/{step}/skip", AUTHOR, OF_RUN, "Skip a step that is not running", to(pause::skip)).takes::<SkipStep>().returns::<Empty>(),
         get("/v1/runs/{run}/changes", VIEWER, OF_RUN, "Show what changed since the workflow last succeeded", to(runs::changes)).returns::<RunChanges>(),
         get("/v1/stream", VIEWER, FILTERED, "Follow runs and workflows as server-sent events", to(stream::open)).query::<stream::StreamQuery>().returns_media("text/event-stream"),
@@ -116,6 +118,7 @@ pub(crate) fn table() -> Vec<Endpoint> {
         post("/v1/tasks/{task}/training", TASK, FILTERED, "Commit a checkpoint or the score of a trial", to(training::save)).takes::<SaveTraining>().returns::<TrainingState>(),
         post("/v1/tasks/{task}/calls", TASK, NO_OWNER, "Call a step from a dynamic workflow, and read the results of its calls", to(tasks::call_steps)).takes_media(BYTES).returns_media(BYTES).also(&[409, 422]),
         put("/v1/tasks/{task}/curves", TASK, NO_OWNER, "Store the summary of an attempt's metrics", to(training::put_summary)).takes_media(BYTES).returns_nothing(204),
+        post("/v1/tasks/{task}/heartbeat", TASK, NO_OWNER, "Report the silence or the stacks of a running task", to(stacks::heartbeat)).takes::<Heartbeat>().returns::<Instruction>(),
         post("/v1/tasks/{task}/messages", TASK, NO_OWNER, "Report progress or used resources of a running task", to(tasks::message)).takes_media(BYTES).returns_nothing(204),
         get(URLS_ROUTE, TASK, NO_OWNER, "List the URLs of the present coordinators", to(tasks::coordinators)).lists::<String>(),
         post(WORKER_ROUTE, TASK, NO_OWNER, "Report the success of a worker's attempt, and get its next one", to(tasks::work)).takes_media(BYTES).returns_media(BYTES),

@@ -2,6 +2,7 @@
 
 use meson_core::run::{Failure, FailureClass};
 use meson_core::text::without_middle;
+use meson_core::units::Duration;
 
 /// The failure of an attempt, as its terminal status update reports it. Its message says what failed, why, and
 /// how to correct it.
@@ -39,6 +40,12 @@ impl TaskFailure {
 
     pub fn timeout(message: impl Into<String>) -> Self {
         Self::new(FailureClass::Timeout, message, false)
+    }
+
+    pub fn silent(limit: Duration) -> Self {
+        Self::step(format!(
+            "the step had no line, metric or checkpoint for {limit}; see the stacks in its log, or raise `max_silence`"
+        ))
     }
 
     /// Adds a remedy if a file or module is missing, for a step that gets only its own files of the workflow.
@@ -126,10 +133,6 @@ pub fn from_exit(exit: Exit, stderr: &str) -> Option<TaskFailure> {
             (format!("killed by signal {name}{hint}"), true)
         }
     };
-    let stderr = match exit {
-        Exit::Code(1) => until_exception(stderr),
-        _ => stderr,
-    };
     let stderr = without_replaced_text(stderr);
     let tail = last_lines(&stderr, TAIL_BYTES);
     let message = if tail.is_empty() {
@@ -147,28 +150,6 @@ fn without_replaced_text(stderr: &str) -> String {
         states.find(|it| !it.is_empty()).unwrap_or_default()
     });
     last_states.collect::<Vec<_>>().join("\n")
-}
-
-/// Removes the lines after the exception that has ended a Python script, such as those of `atexit`. An exception that
-/// the script has caught and printed in a function does not begin in `<module>`.
-fn until_exception(stderr: &str) -> &str {
-    const START: &str = "Traceback (most recent call last):\n";
-    let is_uncaught = |start: &usize| {
-        let first_call = stderr[*start..].lines().next();
-        first_call.is_some_and(|line| line.ends_with("in <module>"))
-    };
-    let mut starts = stderr.rmatch_indices(START).map(|(at, _)| at + START.len());
-    let Some(start) = starts.find(is_uncaught) else {
-        return stderr;
-    };
-    let mut lines = stderr[start..].split_inclusive('\n');
-    let calls = lines.clone().take_while(|line| line.starts_with(' '));
-    let exception = lines.find(|line| !line.starts_with(' '));
-    // A message can have several lines. Its first one has the type, and ends with a colon if it only introduces them.
-    match exception.filter(|line| !line.trim_end().ends_with(':')) {
-        Some(line) => &stderr[..start + calls.map(str::len).sum::<usize>() + line.len()],
-        None => stderr,
-    }
 }
 
 /// Returns whether an interpreter did not find its script. It then exits with 1 or 2.
@@ -212,21 +193,6 @@ pub fn truncate(text: &mut String, limit: usize) {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn reason_of_a_script_is_its_exception() {
-        let reason = |stderr: &str| {
-            let message = from_exit(Exit::Code(1), stderr).unwrap().0.message;
-            message.lines().last().unwrap().to_owned()
-        };
-        let stderr = "Traceback (most recent call last):\n  File \"a.py\", line 1, in <module>\n    fit()\n\
-                      ValueError: no rows\ntracker: synced\n";
-        assert_eq!(reason(stderr), "ValueError: no rows");
-        assert_eq!(
-            reason(&stderr.replace("<module>", "fit")),
-            "tracker: synced"
-        );
-    }
 
     #[test]
     fn a_missing_command_or_script_is_not_retried() {

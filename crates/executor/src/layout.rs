@@ -12,6 +12,7 @@
 //!     output, progress    the files MESON_OUTPUT and MESON_PROGRESS
 //!     report/             the file MESON_REPORT with its images
 //!     training/           the folder MESON_CHECKPOINT, and the files MESON_SAVE, MESON_NOTICE and MESON_METRICS
+//!       stacks, reason    what Python reports about its threads, and about its exception
 //!     calls, results/     the socket of a dynamic function, and the files that it has read
 //!     exception           what a step of a dynamic workflow has raised
 //!   tasks/.spare/         empty folders for later tasks
@@ -36,6 +37,8 @@ pub const SAVE: &str = "save";
 pub const NOTICE: &str = "notice";
 pub(crate) const NOTICE_FOLLOWS: &str = "notice.follows";
 pub const METRICS: &str = "metrics";
+pub(crate) const STACKS: &str = "stacks";
+pub(crate) const REASON: &str = "reason";
 
 /// The folder of an attempt.
 #[derive(Debug, Clone)]

@@ -22,11 +22,11 @@
 //!   coordinators for them.
 //! * `metrics`, `tensorboard`: the curves of a training. `folder`: safe access to folders that a running step can change.
 //! * [`library`]: the Python package and the functions for R that steps can use. [`python`]: the packages of Python steps.
-//! * [`reuse`]: Python processes that serve several attempts.
+//! * [`reuse`]: Python processes that serve several attempts. `stacks`: where the Python processes of a step are.
 //! * [`secrets`]: fetches the secrets of a step. [`masking`]: hides them in text.
 //! * [`settings`]: the configuration, from environment variables. `gpus`: chooses and measures the GPUs of an attempt.
 //!
-//! Imports point down this list: `job`; `agent`; `worker`; `pod`, `leftovers`; `task`; `docker`, `spark`, `reuse`, `storage`; `downloads`, `uploads`; `metrics`; `logs`, `report`, `tensorboard`, `transfers`, `outputs`,
+//! Imports point down this list: `job`; `agent`; `worker`; `pod`, `leftovers`; `task`; `docker`, `spark`, `reuse`, `storage`; `downloads`, `uploads`; `metrics`, `stacks`; `logs`, `report`, `tensorboard`, `transfers`, `outputs`,
 //! `secrets`, `python`, `gang`, `gpus`; `environment`, `settings`, `coordinators`; `process`, `render`; `runner`, `layout`, `retry`; `machine`,
 //! `progress`; `failure`, `folder`, `library`, `masking`.
 //!
@@ -68,6 +68,7 @@ mod scores;
 pub mod secrets;
 pub mod settings;
 pub mod spark;
+mod stacks;
 pub mod storage;
 pub mod task;
 mod tensorboard;

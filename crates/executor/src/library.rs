@@ -32,7 +32,12 @@ pub fn write(folder: &Path) -> io::Result<()> {
         fs::write(&file, content)?;
         fs::set_permissions(&file, Permissions::from_mode(0o644))?;
     }
-    Ok(())
+    // Python runs a module with this name at its start.
+    fs::copy(
+        folder.join("meson/_runtime/sitecustomize.py"),
+        folder.join("sitecustomize.py"),
+    )
+    .map(drop)
 }
 
 /// Lets Python and R find the files in `folder`. They come before the packages of the user, so that they always belong to

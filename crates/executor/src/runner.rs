@@ -1,6 +1,7 @@
 //! The interface between the worker of a task and the code that runs its process or container: stop requests
 //! go in, events and a result come out.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -37,6 +38,7 @@ pub struct EventSender {
     step_progress: Arc<Mutex<Option<Progress>>>,
     /// The page of the Spark driver.
     url: Arc<Mutex<Option<String>>>,
+    has_started: Arc<AtomicBool>,
 }
 
 impl EventSender {
@@ -46,6 +48,7 @@ impl EventSender {
             events,
             step_progress: Arc::default(),
             url: Arc::default(),
+            has_started: Arc::default(),
         }
     }
 
@@ -63,7 +66,12 @@ impl EventSender {
         }
     }
 
+    pub(crate) fn has_started(&self) -> bool {
+        self.has_started.load(Ordering::Relaxed)
+    }
+
     pub async fn started(&self, started: Started) {
+        self.has_started.store(true, Ordering::Relaxed);
         self.send(TaskEvent::Started(started)).await;
     }
 

@@ -218,6 +218,8 @@ pub(crate) enum Command {
         /// Show only this step.
         step: Option<String>,
     },
+    /// Show the stacks of the running Python steps of a run. The steps continue.
+    Stacks(crate::stacks::StacksArgs),
     /// Show what a run has reserved, how much of that it has not used, and the price.
     Cost {
         /// Run id.

@@ -6,7 +6,7 @@
 //! * [`workflow`]: checks and submits workflows. [`step`]: runs one step alone. [`registry`]: registered workflows. [`watch`]: follows a
 //!   run. [`profile`]: resource usage of recent runs. [`runs`]: lists runs, and changes many at once.
 //!   [`status`]: a run and its steps. [`pause`]: pauses runs and skips steps. [`failures`]: failed iterations by cause. [`logs`],
-//!   [`aliases`], [`artifacts`], [`explain`]. [`training`]: metrics and cost.
+//!   [`aliases`], [`artifacts`], [`explain`], [`stacks`]. [`training`]: metrics and cost.
 //! * [`compile`]: compiles workflow files, with the help of [`python`]. [`arguments`]: values of parameters. [`shell`]: the
 //!   variables for steps on this machine.
 //! * [`limits`], [`secrets`]: objects that workflows share. [`owners`]: their settings. [`gates`]: signals and approvals.
@@ -71,6 +71,7 @@ mod shell;
 mod show;
 #[cfg(test)]
 mod snapshots;
+mod stacks;
 mod status;
 mod step;
 mod table;
@@ -246,6 +247,7 @@ async fn run(cli: Cli) -> Result<(), Failure> {
             }
         },
         Command::Metrics { run, step } => training::metrics(&client()?, &run, step, json).await,
+        Command::Stacks(args) => stacks::print(&client()?, args, json).await,
         Command::Cost { run } => training::cost(&client()?, &run, json).await,
         Command::Alias { command } => aliases::run(command, &client()?, json).await,
         Command::Profile { workflow, owner } => {

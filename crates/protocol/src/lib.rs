@@ -4,7 +4,7 @@
 //! * [`task`]: messages between a coordinator and the executor of an attempt.
 //! * [`folder`]: the same messages as files, for resource managers that cannot pass them on.
 //!   [`files`]: opens such files safely. [`report`]: the files of a report.
-//! * [`curves`]: metrics over time, and their summaries.
+//! * [`curves`]: metrics over time, and their summaries. [`heartbeat`]: silence and stacks of running tasks.
 //! * [`pod`]: the result of an attempt in a Kubernetes Pod. [`worker`]: tasks that run several attempts.
 //! * [`shell`]: the user's environment variables, for steps on the same machine. [`gpus`]: the GPUs of a machine.
 //! * [`wire`]: the encoding of messages: a version byte, MessagePack and a size limit.
@@ -22,6 +22,7 @@ pub mod curves;
 pub mod files;
 pub mod folder;
 pub mod gpus;
+pub mod heartbeat;
 pub mod logs;
 pub mod notification;
 pub mod origin;

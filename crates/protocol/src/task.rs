@@ -108,6 +108,7 @@ impl TaskPayload {
                 gang_ports: Vec::new(),
                 ports: Vec::new(),
                 timeout: None,
+                max_silence: None,
                 deadline: None,
                 owner: "".into(),
                 region: String::new(),

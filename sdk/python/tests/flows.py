@@ -222,7 +222,7 @@ def in_batches(rows: list) -> None:
 @workflow
 def with_a_search() -> None:
     champion = alias("model@champion", name="champion")
-    own = fit.with_options(priority=-3)
+    own = fit.with_options(priority=-3, max_silence="5m")
     best = own.search({"part": ["a", "b", "c"], "depth": integers(1, 9)}, minimize="loss", trials=30, seed=5)
     space = {"models": log_uniform(0.001, 10)}
     check.search(space, maximize="ok", sampler="random", first_rung=2, reduction=4, max_parallel=2)

@@ -163,7 +163,7 @@ workflow(name = "in_batches", params = [rows], flow = for_each({"part": batches(
 """,
     "with_a_search": """
 champion = alias("model@champion")
-fit      = call("fit", priority = -3)
+fit      = call("fit", priority = -3, max_silence = "5m")
 check    = call("check")
 split    = call("split")
 report   = call("report", outputs = [], inputs = {"models": champion.artifact})

@@ -320,6 +320,9 @@ pub struct Step {
     /// An attempt that runs longer is killed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout: Option<Duration>,
+    /// An attempt without a line, metric or checkpoint for this time fails.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_silence: Option<Duration>,
     /// The reaction to an unreachable agent.
     #[serde(default, skip_serializing_if = "UnreachablePolicy::is_default")]
     pub unreachable: UnreachablePolicy,
@@ -358,7 +361,7 @@ impl Step {
             {
                 ClusterVersion::V4
             }
-            _ if self.options.dynamic => ClusterVersion::V4,
+            _ if self.options.dynamic || self.max_silence.is_some() => ClusterVersion::V4,
             _ if self.cleanup || Batching::of(self).is_some() => ClusterVersion::V3,
             _ if self.priority != 0 || self.search.is_some() => ClusterVersion::V3,
             StepKind::Builtin(_) => ClusterVersion::V3,
@@ -404,6 +407,7 @@ impl Step {
             limits: BTreeMap::new(),
             retries: DEFAULT_RETRIES,
             timeout: None,
+            max_silence: None,
             unreachable: UnreachablePolicy::default(),
             deadline: None,
             regions: Vec::new(),

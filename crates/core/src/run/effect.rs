@@ -137,6 +137,9 @@ pub struct LaunchSpec {
     pub ports: Vec<u16>,
     /// An attempt that runs longer is killed.
     pub timeout: Option<Duration>,
+    /// An attempt without a line, metric or checkpoint for this time fails.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_silence: Option<Duration>,
     /// When the step should be finished.
     pub deadline: Option<Timestamp>,
     /// The owner for quotas and fair shares.

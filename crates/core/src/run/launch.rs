@@ -105,6 +105,7 @@ pub fn launch_spec(
         gang_ports: Vec::new(),
         ports: Vec::new(),
         timeout: allocation.lasts,
+        max_silence: step.max_silence,
         deadline: allocation.deadline,
         owner: allocation.owner,
         region: plan.regions_of(step).first().cloned().unwrap_or_default(),

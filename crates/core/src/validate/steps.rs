@@ -99,6 +99,7 @@ impl Checker<'_, '_> {
         }
         let durations = [
             ("timeout", self.step.timeout),
+            ("max_silence", self.step.max_silence),
             ("deadline", self.step.deadline),
         ];
         for (field, duration) in durations {

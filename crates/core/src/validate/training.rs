@@ -1,4 +1,4 @@
-//! Checks priorities, searches, and the steps that follow a training.
+//! Checks priorities, limits on silence, searches, and the steps that follow a training.
 
 use super::Problems;
 use crate::alias;
@@ -15,12 +15,20 @@ pub(super) fn check(problems: &mut Problems<'_>, id: NodeId, step: &Step) {
         let message = format!("the priority {} is not possible", step.priority);
         ("priority", message, "use -100 to 100")
     });
+    let silence = (step.max_silence.is_some() && !step.kind.has_task()).then(|| {
+        let message = "`max_silence` needs a step with a process".to_owned();
+        (
+            "max_silence",
+            message,
+            "remove it, or set it on the steps of the called workflow",
+        )
+    });
     let search = (step.search.as_ref()).and_then(|it| of_search(problems, id, step, it));
     let builtin = match &step.kind {
         StepKind::Builtin(builtin) => of_builtin(problems, step, builtin),
         _ => None,
     };
-    for (field, message, remedy) in [priority, search, builtin].into_iter().flatten() {
+    for (field, message, remedy) in [priority, silence, search, builtin].into_iter().flatten() {
         problems.add(Some(id), field, "contradiction", message, remedy);
     }
 }

@@ -119,6 +119,7 @@ pub(super) fn step(
         limits,
         retries: args.integer("retries", 0)?.unwrap_or(retries),
         timeout: positive_duration(&args, "timeout")?,
+        max_silence: positive_duration(&args, "max_silence")?,
         unreachable: unreachable(&args)?,
         deadline: positive_duration(&args, "deadline")?,
         regions,

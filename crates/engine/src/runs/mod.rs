@@ -19,7 +19,7 @@
 //! * [`ids`]: generates and derives the ids of runs.
 //! * [`results`]: results of steps that later runs reuse.
 //! * [`attempts`], [`artifacts`], [`bundles`], [`owners`], [`profiles`], [`secrets`]: calls about these objects.
-//! * [`aliases`]: movable names of artifacts. [`training`]: commits checkpoints and scores.
+//! * [`aliases`]: movable names of artifacts. [`training`]: commits checkpoints and scores. [`stacks`]: heartbeats and stacks.
 //! * [`copies`]: second copies of files. [`residency`]: keeps runs in their regions. [`topology`]: commits the topology.
 //! * [`inbox`]: passes requests to the automation of a shard.
 //! * [`limits`]: takes and releases the slots of attempts and runs.
@@ -54,6 +54,7 @@ pub(crate) mod retry;
 pub(crate) mod run;
 pub(crate) mod secrets;
 pub(crate) mod signals;
+pub(crate) mod stacks;
 pub(crate) mod step;
 pub(crate) mod stuck;
 pub(crate) mod submit;

@@ -58,6 +58,7 @@ mod secrets;
 mod shape;
 mod sign_on;
 mod slots;
+mod stacks;
 mod stores;
 mod stream;
 mod sweeps;

@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 use super::channel::Server;
 use super::listing::{Listing, remove};
 use super::{Key, Python, Reuse, idle, split_variables};
-use crate::layout::Layout;
+use crate::layout::{Layout, STACKS};
 use crate::process::Program;
 use crate::process::children::ChildProcesses;
 use crate::process::memory::MemoryLimit;
@@ -212,7 +212,8 @@ impl Files {
         empty(&layout.report())?;
         for entry in fs::read_dir(layout.training()).into_iter().flatten() {
             let path = entry?.path();
-            if path != layout.checkpoint() {
+            // The process keeps the file for its stacks open.
+            if path != layout.checkpoint() && !path.ends_with(STACKS) {
                 remove(&path)?;
             }
         }

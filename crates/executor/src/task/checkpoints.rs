@@ -104,12 +104,14 @@ impl Snapshot {
     }
 
     /// Returns when the checkpoint with this number is committed, or the search has stopped the trial.
+    /// Calls `on_wait` once if it must wait for the other tasks of a gang.
     pub(super) async fn commit(
         self,
         coordinators: &Coordinators,
         number: u32,
         scores: SaveTraining,
         curves: SavedCurves,
+        on_wait: impl FnOnce(),
     ) -> Result<TrainingState, String> {
         let folder = self.0.clone();
         blocking(move || checkpoint_note::write(&folder, curves))
@@ -126,6 +128,7 @@ impl Snapshot {
             ..scores
         };
         let mut pause = Retry::new(LONGEST_PAUSE);
+        let mut on_wait = Some(on_wait);
         loop {
             match tell(coordinators, &request).await? {
                 state if !state.is_current => {
@@ -140,8 +143,12 @@ impl Snapshot {
                         "rank {rank} of the gang has ended without it; each task must commit each checkpoint, also if only rank 0 writes files"
                     ));
                 }
-                _ => drop(pause.wait().await),
+                _ => {}
             }
+            if let Some(on_wait) = on_wait.take() {
+                on_wait();
+            }
+            pause.wait().await;
         }
     }
 }

@@ -3,6 +3,7 @@
 //! 1. [`prepare`] creates the folder, and downloads the files of the workflow and the `inputs`.
 //! 2. `process_runner` or `warm_runner` runs the step as a process, under a `supervisor`. Containers run in [`crate::docker`].
 //!    Meanwhile, `training` commits its `checkpoints` and reads its metrics. `calls` serves a dynamic function.
+//!    The `watchdog` notices if the step hangs.
 //! 3. `collect` reads the outputs, and `results` stores their files. `workdir` keeps or names the other `written` files.
 //!
 //! The worker sends [`TaskEvent`](crate::runner::TaskEvent)s. After the last one, `Ended`, none of its processes is
@@ -20,11 +21,13 @@ mod notice;
 mod parts;
 pub mod prepare;
 mod process_runner;
+mod reason;
 mod results;
 mod retention;
 mod supervisor;
 mod training;
 mod warm_runner;
+mod watchdog;
 mod workdir;
 mod written;
 
@@ -335,6 +338,10 @@ impl Attempt<'_> {
                 ),
                 usage,
             ),
+            _ if interruption == Some(Interruption::Hung) => {
+                let limit = self.payload.spec.max_silence.unwrap_or_default();
+                failed(TaskFailure::silent(limit), usage)
+            }
             // As a success, the task can stay as a worker. The run knows that the trial has not finished.
             _ if interruption == Some(Interruption::Paused) => {
                 Outcome::Completed(Box::new(TaskResult {
@@ -352,7 +359,7 @@ impl Attempt<'_> {
                 exit,
                 out_of_memory,
             } => {
-                if let Some(failure) = from_exit(exit, &self.last_errors()) {
+                if let Some(failure) = reason::of_exit(self, exit, secrets) {
                     let reported = tokio::select! {
                         biased;
                         reported = calls::report_exception(self, secrets) => reported,
@@ -395,11 +402,11 @@ impl Attempt<'_> {
         }
     }
 
-    /// Returns the end of stderr, with paths relative to the working directory.
-    fn last_errors(&self) -> String {
+    /// Returns `text` with paths relative to the working directory.
+    fn with_short_paths(&self, text: &str) -> String {
         let work = self.layout.of_step(&self.payload.spec);
         let work = format!("{}/", work.for_step(&work.work()).display());
-        self.logs.stderr.tail().replace(&work, "")
+        text.replace(&work, "")
     }
 
     fn with_line_endings(&self, failure: TaskFailure) -> TaskFailure {

@@ -169,8 +169,8 @@ async fn plan(
         environment::limit_threads(spec, &mut env);
     }
     python::add_import_path(layout, &mut env);
-    library::set_variables(&context.settings.library(), &mut env);
     python::add_packages(spec, &mut env);
+    library::set_variables(&context.settings.library(), &mut env);
     let mut spark_port = None;
     // Hive queries are run by spark-sql. It is part of Spark, and often not in PATH.
     if spec.function == "hive" && which("spark-sql", path_of(&env)).is_none() {

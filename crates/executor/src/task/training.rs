@@ -20,6 +20,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::checkpoints::{Snapshot, tell};
+use super::watchdog::Watchdog;
 use super::{Attempt, notice};
 use crate::failure::TaskFailure;
 use crate::folder::Folder;
@@ -63,12 +64,15 @@ pub(super) enum Interruption {
     Warned,
     /// The search has paused the trial.
     Paused,
+    /// The step was silent for too long.
+    Hung,
 }
 
 pub(super) struct Training<'a> {
     attempt: &'a Attempt<'a>,
     folder: Arc<Folder>,
     metrics: Arc<Mutex<Metrics>>,
+    watchdog: Watchdog<'a>,
     /// Held while scores are on their way, so that the end of the step does not lose them.
     reporting: Mutex<()>,
     /// Stops the process.
@@ -92,6 +96,7 @@ impl<'a> Training<'a> {
         let folder = folder.map_err(|error| {
             TaskFailure::infrastructure(format!("cannot open the task folder: {error}"))
         })?;
+        let watchdog = Watchdog::new(attempt, masker.clone());
         let metrics = Metrics::new(
             Arc::clone(&folder),
             attempt.layout,
@@ -106,6 +111,7 @@ impl<'a> Training<'a> {
             attempt,
             folder,
             metrics: Arc::new(Mutex::new(metrics)),
+            watchdog,
             stop,
             reporting: Mutex::default(),
             has_ended: CancellationToken::new(),
@@ -127,7 +133,10 @@ impl<'a> Training<'a> {
         has_succeeded: impl Fn(&T) -> bool,
     ) -> (T, Option<Interruption>) {
         let step = async {
-            let result = step.await;
+            let result = tokio::select! {
+                result = step => result,
+                never = Box::pin(self.stop_if_hung()) => match never {},
+            };
             self.has_ended.cancel();
             // Another task of a gang may have seen its notice, and told this one. Slurm may signal the step itself.
             let is_alone = self.attempt.payload.spec.gang.is_single()
@@ -155,12 +164,19 @@ impl<'a> Training<'a> {
             () if is_undisturbed && has_succeeded(&result) => None,
             () if self.is_stopped.load(Ordering::Relaxed) => Some(Interruption::Stopped),
             () if self.is_paused.load(Ordering::Relaxed) => Some(Interruption::Paused),
+            () if self.watchdog.is_hung() => Some(Interruption::Hung),
             () => self
                 .has_notice
                 .load(Ordering::Relaxed)
                 .then_some(Interruption::Warned),
         };
         (result, interruption)
+    }
+
+    async fn stop_if_hung(&self) -> Infallible {
+        self.watchdog.watch(&self.folder).await;
+        self.stop.send_replace(Some(DEFAULT_GRACE));
+        std::future::pending().await
     }
 
     /// Returns when a stop request ends the upload of the outputs. A step that would get a notice has that time.
@@ -334,6 +350,7 @@ impl<'a> Training<'a> {
                 answer(Some(error));
                 continue;
             }
+            self.watchdog.set_saving(true);
             let copy = context.settings.sandbox.join("saving").join(events.task());
             let snapshot = Snapshot::take(
                 Arc::clone(&self.folder),
@@ -353,13 +370,16 @@ impl<'a> Training<'a> {
                     (metrics.save(), metrics.take_scores())
                 };
                 snapshot?
-                    .commit(coordinators, committed + 1, scores, curves)
+                    .commit(coordinators, committed + 1, scores, curves, || {
+                        self.watchdog.set_saving(false)
+                    })
                     .await
             };
             let saved = tokio::select! {
                 saved = commit => saved,
                 () = self.watch_gang() => return,
             };
+            self.watchdog.set_saving(false);
             if let (Ok(_), Some(folder)) = (&saved, context.settings.task_folder.clone()) {
                 let _ = blocking(move || folder.has_saved() || folder.mark_saved().is_ok()).await;
             }

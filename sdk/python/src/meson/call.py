@@ -15,6 +15,7 @@ import sys
 from . import MesonError
 from ._runtime.functions import Function
 from ._runtime.observer import observer
+from ._runtime.sitecustomize import write_reason
 from .values import Values, of_step, writer
 
 TYPE_CHECKING = False
@@ -172,6 +173,11 @@ def _place(file: str, line: int | None) -> str:
 _reason: list[str] = []
 
 
+def _set_reason(text: str) -> None:
+    _reason.append(text)
+    write_reason(text)
+
+
 def _print_reason() -> None:
     """Prints the last line of the log, after everything that libraries print at the exit."""
     for line in _reason:
@@ -201,7 +207,7 @@ def _fail(error: BaseException, would_recur: bool = False) -> NoReturn:
     if len(reason) > 700:
         # The executor keeps only the end of the log.
         reason = f"{reason[:400]}…{reason[-200:]}"
-    _reason.append(f"{place}{reason}{_remedy(error)}")
+    _set_reason(f"{place}{reason}{_remedy(error)}")
     sys.exit(NOT_RETRIED if would_recur or is_final(error) else 1)
 
 
@@ -268,7 +274,7 @@ class Call:
             _fail(error, self._options.get("dynamic", False))
         except SystemExit as exit:
             if exit.code is not None and not isinstance(exit.code, int):
-                _reason.append(str(exit.code))
+                _set_reason(str(exit.code))
                 sys.exit(1)
             raise
 

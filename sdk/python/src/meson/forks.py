@@ -26,6 +26,7 @@ from . import _imported_early, call
 from ._runtime.channel import Channel, Sources, flush, is_installed, libc, namespace, protect, separate_mounts
 from ._runtime.compiled import Compiled
 from ._runtime.fork_safety import Unsafe, Watcher
+from ._runtime.sitecustomize import offer_stacks
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -174,6 +175,7 @@ class Template:
         self._compiled.enter(os.getcwd())
         os.environ.update({name: value.replace(self._root, root) for name, value in self._with_root.items()})
         os.environ.update(request["variables"])
+        offer_stacks()
         for entry in sys.path:
             if entry.startswith(self._root):
                 sys.path_importer_cache.pop(entry, None)
@@ -199,6 +201,8 @@ class Template:
             code = exit.code or 0
         if isinstance(code, int) and 0 <= code < 256:
             self._exit_quickly(code)
+        # Frozen objects would outlive their libraries, and nanobind reports those as leaks.
+        gc.unfreeze()
         raise SystemExit(code)
 
     def _call(self, request: Any) -> None:
@@ -242,6 +246,7 @@ class Template:
             # The first calls belong to this package.
             while error.__traceback__ and error.__traceback__.tb_frame.f_globals is not names:
                 error.__traceback__ = error.__traceback__.tb_next
+            sys.last_value = error
             sys.excepthook(type(error), error, error.__traceback__)
             raise SystemExit(1) from None
 

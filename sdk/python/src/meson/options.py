@@ -49,6 +49,7 @@ if TYPE_CHECKING:
         limits: Mapping[str, int]
         retries: int
         timeout: str
+        max_silence: str
         unreachable: str
         deadline: str
         region: str | Sequence[str]
@@ -310,6 +311,7 @@ _STEP: dict[str, Callable[[str, object], dict[str, Any]]] = {
     "limits": _single("limits", _mapping),
     "retries": _single("retries", _integer),
     "timeout": _single("timeout", _duration),
+    "max_silence": _single("max_silence", _duration),
     "unreachable": _single("unreachable", _unreachable),
     "deadline": _single("sla", _duration),
     "region": _single("regions", lambda name, value: [value] if isinstance(value, str) else _texts(name, value)),

@@ -13,9 +13,11 @@ use meson_core::residency::Residency;
 use meson_core::run::{Allocation, AttemptPlacement, Failure, Input, LaunchSpec, TaskPlacement};
 use meson_core::units::Timestamp;
 use meson_core::version::ClusterVersion;
+use meson_protocol::heartbeat::{Heartbeat, Instruction, TaskStacks};
 use tokio_stream::wrappers::WatchStream;
 
 use super::events::{Action, Event};
+use super::heartbeats::Heartbeats;
 use super::lineage::Lineage;
 use super::state::StepState;
 use crate::foundation::layout::ShardKey;
@@ -80,6 +82,16 @@ pub(in crate::runs) struct Join {
     pub(in crate::runs) host: String,
 }
 
+/// The heartbeat of the task with this rank.
+#[derive(Debug, Clone, Message)]
+#[rtype(result = "Instruction")]
+pub(in crate::runs) struct Beat(pub(in crate::runs) u32, pub(in crate::runs) Heartbeat);
+
+/// Requests stacks of at most this age from all live tasks.
+#[derive(Debug, Clone, Copy, Message)]
+#[rtype(result = "Vec<TaskStacks>")]
+pub(in crate::runs) struct GetStacks(pub(in crate::runs) Duration);
+
 /// The run does not need the attempt any more.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
@@ -112,6 +124,7 @@ pub(in crate::runs) struct StepActor {
     slots: Option<Hold>,
     /// Addresses of the tasks of a gang, by rank, if they are not those of their agents.
     hosts: BTreeMap<u32, String>,
+    heartbeats: Heartbeats,
 }
 
 /// Returns the child that a run starts for an attempt.
@@ -193,6 +206,7 @@ async fn build(
         counted_as_waiting: false,
         slots: None,
         hosts: BTreeMap::new(),
+        heartbeats: Heartbeats::default(),
         seed,
     })
 }
@@ -302,6 +316,28 @@ impl Handler<Join> for StepActor {
     }
 }
 
+impl Handler<Beat> for StepActor {
+    type Result = MessageResult<Beat>;
+
+    fn handle(&mut self, Beat(rank, beat): Beat, _: &mut Self::Context) -> Self::Result {
+        let (live, now) = (self.live_ranks(), tokio::time::Instant::now());
+        MessageResult(self.heartbeats.add(rank, beat, &live, now))
+    }
+}
+
+impl Handler<GetStacks> for StepActor {
+    type Result = MessageResult<GetStacks>;
+
+    fn handle(&mut self, GetStacks(max_age): GetStacks, _: &mut Self::Context) -> Self::Result {
+        let now = tokio::time::Instant::now();
+        let tasks = self.live_ranks().into_iter().map(|rank| TaskStacks {
+            task: self.seed.task.member(rank).to_string(),
+            stacks: self.heartbeats.stacks(rank, max_age, now),
+        });
+        MessageResult(tasks.collect())
+    }
+}
+
 impl Handler<KillStep> for StepActor {
     type Result = ();
 
@@ -321,6 +357,13 @@ impl Handler<PanicStep> for StepActor {
 }
 
 impl StepActor {
+    fn live_ranks(&self) -> Vec<u32> {
+        let ended = self.state.succeeded_ranks();
+        (0..self.seed.tasks)
+            .filter(|it| !ended.contains(it))
+            .collect()
+    }
+
     /// Takes the limits of the step. The attempt then requests resources.
     fn take_slots(&mut self, ctx: &mut Context<Self>) {
         if self.seed.limits.is_empty() {

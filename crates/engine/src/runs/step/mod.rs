@@ -11,6 +11,7 @@
 //! * [`events`]: its inputs and outputs.
 //! * [`actor`]: carries out the decisions: timers, pools, reports. [`requests`]: requests to the
 //!   broker.
+//! * [`heartbeats`]: decides whether a gang hangs.
 //! * [`result`]: derives the outcome of an attempt from the last status update.
 //! * [`mod@child_run`]: the actor of an attempt that runs another workflow. [`signal`]: of one that
 //!   waits for a signal.
@@ -20,6 +21,7 @@ mod child_run;
 mod events;
 #[cfg(test)]
 mod gang_tests;
+mod heartbeats;
 pub(super) mod lineage;
 mod phase;
 mod requests;
@@ -32,7 +34,8 @@ mod state_tests;
 #[cfg(test)]
 pub(super) use self::actor::PanicStep;
 pub(super) use self::actor::{
-    AttemptDetails, DescribeGang, GangState, Join, KillStep, StepActor, StepSeed, child,
+    AttemptDetails, Beat, DescribeGang, GangState, GetStacks, Join, KillStep, StepActor, StepSeed,
+    child,
 };
 pub(super) use self::child_run::{ChildRunActor, child_run};
 pub use self::events::{Action, Event};

@@ -62,6 +62,8 @@ def _of_step(call: Call) -> Iterator[str]:
     fields = call.fields
     if "timeout" in fields:
         yield "ignores the timeout of {step}; use submit() to test it"
+    if "max_silence" in fields:
+        yield "ignores `max_silence` of {step}; use submit() to test it"
     if fields.get("gang", {}).get("tasks", 1) > 1:
         yield "runs only one task of the gang of {step}, without variables like WORLD_SIZE; use submit() to test it"
     for variable in sorted(it for it in fields.get("secrets", ()) if it not in os.environ):

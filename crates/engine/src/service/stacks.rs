@@ -1,0 +1,61 @@
+//! Heartbeats and stacks of running tasks.
+
+use meson_core::ids::{RunId, TaskId};
+use meson_core::version::ClusterVersion;
+use meson_protocol::heartbeat::{Heartbeat, Instruction, RequestStacks, RunStacks};
+
+use super::Engine;
+use super::iterations::parse_iteration;
+use crate::foundation::error::EngineError;
+use crate::foundation::layout::ShardKey;
+use crate::machine::require;
+use crate::runs::ShardCall;
+use crate::runs::stacks::{ReadStacks, SendHeartbeat};
+
+impl Engine {
+    /// Records the heartbeat of a task.
+    ///
+    /// # Errors
+    /// The run's shard is unavailable.
+    pub async fn heartbeat(
+        &self,
+        task: TaskId,
+        beat: Heartbeat,
+    ) -> Result<Instruction, EngineError> {
+        // Only version 4 has a limit. Before, the leader may not know the call.
+        if beat.max_silence_ms.is_none() && self.require_heartbeats().await.is_err() {
+            return Ok(Instruction::Continue);
+        }
+        let key = ShardKey::run(&task.run);
+        self.node.call(&key, SendHeartbeat { task, beat }).await
+    }
+
+    /// Returns the recent stacks of the running tasks of a run, and requests the missing ones.
+    ///
+    /// # Errors
+    /// The run or the step does not exist, an upgrade is not finished, or the run's shard is unavailable.
+    pub async fn stacks(
+        &self,
+        run: &RunId,
+        request: RequestStacks,
+    ) -> Result<RunStacks, EngineError> {
+        self.require_heartbeats().await?;
+        if let Some(step) = &request.step {
+            self.find_step(run, step).await?;
+        }
+        let call = ReadStacks {
+            run: run.clone(),
+            iteration: parse_iteration(ReadStacks::ACTION, request.iteration.as_deref())?,
+            step: request.step,
+            max_age_ms: request.max_age_ms,
+        };
+        self.node.call(&ShardKey::run(run), call).await
+    }
+
+    async fn require_heartbeats(&self) -> Result<(), EngineError> {
+        match self.node.shard_at(&ShardKey::cluster()) {
+            Some(shard) => require(&shard, ClusterVersion::V4).await,
+            None => Ok(()),
+        }
+    }
+}
