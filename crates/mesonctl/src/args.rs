@@ -104,6 +104,8 @@ pub(crate) enum Command {
         pause_before: Vec<String>,
         #[command(flatten)]
         script: Box<crate::script_args::ScriptArgs>,
+        #[command(flatten)]
+        from: crate::takeover::FromArgs,
     },
     /// Download the files that a command has written, or another output that is a file or folder.
     Fetch(crate::script_args::FetchArgs),
@@ -220,6 +222,8 @@ pub(crate) enum Command {
     },
     /// Show the stacks of the running Python steps of a run. The steps continue.
     Stacks(crate::stacks::StacksArgs),
+    /// Download the newest checkpoint of a step that has not succeeded.
+    Checkpoint(crate::checkpoint::CheckpointArgs),
     /// Show what a run has reserved, how much of that it has not used, and the price.
     Cost {
         /// Run id.

@@ -29,6 +29,8 @@ pub(crate) struct Workflow {
     pub(crate) warnings: Vec<Warning>,
     /// Values for parameters that the command line does not set.
     pub(crate) params: BTreeMap<String, Value>,
+    /// The digests that `--from` compares.
+    pub(crate) code: meson_core::run::RunCode,
     source: Source,
 }
 
@@ -95,6 +97,7 @@ pub(crate) async fn compile(
         files: compiled.files,
         warnings: compiled.warnings,
         params: BTreeMap::new(),
+        code: BTreeMap::new(),
         source: Source::Folder(folder.to_owned()),
     })
 }
@@ -121,6 +124,7 @@ pub(crate) fn packed((answer, folder): (Answer, TempDir)) -> Workflow {
         files: answer.files,
         warnings: Vec::new(),
         params: answer.params,
+        code: answer.code,
         source: Source::Packed {
             bundle: answer.bundle,
             uploads: answer.uploads,

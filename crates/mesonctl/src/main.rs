@@ -27,6 +27,7 @@ mod artifacts;
 mod backup;
 mod certs;
 mod chaos;
+mod checkpoint;
 mod client;
 mod clock;
 mod cluster;
@@ -75,6 +76,7 @@ mod stacks;
 mod status;
 mod step;
 mod table;
+mod takeover;
 mod target;
 mod terminal;
 mod tokens;
@@ -156,11 +158,13 @@ async fn run(cli: Cli) -> Result<(), Failure> {
             force,
             pause_before,
             script,
+            from,
         } => {
             let options = workflow::SubmitOptions {
                 wait,
                 force,
                 pause_before,
+                from,
                 json,
                 tags: tags.into_iter().collect(),
                 key,
@@ -248,6 +252,7 @@ async fn run(cli: Cli) -> Result<(), Failure> {
         },
         Command::Metrics { run, step } => training::metrics(&client()?, &run, step, json).await,
         Command::Stacks(args) => stacks::print(&client()?, args, json).await,
+        Command::Checkpoint(args) => checkpoint::fetch(&client()?, args, json).await,
         Command::Cost { run } => training::cost(&client()?, &run, json).await,
         Command::Alias { command } => aliases::run(command, &client()?, json).await,
         Command::Profile { workflow, owner } => {
@@ -290,6 +295,9 @@ async fn run(cli: Cli) -> Result<(), Failure> {
             };
             let path = format!("{}/retry", run_path(&run)?);
             let answer: RunRetried = client.post(&path, &RetryRun { from, condition }).await?;
+            if !json {
+                takeover::note_retry(&run);
+            }
             show::print(json, &answer, |answer| match answer.iterations {
                 Some(1) => format!("run {run} retries 1 iteration"),
                 Some(count) => format!("run {run} retries {count} iterations"),

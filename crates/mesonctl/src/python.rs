@@ -31,6 +31,9 @@ pub(crate) struct Answer {
     /// Values for parameters that the command line does not set.
     #[serde(default)]
     pub(crate) params: BTreeMap<String, Value>,
+    /// The digests that `--from` compares.
+    #[serde(default)]
+    pub(crate) code: meson_core::run::RunCode,
     /// The files that values in the definition refer to.
     #[serde(default)]
     pub(crate) uploads: Vec<PathBuf>,

@@ -39,7 +39,9 @@ pub(crate) async fn print(
     }
     let loops = loops(client, &detail.run).await?;
     let causes = failures::of_run(client, &detail.run, verbose).await;
-    show::print(json, detail, |it| text(it, &loops, verbose) + &causes)
+    show::print(json, detail, |it| {
+        text(it, &loops, verbose) + &causes + &crate::takeover::text(it)
+    })
 }
 
 async fn loops(client: &Client, run: &RunView) -> Result<Loops, Failure> {

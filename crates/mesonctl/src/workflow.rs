@@ -16,6 +16,7 @@ use crate::compile::{Workflow, compile, python_file, warn};
 use crate::failure::Failure;
 use crate::paths::workflow_path;
 use crate::shell::Shell;
+use crate::takeover::FromArgs;
 use crate::{registry, show, terminal, watch};
 
 #[derive(Default)]
@@ -27,6 +28,7 @@ pub(crate) struct SubmitOptions {
     pub(crate) key: Option<String>,
     /// Steps before which the run pauses.
     pub(crate) pause_before: Vec<String>,
+    pub(crate) from: FromArgs,
 }
 
 /// Compiles a file, and reads the values of its parameters.
@@ -93,6 +95,11 @@ pub(crate) async fn start(
         || python_file(file).is_some()
     {
         return submit(client, file, params, options).await;
+    }
+    if options.from.from.is_some() {
+        return Err(Failure::input(format!(
+            "cannot use --from with {workflow}: it is not a file; name the workflow file with the new code"
+        )));
     }
     let (name, version) = match workflow.split_once('@') {
         None => (workflow, None),
@@ -176,7 +183,7 @@ pub(crate) async fn send(
     }
     let bundle = compiled.upload(client).await?;
     arguments.upload(client, definition).await?;
-    let request = SubmitRun {
+    let mut request = SubmitRun {
         id,
         params: arguments.values,
         bundle,
@@ -186,6 +193,10 @@ pub(crate) async fn send(
         pause_before: options.pause_before.clone(),
         ..SubmitRun::new(crate::compile::readable(client, compiled.definition).await?)
     };
+    options
+        .from
+        .add_to(client, &mut request, compiled.code)
+        .await?;
     let accepted: RunAccepted = client.post("/v1/runs", &request).await?;
     if request.id.is_none() {
         shell.give(Receiver::Run(&accepted.id))?;
@@ -203,6 +214,12 @@ pub(crate) async fn report(
         eprintln!("{}", client.page(accepted.id.as_str()));
     }
     if !options.wait {
+        if options.from.from.is_some() && !options.json {
+            eprintln!(
+                "`mesonctl status {}` shows what the run reuses, and why it repeats the rest",
+                accepted.id
+            );
+        }
         return show::print(options.json, accepted, |accepted| accepted.id.to_string());
     }
     if !options.json {

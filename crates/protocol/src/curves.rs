@@ -42,7 +42,7 @@ pub struct Curve {
     /// The lowest and the highest point of each range, by its number.
     ranges: BTreeMap<i64, (Point, Point)>,
     /// The lowest step.
-    first_step: i64,
+    pub first_step: i64,
     /// The newest point. Its value may be NaN.
     pub last: Point,
     /// The number of values, and of those that are NaN or infinite.

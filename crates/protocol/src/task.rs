@@ -27,6 +27,10 @@ use utoipa::ToSchema;
 use crate::token::Secret;
 use crate::wire::{self, WireError};
 
+/// The file that the executor adds to a stored checkpoint. It is sorted after most names, so its changing size moves no other
+/// file within the pieces.
+pub const CHECKPOINT_NOTE: &str = "~meson-note.json";
+
 /// Maximum size of an encoded [`TaskPayload`] or [`TaskResult`], in bytes.
 pub const MAX_TASK_BYTES: usize = 1 << 20;
 /// Maximum size of an encoded [`ExecutorMessage`], in bytes.

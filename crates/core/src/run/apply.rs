@@ -146,6 +146,14 @@ pub fn apply(records: &mut dyn RecordsMut, event: &RunEvent) {
         RunEvent::TrialPaused { instance } => {
             with_training(records, instance, |it| it.is_paused = true)
         }
+        RunEvent::TrainingTakenOver {
+            instance,
+            training,
+            folders,
+        } => with_training(records, instance, |it| {
+            *it = Training::clone(training);
+            it.folders = folders.iter().map(|folder| folder.artifact()).collect();
+        }),
         RunEvent::TrainingReset { instance } => {
             with_step(records, instance, |step| step.training = None)
         }

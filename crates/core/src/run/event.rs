@@ -17,7 +17,7 @@ use super::record::{
 };
 use super::result::Reuse;
 use super::seat::Seat;
-use super::training::SavedFolder;
+use super::training::{SavedFolder, Training};
 use crate::ids::{Attempt, Instance, NodeId};
 use crate::resources::MilliCpus;
 use crate::search::{Course, Score};
@@ -219,6 +219,13 @@ pub enum RunEvent {
     TrainingReset {
         instance: Instance,
     },
+    /// A step gets its checkpoint and its scores from an earlier run.
+    TrainingTakenOver {
+        instance: Instance,
+        /// Without its folders, which the history must not keep in the store.
+        training: Box<Training>,
+        folders: Vec<SavedFolder>,
+    },
     /// The attempt failed, and another one follows.
     AttemptFailed {
         instance: Instance,
@@ -374,6 +381,11 @@ impl RunEvent {
             Self::AttemptSuspended { .. }
             | Self::Dynamic { .. }
             | Self::CancelForced { .. }
+            | Self::TrainingTakenOver { .. }
+            | Self::ResultSearched {
+                reuse: Reuse::Checkpoint { .. } | Reuse::Called(_),
+                ..
+            }
             | Self::TrialAdvanced { .. } => ClusterVersion::V4,
             Self::GraphMoved { .. }
             | Self::CheckpointSaved { .. }
@@ -460,6 +472,7 @@ impl RunEvent {
             | Self::TrialAdvanced { instance, .. }
             | Self::TrialPaused { instance }
             | Self::TrainingReset { instance }
+            | Self::TrainingTakenOver { instance, .. }
             | Self::AttemptFailed { instance, .. }
             | Self::AttemptSuspended { instance, .. }
             | Self::Dynamic { instance, .. }

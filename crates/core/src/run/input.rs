@@ -11,7 +11,7 @@ use super::record::TaskPlacement;
 use super::result::Reuse;
 use super::seat::Seat;
 use super::selection::Selection;
-use super::training::SavedFolder;
+use super::training::{SavedFolder, Training};
 use crate::ids::{Attempt, Instance, IterPath, NodeId};
 use crate::search::{Logged, Score};
 use crate::sizing::Usage;
@@ -34,6 +34,11 @@ pub enum Input {
         /// For users. `None`: cluster version 1 cannot store it.
         #[serde(default)]
         reuse: Option<Reuse>,
+    },
+    /// Replaces [`ArtifactsLookedUp`](Self::ArtifactsLookedUp) if the run continues another one.
+    TakenOver {
+        instance: Instance,
+        taken: Box<Taken>,
     },
     /// The broker queued the attempt's request.
     Requested {
@@ -165,7 +170,9 @@ impl Input {
     #[must_use]
     pub fn needs(&self) -> ClusterVersion {
         match self {
-            Self::ForceCancel { .. } | Self::Dynamic { .. } => ClusterVersion::V4,
+            Self::TakenOver { .. } | Self::ForceCancel { .. } | Self::Dynamic { .. } => {
+                ClusterVersion::V4
+            }
             Self::Saved { .. } => ClusterVersion::V3,
             Self::RetryIterations { .. }
             | Self::Pause { .. }
@@ -188,4 +195,31 @@ pub enum Outcome {
     Failed(Failure),
     /// The task was killed. If Meson did not ask for it, this is an infrastructure failure.
     Killed,
+}
+
+/// The work of a step in an earlier run.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Taken {
+    pub reuse: Reuse,
+    /// `None`: the step has no usable result.
+    #[serde(with = "crate::json")]
+    pub outputs: Option<BTreeMap<String, Value>>,
+    pub training: Option<Box<Training>>,
+}
+
+impl Taken {
+    /// The step starts from its beginning for this reason.
+    pub fn not(why: impl Into<String>) -> Self {
+        Reuse::Not(why.into()).into()
+    }
+}
+
+impl From<Reuse> for Taken {
+    fn from(reuse: Reuse) -> Self {
+        Self {
+            reuse,
+            outputs: None,
+            training: None,
+        }
+    }
 }

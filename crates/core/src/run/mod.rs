@@ -37,6 +37,7 @@
 //! * `failure`, `result`, [`selection`]: values in inputs and records.
 //! * `select`: finds the iterations for a retry. [`compare`]: differences of two runs.
 //! * `reuse`: which earlier result a step can use instead of running.
+//! * [`takeover`], `origin`: the work that a run gets from the run that it continues.
 //! * `scope`, `launch`: collect the variables of expressions, and evaluate those of an attempt.
 //!   `gate`: steps that wait for a signal or a decision. `batches`: pages of results.
 //! * [`journal`](mod@journal), [`calls`]: the calls of a dynamic workflow, and their results.
@@ -62,6 +63,7 @@ pub mod key;
 mod launch;
 mod launch_format;
 pub mod limits;
+mod origin;
 mod output_cache;
 mod plan;
 pub mod record;
@@ -74,6 +76,7 @@ mod seat;
 mod select;
 pub mod selection;
 mod state;
+pub mod takeover;
 mod training;
 pub mod view;
 
@@ -84,10 +87,11 @@ pub use effects::{effects, recover};
 pub use event::{LateReport, RunEvent};
 pub use failure::{Failure, FailureClass};
 pub use gate::{AwaitedSignal, Decision, Gate, gate};
-pub use input::{Input, Outcome};
+pub use input::{Input, Outcome, Taken};
 pub use key::{Family, RecordKey, Scan};
 pub use launch::ARTIFACT_ID_BYTES;
 pub use launch::{Allocation, allocation, launch_spec};
+pub use origin::{Origin, RunCode, StepCode};
 pub use output_cache::OutputCache;
 pub use plan::Plan;
 pub use record::MAX_TAG_BYTES;

@@ -12,6 +12,7 @@ pub use super::codec::{CodecError, FORMAT};
 use super::codec::{counters, decode, encode};
 use super::failure::{Failure, FailureClass};
 use super::journal::{Cause, Entry, Journal, StoredCallee};
+use super::origin::{Origin, RunCode};
 use super::result::Reuse;
 use super::seat::Seat;
 use super::selection::Selection;
@@ -111,6 +112,12 @@ pub struct RunHeader {
     /// The newest signal before this run, by shard. For other shards, `created_at` counts. Needs cluster version 3.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub signals_before: BTreeMap<u16, u64>,
+    /// The run whose work this one takes over. Needs cluster version 4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from: Option<Box<Origin>>,
+    /// Lets a later run find the steps whose code is unchanged. Needs cluster version 4.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub code: RunCode,
 }
 
 impl RunHeader {
@@ -143,6 +150,8 @@ impl RunHeader {
             breakpoints: Vec::new(),
             dates_children: false,
             signals_before: BTreeMap::new(),
+            from: None,
+            code: BTreeMap::new(),
         }
     }
 
@@ -153,6 +162,12 @@ impl RunHeader {
             (None, Some(_)) => self.tags.get(crate::trigger::CALLER_DEPTH)?.parse().ok(),
             (None, None) => None,
         }
+    }
+
+    /// Returns `run.scheduled_at` for expressions.
+    pub fn nominal_time(&self) -> Timestamp {
+        let earlier = self.from.as_ref().map(|it| it.time);
+        self.scheduled_at.or(earlier).unwrap_or(self.created_at)
     }
 
     /// Returns the time that is a part of the ids of child runs.

@@ -6,6 +6,8 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
+use super::origin::Origin;
+
 /// Parts that a [`Reuse`] names.
 const NAMED: usize = 5;
 
@@ -28,6 +30,10 @@ pub enum Reuse {
     From(String),
     /// Why there is no such result.
     Not(String),
+    /// The step starts at a checkpoint of an earlier run. Needs cluster version 4.
+    Checkpoint { run: String, number: u32 },
+    /// The run of a called workflow continues an earlier one. Needs cluster version 4.
+    Called(Origin),
 }
 
 impl ResultKey {
@@ -71,6 +77,10 @@ impl fmt::Display for Reuse {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::From(run) => write!(f, "reused from run {run}"),
+            Self::Checkpoint { run, number } => {
+                write!(f, "continued from checkpoint {number} of run {run}")
+            }
+            Self::Called(origin) => write!(f, "continued from run {}", origin.run),
             Self::Not(why) => write!(f, "not reused: {why}"),
         }
     }

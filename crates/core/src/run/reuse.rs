@@ -54,7 +54,7 @@ fn reads_parameter(cache: &Cache, name: &str) -> bool {
 }
 
 /// Returns a value without [`ArtifactRef::ORDER`].
-fn content_of(value: &Value) -> Value {
+pub(super) fn content_of(value: &Value) -> Value {
     match value {
         Value::Array(items) => items.iter().map(content_of).collect(),
         Value::Object(fields) => {

@@ -179,7 +179,7 @@ impl<'a> Scope<'a> {
                 json!({
                     "id": header.id,
                     "workflow": header.workflow,
-                    "scheduled_at": header.scheduled_at.unwrap_or(header.created_at).to_rfc3339(),
+                    "scheduled_at": header.nominal_time().to_rfc3339(),
                 }),
             );
         }

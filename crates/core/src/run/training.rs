@@ -18,6 +18,13 @@ pub struct SavedFolder {
 }
 
 impl SavedFolder {
+    pub(super) fn of(folder: &ArtifactRef) -> Self {
+        Self {
+            hash: folder.digest.trim_start_matches("sha256:").to_owned(),
+            bytes: folder.bytes,
+        }
+    }
+
     pub(super) fn artifact(&self) -> ArtifactRef {
         ArtifactRef {
             name: "checkpoint".to_owned(),

@@ -233,6 +233,7 @@ impl Command {
     pub(crate) fn needs(&self) -> ClusterVersion {
         match self {
             Self::CreateRun { generation: Some(_), .. } => ClusterVersion::V4,
+            Self::CreateRun { header, .. } if header.from.is_some() || !header.code.is_empty() => ClusterVersion::V4,
             Self::CreateRun { header, .. } if header.dates_children || !header.signals_before.is_empty() => ClusterVersion::V3,
             Self::PutArtifact(entry) if entry.owner.is_some() => ClusterVersion::V3,
             Self::AssignArtifacts { .. } => ClusterVersion::V3,

@@ -235,6 +235,30 @@ impl Reader {
         }
     }
 
+    /// Returns about `bytes` bytes of the records of a run after a key, without decoding them.
+    pub(crate) fn encoded_records(
+        &self,
+        run: &RunId,
+        after: Option<&RecordKey>,
+        mut bytes: usize,
+    ) -> Result<Vec<(RecordKey, Bytes)>, EngineError> {
+        let keys = RunKeys::new(run);
+        let from = after.map(|it| [&keys.record(it)[..], &[0]].concat());
+        let mut page = Vec::new();
+        for item in self.view.iter(&keys.records(), from.as_deref()) {
+            let (key, value) = item.map_err(read_error)?;
+            bytes = bytes.saturating_sub(key.len() + value.len());
+            let key = keys
+                .read_record(&key)
+                .ok_or_else(|| codec("invalid key of a record"))?;
+            page.push((key, value));
+            if bytes == 0 {
+                break;
+            }
+        }
+        Ok(page)
+    }
+
     /// Returns access to the records of a run. Each record is read when it is requested.
     pub(crate) fn records(&self, run: &RunId) -> RunRecords<'_> {
         RunRecords {

@@ -129,7 +129,9 @@ fn same_request(stored: &RunHeader, again: &RunHeader) -> bool {
         tags,
         scheduled_at,
         breakpoints,
+        from,
         // These may change between two identical requests.
+        code: _,
         learned: _,
         retention: _,
         due_at: _,
@@ -150,6 +152,7 @@ fn same_request(stored: &RunHeader, again: &RunHeader) -> bool {
         && *tags == again.tags
         && *scheduled_at == again.scheduled_at
         && *breakpoints == again.breakpoints
+        && *from == again.from
 }
 
 /// Appends events to the history of a run and updates its records. Changes nothing if a part of it

@@ -51,6 +51,8 @@ pub(super) fn header(id: &str, at: u64) -> Box<RunHeader> {
         breakpoints: Vec::new(),
         dates_children: false,
         signals_before: BTreeMap::new(),
+        from: None,
+        code: BTreeMap::new(),
     })
 }
 

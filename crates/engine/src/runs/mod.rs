@@ -17,7 +17,7 @@
 //! * [`submit`]: creates runs. [`control`]: cancels and resumes runs, and waits for them. [`retry`]:
 //!   repeats iterations.
 //! * [`ids`]: generates and derives the ids of runs.
-//! * [`results`]: results of steps that later runs reuse.
+//! * [`results`]: results of steps that later runs reuse. [`earlier`]: reads the run that a run continues.
 //! * [`attempts`], [`artifacts`], [`bundles`], [`owners`], [`profiles`], [`secrets`]: calls about these objects.
 //! * [`aliases`]: movable names of artifacts. [`training`]: commits checkpoints and scores. [`stacks`]: heartbeats and stacks.
 //! * [`copies`]: second copies of files. [`residency`]: keeps runs in their regions. [`topology`]: commits the topology.
@@ -39,6 +39,7 @@ pub(crate) mod cleanup;
 pub(crate) mod control;
 mod copies;
 pub(crate) mod dynamic;
+mod earlier;
 pub(crate) mod guardian;
 pub(crate) mod ids;
 pub(crate) mod inbox;

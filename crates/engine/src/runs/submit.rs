@@ -10,7 +10,7 @@ use meson_core::definition::{Automation, Definition, StepKind};
 use meson_core::ids::{NodeId, RunId, TaskId};
 use meson_core::owner::Owner;
 use meson_core::params::{ParamError, bind};
-use meson_core::run::{Plan, RunHeader};
+use meson_core::run::{Origin, Plan, RunCode, RunHeader};
 use meson_core::units::Timestamp;
 use meson_core::version::ClusterVersion;
 use serde_json::Value;
@@ -20,13 +20,15 @@ use super::copies::{Copier, files_in, files_in_json};
 use super::guardian::ActorMissing;
 use super::ids::generate_id;
 use super::node::Node;
-use super::{bundles, profiles, residency, secrets, signals};
+use super::{bundles, earlier, profiles, residency, secrets, signals};
 use crate::foundation::error::{EngineError, similar};
 use crate::foundation::layout::ShardKey;
 use crate::machine::{Command, Response, digest_of, digests_in, require, to_bytes, version_of};
 
 /// Attempts to create a run with a generated id. Two collisions of 60 random bits do not happen.
 const ID_ATTEMPTS: usize = 3;
+/// The limit for [`RunHeader::code`], because each list of runs reads their headers.
+const MAX_CODE_BYTES: usize = 64 << 10;
 /// A submission waits this long for the second copies of its files.
 const COPY_WITHIN: Duration = Duration::from_secs(600);
 
@@ -56,6 +58,9 @@ pub(crate) struct Submission {
     pub(crate) started_by: Option<String>,
     /// Names of steps before which the run pauses.
     pub(crate) pause_before: Vec<String>,
+    /// The run whose work it takes over.
+    pub(crate) from: Option<Box<Origin>>,
+    pub(crate) code: RunCode,
 }
 
 impl Submission {
@@ -75,6 +80,8 @@ impl Submission {
             scheduled_at: None,
             started_by: None,
             pause_before: Vec::new(),
+            from: None,
+            code: RunCode::new(),
         }
     }
 }
@@ -110,6 +117,8 @@ async fn create(node: &Node, submission: Submission) -> Result<RunId, EngineErro
         scheduled_at,
         started_by,
         pause_before,
+        mut from,
+        mut code,
     } = submission;
     definition.remove_callees();
     // A called workflow has the residency of its caller already.
@@ -138,6 +147,15 @@ async fn create(node: &Node, submission: Submission) -> Result<RunId, EngineErro
     check_bundle(node, bundle.as_deref()).await?;
     let run_owner = owner.as_ref().unwrap_or(&definition.owner);
     secrets::check(node, definition, run_owner).await?;
+    if let Some(origin) = from.as_mut().filter(|_| parent.is_none()) {
+        if let Some(shard) = node.shard_at(&ShardKey::cluster()) {
+            require(&shard, ClusterVersion::V4).await?;
+        }
+        earlier::admit(node, origin, definition, run_owner).await?;
+    }
+    if serde_json::to_vec(&code).is_ok_and(|it| it.len() > MAX_CODE_BYTES) {
+        code.clear();
+    }
     let learned = profiles::learned(node, definition, run_owner).await;
     let waits = definition
         .steps()
@@ -161,6 +179,8 @@ async fn create(node: &Node, submission: Submission) -> Result<RunId, EngineErro
         let mut header = RunHeader::new(id.clone(), definition, &digest, params.clone(), now);
         header.bundle.clone_from(&bundle);
         header.force = force;
+        header.from.clone_from(&from);
+        header.code.clone_from(&code);
         header.learned.clone_from(&learned);
         header.parent = parent.as_ref().map(ToString::to_string);
         header.version = version;
@@ -314,6 +334,9 @@ impl ShardCall for CreateRun {
         let (run, created_at) = (self.header.id.clone(), self.header.created_at);
         let version = version_of(&leader.shard).await?;
         // The user has not asked for these fields, so they must not prevent the run.
+        if version < ClusterVersion::V4 {
+            self.header.code.clear();
+        }
         if version < ClusterVersion::V3 {
             self.header.dates_children = false;
             self.header.signals_before.clear();

@@ -291,6 +291,14 @@ fn describe(event: &RunEvent) -> (&'static str, Option<Attempt>, String) {
             None,
             "stops, unless later trials are worse".to_owned(),
         ),
+        RunEvent::TrainingTakenOver { training, .. } => (
+            "training_taken_over",
+            None,
+            format!(
+                "has the state of an earlier run after {} checkpoints",
+                training.checkpoints
+            ),
+        ),
         RunEvent::TrainingReset { .. } => (
             "training_reset",
             None,

@@ -28,6 +28,7 @@ pub(super) fn run_detail(
         run,
         live,
         undelivered: undelivered.clone(),
+        taken_over: Vec::new(),
         shard: reader.shard().get(),
         coordinator: node.consensus().node_id().get(),
         remaining_s: None,
@@ -63,7 +64,10 @@ pub(super) fn run_detail(
             Some(live)
         })
         .collect();
-    Ok(detail(view, live))
+    Ok(RunDetail {
+        taken_over: meson_core::run::takeover::report(&plan, &records),
+        ..detail(view, live)
+    })
 }
 
 /// Returns notifications that a target has refused at least once.

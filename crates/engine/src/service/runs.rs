@@ -9,7 +9,7 @@ use meson_core::ids::{IterPath, NodeId, RunId};
 use meson_core::owner::Owner;
 use meson_core::run::MAX_TAG_BYTES;
 use meson_core::run::view::{self, IterationPage};
-use meson_core::run::{Input, RunState, RunStatus};
+use meson_core::run::{Input, Origin, RunState, RunStatus};
 use meson_protocol::api::{EventView, RunAccepted, RunDetail, RunSummary, SubmitRun};
 use tokio::time::Instant;
 
@@ -82,8 +82,27 @@ impl Engine {
             tags,
             key,
             pause_before,
+            from,
+            keep_checkpoints,
+            code,
         } = request;
         check_tags(&tags)?;
+        if force && from.is_some() {
+            return Err(EngineError::BadInput {
+                action: CreateRun::ACTION,
+                reason: "`force` repeats all steps, so it cannot continue an earlier run"
+                    .to_owned(),
+                remedy: "remove one of the two options".to_owned(),
+            });
+        }
+        let from = from.map(|run| {
+            Box::new(Origin {
+                run,
+                time: self.node.now(),
+                keep_checkpoints,
+                changed: None,
+            })
+        });
         let owner = submitter.owner.as_ref().unwrap_or(&definition.owner);
         let generation = key.as_ref().map(|_| ids::generation(&self.node));
         let id = match (id, key) {
@@ -110,6 +129,8 @@ impl Engine {
             owner: submitter.owner,
             started_by: submitter.token,
             pause_before,
+            from,
+            code,
             ..Submission::new(definition)
         };
         let id = submit::submit(&self.node, submission).await?;

@@ -7,13 +7,12 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use meson_protocol::files::open_file;
+use meson_protocol::task::CHECKPOINT_NOTE as NAME;
 use serde::{Deserialize, Serialize};
 
 use crate::curve_names::CurveNames;
 use crate::metrics::SavedCurves;
 
-/// It is sorted after most names, so its changing size moves no other file within the pieces.
-const NAME: &str = "~meson-note.json";
 const MAX_BYTES: u64 = 256 << 20;
 
 #[derive(Default, Serialize, Deserialize)]

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use meson_core::definition::{Definition, Replication};
 use meson_core::ids::RunId;
 use meson_core::owner::Owner;
+use meson_core::run::StepCode;
 use meson_core::run::view::{PauseView, RunView};
 use meson_core::sizing::Usage;
 use serde::{Deserialize, Serialize};
@@ -47,6 +48,17 @@ pub struct SubmitRun {
     /// Steps before which the run pauses.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub pause_before: Vec<String>,
+    /// An ended run of the same workflow and owner. The new run takes over the results of its unchanged steps, and the
+    /// checkpoints of unfinished ones. Needs cluster version 4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from: Option<RunId>,
+    /// With `from`: take a checkpoint even if the inputs of its step have changed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keep_checkpoints: bool,
+    /// What `from` compares, by `FILE:FUNCTION` or `WORKFLOW/STEP`. A step without an entry depends on the whole bundle.
+    /// Ignored above 64 KiB.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub code: BTreeMap<String, StepCode>,
 }
 
 impl SubmitRun {
@@ -62,6 +74,9 @@ impl SubmitRun {
             tags: BTreeMap::new(),
             key: None,
             pause_before: Vec::new(),
+            from: None,
+            keep_checkpoints: false,
+            code: BTreeMap::new(),
         }
     }
 }
@@ -192,6 +207,9 @@ pub struct RunDetail {
     /// Notifications that their targets have not accepted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub undelivered: Vec<UndeliveredNotification>,
+    /// If the run continues another one: lines that say what its steps have reused, or why they run again.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub taken_over: Vec<String>,
     /// The Raft group that stores the run.
     #[serde(default)]
     pub shard: u16,

@@ -26,6 +26,7 @@ mod rungs;
 mod search;
 mod sizing;
 mod step;
+mod takeover;
 mod training;
 
 use std::collections::VecDeque;
@@ -173,6 +174,10 @@ impl Transition<'_> {
             } => {
                 self.check(instance, Attempt(0))?;
                 self.artifacts_looked_up(instance, found.as_ref(), reuse.as_ref());
+            }
+            Input::TakenOver { instance, taken } => {
+                self.check(instance, Attempt(0))?;
+                self.taken_over(instance, taken);
             }
             Input::Requested { instance, attempt } => self.requested(instance, *attempt)?,
             Input::PoolChanged {

@@ -49,7 +49,7 @@ impl Transition<'_> {
             let record = state.step(&iteration(around, body, index))?;
             let training = record.training.as_ref()?;
             let state = match record.state {
-                StepState::Succeeded => TrialState::Finished,
+                StepState::Succeeded | StepState::Memoized => TrialState::Finished,
                 StepState::Skipped if training.is_paused => TrialState::Paused,
                 _ => TrialState::Other,
             };
@@ -145,6 +145,9 @@ impl Transition<'_> {
         let Some(search) = search.filter(|_| most > 0 && self.state().is_awaited(around)) else {
             return;
         };
+        if self.awaits_earlier_trials(around, body, progress) {
+            return;
+        }
         let is_last = progress.running == 0 && Some(progress.next) == progress.total;
         let promoted = search.promoted(&self.trials(around, body, progress.next), is_last);
         for index in promoted.into_iter().take(most as usize) {

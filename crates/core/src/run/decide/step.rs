@@ -15,6 +15,7 @@ use crate::run::record::{KillReason, StepPhase, StepState};
 use crate::run::result::Reuse;
 use crate::run::reuse::result_key;
 use crate::run::state::header;
+use crate::run::takeover;
 use crate::text::without_middle;
 
 /// The error of a run quotes this many bytes of a failure, or its first and its last line if they are longer.
@@ -33,7 +34,9 @@ impl Transition<'_> {
         let force = header(&self.records).is_some_and(|header| header.force)
             || self.was_released(&instance);
         self.reset_training(&instance);
-        if (step.produces.is_empty() && step.cache.is_none())
+        if (step.produces.is_empty()
+            && step.cache.is_none()
+            && !takeover::is_due(self.plan, &self.records, &instance))
             || force
             || self.state().is_named_by_retry(&instance)
         {

@@ -77,7 +77,7 @@ impl Transition<'_> {
             && self
                 .state()
                 .step(instance)
-                .is_none_or(|it| it.state == StepState::Succeeded)
+                .is_none_or(|it| matches!(it.state, StepState::Succeeded | StepState::Memoized))
         {
             let instance = instance.clone();
             self.emit(RunEvent::TrainingReset { instance });

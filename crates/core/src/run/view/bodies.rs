@@ -150,6 +150,9 @@ pub struct StepView {
 pub struct TrainingView {
     /// The number of committed checkpoints, of all attempts.
     pub checkpoints: u32,
+    /// The digests of the newest one, by rank. `GET /v1/files/{digest}` returns each as a tar archive.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub folders: Vec<String>,
     /// The size of the newest one. 0 after the success of the step.
     pub bytes: u64,
     /// RFC 3339.
@@ -168,6 +171,11 @@ impl TrainingView {
         let training = record.training.as_ref()?;
         Some(Self {
             checkpoints: training.checkpoints,
+            folders: training
+                .folders
+                .iter()
+                .map(|it| it.digest.clone())
+                .collect(),
             bytes: training
                 .folders
                 .iter()

@@ -62,6 +62,8 @@ pub(super) fn samples() -> Vec<Command> {
             breakpoints: Vec::new(),
             dates_children: false,
             signals_before: BTreeMap::new(),
+            from: None,
+            code: BTreeMap::new(),
         })
     };
     let create = |id: &str| Command::CreateRun {

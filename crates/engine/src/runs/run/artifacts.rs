@@ -176,6 +176,9 @@ impl RunActor {
         };
         ctx.spawn(found.into_actor(self).map(move |found, actor, ctx| {
             let (found, reuse) = found;
+            if found.is_none() && actor.run.takes_over(&instance) {
+                return actor.take_over(instance, reuse, ctx);
+            }
             let input = Input::ArtifactsLookedUp {
                 instance,
                 found,

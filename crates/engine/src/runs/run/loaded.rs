@@ -13,9 +13,10 @@ use meson_core::definition::{Builtin, Definition, StepKind};
 use meson_core::expression::EvalError;
 use meson_core::ids::{Attempt, Instance, RunId, TaskId};
 use meson_core::run::record::{StepPhase, StepRecord, Work};
+use meson_core::run::takeover::{self, Earlier, Found, Takeover};
 use meson_core::run::{
     Allocation, AttemptPlacement, Effect, Failure, FailureClass, Family, Gate, Input, LaunchSpec,
-    MemoryRecords, Outcome, Plan, Record, Records, Rejected, ResultKey, RunEvent, RunHeader,
+    MemoryRecords, Outcome, Plan, Record, Records, Rejected, ResultKey, Reuse, RunEvent, RunHeader,
     RunState, Scan, StepState, allocation, apply, continues_since, decide, effects, gate,
     launch_spec, recover, result_key, status, step_record,
 };
@@ -308,10 +309,39 @@ impl LoadedRun {
         Some((spec.ok()?, key.ok()??))
     }
 
+    pub(super) fn takes_over(&self, instance: &Instance) -> bool {
+        takeover::is_due(&self.plan, &self.records, instance)
+    }
+
+    pub(super) fn takeover(&self, earlier: Vec<Earlier>) -> Takeover {
+        Takeover::new(earlier, &self.plan, &self.records)
+    }
+
+    pub(super) fn find_earlier(
+        &self,
+        takeover: &mut Takeover,
+        instance: &Instance,
+    ) -> Option<Found> {
+        takeover.find(&self.plan, &self.records, instance)
+    }
+
     pub(super) fn describe(&self, instance: &Instance, attempt: Attempt) -> Option<AttemptDetails> {
         let step = self.live(instance, attempt)?;
         let spec = launch_spec(&self.plan, &self.records, instance, attempt);
+        let is_call = matches!(
+            self.plan.step(instance.node).map(|it| &it.kind),
+            Some(StepKind::Workflow { .. })
+        );
         Some(AttemptDetails {
+            from: match step.reuse.as_deref() {
+                Some(Reuse::Called(origin)) => Some(Box::new(origin.clone())),
+                _ => None,
+            },
+            code: if is_call {
+                self.header.code.clone()
+            } else {
+                BTreeMap::new()
+            },
             entered_at: step.entered_at,
             place: step.place.clone(),
             spec: spec.map(Box::new).map_err(|error| Failure {

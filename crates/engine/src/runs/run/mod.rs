@@ -13,6 +13,7 @@
 //! * [`artifacts`]: registers the artifacts of a step before its success is proposed.
 //! * [`copies`]: before that, copies the files of a global run to a second region.
 //! * [`select`]: repeats the iterations for which a condition is true.
+//! * [`takeover`]: gets results and checkpoints from the run that this one continues.
 //! * [`timers`]: one timer for all deadlines of the run. [`slot`]: the limit of active runs.
 //!
 //! There is one proposal at a time, and nothing leaves the actor before it is committed. The
@@ -29,6 +30,7 @@ mod inbox;
 mod loaded;
 mod select;
 mod slot;
+mod takeover;
 mod timers;
 
 use std::collections::{BTreeSet, VecDeque};
@@ -195,6 +197,7 @@ pub(super) struct RunActor {
     /// A timer will process the inbox, unless another input does so before.
     awaits_placement: bool,
     timers: Timers,
+    source: takeover::Source,
     /// Set while the run has ended and the actor waits for its last attempts or for a message.
     ended_since: Option<Instant>,
     /// Attempts that are being stopped. A restarted step actor has to know this.
@@ -252,6 +255,7 @@ async fn build(seed: RunSeed, scope: Scope) -> Result<RunActor, BoxError> {
         inbox: Inbox::default(),
         committing: false,
         awaits_placement: false,
+        source: takeover::Source::Loading(Vec::new()),
         timers: Timers::default(),
         ended_since: None,
         killing: BTreeSet::new(),

@@ -67,6 +67,9 @@ pub(in crate::runs) struct AttemptDetails {
     pub(in crate::runs) lineage: Lineage,
     /// Whether steps run even if their artifacts exist.
     pub(in crate::runs) force: bool,
+    /// The run that the child run continues, and the code of its steps.
+    pub(in crate::runs) from: Option<Box<meson_core::run::Origin>>,
+    pub(in crate::runs) code: meson_core::run::RunCode,
     /// A part of the id of the child run, if the step runs a workflow.
     pub(in crate::runs) date_of_children: Option<Timestamp>,
     /// Whether the attempt has to stop.

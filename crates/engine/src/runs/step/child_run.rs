@@ -176,6 +176,8 @@ async fn submission(seed: &StepSeed) -> Option<(RunId, Submission)> {
                 tags,
                 bundle: details.bundle,
                 force: details.force,
+                from: details.from,
+                code: details.code,
                 owner: Some(spec.owner),
                 parent: Some(seed.task.clone()),
                 ..Submission::new(*definition)

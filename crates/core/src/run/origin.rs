@@ -1,0 +1,39 @@
+//! The stored facts with which a run [takes over](super::takeover) the work of an earlier one. They need cluster version 4.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::ids::RunId;
+use crate::units::Timestamp;
+
+/// The run that another one continues.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Origin {
+    pub run: RunId,
+    /// Its `run.scheduled_at`, which the new run keeps.
+    pub time: Timestamp,
+    /// Whether a step takes its checkpoint even if its inputs have changed.
+    pub keep_checkpoints: bool,
+    /// For a called workflow: what has changed in its caller before the call. That is an input of all its steps.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub changed: Option<String>,
+}
+
+/// The code of steps, by `FILE:FUNCTION` or `WORKFLOW/STEP`. A step without an entry depends on the whole bundle.
+pub type RunCode = BTreeMap<String, StepCode>;
+
+/// What a step can read of the user's project. Each digest has a name for users, like `code in train.py`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct StepCode {
+    /// A checkpoint stays usable if these digests change.
+    #[serde(default)]
+    pub code: BTreeMap<String, String>,
+    /// The digests of data files and environment variables.
+    #[serde(default)]
+    pub inputs: BTreeMap<String, String>,
+    /// The parameters that the step reads by itself. `None`: all.
+    #[serde(default)]
+    pub parameters: Option<Vec<String>>,
+}

@@ -1,0 +1,119 @@
+//! Decides what a run takes over from an earlier one: `mesonctl run FILE --from RUN`.
+//!
+//! | the earlier step | is taken over if these are equal |
+//! |---|---|
+//! | has a result | code, inputs, and the work of the steps before it |
+//! | has a checkpoint | inputs, and the work of the steps before it |
+//! | has called a workflow | always: the new child run continues the earlier one |
+//!
+//! Ordinary runs store no keys. The keys of both runs are computed from their records when the new run reaches a step.
+
+mod earlier;
+mod effects;
+mod key;
+mod order;
+mod roles;
+
+use std::collections::BTreeMap;
+
+pub use self::earlier::{Earlier, Found};
+use self::effects::Side;
+pub use self::roles::takes_over;
+use super::key::{Family, RecordKey, Scan};
+use super::plan::Plan;
+use super::record::Record;
+use super::records::{MemoryRecords, Records};
+use super::result::Reuse;
+use super::state::{State, header, summary};
+use crate::ids::{Instance, IterPath, NodeId};
+
+/// A report reads this many iterations of a step.
+const REPORTED: usize = 1_000;
+
+/// The run that a run continues, and those that it has continued itself. The newest is first.
+pub struct Takeover(Vec<Earlier>);
+
+impl Takeover {
+    /// Repeats the comparisons that the new run has made before a restart of its actor.
+    pub fn new(earlier: Vec<Earlier>, plan: &Plan, records: &MemoryRecords) -> Self {
+        let mut compared = Vec::from_iter(records.iter().filter_map(|entry| match entry {
+            (RecordKey::Instance(at), Record::Step(it))
+                if it.reuse.is_some() || it.attempt.0 > 0 =>
+            {
+                Some((it.entered_at, at))
+            }
+            _ => None,
+        }));
+        compared.sort();
+        let mut takeover = Self(earlier);
+        for (_, at) in compared {
+            takeover.find(plan, records, at);
+        }
+        takeover
+    }
+
+    /// Returns the work of the newest run that has reached an instance.
+    pub fn find(&mut self, plan: &Plan, records: &dyn Records, at: &Instance) -> Option<Found> {
+        let header = header(records)?;
+        let (origin, mut newest) = (header.from.as_ref()?, None);
+        // Each run must see all instances, to know the changes before later ones.
+        for earlier in &mut self.0 {
+            let found = earlier.find(Side { plan, records, at }, &header, origin);
+            newest = newest.or(found);
+        }
+        newest
+    }
+}
+
+/// Returns whether an instance looks for its work in an earlier run. After a retry, it keeps its own work, or starts again.
+pub fn is_due(plan: &Plan, records: &dyn Records, at: &Instance) -> bool {
+    if header(records).is_none_or(|it| it.from.is_none()) {
+        return false;
+    }
+    let state = State::new(plan, records);
+    let is_new = state
+        .step(at)
+        .is_none_or(|it| it.attempt.0 == 0 && it.training.is_none());
+    plan.step(at.node).is_some_and(takes_over) && state.is_valid(at, 0) && is_new
+}
+
+/// Returns a line for each step that has looked for earlier work. Empty: the run continues no other one.
+pub fn report(plan: &Plan, records: &dyn Records) -> Vec<String> {
+    if header(records).is_none_or(|it| it.from.is_none()) {
+        return Vec::new();
+    }
+    let steps = plan.definition().steps();
+    steps
+        .flat_map(|(node, step)| lines(plan, records, node, &step.name))
+        .collect()
+}
+
+fn lines(plan: &Plan, records: &dyn Records, node: NodeId, name: &str) -> Vec<String> {
+    let read = records.scan(
+        &Scan::below(Family::Instance, node, IterPath::default()),
+        None,
+        REPORTED,
+    );
+    let mut counts = BTreeMap::<String, usize>::new();
+    for (_, record) in &read {
+        let Record::Step(record) = record else {
+            continue;
+        };
+        let text = match record.reuse.as_deref() {
+            Some(Reuse::Checkpoint { run, .. }) if read.len() > 1 => {
+                format!("continued from a checkpoint of run {run}")
+            }
+            Some(Reuse::Called(_)) if read.len() > 1 => "continued from its earlier run".to_owned(),
+            Some(reuse) => reuse.to_string(),
+            None => continue,
+        };
+        *counts.entry(text).or_default() += 1;
+    }
+    let is_part = summary(records, node).counts.iter().sum::<u32>() as usize > REPORTED;
+    let line = |(text, count): (String, usize)| match plan.loops(node) {
+        [] => format!("{name}: {text}"),
+        _ if is_part => format!("{name} ({count} of the first {REPORTED}): {text}"),
+        _ => format!("{name} ({count} of {}): {text}", read.len()),
+    };
+    counts.into_iter().map(line).collect()
+}
