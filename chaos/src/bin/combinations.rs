@@ -11,7 +11,7 @@ use futures::future::try_join_all;
 use meson_chaos::combinations::game::Game;
 use meson_chaos::combinations::generate::{self, Means};
 use meson_chaos::combinations::real::RealCluster;
-use meson_chaos::combinations::{dynamic, referee, shrink::shrink, source};
+use meson_chaos::combinations::{dynamic, edits, referee, shrink::shrink, source};
 use tokio::task::LocalSet;
 
 /// A cluster is replaced after this many games, long before its limit of aliases.
@@ -29,6 +29,9 @@ struct Arguments {
     /// Seeds that are multiples of this number give dynamic workflows; 0 for none
     #[arg(long, default_value_t = 7)]
     dynamic: u64,
+    /// Other seeds that are multiples of this number continue a run after an edit; 0 for none
+    #[arg(long, default_value_t = 11)]
+    edits: u64,
     /// Number of clusters; each plays one game at a time
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u64).range(1..))]
     jobs: u64,
@@ -104,6 +107,19 @@ impl Player<'_> {
             }
             return Ok(end.ok());
         }
+        if seed.checked_rem(self.arguments.edits) == Some(0) {
+            let game = edits::Game::of_seed(seed);
+            let end =
+                Box::pin(self.play(async |cluster, name| edits::play(cluster, &game, name).await))
+                    .await?;
+            if let Err(fault) = &end {
+                println!("seed {seed}:\n{game}\n{fault:#}");
+                println!(
+                    "repeat: cargo xtask combinations --first {seed} --games 1 --dynamic 0 --edits 1\n"
+                );
+            }
+            return Ok(end.ok());
+        }
         let game = generate::game(
             seed,
             Means {
@@ -140,7 +156,7 @@ impl Player<'_> {
         }
         println!("seed {seed}:\n{}\n{fault:#}", source::describe(&game));
         println!(
-            "repeat: cargo xtask combinations --first {seed} --games 1 --dynamic 0 --shrink\n"
+            "repeat: cargo xtask combinations --first {seed} --games 1 --dynamic 0 --edits 0 --shrink\n"
         );
     }
 }

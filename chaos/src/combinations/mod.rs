@@ -11,6 +11,7 @@
 
 pub mod cluster;
 pub mod dynamic;
+pub mod edits;
 pub mod game;
 pub mod generate;
 mod histories;

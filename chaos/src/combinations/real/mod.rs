@@ -82,7 +82,7 @@ impl RealCluster {
             .unwrap_or_default()
     }
 
-    async fn mesonctl(&self, files: &Files, line: &str) -> Result<String> {
+    pub(super) async fn mesonctl(&self, files: &Files, line: &str) -> Result<String> {
         let folder = self.home.path().join("files");
         fs::create_dir_all(&folder)?;
         for (name, text) in files {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::definition::{Command, Definition, PYTHON_ENVIRONMENT, Step, StepKind};
+use crate::definition::{Command, Definition, NodeKind, PYTHON_ENVIRONMENT, Step, StepKind};
 use crate::expression::EvalError;
 use crate::run::batches;
 use crate::run::effect::LaunchKind;
@@ -39,6 +39,28 @@ pub(super) fn iteration(scope: &Scope<'_>) -> Result<String, EvalError> {
     let labels = scope.labels()?.into_iter();
     let labels: BTreeMap<_, _> = labels.map(|(name, it)| (name, content_of(&it))).collect();
     Ok(digest(&(labels, scope.rounds())))
+}
+
+/// Returns a digest of all that decides the work of a called workflow, apart from its parameters.
+fn workflow_digest(workflow: &Definition, header: &RunHeader, has_code: bool) -> String {
+    let nodes = workflow.nodes.iter().map(|node| match &node.kind {
+        NodeKind::Step(step) => {
+            let mut key = Key::default();
+            key.add_code(workflow, step, header, has_code);
+            let kind = Some(&step.kind).filter(|it| !matches!(it, StepKind::Workflow { .. }));
+            let settings = (&step.secrets, step.gang.tasks, &step.search);
+            digest(&(
+                &step.name,
+                kind,
+                step.templates(),
+                settings,
+                key.code,
+                key.inputs,
+            ))
+        }
+        other => digest(other),
+    });
+    digest(&Vec::from_iter(nodes))
 }
 
 impl Key {
@@ -94,14 +116,10 @@ impl Key {
         let name = match &step.kind {
             StepKind::Command(Command::Function(call)) => call.first()?.0.clone(),
             StepKind::Workflow { definition, .. } => {
-                for (_, inner) in definition.steps() {
-                    let mut key = Self::default();
-                    key.add_code(definition, inner, header, has_code);
-                    self.code.insert(
-                        format!("step {}", inner.name),
-                        digest(&(key.code, key.inputs)),
-                    );
-                }
+                self.code.insert(
+                    "workflow".to_owned(),
+                    workflow_digest(definition, header, has_code),
+                );
                 return None;
             }
             kind if kind.has_task() => format!("{}/{}", workflow.name, step.name),
@@ -131,6 +149,9 @@ impl Key {
         }
         match kind {
             LaunchKind::Function(call) => self.code.insert("function".to_owned(), digest(&call)),
+            LaunchKind::Workflow { params, .. } => {
+                self.inputs.insert("parameters".to_owned(), digest(&params))
+            }
             // The flags of a program are its inputs.
             other => self
                 .inputs
