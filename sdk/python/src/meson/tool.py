@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 from . import MesonError
 from ._shipping import local_packages
+from ._shipping.code import describe
 from ._shipping.project import Project
 from .bundle import Bundle
 from .call import module_name
@@ -58,9 +59,11 @@ def _language_file(request: dict[str, Any]) -> tuple[dict[str, Any], Bundle]:
     bundle, definition = Bundle(os.path.abspath(request["folder"])), request["definition"]
     for path in request["files"]:
         bundle.add(path, f"the file {path}")
-    Project(bundle, is_live=False).complete(definition, set(request["listed"]))
+    project, listed = Project(bundle, is_live=False), set(request["listed"])
+    project.complete(definition, listed)
+    code = describe(project, definition, listed)
     local_packages.add(definition, bundle)
-    return {"definition": definition}, bundle
+    return {"definition": definition, "code": code}, bundle
 
 
 def _python_file(request: dict[str, Any], folder: str) -> tuple[dict[str, Any], Bundle]:
@@ -98,7 +101,7 @@ def _answer(compiled: Compiled, folder: str) -> dict[str, Any]:
     for number, path in enumerate(compiled.uploads.used_by(compiled.definition).values()):
         # This process deletes its own files when it ends.
         uploads.append(shutil.copyfile(path, os.path.join(folder, f"upload-{number}")))
-    return {"definition": compiled.definition, "params": compiled.nulls, "uploads": uploads}
+    return {"definition": compiled.definition, "params": compiled.nulls, "uploads": uploads, "code": compiled.code}
 
 
 def _import(file: str) -> Any:

@@ -116,6 +116,8 @@ class Workflow:
         from . import local
         from ._dynamic import here
 
+        if "from" in self._run:
+            raise MesonError("cannot use from_run with local(): only the cluster has the earlier work; use submit()")
         return (here if self.is_dynamic else local).run(self, params)  # type: ignore[no-any-return]
 
     def submit(self, /, **params: object) -> Run:
@@ -135,6 +137,8 @@ class Workflow:
             "replication": definition["replication"],
         }
         request = {"definition": definition, "params": {**compiled.nulls, **compiled.params}, **self._run}
+        if "from" in request:
+            request["from"] = Run(request["from"], client).id
         shell = compiled.upload(client, request)
         if "key" not in request:
             request["id"] = client.get("/v1/run-id", query)["id"]
@@ -168,6 +172,8 @@ class Workflow:
         force: bool = False,
         tags: dict[str, str] | None = None,
         key: str | None = None,
+        from_run: Run | str | None = None,
+        keep_checkpoints: bool = False,
         **given: Unpack[options.WorkflowOptions],
     ) -> Workflow:
         """Returns the workflow with other options: `train.with_options(tags={"team": "ads"}).submit()`.
@@ -176,8 +182,15 @@ class Workflow:
             force: Run steps even if their artifacts exist.
             tags: For filters in lists of runs.
             key: All runs with the same key are one run.
+            from_run: Take over the results of unchanged steps from this run, and the checkpoints of unfinished ones.
+            keep_checkpoints: With `from_run`: take a checkpoint even if the inputs of its step have changed.
         """
-        run = {"force": force, "tags": tags, "key": key}
+        earlier = getattr(from_run, "id", from_run)
+        if earlier is not None and not (earlier and isinstance(earlier, str)):
+            raise MesonError(f"cannot continue {from_run!r}; pass a run from submit(), or its id, as from_run")
+        if keep_checkpoints and not (earlier or "from" in self._run):
+            raise MesonError("cannot keep checkpoints without an earlier run; name it with from_run")
+        run = {"force": force, "tags": tags, "key": key, "from": earlier, "keep_checkpoints": keep_checkpoints}
         chosen = {name: value for name, value in run.items() if value}
         if bool(given.get("dynamic", self.is_dynamic)) != self.is_dynamic:
             raise MesonError("cannot change `dynamic` in with_options(): agents read it in the file; set it in @workflow")

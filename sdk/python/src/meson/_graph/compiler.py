@@ -13,6 +13,7 @@ from .. import MesonError, flow, lowering, packages
 from .._client.shell import Shell
 from .._runtime.functions import is_step, unwrapped
 from .._shipping import installed, left_behind, local_packages, seeds, syntax, targets, worktree
+from .._shipping.code import describe
 from .._shipping.modules import Module
 from .._shipping.project import Project, steps_of
 from .._values.forms import FLOAT, OBJECT
@@ -45,6 +46,8 @@ class Compiled(NamedTuple):
     # The given values of parameters, and None for those with this default.
     params: dict[str, Any]
     nulls: dict[str, None]
+    # The digests that a later run with `from_run` compares.
+    code: dict[str, Any]
 
     def upload(self, client: Client, request: dict[str, Any]) -> Shell:
         """Uploads the files of a request, and adds its bundle."""
@@ -80,6 +83,13 @@ class Compiled(NamedTuple):
                 "cannot search settings with dots or dashes in their names: the cluster needs version 4 for them; ask "
                 "its operator to run `mesonctl cluster upgrade`"
             )
+        if cluster.get("version", 0) < 4:
+            request.pop("code", None)
+            if "from" in request:
+                raise MesonError(
+                    "cannot use from_run: the cluster needs version 4 for it; ask its operator to run "
+                    "`mesonctl cluster upgrade`"
+                )
         owner, region = self.definition.get("owner", ""), self.definition.get("region", "")
         place = {"owner": owner, "region": region, "residency": ",".join(sorted(_residency(self.definition)))}
         place = {name: value for name, value in place.items() if value}
@@ -109,10 +119,11 @@ def compile(workflow: Workflow, given: dict[str, object], texts: dict[str, str] 
     # The search for code takes most of the time. It adds digests to cached steps, so the size is checked again.
     limits.check_bytes(definition)
     compiler.complete(definition)
+    code = compiler.describe(definition)
     catalog.take_out(recorded, definition, compiler.project.bundle)
     limits.check_bytes(definition)
     nulls = {parameter.name: None for parameter, _ in declared if parameter.is_null}
-    return Compiled(definition, compiler.project.bundle, uploads, params, nulls)
+    return Compiled(definition, compiler.project.bundle, uploads, params, nulls, code)
 
 
 def _residency(definition: dict[str, Any]) -> set[str]:
@@ -247,6 +258,10 @@ class Compiler:
         if file in files and module_name(file, files.__contains__) != module.name:
             options["module"] = module.name
         return file
+
+    def describe(self, definition: dict[str, Any]) -> dict[str, Any]:
+        """Returns the digests of the code of all steps, after `complete`."""
+        return describe(self.project, definition, self._listed)
 
     def complete(self, definition: dict[str, Any]) -> None:
         """Adds the code that the steps need."""

@@ -34,6 +34,8 @@ _UNPICKLERS = {"cloudpickle", "dill", "joblib", "pickle", "torch"}
 _POOLS = {"ProcessPoolExecutor", "Parallel", "multiprocessing", "subprocess"}
 # These differ between terminals, so they count only if the code reads them by their names.
 _OF_TERMINAL = re.compile(r"_|(OLD)?PWD|SHLVL|COLUMNS|LINES|WINDOWID|\w*_SESSION(_ID)?|(SSH_|TMUX|VSCODE_|JPY_)\w*")
+# Marks a step without `cache=True`, whose attempts have no observer.
+UNOBSERVED = "unobserved"
 # The limit for variables that are not set, and that the code only seems to name. Each needs room in the definition.
 _MAX_GUESSES = 100
 
@@ -107,6 +109,7 @@ class Key:
         if PASSED in patterns:
             guesses.update(filter(is_variable, texts))
             is_observed = is_function and not words & _POOLS and self._step.get("gang", {}).get("tasks", 1) == 1
+            is_observed &= UNOBSERVED not in self._step
             patterns.update([f"{it}*" for it in prefixes] if is_observed and guesses | present else ["*"])
         return {it for it in [*patterns, *present, *sorted(guesses)[:_MAX_GUESSES]] if it and it.isprintable()}
 

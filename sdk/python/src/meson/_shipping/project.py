@@ -18,7 +18,7 @@ from typing import Any
 from ..bundle import Bundle
 from ..call import module_name
 from . import modules
-from .keys import Key, arguments_of
+from .keys import UNOBSERVED, Key, arguments_of
 from .modules import Finder, Module
 from .reach import Reach
 from .reads import Reads
@@ -34,7 +34,7 @@ Definition = dict[str, Any]
 
 def steps_of(definition: Definition) -> Iterator[dict[str, Any]]:
     """Returns the steps in order, with those of inner workflows."""
-    return (step for _, step in _with_workflows(definition))
+    return (step for _, step in with_workflows(definition))
 
 
 def argv_of(step: dict[str, Any]) -> list[str]:
@@ -64,6 +64,8 @@ class Project:
         # The classes and functions in the values that the user passes.
         self._passed: set[tuple[Module, str]] = set()
         self._reads = cache(Reads)
+        # The classes and functions in the values that each step may get, and whether it may get an alias. By its id.
+        self._received: dict[int, tuple[set[tuple[Module, str]], bool]] = {}
 
     def finder(self, *first: str) -> Finder:
         first = (self.bundle.root,) if self._is_live else (*first, self.bundle.root)
@@ -174,7 +176,7 @@ class Project:
         Returns what the functions of the steps reach.
         """
         steps = list(steps_of(definition))
-        calls = [self._call(step) for step in steps]
+        calls = [self.call_of(step) for step in steps]
         called = {call[0] for call in calls if call}
         for path in sorted(self.bundle.files):
             if path.endswith(".py") and (path in listed or not self._is_live):
@@ -185,18 +187,20 @@ class Project:
         if self._import_path:
             lines = "".join(f"{folder}\n" for folder in self._import_path)
             self.bundle.put(_IMPORT_PATH, lines.encode(), "the search path")
-        if not self._is_live and not any("cache" in step for step in steps):
-            return []
         reaches = [self._reach(step, call, listed) for step, call in zip(steps, calls)]
         # A step can get objects of earlier steps, and in a loop that carries values also those of later ones.
         text = json.dumps(definition)
         is_circle, has_loop, has_alias = (f'"{word}"' in text for word in ("carry", "for_each", "alias"))
         values = [set(reach.values) for reach in reaches]
+        earlier = self._passed.union(*values * is_circle)
         literals: dict[int, list[tuple[str, str]]] = {}
-        for number, ((workflow, step), reach) in enumerate(zip(_with_workflows(definition), reaches)):
+        for number, ((workflow, step), reach) in enumerate(zip(with_workflows(definition), reaches)):
+            takes_values = "inputs" in step or has_loop
+            received = earlier if takes_values else self._passed
+            self._received[id(step)] = received, has_alias and takes_values
+            earlier = earlier if values[number] <= earlier else earlier | values[number]
             if "cache" in step:
-                takes_values = "inputs" in step or has_loop
-                for module, name in self._passed.union(*values[: None if is_circle else number] * takes_values):
+                for module, name in received:
                     reach.add(module, (name,))
                 if id(workflow) not in literals:
                     literals[id(workflow)] = _literals(workflow)
@@ -206,13 +210,30 @@ class Project:
                 step["cache"]["files"] = {**self._digests(step, wide, listed - called), **entries}
         return reaches
 
+    def key_without_cache(
+        self, workflow: Definition, step: dict[str, Any], place: dict[str, Any], named: set[str], whole: set[str]
+    ) -> tuple[dict[str, str], str]:
+        """Returns the key of a step that uses the `named` files, and the texts in its code and in these files.
+
+        It gets the values of `place`, a step that `complete` has seen. Each byte of the files in `whole` counts.
+        """
+        step = {**step, "cache": {"files": {path: self.bundle.digest(path) for path in sorted(named)}}, UNOBSERVED: True}
+        reach = self._reach(step, self.call_of(step), named)
+        received, has_alias = self._received[id(place)]
+        for module, name in received if reach.counted else ():
+            reach.add(module, (name,))
+        entries = self._widen(workflow, step, reach, _literals(workflow), has_alias)
+        texts = [text for counted in reach.counted.values() for it in counted for text in it.texts]
+        texts += [self._text(path, (".sh", ".R", ".r", *_CONFIGURATIONS)) for path in named]
+        return {**self._digests(step, reach, whole), **entries}, " ".join(texts)
+
     def _widen(
         self, workflow: Definition, step: dict[str, Any], reach: Reach, literals: list[tuple[str, str]], has_alias: bool
     ) -> dict[str, str]:
         """Adds the code that a step may find by a name. Returns the entries for its variables and parameters."""
         if not reach.counted:
             return {}
-        call = self._call(step)
+        call = self.call_of(step)
         arguments = arguments_of(self.add_file(call[0])[0], call[1], reach) if call else None
         given = json.dumps([step.get("inputs"), step.get("env"), None if call else step["kind"]])
         names = {*re.findall(r"[\w-]+", given), *(arguments or ())}
@@ -224,7 +245,7 @@ class Project:
         key.widen([module for module, _ in self._modules.values()], has_alias)
         return key.entries(arguments)
 
-    def _call(self, step: dict[str, Any]) -> tuple[str, str] | None:
+    def call_of(self, step: dict[str, Any]) -> tuple[str, str] | None:
         """Returns the file and the name of a step's function."""
         argv = argv_of(step)
         file, _, name = argv[3].rpartition(":") if argv[1:3] == ["-m", "meson.call"] and argv[3:] else ("", "", "")
@@ -273,11 +294,11 @@ class Project:
         return {**{path: _digest(sorted(digests)) for path, digests in code.items()}, **found}
 
 
-def _with_workflows(definition: Definition) -> Iterator[tuple[Definition, dict[str, Any]]]:
+def with_workflows(definition: Definition) -> Iterator[tuple[Definition, dict[str, Any]]]:
     for node in definition["nodes"]:
         step = node["kind"].get("step")
         if step and "workflow" in _kind(step):
-            yield from _with_workflows(step["kind"]["workflow"]["definition"])
+            yield from with_workflows(step["kind"]["workflow"]["definition"])
         if step:
             yield definition, step
 
