@@ -177,6 +177,8 @@ class Compiler:
         self.project = Project(Bundle(_root(recorded)), is_live=True)
         self._is_dynamic = any(call.options.get("dynamic") for call in _all_calls(recorded))
         self._listed: set[str] = set()
+        # The same without the copies of the project that scripts get.
+        self._chosen: set[str] = set()
         self._cells: Cells | None = None
 
     def definition(self, recorded: Recorded) -> dict[str, Any]:
@@ -215,6 +217,7 @@ class Compiler:
             paths = worktree.add(self.project.bundle, file.without)
         else:
             paths = self.project.bundle.add(file, f"the file {file!r} of step {call.step.name}{call.place}")
+            self._chosen.update(paths if file in call.step.files else ())
         for added in paths:
             if added.endswith(".py"):
                 self.project.add_file(added)
@@ -261,7 +264,7 @@ class Compiler:
 
     def describe(self, definition: dict[str, Any]) -> dict[str, Any]:
         """Returns the digests of the code of all steps, after `complete`."""
-        return describe(self.project, definition, self._listed)
+        return describe(self.project, definition, self._listed, self._listed - self._chosen)
 
     def complete(self, definition: dict[str, Any]) -> None:
         """Adds the code that the steps need."""

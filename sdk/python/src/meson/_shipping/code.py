@@ -10,6 +10,7 @@ import hashlib
 import json
 import os
 import re
+from collections.abc import Set
 from typing import Any
 
 from .project import Definition, Project, argv_of, with_workflows
@@ -17,7 +18,7 @@ from .project import Definition, Project, argv_of, with_workflows
 Step = dict[str, Any]
 
 # A checkpoint stays usable after a change of these files. All others are data.
-_CODE = (".py", ".R", ".r", ".sh", ".jar", ".scala", ".so", " (installed)")
+_CODE = (".py", ".R", ".r", ".sh", ".jar", ".scala", ".so", ".ipynb", ".md", " (installed)")
 # The report of a change names up to this many files or variables.
 _NAMED = 4
 # See `MAX_CODE_BYTES` in crates/engine/src/runs/submit.rs. The remaining steps depend on the whole bundle.
@@ -25,19 +26,23 @@ _MAX_BYTES = 60_000
 _PARAMETERS = "(parameters "
 
 
-def describe(project: Project, definition: Definition, listed: set[str]) -> dict[str, Any]:
-    """Returns the field `code` of a submission. `listed` has the paths in the arguments `files`."""
+def describe(project: Project, definition: Definition, listed: set[str], copied: Set[str] = frozenset()) -> dict[str, Any]:
+    """Returns the field `code` of a submission. `listed` has the paths in the arguments `files`.
+
+    Those in `copied` are there only because a `Script` gets the whole project.
+    """
     uses: dict[str, list[tuple[Definition, Step]]] = {}
     for workflow, step in with_workflows(definition):
         if name := _name(project, workflow, step):
             uses.setdefault(name, []).append((workflow, step))
     called = {call[0] for same in uses.values() if (call := project.call_of(same[0][1]))}
+    of_functions = listed - called - {it for it in copied if it.endswith(".py")}
     found, size = {}, 0
     for name, same in uses.items():
         step = _joined([step for _, step in same])
         workflows = {id(workflow): workflow for workflow, _ in same}.values()
         around = {part: [it for one in workflows for it in one.get(part, ())] for part in ("params", "nodes")}
-        whole = listed - called if project.call_of(step) else listed
+        whole = of_functions if project.call_of(step) else listed
         entry = _entry(_key(project, {"name": definition["name"], **around}, step, same[-1][1], whole))
         size += len(json.dumps({name: entry}))
         if size > _MAX_BYTES:
@@ -91,8 +96,10 @@ def _entry(key: dict[str, str]) -> dict[str, Any]:
     files = {name: it for name, it in key.items() if it and not name.startswith("$")}
     code = {name: it for name, it in files.items() if name.endswith(_CODE)}
     data = {name: it for name, it in files.items() if name not in code}
+    # Code that passes on all variables must not lose its checkpoint in another terminal.
+    everything = {"environment": variables.pop("*")} if "*" in variables else {}
     return {
-        "code": _parts(code, "code in", "code"),
+        "code": {**_parts(code, "code in", "code"), **everything},
         "inputs": {**_parts(data, "file", "files"), **_parts(variables, "environment variable", "environment")},
         "parameters": None if "*" in listed else listed,
     }
