@@ -103,9 +103,9 @@ pub(crate) enum Command {
         #[arg(long, value_name = "STEP")]
         pause_before: Vec<String>,
         #[command(flatten)]
-        script: Box<crate::script_args::ScriptArgs>,
-        #[command(flatten)]
         from: crate::takeover::FromArgs,
+        #[command(flatten)]
+        script: Box<crate::script_args::ScriptArgs>,
     },
     /// Download the files that a command has written, or another output that is a file or folder.
     Fetch(crate::script_args::FetchArgs),

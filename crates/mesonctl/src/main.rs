@@ -9,6 +9,7 @@
 //!   [`aliases`], [`artifacts`], [`explain`], [`stacks`]. [`training`]: metrics and cost.
 //! * [`compile`]: compiles workflow files, with the help of [`python`]. [`arguments`]: values of parameters. [`shell`]: the
 //!   variables for steps on this machine.
+//! * [`takeover`]: `run --from`. [`checkpoint`]: downloads a checkpoint.
 //! * [`limits`], [`secrets`]: objects that workflows share. [`owners`]: their settings. [`gates`]: signals and approvals.
 //! * [`cluster`], [`pool`], [`tokens`], [`backup`], [`certs`], [`chaos`]: commands for operators.
 //! * [`login`]: gets a token through OpenID Connect.
