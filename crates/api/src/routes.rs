@@ -79,7 +79,7 @@ pub(crate) fn table() -> Vec<Endpoint> {
         get("/v1/runs/{run}/logs", VIEWER, OF_RUN, "List the logs of a run", to(logs::list)).lists::<LogView>(),
         get("/v1/runs/{run}/curves", VIEWER, OF_RUN, "Get the metrics of steps over time, as points for charts", to(training::curves)).query::<training::CurvesQuery>().returns::<RunCurves>(),
         get("/v1/runs/{run}/cost", VIEWER, OF_RUN, "Show what a run has reserved and left unused, with its price", to(training::cost)).returns::<RunCost>(),
-        get("/v1/runs/{run}/scores", VIEWER, OF_RUN, "Get the settings of a run, and the last, lowest and highest value of its metrics", to(scores::show)).returns::<RunScores>(),
+        get("/v1/runs/{run}/scores", VIEWER, OF_RUN, "Get the settings of a run, and the last, lowest and highest value of its metrics", to(scores::show)).query::<scores::ScoresQuery>().returns::<RunScores>(),
         get("/v1/runs/{run}/explain", VIEWER, OF_RUN, "Explain why unfinished steps are not running", to(runs::explain_run)).returns::<RunExplanation>(),
         get("/v1/runs/{run}/steps/{step}/iterations", VIEWER, OF_RUN, "List the iterations of a step in a loop, or find some with `where`", to(sweeps::iterations)).query::<sweeps::IterationsQuery>().returns::<IterationPage>(),
         get("/v1/runs/{run}/steps/{step}/states", VIEWER, OF_RUN, "Get the states of all iterations of a step, one byte each", to(runs::states)).query::<runs::StatesQuery>().returns_media(BYTES),

@@ -3,16 +3,20 @@
 use std::collections::BTreeMap;
 
 use actix_web::HttpResponse;
-use actix_web::web::{Data, Path};
+use actix_web::web::{Data, Path, Query};
 use meson_artifacts::{Error, LogKey, Store};
-use meson_core::ids::RunId;
+use meson_core::definition::{Definition, NodeKind};
+use meson_core::ids::{NodeId, RunId};
 use meson_core::run::Reuse;
 use meson_core::run::view::{RunView, StepView};
 use meson_engine::ErrorKind;
 use meson_protocol::api::{CurveView, RunScores, ScoreView};
+use serde::Deserialize;
 use serde_json::Value;
+use utoipa::IntoParams;
 
 use crate::error::Refusal;
+use crate::logs::task_id;
 use crate::options::ApiOptions;
 use crate::runs::run_id;
 use crate::training::views;
@@ -23,13 +27,22 @@ const MAX_REUSES: usize = 32;
 /// A step outside of loops, or one iteration.
 struct Execution {
     iteration: String,
+    items: BTreeMap<String, Value>,
     outputs: BTreeMap<String, Value>,
     reuse: Option<String>,
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct ScoresQuery {
+    /// The task that has produced a version. Its iteration then represents the steps of its loop.
+    task: Option<String>,
 }
 
 pub(crate) async fn show(
     state: Data<ApiOptions>,
     run: Path<String>,
+    query: Query<ScoresQuery>,
 ) -> Result<HttpResponse, Refusal> {
     let id = run_id(&run)?;
     let run = state.engine.run(&id).await?.run;
@@ -46,7 +59,16 @@ pub(crate) async fn show(
             .map(|(task, problem)| format!("the values of {task} are missing: {problem}")),
         ..RunScores::default()
     };
-    let mut winners = best_trials(&state, &id, &run, &mut found.settings).await?;
+    let mut winners = best_trials(&state, &id, &run).await?;
+    if let Some(task) = query.task.as_deref().filter(|it| !it.is_empty()) {
+        let (task, definition) = (task_id(task)?, state.engine.definition(&id).await?);
+        let own = loop_of(&definition, &task.step);
+        let neighbors = run
+            .steps
+            .iter()
+            .filter(|it| own.is_some() && loop_of(&definition, &it.name) == own);
+        winners.extend(neighbors.map(|it| (it.name.clone(), task.path.to_string())));
+    }
     for step in &run.steps {
         let execution = match winners.remove(&step.name) {
             Some(trial) => iteration(&state, &id, step, &trial).await?,
@@ -54,9 +76,17 @@ pub(crate) async fn show(
         };
         let mut curves = Vec::new();
         if let Some(execution) = execution {
+            let items = execution.items.clone();
             curves = curves_of(&keys, &step.name, &execution).await?;
             if curves.is_empty() {
                 curves = reused_curves(&state, &run, &step.name, execution).await?;
+            }
+            for (name, value) in items.into_iter().filter(|_| !curves.is_empty()) {
+                let name = match found.settings.get(&name).is_some_and(|it| *it != value) {
+                    true => format!("{}.{name}", step.name),
+                    false => name,
+                };
+                found.settings.insert(name, value);
             }
         }
         if curves.is_empty() && keys.iter().any(|(it, _)| it.step == step.name) {
@@ -71,12 +101,26 @@ fn unreadable(error: Error) -> Refusal {
     Refusal::store("read metrics", &error)
 }
 
-/// Returns the best iteration of each finished search by its step, and adds its values to `settings`.
+/// Returns the innermost loop around a step.
+fn loop_of(definition: &Definition, step: &str) -> Option<NodeId> {
+    let (mut id, _) = definition.step_named(step)?;
+    loop {
+        let node = definition.nodes.get(id.0 as usize)?;
+        if matches!(
+            node.kind,
+            NodeKind::ForEach { .. } | NodeKind::Repeat { .. }
+        ) {
+            return Some(id);
+        }
+        id = node.parent?;
+    }
+}
+
+/// Returns the best iteration of each finished search by its step.
 async fn best_trials(
     state: &ApiOptions,
     id: &RunId,
     run: &RunView,
-    settings: &mut BTreeMap<String, Value>,
 ) -> Result<BTreeMap<String, String>, Refusal> {
     let mut found = BTreeMap::new();
     for chooser in run.steps.iter().filter(|it| it.kind == "best_trial") {
@@ -92,19 +136,6 @@ async fn best_trials(
             continue;
         };
         found.insert(trials.name.clone(), inside(&best.iteration, trial));
-        for (name, value) in best
-            .outputs
-            .get("params")
-            .and_then(Value::as_object)
-            .into_iter()
-            .flatten()
-        {
-            let name = match settings.contains_key(name) {
-                true => format!("{}.{name}", trials.name),
-                false => name.clone(),
-            };
-            settings.insert(name, value.clone());
-        }
     }
     Ok(found)
 }
@@ -142,6 +173,7 @@ async fn iteration(
     if position.is_empty() {
         return Ok(Some(Execution {
             iteration: String::new(),
+            items: BTreeMap::new(),
             outputs: step.outputs.clone(),
             reuse: step.reuse.clone(),
         }));
@@ -169,6 +201,7 @@ async fn next_iteration(
     let page = state.engine.iterations(id, &step.name, after, 1).await?;
     Ok(page.items.into_iter().next().map(|it| Execution {
         iteration: it.iteration,
+        items: it.items,
         outputs: it.outputs,
         reuse: it.reuse,
     }))

@@ -29,7 +29,7 @@ pub(crate) async fn run(
                 client.get(&path(&name, &id)?, &owner_query(owner)).await?;
             let scores = match json {
                 true => String::new(),
-                false => crate::ranking::of_version(client, artifact.run.as_str()).await,
+                false => crate::ranking::of_version(client, &artifact).await,
             };
             show::print(json, &artifact, |it| show::artifact(it) + &scores)
         }

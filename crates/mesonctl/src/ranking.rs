@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::{StreamExt, TryStreamExt};
-use meson_protocol::api::{Page, RunScores, RunSummary, ScoreView};
+use meson_protocol::api::{ArtifactView, Page, RunScores, RunSummary, ScoreView};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -257,9 +257,15 @@ fn number(value: Option<f64>) -> String {
 }
 
 /// Returns lines with the settings and the scores of the run that has produced a version. Empty: the run cannot be read.
-pub(crate) async fn of_version(client: &Client, run: &str) -> String {
+pub(crate) async fn of_version(
+    client: &Client,
+    ArtifactView { run, task, .. }: &ArtifactView,
+) -> String {
     let found: Option<RunScores> = client
-        .try_get(&format!("/v1/runs/{run}/scores"), client.timeout())
+        .try_get(
+            &format!("/v1/runs/{run}/scores?task={task}"),
+            client.timeout(),
+        )
         .await;
     let RunScores {
         settings, scores, ..

@@ -44,7 +44,7 @@ pub struct CurveView {
 /// The figures by which runs are ranked.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct RunScores {
-    /// The parameters of the run, and the values of the best trial of each search.
+    /// The parameters of the run, and the loop variables of the iterations in `scores`.
     pub settings: BTreeMap<String, Value>,
     /// In the order of the steps, and by name.
     pub scores: Vec<ScoreView>,
