@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from importlib.machinery import ModuleSpec
     from pathlib import Path
 
+    from ._client.run_list import list_runs as list_runs
     from ._graph.aliases import alias as alias
     from ._graph.aliases import promote as promote
     from ._graph.batch_steps import batches as batches
@@ -113,6 +114,7 @@ _NAMES = {
     "inputs": ("meson.script", "inputs"),
     "integers": ("meson._graph.sampling", "integers"),
     "items": ("meson.script", "items"),
+    "list_runs": ("meson._client.run_list", "list_runs"),
     "log": ("meson._runtime.training", "log"),
     "log_uniform": ("meson._graph.sampling", "log_uniform"),
     "must_stop": ("meson._runtime.training", "must_stop"),

@@ -132,7 +132,7 @@ class Client:
                         self._members.learn(response.headers.get(HEADER))
                         self._urls = self._members.urls()
                     # The next request goes to the same coordinator.
-                    self._urls.sort(key=lambda known: known != url)
+                    self._urls = sorted(self._urls, key=lambda known: known != url)
                     return response
                 except HTTPError as error:
                     failures[url] = _api_error(error)

@@ -13,16 +13,19 @@ import os
 import pickle
 import re
 import sys
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
 from types import FunctionType
 from typing import IO, TYPE_CHECKING, Any
 
 from . import MesonError
 from ._values import namesakes, portable
-from ._values.forms import Unknown, is_a
+from ._values.forms import VERSION_PACKAGE, Unknown, is_a
 
 if TYPE_CHECKING:
     from ._values.encoding import Encoder
+    from ._values.version_code import Code
 
 # The module with the code of a notebook.
 NOTEBOOK = "__notebook__"
@@ -30,6 +33,8 @@ NOTEBOOK = "__notebook__"
 INLINE_BYTES = 2 << 10
 # Python 3.8 reads it, and it does not copy arrays.
 _PROTOCOL = 5
+# The code of the version that is being read.
+_code: ContextVar[Code | None] = ContextVar("code", default=None)
 
 
 def main_name() -> str:
@@ -48,11 +53,39 @@ def name_of(code: Any) -> tuple[str, str]:
 
 def find(module: str, name: str) -> Any:
     """Returns the class or function for the result of `name_of`."""
+    if (code := _code.get()) and code.has(module):
+        module = code.resolve(module, main_name())
     is_main = module == main_name() or (module == NOTEBOOK and module not in sys.modules and not _is_step())
     found: Any = namesakes.load("__main__" if is_main else module)
     for part in name.split("."):
         found = getattr(found, part)
     return found
+
+
+@contextmanager
+def with_code(archive: bytes) -> Iterator[None]:
+    """Lets `find` use the code that a version has brought."""
+    from ._values.version_code import of_archive
+
+    token = _code.set(of_archive(archive))
+    try:
+        yield
+    finally:
+        _code.reset(token)
+
+
+def in_version(code: Any) -> tuple[bytes, str, str] | None:
+    """Returns the arguments of `find_in_version` for a class or function. `None`: no version has brought it."""
+    if not str(code.__module__).startswith(VERSION_PACKAGE) or not is_global(code):
+        return None
+    from ._values.version_code import of_module
+
+    return of_module(code.__module__).archive, code.__module__.partition(".")[2], code.__qualname__
+
+
+def find_in_version(archive: bytes, module: str, name: str) -> Any:
+    with with_code(archive):
+        return find(module, name)
 
 
 def _is_step() -> bool:
@@ -90,6 +123,8 @@ class Pickler(pickle.Pickler):
         if isinstance(value, Unknown):
             raise MesonError(f"an object contains {value!r}; create the object in a step, or use a dataclass")
         if isinstance(value, (type, FunctionType)) and value.__module__:
+            if brought := in_version(value):
+                return find_in_version, brought
             name = name_of(value)
             self.code.add(name)
             if ("@" in name[0] or (value.__module__ == "__main__" and self.renames_main)) and is_global(value):
@@ -128,7 +163,7 @@ class Unpickler(pickle.Unpickler):
     def find_class(self, module: str, name: str) -> Any:
         if (module, name) == (__name__, _file.__name__):
             return self._files.__getitem__
-        if module in (NOTEBOOK, main_name()):
+        if module in (NOTEBOOK, main_name()) or ((code := _code.get()) and code.has(module)):
             return find(module, name)
         try:
             return super().find_class(module, name)

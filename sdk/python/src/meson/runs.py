@@ -101,6 +101,44 @@ class Run:
         """Cancels the run, and kills its tasks. With `force`, also its cleanup steps."""
         self._client.post(path("runs", self.id, "cancel"), {"reason": reason, **({"force": True} if force else {})})
 
+    @property
+    def params(self) -> dict[str, Any]:
+        """The parameters, with their defaults. Files are downloaded."""
+        return {name: self._read(value) for name, value in self._view()["params"].items()}
+
+    def logs(self, step: str | None = None) -> str:
+        """Returns what all steps, or one step, have printed so far."""
+        from ._client.log_text import read
+
+        steps = [view["name"] for view in self._view()["steps"]]
+        if step is not None and step not in steps:
+            raise KeyError(f"{step}; the steps are {', '.join(steps)}")
+        return read(self._client, self.id, steps if step is None else [step])
+
+    def retry(self, step: str | None = None, *, where: str | None = None) -> Run:
+        """Repeats the steps that have not succeeded, with the same code. Returns the run.
+
+        Args:
+            step: Start afresh from this step, even if it has succeeded.
+            where: Repeat only the iterations for which this expression is true.
+        """
+        self._client.post(path("runs", self.id, "retry"), {"from": step, "where": where})
+        self._ended = None
+        return self
+
+    def promote(
+        self, alias: str, step: str | None = None, *, output: str | None = None, iteration: int | str | None = None
+    ) -> str:
+        """Lets an alias like `model@champion` name the result of the run or of a step. Returns the id of this version.
+
+        Args:
+            output: Selects one of several outputs.
+            iteration: Selects an iteration of a loop, like 3, or "2-17" in two loops.
+        """
+        from ._client.aliases import promote
+
+        return promote(self._client, self.id, alias, step, output, None if iteration is None else str(iteration))
+
     def __getitem__(self, step: str) -> StepResult:
         views = {view["name"]: view for view in self._view()["steps"]}
         if step not in views:

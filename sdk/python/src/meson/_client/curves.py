@@ -6,6 +6,7 @@ import warnings
 from typing import TYPE_CHECKING, Any
 
 from ..client import Client, path
+from .log_text import blocks
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -53,11 +54,9 @@ def continued(earlier: list[Value], values: list[Value]) -> list[Value]:
 
 
 def _values(client: Client, task: str) -> Iterator[Value]:
-    offset, rest = 0, b""
-    while True:
-        with client.open("GET", path("tasks", task, "logs", "metrics"), {"offset": offset}) as response:
-            *lines, rest = (rest + response.read()).split(b"\n")
-            offset, before = int(response.headers["Meson-Next-Offset"]), offset
+    rest = b""
+    for block in blocks(client, task, "metrics"):
+        *lines, rest = (rest + block).split(b"\n")
         for line in lines:
             step, _, others = line.decode(errors="replace").partition(" ")
             name, _, value = others.rpartition(" ")
@@ -66,5 +65,3 @@ def _values(client: Client, task: str) -> Iterator[Value]:
             except ValueError:
                 # The note about a part that has not reached the store.
                 continue
-        if offset == before:
-            return

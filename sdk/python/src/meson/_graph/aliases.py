@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import re
+import os
 from typing import Any
 
 from .. import MesonError, flow
@@ -10,18 +10,29 @@ from .._runtime.context import adds_steps
 from .._values.uploads import Uploads
 from ..flow import Call
 from ..placeholders import Placeholder, user_line
-from ..returned import AS_FILE, NAME, NOTHING_TO_PROMOTE
+from ..returned import AS_FILE, NAME, NOTHING_TO_PROMOTE, check_alias
 from .programs import add_step, passing_step
 
-_NAME = r"[A-Za-z_][A-Za-z0-9_-]{0,63}"
 # The versions that local runs of this process have promoted, by alias. They do not see those of a cluster.
 _local: dict[str, list[dict[str, Any]]] = {}
 
 
 @adds_steps
-def alias(alias: str, *, name: str | None = None, title: str | None = None) -> Any:
-    """Returns the version that an alias like `model@champion` names in this run, or None if it is not set."""
-    _check("alias", alias)
+def alias(alias: str, *, name: str | None = None, title: str | None = None, owner: str | None = None) -> Any:
+    """Returns the version that an alias like `model@champion` names in this run, or None if it is not set.
+
+    Outside of workflows, it loads the version, and raises `MesonError` if the alias is not set. Only there can `owner`
+    select one of several owners.
+    """
+    check_alias("alias", alias, user_line())
+    if not flow.is_open():
+        from .._client.aliases import load
+
+        if "MESON_TASK" in os.environ:
+            raise MesonError(f"cannot load {alias} in a step{user_line()}; call alias() in the workflow, and pass it")
+        return load(alias, owner)
+    if owner is not None:
+        raise MesonError(f"cannot call alias(){user_line()}: a run reads the aliases of its own owner; remove `owner`")
     call = _add("alias", alias, {"outputs": ["artifact", "id"], "name": name, "title": title})
     call.run_locally = lambda *_: _local.get(alias, [{"artifact": None, "id": None}])[-1]
     return Placeholder(call)["artifact"]
@@ -38,7 +49,9 @@ def promote(file: object, alias: str, *, name: str | None = None, title: str | N
         versions.append({"artifact": inputs["of"], "id": f"local-{len(versions) + 1}"})
         return {"id": versions[-1]["id"]}
 
-    _check("promote", alias)
+    check_alias("promote", alias, user_line())
+    if not flow.is_open():
+        raise MesonError(f"cannot call promote(){user_line()} outside of a workflow; write run.promote({alias!r})")
     with flow.sequence():
         # A version is one file or folder, but an object can be JSON with several files.
         stored = passing_step("store_version", {NAME: file, AS_FILE: True}, "store")
@@ -47,14 +60,6 @@ def promote(file: object, alias: str, *, name: str | None = None, title: str | N
         call = _add("promote", alias, {"outputs": ["id"], "inputs": inputs, "name": name, "title": title})
     call.run_locally = run_locally
     return Placeholder(call)
-
-
-def _check(function: str, alias: object) -> None:
-    if not isinstance(alias, str) or not re.fullmatch(f"{_NAME}@{_NAME}", alias):
-        raise MesonError(
-            f"cannot call {function}(){user_line()}: {alias!r} is not an alias; write the name of an artifact, @ and a "
-            "name, like model@champion"
-        )
 
 
 def _add(function: str, alias: str, options: dict[str, Any]) -> Call:

@@ -58,6 +58,8 @@ class Encoder:
         self.files: list[dict[str, Any]] = []
         # The modules and names of the classes and functions that a reader needs.
         self.code: set[tuple[str, str]] = set()
+        # The paths of the code that versions have brought, by its content.
+        self.archives: dict[bytes, str] = {}
         self.depth = 0
         self.has_warned = False
         # The addresses of the values around the current one.

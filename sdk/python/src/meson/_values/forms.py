@@ -9,6 +9,8 @@ OUTLINE, PART = "$outline", "$part"
 JSON, TABLE, ARRAY, PICKLE = KINDS = ("value.json", "table.parquet", "array.npy", "value.pickle")
 # The JSON in the folder of a long value with files. See crates/executor/src/task/parts.rs.
 IN_FOLDER = "value.meson.json"
+# The names of the modules that a promoted value has brought begin with this. See `version_code`.
+VERSION_PACKAGE = "_meson_version_"
 
 
 class Unknown:

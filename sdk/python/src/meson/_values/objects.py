@@ -29,7 +29,7 @@ def _tagged(kind: str, value: object) -> dict[str, Any]:
 def encode(encoder: Encoder, value: Any, exact: bool) -> Any:
     """Returns JSON for a value that is none of its types."""
     if is_a(value, "enum", "Enum") and pickles.is_global(type(value)):
-        return {OBJECT: {"type": "enum", "class": _name(encoder, value), "value": encoder.encode(value.value, True)}}
+        return {OBJECT: {"type": "enum", **_class(encoder, value), "value": encoder.encode(value.value, True)}}
     for convert in (_built_in, _path, _data, _with_fields):
         converted = convert(encoder, value, exact)
         if converted is not NO_VALUE:
@@ -123,7 +123,7 @@ def _with_fields(encoder: Encoder, value: Any, exact: bool) -> Any:
     encoded = encoder.fields(fields, form != "mapping")
     if encoded is None:
         return NO_VALUE
-    tag = {"type": form, "class": _name(encoder, value)}
+    tag = {"type": form, **_class(encoder, value)}
     return {**encoded, OBJECT: {**tag, "state": encoder.encode(state, True)} if state else tag}
 
 
@@ -148,10 +148,18 @@ def _is_slot(kind: type, name: str, value: object) -> bool:
     return type(getattr(kind, name, None)).__name__ == "member_descriptor" and hasattr(value, name)
 
 
-def _name(encoder: Encoder, value: object) -> str:
+def _class(encoder: Encoder, value: object) -> dict[str, Any]:
+    """Returns the fields of a tag by which a reader finds the class of a value."""
+    if brought := pickles.in_version(type(value)):
+        archive = brought[0]
+        if archive not in encoder.archives:
+            encoder.archives[archive] = encoder.new_path("code.zip")
+            with open(encoder.archives[archive], "wb") as file:
+                file.write(archive)
+        return {"class": ":".join(brought[1:]), "code": encoder.file(encoder.archives[archive])}
     name = pickles.name_of(type(value))
     encoder.code.add(name)
-    return ":".join(name)
+    return {"class": ":".join(name)}
 
 
 def _from_text(module: str, name: str, parse: str = "") -> Callable[[str], object]:
@@ -181,7 +189,12 @@ _READERS: dict[str, Callable[[Any], object]] = {
 
 def restore(tag: dict[str, Any], fields: dict[str, Any]) -> object:
     """Returns the object for a tag and the fields beside it. Their own values are restored already."""
+    if "code" in tag:
+        with pickles.with_code(tag.pop("code").read_bytes()):
+            return restore(tag, fields)
     form = tag["type"]
+    if form == "versioned_pickle":
+        return pickles.read_with_version(tag["value"])
     if form in _READERS:
         return _READERS[form](tag["value"])
     if form == "pickle":

@@ -1,0 +1,107 @@
+"""Reads and moves aliases outside of workflows."""
+
+from __future__ import annotations
+
+import os
+import shutil
+from typing import Any
+
+from .. import MesonError
+from .._shipping import versions
+from .._values.forms import JSON, PICKLE
+from .._values.uploads import Uploads
+from ..client import ApiError, Client, path
+from ..files import _downloaded, _unpack, read_output
+from ..returned import NAME, NOTHING_TO_PROMOTE, check_alias, whole
+
+
+def load(alias: str, owner: str | None) -> Any:
+    """Returns the value of the version that an alias names."""
+    client = Client()
+    client.start_if_needed()
+    name, _, label = alias.partition("@")
+    try:
+        version = client.get(path("artifacts", name, f"@{label}"), {} if owner is None else {"owner": owner})
+    except ApiError as error:
+        if error.code != "artifact_not_found":
+            raise
+        raise MesonError(f"cannot load {alias}: this alias is not set; `mesonctl alias` lists all") from None
+    if not version.get("file"):
+        raise MesonError(f"cannot load {alias}: the coordinator is older than release 0.4; use the alias in a workflow")
+    return read_output(client, {"$artifact": {**version, "name": version["file"]}})
+
+
+def promote(client: Client, id: str, alias: str, step: str | None, output: str | None, iteration: str | None) -> str:
+    """Registers an output of a run as a version, and lets the alias name it. Returns the id of the version."""
+    check_alias("promote", alias)
+    run = client.get(path("runs", id))
+    task, value = _output(client, run, step, output, iteration)
+    if value is None:
+        raise MesonError(NOTHING_TO_PROMOTE)
+    if client.get("/v1/cluster").get("version", 4) < 4:
+        raise MesonError(f"cannot set {alias}: the cluster needs version 4 for an earlier result; upgrade it")
+    stored = value.get("$artifact") if isinstance(value, dict) and len(value) == 1 else None
+    if stored is None or _may_have_objects(stored, client, run):
+        stored = _upload(client, run, value)
+    version, owner = f"{run['id']}-{stored['digest'].partition(':')[2][:8]}", run["owner"]
+    content = {"digest": stored["digest"], "directory": stored.get("directory", False), "file": stored["name"]}
+    client.put(path("artifacts", alias.partition("@")[0], version), {**content, "owner": owner, "task": task})
+    client.put(path("aliases", alias), {"id": version, "owner": owner})
+    return version
+
+
+def _output(
+    client: Client, run: dict[str, Any], step: str | None, output: str | None, iteration: str | None
+) -> tuple[str, Any]:
+    """Returns the task that has written an output, and its JSON."""
+    cannot = f"cannot promote a result of run {run['id']}"
+    steps = {it["name"]: it for it in run["steps"]}
+    if step is None:
+        returning = [name for name, it in steps.items() if it["kind"] in ("return", "dynamic")]
+        step = next(iter(returning or (steps if len(steps) == 1 else ())), None)
+    if step is None or step not in steps:
+        problem = "its workflow returns nothing" if step is None else f"it has no step {step!r}"
+        raise MesonError(f"{cannot}: {problem}; set `step` to one of {', '.join(steps)}")
+    view = steps[step]
+    if view["iterations"] or view["round"] or iteration is not None:
+        items = client.list(path("runs", run["id"], "steps", step, "iterations"))
+        found = [it for it in items if iteration in (None, it["iteration"])]
+        if len(found) != 1:
+            problem = f"{len(found)} iterations" if iteration is None else f"no iteration {iteration}"
+            raise MesonError(f"{cannot}: step {step} has {problem}; choose one with `iteration`, counted from 0")
+        view = found[0]
+    outputs = {name: value for name, value in view["outputs"].items() if not name.startswith("$")}
+    if not outputs:
+        raise MesonError(f"{cannot}: step {step} has no outputs, and its state is {view['state']}")
+    output = output or (next(iter(outputs)) if len(outputs) == 1 else NAME)
+    if output not in outputs:
+        raise MesonError(f"{cannot}: step {step} has no output {output!r}; set `output` to one of {', '.join(outputs)}")
+    task = [run["id"], step, view.get("iteration"), str(view["attempts"] or 1)]
+    return ".".join(filter(None, task)), outputs[output]
+
+
+def _may_have_objects(stored: dict[str, Any], client: Client, run: dict[str, Any]) -> bool:
+    """Returns false for a plain file or folder, which becomes a version without a download."""
+    if "/" in stored["name"] or stored["name"].endswith((".value", f".{JSON}", f".{PICKLE}")):
+        return True
+    # An artifact in `produces` has no ending. Its folder can contain a value.
+    nodes = client.get(path("runs", run["id"], "definition"))["nodes"] if stored.get("directory") else []
+    return any(node["kind"].get("step", {}).get("produces") for node in nodes)
+
+
+def _upload(client: Client, run: dict[str, Any], value: object) -> dict[str, Any]:
+    """Stores a value with the code that its run had, in the regions of that run."""
+    uploads = Uploads()
+    root = uploads.new_path("bundle")
+    if run.get("bundle"):
+        packed = os.path.join(os.path.dirname(root), "bundle.tar")
+        with client.open("GET", path("bundles", run["bundle"]), {"run": run["id"]}) as source, open(packed, "wb") as to:
+            shutil.copyfileobj(source, to)
+        _unpack(packed, root)
+    value = whole(_downloaded(client, value), uploads.new_path)
+    stored: dict[str, Any] = uploads.refer(versions.store(NAME, value, root, uploads.new_path))["$artifact"]
+    definition = client.get(path("runs", run["id"], "definition"))
+    place = {"region": definition.get("region", ""), "residency": ",".join(definition.get("residency", ()))}
+    for digest, file in uploads.used_by(stored).items():
+        client.put_file(digest, file, run["owner"], **{name: it for name, it in place.items() if it})
+    return stored

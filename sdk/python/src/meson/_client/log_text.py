@@ -1,0 +1,29 @@
+"""The logs of a run as one string."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from ..client import Client, path
+
+
+def blocks(client: Client, task: str, stream: str) -> Iterator[bytes]:
+    """Returns a stream of a task, as far as it is stored."""
+    offset, before = 0, -1
+    while offset != before:
+        with client.open("GET", path("tasks", task, "logs", stream), {"offset": offset}) as response:
+            yield response.read()
+            offset, before = int(response.headers["Meson-Next-Offset"]), offset
+
+
+def read(client: Client, run: str, steps: list[str]) -> str:
+    """Returns the streams of all attempts of some steps. If there are several, each gets a heading."""
+    logs = [it for it in client.get(path("runs", run, "logs")) if it["step"] in steps]
+    logs.sort(key=lambda it: steps.index(it["step"]))
+    texts = {}
+    for log in logs:
+        text = b"".join(blocks(client, log["task"], log["stream"])).decode(errors="replace") if log["bytes"] else ""
+        text += f"\nmeson: {log['missing']}\n" if log.get("missing") else ""
+        if text:
+            texts[f"==> {log['task'].removeprefix(f'{run}.')} {log['stream']} <==\n"] = text
+    return "\n".join((heading if len(texts) > 1 else "") + text for heading, text in texts.items())
