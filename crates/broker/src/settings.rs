@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use meson_core::matching::Policy;
 use meson_core::resources::{MilliCpus, Resources};
-use meson_core::units::Duration;
+use meson_core::units::{Bytes, Duration};
 
 /// How a pool is used.
 #[derive(Debug, Clone)]
@@ -37,6 +37,8 @@ pub struct Settings {
     pub worker_life: Option<Duration>,
     /// The processors of the machine, if all agents are on one. An attempt that needs more runs alone.
     pub machine_cpus: Option<MilliCpus>,
+    /// The memory of that machine.
+    pub machine_mem: Bytes,
     /// Whether the resource manager chooses the machine and limits the time of each task. Agents then only limit the number of tasks.
     pub manager_places: bool,
     /// Seed for random delays and ports.
@@ -124,6 +126,7 @@ impl Settings {
             vacate_before: None,
             worker_life: None,
             machine_cpus: None,
+            machine_mem: Bytes(u64::MAX),
             manager_places: false,
             seed: 0,
         }

@@ -43,7 +43,7 @@ pub(crate) struct Options {
     #[arg(long, default_value_t = 2, value_name = "N")]
     agents: usize,
     /// Resources of each agent, like `cpus:4;mem:8192` (memory in MiB). Default: the agents share the processors
-    /// of this machine, and each has an equal part of three quarters of its memory. The first one has its GPUs. Without `ports`, the agents share
+    /// and the memory of this machine, and one step can have all of them. The first agent has its GPUs. Without `ports`, the agents share
     /// the ports 31000 to 32000.
     #[arg(long, value_name = "RESOURCES")]
     resources: Option<String>,
@@ -70,6 +70,7 @@ enum MemoryLimit {
 const PORTS: (usize, usize) = (31_000, 32_000);
 /// Agents offer this in addition, so that a step can request all processors.
 const EXECUTOR_CPUS: f64 = 0.1;
+const EXECUTOR_MIB: u64 = 64;
 /// The folder with the environment variables of clients.
 const SHELLS: &str = "shells";
 /// The variables that executors or their libraries read. An agent passes on none of its own.
@@ -239,7 +240,7 @@ fn agent_command(options: &Options, data: &Path, master: &MasterHandle, number: 
 /// Returns the resources of an agent. Each agent gets other ports, because all are on one machine.
 fn resources(options: &Options, number: usize) -> String {
     let resources = options.resources.clone();
-    let resources = resources.unwrap_or_else(|| default_resources(options.agents, number));
+    let resources = resources.unwrap_or_else(|| default_resources(&options.data, number));
     if resources
         .split(';')
         .any(|resource| resource.trim_start().starts_with("ports"))
@@ -258,20 +259,26 @@ fn processors() -> usize {
     cpus.max(2)
 }
 
-/// Divides the memory. Each agent offers all processors, so that one step can use them; the broker limits their sum.
-/// The first agent offers all GPUs.
-fn default_resources(agents: usize, number: usize) -> String {
-    let mib = std::fs::read_to_string("/proc/meminfo")
+fn memory_mib() -> u64 {
+    std::fs::read_to_string("/proc/meminfo")
         .ok()
         .and_then(|text| {
             text.lines()
                 .next()?
                 .split_whitespace()
                 .nth(1)?
-                .parse::<usize>()
+                .parse::<u64>()
                 .ok()
         })
-        .map_or(4096, |kib| kib / 1024);
+        .map_or(4096, |kib| kib / 1024)
+}
+
+/// Each agent offers the whole machine, so that one step can use it. The broker limits the sums of processors and memory.
+/// The first agent offers all GPUs.
+fn default_resources(data: &Path, number: usize) -> String {
+    let disk = nix::sys::statvfs::statvfs(data).map_or(0, |it| {
+        (u128::from(it.blocks()) * u128::from(it.fragment_size())) >> 20
+    });
     let found = (number == 1).then(|| gpus::query().output().ok()).flatten();
     let visible = std::env::var(gpus::VISIBLE).ok();
     let gpus = match found.map_or(0, |it| gpus::parse(&it.stdout, visible.as_deref()).len()) {
@@ -281,8 +288,9 @@ fn default_resources(agents: usize, number: usize) -> String {
     format!(
         "cpus:{};mem:{};disk:{}{gpus}",
         processors() as f64 + EXECUTOR_CPUS,
-        (mib * 3 / 4 / agents.max(1)).max(256),
-        10_240
+        memory_mib() + EXECUTOR_MIB,
+        // The size of some file systems varies, and an agent with running steps must keep its resources.
+        disk.max(10_240).next_power_of_two()
     )
 }
 
@@ -367,7 +375,10 @@ fn config(options: &Options, data: &Path, pool: AnyPool) -> Config {
         notify: None,
         sign_on: [].into(),
         traces: Traces::default(),
-        machine_cpus: options.resources.is_none().then(processors),
+        machine: options
+            .resources
+            .is_none()
+            .then(|| (processors(), memory_mib())),
         only_own_user: !options.all_users,
         shells: Some(data.join(SHELLS).display().to_string()),
     }
@@ -394,7 +405,7 @@ fn pool(options: &Options, data: &Path, master: &MasterHandle) -> anyhow::Result
             command: executor()?.display().to_string(),
             uri: None,
             cpus: EXECUTOR_CPUS,
-            mem: 64,
+            mem: EXECUTOR_MIB,
             cache: data.join("cache").display().to_string(),
             cache_size: None,
             // Without a value, the executor would take the limit of a container around `mesond dev` for

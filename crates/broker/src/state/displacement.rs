@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use meson_core::ids::TaskId;
 use meson_core::matching::{Holder, Limit, Offer, Rooms};
-use meson_core::resources::{MilliCpus, Resources};
+use meson_core::resources::Resources;
 use meson_core::run::{Failure, FailureClass};
 use meson_core::units::{Duration, Timestamp};
 use meson_protocol::api::Reason;
@@ -152,7 +152,7 @@ impl Broker {
         }
     }
 
-    /// Returns the quotas, and the processors of a machine with several agents.
+    /// Returns the quotas, and the processors and memory of a machine with several agents.
     fn limits(&self, held: &BTreeMap<String, Resources>) -> Vec<Limit> {
         let quotas = self.settings.owners.iter().filter_map(|(owner, terms)| {
             let left = terms
@@ -161,15 +161,13 @@ impl Broker {
             let owner = Some(owner.clone());
             Some(Limit { owner, left })
         });
-        let machine = self.settings.machine_cpus.map(|all| {
-            let cpus = MilliCpus(
-                all.0
-                    .saturating_sub(held.values().map(|it| it.cpus.0).sum()),
-            );
-            let left = Resources {
+        let machine = self.settings.machine_cpus.map(|cpus| {
+            let all = Resources {
                 cpus,
+                mem: self.settings.machine_mem,
                 ..Resources::UNLIMITED
             };
+            let left = held.values().fold(all, |left, it| left.minus(it));
             Limit { owner: None, left }
         });
         quotas.chain(machine).collect()

@@ -278,7 +278,8 @@ impl Broker {
             let text = "the limit for starting tasks is reached".to_owned();
             waiting.reasons.insert(0, Reason::new("pacing", text));
         } else if self.roles.values().any(|role| role.machine_full) && !waiting.fits_no_agent {
-            let text = "other steps have requested the processors of this machine".to_owned();
+            let text = "other steps have requested the processors or the memory of this machine"
+                .to_owned();
             waiting.reasons.insert(0, Reason::new("cpus", text));
         } else if waiting.reasons.is_empty() && self.workers.are_leaving() {
             let text = "idle workers are giving their resources back".to_owned();

@@ -119,12 +119,18 @@ impl Broker {
         }
     }
 
-    /// Returns whether an attempt needs processors that other attempts use, on a machine with several agents.
+    /// Returns whether an attempt needs processors or memory that other attempts use, on a machine with several agents.
     fn exceeds_machine(&self, placed: &PlacedRequest) -> bool {
         self.settings.machine_cpus.is_some_and(|limit| {
-            let held: u64 = self.held.values().map(|it| it.cpus.0).sum();
-            let needed: u64 = placed.places.iter().map(|it| it.resources.cpus.0).sum();
-            held > 0 && held + needed > limit.0
+            let held = self
+                .held
+                .values()
+                .fold(Resources::ZERO, |sum, it| sum.plus(it));
+            let all = placed
+                .places
+                .iter()
+                .fold(held, |sum, it| sum.plus(&it.resources));
+            held.cpus.0 > 0 && (all.cpus > limit || all.mem > self.settings.machine_mem)
         })
     }
 

@@ -128,9 +128,9 @@ pub(crate) struct Config {
     // Only `mesond dev` has this folder; see `meson_protocol::shell`.
     #[serde(skip)]
     pub(crate) shells: Option<String>,
-    // The processors that the agents of `mesond dev` share.
+    // The processors and the MiB of memory that the agents of `mesond dev` share.
     #[serde(skip)]
-    pub(crate) machine_cpus: Option<usize>,
+    pub(crate) machine: Option<(usize, u64)>,
     // Whether `mesond dev` refuses other users of its machine.
     #[serde(skip)]
     pub(crate) only_own_user: bool,

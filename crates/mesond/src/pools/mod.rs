@@ -115,7 +115,10 @@ fn mesos_pool(pool: &Pool, config: &Config) -> Result<MesosPool, ConfigError> {
     };
     let life = pool.worker_life_s.into();
     let mut settings = settings(&pool.role, pool.keep_gpus, pool.packing, &pool.owners, life);
-    settings.machine_cpus = config.machine_cpus.map(|it| MilliCpus(it as u64 * 1000));
+    if let Some((cpus, mib)) = config.machine {
+        settings.machine_cpus = Some(MilliCpus(cpus as u64 * 1000));
+        settings.machine_mem = units::Bytes::from_mib(mib);
+    }
     settings.owner_roles.clone_from(&pool.owner_roles);
     settings.vacate_before = pool.vacate_before_s.map(Duration::from_secs);
     settings.pacing = pool.pacing.settings();

@@ -225,6 +225,19 @@ fn launches_are_counted_and_measured() {
 }
 
 #[test]
+fn agents_of_one_machine_share_its_memory() {
+    let mut world = World::with(|it| {
+        it.machine_cpus = Some(MilliCpus(8000));
+        it.machine_mem.0 = 1;
+    });
+    for n in [1, 2] {
+        world.enqueue(n, 1);
+        world.wait(1);
+    }
+    assert_eq!(placed(&world.report("a", 4)), [task(1)]);
+}
+
+#[test]
 fn agents_of_one_machine_share_its_processors() {
     let mut world = World::with(|it| it.machine_cpus = Some(MilliCpus(2000)));
     for (n, cpus) in [(1, 1), (2, 3), (3, 1)] {
