@@ -107,6 +107,18 @@ pub(crate) async fn show(
     Ok(HttpResponse::Ok().json(find(&sight, &caller, path.into_inner(), &query).await?))
 }
 
+pub(crate) async fn delete(
+    sight: Sight,
+    caller: Caller,
+    path: Path<(String, String)>,
+    query: Query<OwnerQuery>,
+) -> Result<HttpResponse, Refusal> {
+    let (name, id) = path.into_inner();
+    let found = find(&sight, &caller, (name.clone(), id.clone()), &query).await?;
+    sight.engine.delete_artifact(name, id, &found.owner).await?;
+    crate::runs::empty()
+}
+
 pub(crate) async fn register(
     state: Data<ApiOptions>,
     sight: Sight,

@@ -56,6 +56,7 @@ mod sign_on;
 mod slots;
 mod stacks;
 mod starting;
+mod store;
 mod stream;
 mod sweeps;
 mod tasks;

@@ -25,8 +25,8 @@ use crate::error::Refusal;
 use crate::openapi::{BYTES, Body, JSON, Shape};
 use crate::{
     aliases, artifacts, bundles, cluster, gates, inputs, interface, log_search, logs, openapi,
-    owners, pause, pools, reports, runs, scores, secrets, sign_in, sign_on, slots, stacks, stream,
-    sweeps, tasks, tokens, training, uploads, whose, workflows,
+    owners, pause, pools, reports, runs, scores, secrets, sign_in, sign_on, slots, stacks, store,
+    stream, sweeps, tasks, tokens, training, uploads, whose, workflows,
 };
 
 const PUBLIC: Permission = Permission::Public;
@@ -137,6 +137,7 @@ pub(crate) fn table() -> Vec<Endpoint> {
         get("/v1/artifacts", VIEWER, FILTERED, "List artifacts", to(artifacts::list)).query::<artifacts::ListQuery>().returns::<Page<ArtifactView>>(),
         get("/v1/artifacts/{name}/{id}", VIEWER, FILTERED, "Show an artifact; the id can be an alias like `@champion`", to(artifacts::show)).query::<whose::OwnerQuery>().returns::<ArtifactView>(),
         put("/v1/artifacts/{name}/{id}", AUTHOR, FILTERED, "Register a stored file as an artifact", to(artifacts::register)).takes::<RegisterArtifact>().returns::<ArtifactView>(),
+        delete("/v1/artifacts/{name}/{id}", OPERATOR, FILTERED, "Delete an artifact; runs and aliases keep its content", to(artifacts::delete)).query::<whose::OwnerQuery>().returns::<Empty>(),
         get("/v1/artifacts/{name}/{id}/content", VIEWER, FILTERED, "Download an artifact; with the header `Range`, a part of it with status 206", to(artifacts::content)).query::<artifacts::ContentQuery>().returns_media(BYTES).also(&[409, 410]),
         get("/v1/aliases", VIEWER, FILTERED, "List the aliases of artifacts, with their histories", to(aliases::list)).lists::<AliasView>(),
         put("/v1/aliases/{alias}", AUTHOR, NO_OWNER, "Let an alias like `model@champion` name a version of its artifact", to(aliases::set)).query::<aliases::DigestQuery>().takes::<SetAlias>().returns::<Empty>(),
@@ -145,6 +146,8 @@ pub(crate) fn table() -> Vec<Endpoint> {
         post("/v1/files/{digest}", AUTHOR, FILTERED, "Ask whether a piece of a file needs an upload", to(uploads::argument_target)).query::<uploads::ArgumentQuery>().returns::<UploadPlace>(),
         streamed(put("/v1/files/{digest}", AUTHOR, FILTERED, "Store a file, or the tar archive of a folder, for a parameter", to(uploads::argument))).query::<uploads::ArgumentQuery>().takes_media(BYTES).returns_nothing(204).also(&[422]),
         streamed(put("/v1/files/{digest}/pieces", AUTHOR, FILTERED, "Store the list of pieces of a file", to(uploads::argument_list))).query::<uploads::ArgumentQuery>().takes_media(BYTES).returns_nothing(204).also(&[409, 422]),
+        get("/v1/store", OPERATOR, NO_OWNER, "Show what uses the stores", to(store::usage)).returns::<StoreUsage>(),
+        post("/v1/store/free", OPERATOR, NO_OWNER, "Delete unused data in the stores now", to(store::free)).takes::<FreeStore>().returns::<StoreFreed>(),
         get("/v1/pools", VIEWER, NO_OWNER, "List pools with their state", to(pools::list)).lists::<PoolView>(),
         post("/v1/pools/{pool}/release", OPERATOR, NO_OWNER, "Resume launches that the circuit breaker has paused", to(pools::release)).returns::<PoolView>(),
         post("/v1/pools/{pool}/reset", OPERATOR, NO_OWNER, "Kill all tasks of a pool, and register it again with its resource manager", to(pools::reset)).returns::<PoolView>(),

@@ -22,6 +22,7 @@ use crate::error::Refusal;
 use crate::logs::{key, task_id, task_of};
 use crate::options::ApiOptions;
 use crate::runs::run_id;
+use crate::store::label_checkpoint;
 use crate::uploads::{digest, owner_of};
 
 /// The default and the maximum of `limit`.
@@ -58,12 +59,10 @@ pub(crate) async fn save(
             .collect()
     });
     let logged = logged.transpose()?;
-    let mut folder = None;
+    let (mut folder, mut stored, owner) = (None, None, owner_of(caller));
     if let Some(checkpoint) = checkpoint {
         let digest = digest(&checkpoint.digest)?;
-        let found = sight
-            .locate(&state.stores, &place, &digest, &owner_of(caller))
-            .await?;
+        let found = sight.locate(&state.stores, &place, &digest, &owner).await?;
         let found = found.ok_or_else(|| {
             let problem = format!("the store does not contain {digest}");
             Refusal::new(
@@ -75,13 +74,19 @@ pub(crate) async fn save(
         })?;
         let (hash, bytes) = (digest.to_hex(), Bytes(found.blob.bytes));
         folder = Some((checkpoint.number, SavedFolder { hash, bytes }));
+        stored = Some((checkpoint.number, digest, bytes.0));
     }
-    Ok(HttpResponse::Ok().json(
-        state
-            .engine
-            .save_training(task, folder, score, logged)
-            .await?,
-    ))
+    let saved = state
+        .engine
+        .save_training(task, folder, score, logged)
+        .await?;
+    // Otherwise the executor repeats its request.
+    if let Some((number, digest, bytes)) = stored
+        && (saved.checkpoints >= number || saved.is_paused || !saved.is_current)
+    {
+        label_checkpoint(&place.files(&state, &owner).await?, &digest, bytes).await;
+    }
+    Ok(HttpResponse::Ok().json(saved))
 }
 
 pub(crate) async fn put_summary(place: Place, task: Path<String>, body: Payload) -> Response {

@@ -10,7 +10,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
+use tokio::time::Instant;
 
+use crate::deleting::CHECKS_VALID_FOR;
 use crate::digest::Digest;
 use crate::error::{Error, blocking};
 use crate::hashing::BackgroundHasher;
@@ -49,6 +51,44 @@ impl BlobStore {
     /// [`Error::List`], [`Error::MissingPiece`], [`Error::Mismatch`], or an error of the store.
     pub async fn put_list(&self, digest: &Digest, encoded: Bytes) -> Result<(), Error> {
         let list = blocking("read a list", move || PieceList::decode(&encoded)).await?;
+        let start = Instant::now();
+        self.check_pieces(digest, &list).await?;
+        let (object, encoded) = (self.object_in(LISTS, digest), list.encode());
+        let is_whole = self.size(digest).await?.is_some();
+        if is_whole {
+            self.verify(digest, &list).await?;
+        }
+        let is_new = self.backend.create(&object, encoded.clone()).await?;
+        if !is_new {
+            if !is_whole && self.backend.get(&object).await? != encoded {
+                self.verify(digest, &list).await?;
+            }
+            // Also renews its age.
+            self.backend.put(&object, encoded).await?;
+        }
+        self.lists.set(&object, None);
+        if start.elapsed() > CHECKS_VALID_FOR {
+            let checked = self.check_pieces(digest, &list).await;
+            if is_new && matches!(checked, Err(Error::MissingPiece { .. })) {
+                self.backend.delete(&object).await?;
+            }
+            checked?;
+            self.backend
+                .size(&object)
+                .await?
+                .ok_or(Error::MissingPiece { digest: *digest })?;
+        }
+        match is_whole {
+            // It may be damaged, and readers prefer it.
+            true => self.backend.delete(&self.object(digest)).await,
+            false => Ok(()),
+        }
+    }
+
+    /// Fails unless all pieces exist after the [deletions](crate::deleting) in progress.
+    async fn check_pieces(&self, digest: &Digest, list: &PieceList) -> Result<(), Error> {
+        let digests = list.all().map(|it| it.digest).chain([*digest]).collect();
+        self.await_deletions(&digests).await?;
         let exists = |piece: Piece| async move {
             match self.size(&piece.digest).await? == Some(piece.bytes) {
                 true => Ok(()),
@@ -60,25 +100,7 @@ impl BlobStore {
         let pieces: Vec<_> = list.all().map(Ok).collect();
         futures::stream::iter(pieces)
             .try_for_each_concurrent(PARALLEL, exists)
-            .await?;
-        let (object, encoded) = (self.object_in(LISTS, digest), list.encode());
-        let is_whole = self.size(digest).await?.is_some();
-        if is_whole {
-            self.verify(digest, &list).await?;
-        }
-        if !self.backend.create(&object, encoded.clone()).await? {
-            if !is_whole && self.backend.get(&object).await? != encoded {
-                self.verify(digest, &list).await?;
-            }
-            // Also renews its age.
-            self.backend.put(&object, encoded).await?;
-        }
-        self.lists.set(&object, None);
-        match is_whole {
-            // It may be damaged, and readers prefer it.
-            true => self.backend.delete(&self.object(digest)).await,
-            false => Ok(()),
-        }
+            .await
     }
 
     /// Reads all pieces, and compares them with their digests and with that of the blob.
@@ -122,17 +144,22 @@ impl BlobStore {
         Ok(bytes)
     }
 
-    /// Returns the pieces of each list in each area. Leaves out a damaged list, which no download can use.
+    /// Returns `None` also for a damaged list, which no download can use.
+    pub(crate) async fn read_usable_list(&self, object: &str) -> Result<Option<PieceList>, Error> {
+        match self.read_list_at(object).await {
+            Err(error @ Error::List { .. }) => {
+                tracing::error!(object, %error, "a list of pieces is damaged");
+                Ok(None)
+            }
+            read => read,
+        }
+    }
+
+    /// Returns the pieces of each usable list in each area.
     #[must_use]
     pub fn listed_pieces(&self) -> BoxStream<'_, Result<Vec<Digest>, Error>> {
         let read = move |object: crate::backend::Object| async move {
-            let list = match self.read_list_at(&object.path).await {
-                Err(error @ Error::List { .. }) => {
-                    tracing::error!(object = object.path, %error, "a list of pieces is damaged");
-                    None
-                }
-                read => read?,
-            };
+            let list = self.read_usable_list(&object.path).await?;
             Ok(list
                 .iter()
                 .flat_map(PieceList::all)

@@ -193,15 +193,16 @@ impl BlobStore {
     /// Returns whether a bucket has this small object with the right content. Google allows one write a second to an object,
     /// and the iterations of a loop often have equal outputs.
     pub async fn can_skip(&self, digest: &Digest, bytes: u64) -> bool {
-        const MAX_BYTES: u64 = 1 << 20;
-        if self.file_of(digest).is_some()
-            || bytes > MAX_BYTES
-            || self.size(digest).await.ok() != Some(Some(bytes))
-        {
+        if !self.skips(bytes) || self.size(digest).await.ok() != Some(Some(bytes)) {
             return false;
         }
         let content = self.backend.get(&self.object(digest)).await;
         content.is_ok_and(|it| Digest::of(&it) == *digest)
+    }
+
+    pub(crate) fn skips(&self, bytes: u64) -> bool {
+        const MAX_BYTES: u64 = 1 << 20;
+        self.backend.folder().is_none() && bytes <= MAX_BYTES
     }
 
     /// Deletes a blob or its list in all areas, except where it was uploaded after `since`, by the clock of the store. Returns

@@ -154,6 +154,8 @@ pub struct Retention {
     /// Blobs without a reference. Must be longer than the time until the result of a step is
     /// committed, and than the age of the oldest backup that may be restored.
     pub idle_blobs: units::Duration,
+    /// Checkpoints without a reference. `None`: like other blobs.
+    pub replaced_checkpoints: Option<units::Duration>,
     /// Interval between deletions of expired runs.
     pub every: Duration,
     /// Interval between searches for data without references. A search reads the whole state.
@@ -168,6 +170,7 @@ impl Default for Retention {
             artifacts: Some(units::Duration(90 * DAY.0)),
             idle_state: units::Duration::from_secs(3_600),
             idle_blobs: units::Duration(7 * DAY.0),
+            replaced_checkpoints: Some(units::Duration::from_secs(60)),
             every: Duration::from_secs(600),
             search_every: DAY.to_std(),
         }

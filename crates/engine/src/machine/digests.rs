@@ -28,7 +28,7 @@ const DIGEST_BYTES: usize = PREFIX.len() + 64;
 pub(crate) struct Digests(Bytes);
 
 impl Digests {
-    fn new(digests: &BTreeSet<Digest>) -> Self {
+    pub(super) fn new(digests: &BTreeSet<Digest>) -> Self {
         let bytes: Vec<u8> = digests.iter().flat_map(|it| *it.as_bytes()).collect();
         Self(bytes.into())
     }

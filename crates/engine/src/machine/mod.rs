@@ -53,6 +53,7 @@ mod delete;
 #[cfg(test)]
 mod delete_tests;
 mod digests;
+mod holders;
 pub(crate) mod keys;
 mod launches;
 mod news;
@@ -88,6 +89,7 @@ pub use self::command::{
 pub(crate) use self::definitions::to_bytes;
 pub use self::definitions::{Definitions, digest_of};
 pub(crate) use self::digests::{DigestPage, RESULTS, find as digests_in};
+pub(crate) use self::holders::{BACKUPS, Holder, HolderPage};
 pub(crate) use self::keys::Announced;
 pub use self::positional::Positional;
 #[cfg(test)]

@@ -20,6 +20,7 @@ use serde_json::Value;
 use super::command::{ArtifactEntry, BundleMeta, Stuck, TokenRecord, decode};
 use super::definitions::Definitions;
 use super::digests::{self, DigestPage};
+use super::holders::{self, HolderPage};
 use super::keys::{self, Announced, RunKeys};
 use super::runs::{read_event, read_retention};
 use super::stored::{codec, read_error, read_number};
@@ -74,7 +75,7 @@ impl Reader {
         Ok(Self::of_view(view))
     }
 
-    pub(crate) fn of_view(view: meson_consensus::View) -> Self {
+    pub(crate) fn of_view(view: impl Into<Arc<View>>) -> Self {
         Self { view: view.into() }
     }
 
@@ -469,6 +470,17 @@ impl Reader {
     ) -> Result<DigestPage, EngineError> {
         let page =
             meson_consensus::blocking(move || digests::page(&self.view, from.as_deref(), bytes));
+        page.await.map_err(codec)?
+    }
+
+    /// See [`holders::page`].
+    pub(crate) async fn holders(
+        self,
+        from: Option<Bytes>,
+        word: &'static str,
+    ) -> Result<HolderPage, EngineError> {
+        let page =
+            meson_consensus::blocking(move || holders::page(&self.view, from.as_deref(), word));
         page.await.map_err(codec)?
     }
 

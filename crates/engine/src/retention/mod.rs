@@ -7,24 +7,30 @@
 //!     [`owners`]  once after the upgrade: artifacts get their owners
 //!   once a day, on the leader of the first shard:
 //!     [`search`]  digests in all shards ──► unused definitions, bundles, blobs and artifacts
+//!   every minute, on the same leader:
+//!     [`checkpoints`]  replaced checkpoints, except those of [`backups`] ──► [`freeing`], which decides with a [`survey`]
 //!   after the end of an attempt:
 //!     [`logs`]    merges the parts of its log, or marks it as incomplete
 //! ```
 //!
 //! Nothing is deleted in the store of another cluster: see [`ownership`].
 //!
-//! Only leaders delete data. A Delete command contains the state in which the leader saw the
+//! Only leaders delete state. A Delete command contains the state in which the leader saw the
 //! object, and the state machine deletes the object only if it is still in this state. So a command
 //! may be repeated, and may come from an old leader. After a crash, the next round continues: it
 //! starts from marks in the replicated state.
 //!
 //! May import all layers except [`service`](crate::service).
 
+pub(crate) mod backups;
+mod checkpoints;
+pub(crate) mod freeing;
 mod logs;
 mod owners;
 pub(crate) mod ownership;
 mod runs;
 mod search;
+mod survey;
 mod sweep;
 
 use std::sync::Arc;
@@ -37,9 +43,8 @@ use meson_core::version::ClusterVersion;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use self::runs::Delete;
 use self::runs::LastSweep;
-pub(crate) use self::runs::{DeleteRun, active_parent};
+pub(crate) use self::runs::{Delete, DeleteRun, active_parent};
 pub(crate) use self::search::IsIdle;
 use crate::cluster::Cluster;
 use crate::foundation::error::EngineError;
@@ -65,6 +70,7 @@ pub(crate) fn start(node: &Node) {
         });
     }
     node.supervise("delete expired and unused data", run);
+    node.supervise("free replaced checkpoints", checkpoints::run);
 }
 
 async fn run(node: Node) {
@@ -127,6 +133,10 @@ async fn delete(node: Node, shard: Shard, is_interval: bool, last: &mut LastSwee
     };
     if is_interval && let Err(error) = delete_profiles(&leader).await {
         tracing::warn!(shard = %shard.id(), %error, "cannot delete unused profiles, trying again later");
+    }
+    let restorable = earliest_now(&node).before(node.options().retention.idle_blobs);
+    if is_interval && let Err(error) = backups::release(&leader, restorable).await {
+        tracing::warn!(shard = %shard.id(), %error, "cannot release the checkpoints of old backups, trying again later");
     }
     if let Err(error) = owners::assign(&leader).await {
         tracing::warn!(shard = %shard.id(), %error, "cannot give artifacts their owners, trying again later");

@@ -70,7 +70,7 @@ impl ShardCall for DeleteRun {
 
 shard_call! {
     /// Deletes objects that are still in the given state.
-    pub(crate) struct Delete(pub(super) Vec<Deletion>) -> Vec<Deleted> as Deleted;
+    pub(crate) struct Delete(pub(crate) Vec<Deletion>) -> Vec<Deleted> as Deleted;
 }
 
 impl ShardCall for Delete {

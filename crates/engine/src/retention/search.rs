@@ -403,7 +403,7 @@ impl Found {
     }
 }
 
-fn failed(error: meson_artifacts::Error) -> EngineError {
+pub(super) fn failed(error: meson_artifacts::Error) -> EngineError {
     EngineError::Unavailable {
         action: SEARCH,
         reason: error.to_string(),

@@ -1,6 +1,7 @@
 //! Copies the state of a shard while the cluster is running. [`Part::of_format`] explains the order of the copies.
 
 use std::io::{self, Write};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -16,8 +17,9 @@ use super::Engine;
 use crate::cluster::recovery::Survey;
 use crate::cluster::{other_nodes, wire};
 use crate::foundation::error::EngineError;
-use crate::machine::keys;
+use crate::machine::{Reader, codec, keys};
 use crate::pools::messages::Opening;
+use crate::retention::backups;
 use crate::runs::{Leader, ShardCall, shard_call};
 
 type Chunks = BoxStream<'static, io::Result<Bytes>>;
@@ -196,7 +198,18 @@ impl Engine {
         part: Part,
         unconfirmed: bool,
     ) -> Result<Chunks, EngineError> {
-        let view = self.current_view(shard, unconfirmed).await?;
+        let view = Arc::new(self.current_view(shard, unconfirmed).await?);
+        let (shard, state) = (
+            self.shard(shard, BACK_UP)?,
+            Reader::of_view(Arc::clone(&view)),
+        );
+        // A shard without a leader cannot commit this.
+        let keeping = (part == Part::Runs && !unconfirmed)
+            .then(|| tokio::spawn(backups::keep(self.node.clone(), shard, state)));
+        let failure = futures::stream::iter(keeping).filter_map(|task| async move {
+            let kept = task.await.map_err(codec).and_then(|it| it);
+            kept.err().map(|error| Err(io::Error::other(error)))
+        });
         let (chunks, copied) = mpsc::channel(MAX_CHUNKS);
         tokio::task::spawn_blocking(move || {
             let mut out = ChunkWriter {
@@ -209,7 +222,7 @@ impl Engine {
                 let _ = out.chunks.blocking_send(Err(error));
             }
         });
-        Ok(ReceiverStream::new(copied).boxed())
+        Ok(ReceiverStream::new(copied).chain(failure).boxed())
     }
 
     /// Waits until this coordinator's replica has caught up with the leader, and returns a view of it.

@@ -18,7 +18,7 @@
 //! * [`explain`]: why a step is not running. [`profile`]: the resource usage of steps.
 //! * [`pools`]: the state of pools. [`tokens`]: tokens of the HTTP API; [`sign_on`]: those from sign-ons.
 //! * [`aliases`]: movable names of artifacts. [`cost`]: what a run has reserved, and its price.
-//! * [`owners`]: the settings of owners. [`residency`]: their regions. [`stores`]: the stores of regions.
+//! * [`owners`]: the settings of owners. [`residency`]: their regions. [`stores`]: the stores of regions. [`space`]: their usage.
 //! * [`privacy`]: leaves out the data of private owners.
 //! * [`cluster`]: nodes, shards and leaders; [`membership`]: adds and removes nodes; [`replicas`]:
 //!   the replicas of this node; [`backup`]: copies of shards; [`health`]: whether this node is
@@ -58,6 +58,7 @@ mod secrets;
 mod shape;
 mod sign_on;
 mod slots;
+mod space;
 mod stacks;
 mod stores;
 mod stream;

@@ -20,6 +20,9 @@ pub(crate) struct Retention {
     /// How long to keep a stored file that nothing refers to. It must be longer than your longest upload or outage, and
     /// than the age of a backup that you may restore. Default: `"7d"`.
     unused_files: Option<String>,
+    /// How long to keep a checkpoint at least, after a newer one has replaced it. With `"forever"`, only `unused_files` applies.
+    /// Default: `"1m"`.
+    replaced_checkpoints: Option<String>,
 }
 
 impl Retention {
@@ -35,6 +38,11 @@ impl Retention {
             ("retention.runs", &self.runs, &mut kept.runs),
             ("retention.artifacts", &self.artifacts, &mut kept.artifacts),
             ("retention.unused_files", &self.unused_files, &mut unused),
+            (
+                "retention.replaced_checkpoints",
+                &self.replaced_checkpoints,
+                &mut kept.replaced_checkpoints,
+            ),
         ] {
             match text.as_deref() {
                 None => {}

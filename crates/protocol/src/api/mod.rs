@@ -17,6 +17,7 @@ mod runs;
 mod secrets;
 mod shape;
 mod sign_on;
+mod store;
 mod stream;
 mod training;
 mod workflows;
@@ -59,6 +60,7 @@ pub use self::shape::{
 pub use self::sign_on::{
     FinishSignOn, ProviderView, SignOnJob, SignOnStarted, SignedOn, StartSignOn,
 };
+pub use self::store::{FreeStore, StoreFreed, StoreHolder, StoreUsage};
 pub use self::stream::StepEvent;
 pub use self::training::{
     AliasVersion, AliasView, CurveView, RunCurves, RunScores, ScoreView, SetAlias,
