@@ -158,7 +158,7 @@ pub(crate) enum Command {
     },
     /// Show the state of a run and of its steps.
     Status {
-        /// Run id.
+        /// Run id, short id or `last`.
         run: String,
         /// Show progress until the run has ended.
         #[arg(long)]
@@ -169,7 +169,7 @@ pub(crate) enum Command {
     },
     /// Print the output of a run's steps: standard output and standard error.
     Logs {
-        /// Run id.
+        /// Run id, short id or `last`.
         run: String,
         /// Step name. Default: all steps.
         step: Option<String>,
@@ -194,7 +194,7 @@ pub(crate) enum Command {
     },
     /// Explain why a step, or every unfinished step of a run, is not running.
     Explain {
-        /// Run id.
+        /// Run id, short id or `last`.
         run: String,
         /// Step name. Default: all unfinished steps.
         step: Option<String>,
@@ -215,7 +215,7 @@ pub(crate) enum Command {
     },
     /// Show the curves of the metrics that the steps of a run have logged.
     Metrics {
-        /// Run id.
+        /// Run id, short id or `last`.
         run: String,
         /// Show only this step.
         step: Option<String>,
@@ -226,7 +226,7 @@ pub(crate) enum Command {
     Checkpoint(crate::checkpoint::CheckpointArgs),
     /// Show what a run has reserved, how much of that it has not used, and the price.
     Cost {
-        /// Run id.
+        /// Run id, short id or `last`.
         run: String,
     },
     /// List and move aliases like `model@champion`. Each names one version of an artifact.
@@ -236,7 +236,7 @@ pub(crate) enum Command {
     },
     /// Cancel runs and kill their tasks.
     Cancel {
-        /// Run id.
+        /// Run id, short id or `last`.
         #[arg(required_unless_present = "condition", conflicts_with = "condition")]
         run: Option<String>,
         /// Cancel all active runs for which this expression is true, like `workflow == 'train'`.
@@ -267,7 +267,7 @@ pub(crate) enum Command {
     },
     /// Skip a step that is not running. A failed run then continues after the step with `retry`.
     Skip {
-        /// Run id.
+        /// Run id, short id or `last`.
         run: String,
         /// Step name.
         step: String,
@@ -278,7 +278,7 @@ pub(crate) enum Command {
     /// Retry finished runs: the steps that did not succeed, or everything from a step on. Also resumes stuck
     /// runs.
     Retry {
-        /// Run id.
+        /// Run id, short id or `last`.
         #[arg(required_unless_present = "condition")]
         run: Option<String>,
         /// Run this step and all steps after it again.
@@ -294,12 +294,19 @@ pub(crate) enum Command {
     },
     /// Delete a finished run with its history and logs. Its artifacts are kept.
     Delete {
-        /// Run id.
-        run: String,
+        /// Run id, short id or `last`.
+        #[arg(required_unless_present = "condition", conflicts_with = "condition")]
+        run: Option<String>,
+        /// Delete all finished runs for which this expression is true, like `state == 'failed'`.
+        #[arg(long = "where", value_name = "EXPRESSION")]
+        condition: Option<String>,
+        /// Do not ask for confirmation.
+        #[arg(long)]
+        yes: bool,
     },
     /// List all events of a run.
     History {
-        /// Run id.
+        /// Run id, short id or `last`.
         run: String,
         /// Also show the states of Mesos.
         #[arg(short, long)]
@@ -335,6 +342,11 @@ pub(crate) enum Command {
     Artifacts {
         #[command(subcommand)]
         command: Option<ArtifactCommand>,
+    },
+    /// Show what uses the store of artifacts, checkpoints and logs, and free unused data.
+    Store {
+        #[command(subcommand)]
+        command: Option<crate::store::StoreCommand>,
     },
     /// Show and manage pools: the Kubernetes namespaces, Slurm partitions and Mesos clusters that run tasks.
     Pool {
@@ -427,7 +439,7 @@ pub(crate) struct StepArgs {
 
 #[derive(Args)]
 pub(crate) struct PauseTarget {
-    /// Run id.
+    /// Run id, short id or `last`.
     #[arg(required_unless_present = "workflow", conflicts_with = "workflow")]
     pub(crate) run: Option<String>,
     /// Registered workflow, instead of a run: a paused workflow starts no runs by itself.
@@ -438,7 +450,7 @@ pub(crate) struct PauseTarget {
 /// The step of a decision.
 #[derive(Args)]
 pub(crate) struct Decided {
-    /// Run id.
+    /// Run id, short id or `last`.
     pub(crate) run: String,
     /// Step name.
     pub(crate) step: String,
@@ -647,6 +659,16 @@ pub(crate) enum ArtifactCommand {
         /// Download only this file or subfolder of a folder. Its name is then the default of --to.
         #[arg(long, value_name = "PATH")]
         file: Option<PathBuf>,
+    },
+    /// Delete an artifact. Its content stays in the store while a run or an alias refers to it.
+    Delete {
+        /// Artifact name.
+        name: String,
+        /// Artifact id.
+        id: String,
+        /// Owner of the artifact, if several owners use this name and id.
+        #[arg(long)]
+        owner: Option<Owner>,
     },
     /// Upload a file or folder as an artifact. Sends only the pieces that the store does not have.
     Put {

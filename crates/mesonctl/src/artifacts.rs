@@ -6,6 +6,7 @@ use std::path::{Component, Path, PathBuf};
 use meson_artifacts::{BlobRef, Digest, is_program, unpack_download, verify_download};
 use meson_core::owner::Owner;
 use meson_protocol::api::{ArtifactView, Page, RegisterArtifact};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use crate::args::ArtifactCommand;
 use crate::client::Client;
@@ -40,6 +41,20 @@ pub(crate) async fn run(
             to,
             file,
         } => fetch(client, &name, &id, owner, to, file).await,
+        ArtifactCommand::Delete { name, id, owner } => {
+            let query = owner.map(|it| {
+                format!(
+                    "?owner={}",
+                    utf8_percent_encode(&it.to_string(), NON_ALPHANUMERIC)
+                )
+            });
+            let answer: serde_json::Value = client
+                .delete(&(path(&name, &id)? + &query.unwrap_or_default()))
+                .await?;
+            show::print(json, &answer, |_| {
+                format!("artifact {name} {id} is deleted")
+            })
+        }
         ArtifactCommand::Put {
             name,
             id,

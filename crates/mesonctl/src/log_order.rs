@@ -51,7 +51,11 @@ impl Cursor {
 }
 
 /// Returns the bytes from `offset` on, and the next offset.
-async fn read(client: &Client, path: &str, offset: u64) -> Result<(Bytes, u64), Failure> {
+pub(crate) async fn read(
+    client: &Client,
+    path: &str,
+    offset: u64,
+) -> Result<(Bytes, u64), Failure> {
     let (headers, body) = client
         .bytes(path, &[("offset", offset.to_string())])
         .await?;

@@ -12,6 +12,7 @@ use crate::failure::Failure;
 use crate::log_order::Printed;
 use crate::paths::run_path;
 use crate::show;
+use crate::waiting::Waiting;
 
 /// Interval between requests with `--follow`.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -65,6 +66,7 @@ pub(crate) async fn print(
     let mut printed: BTreeMap<String, Printed> = BTreeMap::new();
     let mut last_header = None;
     let mut polls_left = POLLS_AFTER_END;
+    let mut waiting = None;
     loop {
         let detail: RunDetail = client.get(&run_path, &[]).await?;
         if let Some(step) = &filter.step
@@ -85,6 +87,15 @@ pub(crate) async fn print(
         let chosen = filter.select(logs);
         if !show::is_active(&detail.run.state) {
             polls_left -= 1;
+            waiting = None;
+        } else if follow {
+            for line in waiting
+                .get_or_insert_with(|| Waiting::new(run))
+                .reasons(client, &detail)
+                .await
+            {
+                eprintln!("{line}");
+            }
         }
         let is_last = !follow || polls_left == 0;
         let tasks: Vec<_> = chosen.chunk_by(|a, b| a.task == b.task).collect();

@@ -7,6 +7,7 @@
 //!   run. [`profile`]: resource usage of recent runs. [`runs`]: lists runs, and changes many at once.
 //!   [`status`]: a run and its steps. [`pause`]: pauses runs and skips steps. [`failures`]: failed iterations by cause. [`logs`],
 //!   [`aliases`], [`artifacts`], [`explain`], [`stacks`]. [`training`]: metrics and cost.
+//! * [`run_names`]: short ids. [`waiting`], [`activity`]: what a run does while a command waits. [`store`]: its usage.
 //! * [`compile`]: compiles workflow files, with the help of [`python`]. [`arguments`]: values of parameters. [`shell`]: the
 //!   variables for steps on this machine.
 //! * [`takeover`]: `run --from`. [`checkpoint`]: downloads a checkpoint.
@@ -21,6 +22,7 @@
 //!   [`replies`]: one error message from the replies of several coordinators. [`paths`]: URL paths.
 //! * [`args`]: command-line definitions. [`confirm`]: questions to the user. [`clock`]. [`failure`]: errors and exit codes.
 
+mod activity;
 mod aliases;
 mod args;
 mod arguments;
@@ -64,6 +66,7 @@ mod ranking_args;
 mod reference;
 mod registry;
 mod replies;
+mod run_names;
 mod runs;
 mod script;
 mod script_args;
@@ -76,6 +79,7 @@ mod snapshots;
 mod stacks;
 mod status;
 mod step;
+mod store;
 mod table;
 mod takeover;
 mod target;
@@ -85,9 +89,11 @@ mod training;
 mod transfers;
 mod usage;
 mod values;
+mod waiting;
 mod watch;
 mod workflow;
 
+use std::io::IsTerminal;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -137,13 +143,16 @@ fn exit_if_output_is_closed() {
     }));
 }
 
-async fn run(cli: Cli) -> Result<(), Failure> {
+async fn run(mut cli: Cli) -> Result<(), Failure> {
     let get = |name: &str| std::env::var(name).ok();
     let contexts = contexts::file(get);
     let target = || target::find(&cli.connection, get, &contexts);
     let timeout = Duration::from_secs(cli.timeout);
     let client = || Client::new(&target()?, timeout);
     let json = cli.json;
+    if let Some(run) = named_run(&mut cli.command) {
+        *run = run_names::resolve(&client()?, run).await?;
+    }
     match cli.command {
         Command::Check { file, params } => {
             // The cluster only adds the memory usage of earlier runs. `check` works without it.
@@ -213,6 +222,9 @@ async fn run(cli: Cli) -> Result<(), Failure> {
         } => {
             let client = client()?;
             if watch {
+                if !json && std::io::stderr().is_terminal() {
+                    eprintln!("{}", client.page(&run));
+                }
                 return watch::follow(&client, &run, json, verbose).await.map(drop);
             }
             let detail: RunDetail = client.get(&run_path(&run)?, &[]).await?;
@@ -305,7 +317,14 @@ async fn run(cli: Cli) -> Result<(), Failure> {
                 None => format!("run {run} continues"),
             })
         }
-        Command::Delete { run } => {
+        Command::Delete {
+            run,
+            condition,
+            yes,
+        } => {
+            let Some(run) = run else {
+                return runs::change_all(&client()?, Action::Delete, condition, yes, json).await;
+            };
             let answer: Value = client()?.delete(&run_path(&run)?).await?;
             show::print(json, &answer, |_| format!("run {run} is deleted"))
         }
@@ -328,6 +347,7 @@ async fn run(cli: Cli) -> Result<(), Failure> {
             gates::decide(&client()?, step, request, json).await
         }
         Command::Artifacts { command } => artifacts::run(command, &client()?, json).await,
+        Command::Store { command } => store::run(command, &client()?, json).await,
         Command::Pool { command } => {
             let command = command.unwrap_or(PoolCommand::List);
             pool::run(command, &client()?, json).await
@@ -347,6 +367,25 @@ async fn run(cli: Cli) -> Result<(), Failure> {
             clap_complete::generate(shell, &mut Cli::command(), "mesonctl", &mut stdout);
             Ok(())
         }
+    }
+}
+
+/// Returns the argument that names a run.
+fn named_run(command: &mut Command) -> Option<&mut String> {
+    match command {
+        Command::Status { run, .. }
+        | Command::Logs { run, .. }
+        | Command::Explain { run, .. }
+        | Command::Metrics { run, .. }
+        | Command::Cost { run }
+        | Command::Skip { run, .. }
+        | Command::History { run, .. } => Some(run),
+        Command::Cancel { run, .. } | Command::Retry { run, .. } | Command::Delete { run, .. } => {
+            run.as_mut()
+        }
+        Command::Pause { target, .. } | Command::Resume { target } => target.run.as_mut(),
+        Command::Approve { step, .. } | Command::Reject { step } => Some(&mut step.run),
+        _ => None,
     }
 }
 

@@ -1,4 +1,4 @@
-//! Lists runs, and cancels or retries all runs that match an expression.
+//! Lists runs, and cancels, retries or deletes all runs that match an expression.
 
 use futures::StreamExt;
 use meson_protocol::api::{CancelRun, Page, RetryRun, RunSummary};
@@ -51,6 +51,7 @@ pub(crate) async fn list(
 pub(crate) enum Action {
     Cancel(CancelRun),
     Retry,
+    Delete,
 }
 
 impl Action {
@@ -58,6 +59,7 @@ impl Action {
         match self {
             Self::Cancel(_) => "cancel",
             Self::Retry => "retry",
+            Self::Delete => "delete",
         }
     }
 
@@ -66,6 +68,7 @@ impl Action {
         match self {
             Self::Cancel(_) => "queued,running,paused,stuck",
             Self::Retry => "failed,cancelled,stuck",
+            Self::Delete => "succeeded,failed,cancelled",
         }
     }
 
@@ -74,6 +77,7 @@ impl Action {
         match self {
             Self::Cancel(request) => client.post(&path, request).await,
             Self::Retry => client.post(&path, &RetryRun::default()).await,
+            Self::Delete => client.delete(&run_path(run)?).await,
         }
     }
 }
@@ -166,6 +170,8 @@ fn text(action: &Action, changed: &Changed) -> String {
         (Action::Cancel(_), count) => format!("{count} runs are being cancelled"),
         (Action::Retry, 1) => "1 run continues".to_owned(),
         (Action::Retry, count) => format!("{count} runs continue"),
+        (Action::Delete, 1) => "1 run is deleted".to_owned(),
+        (Action::Delete, count) => format!("{count} runs are deleted"),
     };
     let failed = changed.failed.iter();
     let failed = failed.map(|failed| format!("\nrun {}: {}", failed.run, failed.error));

@@ -37,6 +37,7 @@ pub(crate) async fn run(client: &Client, args: StepArgs, json: bool) -> Result<(
     let refuse = |error: alone::AloneError| Failure::input(error.to_string());
     let needs = alone::needs(&compiled.definition, &step).map_err(refuse)?;
     if let Some(run) = from {
+        let run = crate::run_names::resolve(client, &run).await?;
         let detail: RunDetail = client.get(&run_path(&run)?, &[]).await?;
         for name in needs {
             if !values.contains_key(&name)

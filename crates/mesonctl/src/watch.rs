@@ -1,4 +1,4 @@
-//! Shows the progress of a run until it ends: a progress bar, and a line for each running attempt.
+//! Shows the progress of a run until it ends: the prints of its steps, a progress bar, and a line for each running attempt.
 
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
@@ -8,13 +8,15 @@ use indicatif::{MultiProgress, ProgressBar, ProgressStyle};
 use meson_protocol::api::{EventView, RunDetail};
 use tokio::time::Instant;
 
+use crate::activity::Activity;
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::paths::run_path;
+use crate::waiting::Waiting;
 use crate::{show, status};
 
 /// Maximum time that a request waits for new events.
-const POLL_SECONDS: u64 = 2;
+const POLL_SECONDS: u64 = 1;
 /// Minimum time between two updates of the screen, because a large run has new events all the time. At first it is a tenth
 /// of the time since the start, so that the end of a short run is shown at once.
 const INTERVAL: Duration = Duration::from_millis(200);
@@ -33,10 +35,17 @@ pub(crate) async fn follow(
     // The client allows each coordinator at least this part of its time limit.
     let wait = POLL_SECONDS.min(client.timeout().as_secs() / 4);
     let mut after = 0;
+    let (mut waiting, mut activity) = (Waiting::new(run), Activity::default());
     let start = Instant::now();
     loop {
         let detail: RunDetail = client.get(&path, &[]).await?;
-        screen.draw(&detail);
+        if let Screen::Bars { .. } = screen {
+            screen.print(&activity.read(client, &detail).await);
+        }
+        screen.draw(&detail, &activity);
+        if !json {
+            screen.print(&waiting.reasons(client, &detail).await);
+        }
         if !show::is_active(&detail.run.state) {
             screen.finish();
             status::print(client, &detail, json, verbose).await?;
@@ -94,7 +103,17 @@ impl Screen {
         }
     }
 
-    fn draw(&self, detail: &RunDetail) {
+    /// Prints lines above the progress bar.
+    fn print(&self, lines: &[String]) {
+        let print = || eprintln!("{}", lines.join("\n"));
+        match self {
+            _ if lines.is_empty() => {}
+            Self::Bars { all, .. } => all.suspend(print),
+            Self::Lines { .. } | Self::Silent => print(),
+        }
+    }
+
+    fn draw(&self, detail: &RunDetail, activity: &Activity) {
         match self {
             Self::Silent => {}
             Self::Lines { last } => {
@@ -151,6 +170,7 @@ impl Screen {
                         show::state_text(&live.state, live.retry_at.as_deref()),
                         live.message
                     );
+                    let text = format!("{}  {}", text.trim_end(), activity.status(&key));
                     wanted.insert(key, text);
                 }
                 lines.retain(|key, bar| {

@@ -11,7 +11,7 @@ use crate::runs::control::RunInfo;
 use crate::runs::stuck;
 
 /// The variables of [`RunFilter::condition`].
-const VARIABLES: [&str; 15] = [
+const VARIABLES: [&str; 16] = [
     "id",
     "workflow",
     "version",
@@ -24,6 +24,7 @@ const VARIABLES: [&str; 15] = [
     "scheduled_at",
     "late",
     "started_by",
+    "called",
     "retries",
     "error",
     "seconds",
@@ -155,6 +156,7 @@ fn context(condition: &Filter, run: &RunInfo, now: Timestamp) -> Value {
                 json!(header.due_at.is_some_and(|due_at| due_at <= end))
             }
             "started_by" => json!(header.started_by),
+            "called" => json!(header.parent.is_some()),
             "retries" => json!(status.generation),
             "error" => json!(
                 stuck
