@@ -4,9 +4,11 @@
 //! * `stage`: the cluster and the random choices of a round.
 //! * `processes`, `networks`, `resources`, `kubernetes`, `regions`, `replace`, `search`, `store`, `training`,
 //!   `upgrades`, `upkeep`, `disks`, `restore`, `growth`: the rounds.
+//! * `freeing`: frees the store during the rounds.
 
 mod absence;
 mod disks;
+mod freeing;
 mod growth;
 mod kubernetes;
 mod networks;

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use meson_protocol::api::StoreFreed;
 use tokio::time::Instant;
 
 use super::stage::Stage;
@@ -60,6 +61,15 @@ pub(super) async fn restore(stage: &mut Stage) -> Result<()> {
     stage.cluster.back_up_slowly(&path("backup")).await?;
     save(2).await?;
     save(3).await?;
+    // The gang will need checkpoint 1, which only the backup keeps.
+    let freed = stage
+        .cluster
+        .mesonctl(&["store", "free", "--yes", "--json"])
+        .await?;
+    ensure!(
+        serde_json::from_str::<StoreFreed>(&freed)?.freed_bytes > 0,
+        "checkpoint 2 was not freed"
+    );
     print(stage, LINES[0]).await?;
 
     let nodes = stage.cluster.running();

@@ -8,6 +8,7 @@ while [ $epoch -lt 4 ]; do
   epoch=$((epoch + 1))
   until [ -e "$MESON_PARAM_GATES.go$epoch" ]; do sleep 0.1; done
   echo $epoch > "$MESON_CHECKPOINT/epoch"
+  head -c 100000 /dev/urandom > "$MESON_CHECKPOINT/weights"
   : > "$MESON_SAVE"
   while [ -e "$MESON_SAVE" ]; do sleep 0.1; done
   [ ! -e "$MESON_SAVE.error" ] || exit 1

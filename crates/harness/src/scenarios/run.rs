@@ -13,6 +13,7 @@ use super::{
     Scenario,
     absence::long_absence,
     disks::{disk_slow, disk_stall},
+    freeing::Freeing,
     growth::growth,
     kubernetes::kubernetes,
     networks::{flapping, isolate_leader, lossy, one_way, partition_halves},
@@ -178,6 +179,10 @@ pub async fn run(plan: &Plan) -> Result<Outcome> {
         last: false,
     };
 
+    let freeing = match plan.scenario {
+        Scenario::Store | Scenario::Training => Some(Freeing::start(&stage).await?),
+        _ => None,
+    };
     let mut rounds = 0;
     for round in 1..=plan.rounds {
         (stage.round, stage.turn) = (round, round);
@@ -192,6 +197,9 @@ pub async fn run(plan: &Plan) -> Result<Outcome> {
         if !recovered(&mut stage).await? {
             break;
         }
+    }
+    if let Some(freeing) = freeing {
+        freeing.finish(&stage);
     }
     if plan.scenario == Scenario::Training {
         training::count_kills(&stage);
