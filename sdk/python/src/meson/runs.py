@@ -2,20 +2,23 @@
 
 from __future__ import annotations
 
+import sys
 import time
 
 from . import MesonError
+from ._client.run_names import resolve
 from .client import ApiError, Client, path
 from .results import StepResult
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from collections.abc import Callable
     from typing import Any
 
     from .results import Row
 
 # Seconds until the display is updated, also without a new event.
-_UPDATE = 2
+_UPDATE = 1
 # Seconds for which `wait` tolerates that no coordinator answers.
 _OUTAGE = 300
 
@@ -25,13 +28,11 @@ class RunFailed(MesonError):
 
 
 class Run:
-    """A run on the cluster. `meson.Run("train-k3x9")` finds an earlier one."""
+    """A run on the cluster. `meson.Run("k3x9ab")` finds one by its id or short id, and `meson.Run("last")` your newest."""
 
     def __init__(self, id: str, client: Client | None = None) -> None:
-        self.id = id
         self._client = client or Client()
-        # The last view, once the run has ended.
-        self._ended: dict[str, Any] | None = None
+        self.id = resolve(self._client, id)
 
     def __repr__(self) -> str:
         return f"<run {self.id}: {self.state}, {self.url}>"
@@ -48,8 +49,10 @@ class Run:
 
     @property
     def result(self) -> Any:
-        """What the workflow function has returned. Waits for the end of the run."""
-        self.wait(show=False)
+        """What the workflow function has returned. Waits for the end, and shows the progress in a terminal or notebook."""
+        from ._client.progress import of_result
+
+        self._wait(None, of_result(self._client, self.url))
         steps = [node["kind"].get("step", {}) for node in self._client.get(path("runs", self.id, "definition"))["nodes"]]
         last = [step["name"] for step in steps if step.get("flavour") in ("return", "dynamic")]
         return self[last[0]].result if last else None
@@ -59,21 +62,36 @@ class Run:
 
         Args:
             timeout: Seconds.
-            show: Whether to show the progress.
+            show: Whether to show the progress on standard error. A terminal or notebook also gets prints and metrics.
 
         Raises:
             RunFailed: The run failed or was cancelled.
             TimeoutError: The run has not ended in time. It continues.
         """
-        from .display import display
+        from ._client.progress import of_wait
 
-        shown = display(self.url) if show else None
+        return self._wait(timeout, of_wait(self._client, self.url) if show else lambda _: None)
+
+    def _wait(self, timeout: float | None, show: Callable[[dict[str, Any]], None]) -> Run:
+        try:
+            return self._poll(timeout, show)
+        except KeyboardInterrupt:
+            run = f'meson.Run("{self.id}")'
+            print(
+                f"\nrun {self.id} continues\n  wait again: {run}.result\n  cancel it:  {run}.cancel()",
+                f"  or:         mesonctl cancel {self.id}",
+                sep="\n",
+                file=sys.stderr,
+            )
+            # Without the frames of the HTTP client.
+            raise KeyboardInterrupt from None
+
+    def _poll(self, timeout: float | None, show: Callable[[dict[str, Any]], None]) -> Run:
         start = time.monotonic()
         end = None if timeout is None else start + timeout
         seen, view, answered = 0, self._view(), time.monotonic()
         while True:
-            if shown:
-                shown.update(view)
+            show(view)
             if view["finished_at"] or view["state"] == "stuck":
                 break
             left = _UPDATE if end is None else min(_UPDATE, end - time.monotonic())
@@ -174,12 +192,9 @@ class Run:
         return [view["name"] for view in self._view()["steps"]]
 
     def _view(self) -> dict[str, Any]:
-        if self._ended is None:
-            view: dict[str, Any] = self._client.get(path("runs", self.id))
-            if not view["finished_at"]:
-                return view
-            self._ended = view
-        return self._ended
+        # A retry can change even a run that has ended.
+        view: dict[str, Any] = self._client.get(path("runs", self.id))
+        return view
 
     def _read(self, value: object) -> Any:
         from .files import read_output

@@ -1,0 +1,54 @@
+"""Why the steps of a run wait."""
+
+from __future__ import annotations
+
+import time
+from typing import TYPE_CHECKING, Any
+
+from .. import MesonError
+from ..client import Client, path
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+# A step is explained after waiting this many seconds, and again at this interval.
+_PATIENCE = 3
+
+
+class Reasons:
+    """Reports each reason once. A loop waits only if none of its iterations runs."""
+
+    def __init__(self, client: Client) -> None:
+        self._client = client
+        # Since when each step waits, or when it was last explained. The empty name is the run.
+        self._since: dict[str, float] = {}
+        # Steps with the codes of their reasons. The texts have changing numbers.
+        self._explained: set[tuple[str, str]] = set()
+
+    def read(self, view: dict[str, Any]) -> list[str]:
+        """Returns a line for each new reason."""
+        now, live = time.monotonic(), view.get("live", [])
+        steps = {it["step"] for it in live} - {it["step"] for it in live if it["state"] == "running" and "host" in it}
+        if view["state"] in ("queued", "paused"):
+            steps.add("")
+        due = {step for step in steps if now - self._since.get(step, now) >= _PATIENCE}
+        self._since = {step: self._since.get(step, now) for step in steps - due}
+        if not due:
+            return []
+        try:
+            found = dict(_lines(self._client.get(path("runs", view["id"], "explain"))))
+        except MesonError:
+            return []
+        new = {key: line for key, line in found.items() if key[0] in due and key not in self._explained}
+        self._explained.update(new)
+        return list(new.values())
+
+
+def _lines(run: dict[str, Any]) -> Iterator[tuple[tuple[str, str], str]]:
+    if "summary" in run:
+        yield ("", run["state"]), run["summary"]
+    for step in run["steps"]:
+        reasons, summary = step["reasons"][:1], step["summary"]
+        more = [text for text in [it["text"] for it in reasons] + step["would_fit"][:1] if text not in summary]
+        code = reasons[0]["code"] if reasons else step["state"]
+        yield (step["step"], code), "; ".join([f"{step['step']}: {summary}", *more])

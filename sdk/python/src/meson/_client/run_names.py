@@ -1,0 +1,55 @@
+"""Finds the run that a short id or `last` names. `run_names.rs` of mesonctl has the same rules."""
+
+from __future__ import annotations
+
+import json
+import re
+
+from .. import MesonError
+from ..client import ApiError, Client, path
+
+# A generated id has at least this many characters after the name of its workflow.
+_GENERATED = 12
+# A short id has at least this many of them.
+_SHORTEST = 4
+# Runs that the error about an ambiguous id names.
+_NAMED = 5
+
+
+def resolve(client: Client, name: str) -> str:
+    """Returns the full id. A run with exactly this id comes first."""
+    workflow, _, end = name.rpartition("-")
+    if len(end) < _SHORTEST or (workflow and len(end) >= _GENERATED) or not re.fullmatch("[A-Za-z0-9_-]+", name):
+        return name
+    try:
+        return str(client.get(path("runs", name))["id"])
+    except ApiError as error:
+        if error.status != 404:
+            raise
+    if name == "last":
+        return _last(client)
+    pattern = f"{'^' if workflow else '-'}{name}[^-]{{{max(0, _GENERATED - len(end))},}}$"
+    found = _ids(client, f"id.contains('{name}') && id.matches('{pattern}')", _NAMED)
+    if len(found) > 1:
+        raise MesonError(f"cannot choose a run: {name} is short for {', '.join(found)}; use more characters")
+    # The next request reports a missing run.
+    return found[0] if found else name
+
+
+def _last(client: Client) -> str:
+    token = client.get(path("session"))["name"] or None
+    found = _ids(client, f"started_by == {json.dumps(token)} && !called", 1)
+    if not found:
+        raise MesonError("cannot find your last run: you have not started one with this token; use the id of a run")
+    return found[0]
+
+
+def _ids(client: Client, condition: str, limit: int) -> list[str]:
+    found: list[str] = []
+    query: dict[str, object] = {"where": condition, "limit": limit}
+    while True:
+        page = client.get(path("runs"), query)
+        found += [run["id"] for run in page["items"]]
+        if len(found) >= limit or not page.get("next"):
+            return found
+        query["after"] = page["next"]
