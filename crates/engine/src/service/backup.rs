@@ -204,7 +204,7 @@ impl Engine {
             Reader::of_view(Arc::clone(&view)),
         );
         // A shard without a leader cannot commit this.
-        let keeping = (part == Part::Runs && !unconfirmed)
+        let keeping = (matches!(part, Part::Runs | Part::RunsAndWorkflows) && !unconfirmed)
             .then(|| tokio::spawn(backups::keep(self.node.clone(), shard, state)));
         let failure = futures::stream::iter(keeping).filter_map(|task| async move {
             let kept = task.await.map_err(codec).and_then(|it| it);
