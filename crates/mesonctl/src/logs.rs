@@ -62,11 +62,32 @@ pub(crate) async fn print(
     filter: &LogFilter,
     follow: bool,
 ) -> Result<(), Failure> {
+    Box::pin(print_with(client, run, filter, follow, None)).await
+}
+
+/// Prints the logs until the run ends. Also explains why steps wait, and names the run after Ctrl-C.
+pub(crate) async fn follow(client: &Client, run: &str, filter: &LogFilter) -> Result<(), Failure> {
+    Box::pin(print_with(
+        client,
+        run,
+        filter,
+        true,
+        Some(Waiting::new(run)),
+    ))
+    .await
+}
+
+async fn print_with(
+    client: &Client,
+    run: &str,
+    filter: &LogFilter,
+    follow: bool,
+    mut waiting: Option<Waiting>,
+) -> Result<(), Failure> {
     let run_path = run_path(run)?;
     let mut printed: BTreeMap<String, Printed> = BTreeMap::new();
     let mut last_header = None;
     let mut polls_left = POLLS_AFTER_END;
-    let mut waiting = None;
     loop {
         let detail: RunDetail = client.get(&run_path, &[]).await?;
         if let Some(step) = &filter.step
@@ -88,12 +109,8 @@ pub(crate) async fn print(
         if !show::is_active(&detail.run.state) {
             polls_left -= 1;
             waiting = None;
-        } else if follow {
-            for line in waiting
-                .get_or_insert_with(|| Waiting::new(run))
-                .reasons(client, &detail)
-                .await
-            {
+        } else if let Some(waiting) = &mut waiting {
+            for line in waiting.reasons(client, &detail).await {
                 eprintln!("{line}");
             }
         }

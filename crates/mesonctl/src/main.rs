@@ -170,7 +170,7 @@ async fn run(mut cli: Cli) -> Result<(), Failure> {
             script,
             from,
         } => {
-            let options = workflow::SubmitOptions {
+            let mut options = workflow::SubmitOptions {
                 wait,
                 force,
                 pause_before,
@@ -180,6 +180,9 @@ async fn run(mut cli: Cli) -> Result<(), Failure> {
                 key,
             };
             local::start_if_needed(&target()?, timeout).await?;
+            if let Some(run) = &mut options.from.from {
+                *run = run_names::resolve(&client()?, run).await?;
+            }
             let Some(workflow) = workflow.or_else(|| script::as_workflow(&script)) else {
                 return Box::pin(script::run(&client()?, &script, &params.params, options)).await;
             };
@@ -250,7 +253,10 @@ async fn run(mut cli: Cli) -> Result<(), Failure> {
             if let Some(pattern) = search.map(|text| ("text", text)).or(errors) {
                 return logs::search(&client()?, &run, &filter, pattern, json).await;
             }
-            logs::print(&client()?, &run, &filter, follow).await
+            match follow {
+                true => logs::follow(&client()?, &run, &filter).await,
+                false => logs::print(&client()?, &run, &filter, false).await,
+            }
         }
         Command::Explain {
             run,
@@ -384,6 +390,9 @@ fn named_run(command: &mut Command) -> Option<&mut String> {
             run.as_mut()
         }
         Command::Pause { target, .. } | Command::Resume { target } => target.run.as_mut(),
+        Command::Fetch(args) => Some(&mut args.run),
+        Command::Stacks(args) => Some(&mut args.run),
+        Command::Checkpoint(args) => Some(&mut args.run),
         Command::Approve { step, .. } | Command::Reject { step } => Some(&mut step.run),
         _ => None,
     }

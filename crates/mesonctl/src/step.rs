@@ -60,7 +60,7 @@ pub(crate) async fn run(client: &Client, args: StepArgs, json: bool) -> Result<(
             attempt: None,
             stream: None,
         };
-        logs::print(client, id, &filter, true).await?;
+        logs::follow(client, id, &filter).await?;
         client.get(&run_path(id)?, &[]).await?
     };
     let (outputs, error) = result(client, &detail, &step).await?;

@@ -141,7 +141,6 @@ class Run:
             where: Repeat only the iterations for which this expression is true.
         """
         self._client.post(path("runs", self.id, "retry"), {"from": step, "where": where})
-        self._ended = None
         return self
 
     def promote(
