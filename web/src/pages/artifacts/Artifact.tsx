@@ -15,6 +15,7 @@ import { ContentView } from "./ContentView";
 import { Lineage } from "./Lineage";
 import { ProducedBy } from "./ProducedBy";
 import { ReturnedFile } from "./ReturnedFile";
+import { Scores } from "./Scores";
 import { Sources } from "./Sources";
 import { Trend } from "./Trend";
 import { choiceOf, contentUrl, sourceOf, useVersions } from "./versions";
@@ -51,6 +52,7 @@ export default function Artifact() {
       {versions && artifact && (
         <div className="columns">
           <div className="stack">
+            <Scores artifact={artifact} />
             <Card title="Content">
               <ContentView source={sourceOf(artifact)} />
             </Card>

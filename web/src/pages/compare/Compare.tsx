@@ -10,19 +10,24 @@ import { formatShort } from "../../parts/Time";
 import { VersionDiff } from "../../parts/diff/VersionDiff";
 import { stateOf } from "../../parts/states";
 import { useUrlValue } from "../../parts/url";
+import { useFigures } from "../runs/useFigures";
 import { Differences } from "./Differences";
 import { Numbers } from "./Numbers";
+import { Ranking } from "./Ranking";
 import { RunCurves } from "./RunCurves";
+import { RUN_COLORS } from "./colors";
+import { namesOf } from "./names";
 import { MAX_RUNS, versionRange } from "./rows";
 import "./compare.css";
 
 /** People can add these, and plots show them. */
-const RECENT = 30;
+const RECENT = 100;
 
 /** Some runs side by side. A single one is compared with the run before it. */
 export default function Compare() {
   const [chosen, setChosen] = useUrlValue("runs");
-  const given = chosen.split(",").filter(Boolean).slice(0, MAX_RUNS);
+  const wanted = [...new Set(chosen.split(",").filter(Boolean))];
+  const given = wanted.slice(0, MAX_RUNS);
   const first = api.useQuery(
     "get",
     "/v1/runs/{run}",
@@ -53,8 +58,11 @@ export default function Compare() {
     queries: ids.map((run) => api.queryOptions("get", "/v1/runs/{run}", { params: { path: { run } } })),
   });
   const runs = results.flatMap(({ data }) => data ?? []).sort((a, b) => a.created_at.localeCompare(b.created_at));
-  const isComplete = runs.length > 0 && runs.length === ids.length && !previous.isLoading;
-  const error = results.find((result) => result.error)?.error ?? recent.error ?? previous.error;
+  const isComplete = runs.length > 0 && !results.some(({ isPending }) => isPending) && !previous.isLoading;
+  const figures = useFigures(isComplete ? runs : []);
+  const experiments = runs.map((run) => ({ ...run, ...figures.data?.get(run.id) }));
+  const names = namesOf(experiments);
+  const error = results.find((result) => result.error)?.error ?? recent.error ?? previous.error ?? figures.error;
 
   const choose = (next: string[]) => setChosen(next.join(","));
   const toggle = (id: string) =>
@@ -87,10 +95,16 @@ export default function Compare() {
           </p>
         </Empty>
       )}
-      {isComplete && (
-        <div className="stack">
-          <Differences runs={runs} onRemove={toggle} />
-          <RunCurves runs={runs} />
+      {wanted.length > MAX_RUNS && (
+        <p className="soft">
+          Only the first {MAX_RUNS} of {wanted.length} runs are compared.
+        </p>
+      )}
+      {isComplete && experiments.some(({ figures }) => figures) && (
+        <div className="stack" style={RUN_COLORS}>
+          <Ranking runs={experiments} names={names} />
+          <RunCurves runs={runs} names={names} />
+          <Differences runs={runs} names={names} onRemove={toggle} />
           <Versions runs={runs} />
           <Numbers runs={recent.data?.items ?? []} marked={ids} onToggle={toggle} />
         </div>

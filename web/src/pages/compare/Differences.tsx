@@ -7,18 +7,17 @@ import { Json } from "../../parts/Json";
 import { StateChip } from "../../parts/StateChip";
 import { formatAbsolute } from "../../parts/Time";
 import { formatDuration } from "../../parts/durations";
-import { namesOf } from "./names";
 import { type Row, differs, rowsOf } from "./rows";
 
 interface Props {
   runs: RunDetail[];
+  names: string[];
   onRemove: (id: string) => void;
 }
 
 /** A column for each run, and a row for each fact that is not the same in all of them. */
-export function Differences({ runs, onRemove }: Props) {
+export function Differences({ runs, names, onRemove }: Props) {
   const [showsAll, setShowsAll] = useState(false);
-  const names = namesOf(runs);
   const versions = runs.map((run) => run.version);
   const rows: Row[] = [{ section: "Run", name: "version", kind: "version", values: versions }, ...rowsOf(runs)];
   const different = rows.filter(differs);
@@ -57,7 +56,7 @@ export function Differences({ runs, onRemove }: Props) {
             <tbody key={section}>
               <tr className="section">
                 <th scope="rowgroup" colSpan={runs.length + 1}>
-                  {section}
+                  <span>{section}</span>
                 </th>
               </tr>
               {shown

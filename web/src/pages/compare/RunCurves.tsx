@@ -5,10 +5,10 @@ import type { Definition, RunCurves as Found, RunDetail } from "../../api/schema
 import { Card } from "../../parts/Card";
 import { Problem } from "../../parts/Problem";
 import { Curves, LineLegend, useLogScale } from "../../parts/plot/Curves";
-import { COLORS, type Line } from "../../parts/plot/lines";
+import type { Line } from "../../parts/plot/lines";
 import { FIRST_OF_EACH_STEP, curvesOf } from "../../parts/plot/useCurves";
 import { bestTrialOf } from "../loop/best";
-import { namesOf } from "./names";
+import { colorOf } from "./colors";
 
 /** The iterations of one run that a chart shows. */
 const MAX_ITERATIONS = 16;
@@ -19,8 +19,13 @@ const combine = (results: UseQueryResult<Found, unknown>[]) => ({
   error: results.find(({ error }) => error)?.error,
 });
 
+interface Props {
+  runs: RunDetail[];
+  names: string[];
+}
+
 /** The metrics of the compared runs, with a card for each step and a color for each run. */
-export function RunCurves({ runs }: { runs: RunDetail[] }): ReactNode {
+export function RunCurves({ runs, names }: Props): ReactNode {
   const { found, error } = useQueries({
     queries: runs.map((run) => curvesOf(run.id, FIRST_OF_EACH_STEP, !run.finished_at)),
     combine,
@@ -31,18 +36,23 @@ export function RunCurves({ runs }: { runs: RunDetail[] }): ReactNode {
     <>
       {error !== undefined && <Problem error={error} />}
       {[...titles].map(
-        ([step, title]) => steps.has(step) && <OfStep key={step} runs={runs} step={step} title={title} />,
+        ([step, title]) => steps.has(step) && <OfStep key={step} runs={runs} names={names} step={step} title={title} />,
       )}
     </>
   );
 }
 
-function OfStep({ runs, step, title }: { runs: RunDetail[]; step: string; title: string }) {
+function OfStep({ runs, names, step, title }: Props & { step: string; title: string }) {
   const [active, onActive] = useState<string>();
   const { isLog, logSwitch } = useLogScale();
   const definitions = useQueries({
-    queries: runs.map(({ id }) =>
-      api.queryOptions("get", "/v1/runs/{run}/definition", { params: { path: { run: id } } }, { staleTime: "static" }),
+    queries: runs.map(({ id, steps }) =>
+      api.queryOptions(
+        "get",
+        "/v1/runs/{run}/definition",
+        { params: { path: { run: id } } },
+        { staleTime: "static", enabled: steps.some(({ kind }) => kind === "best_trial") },
+      ),
     ),
   });
   const best = runs.map((run, i) => {
@@ -56,7 +66,6 @@ function OfStep({ runs, step, title }: { runs: RunDetail[]; step: string; title:
     })),
     combine,
   });
-  const names = namesOf(runs);
   const lines = useMemo(
     () =>
       found.flatMap((it, i) =>
@@ -64,7 +73,7 @@ function OfStep({ runs, step, title }: { runs: RunDetail[]; step: string; title:
           curve,
           key: `${i} ${curve.iteration}`,
           label: curve.iteration ? `${names[i]}, iteration ${curve.iteration}` : names[i]!,
-          color: COLORS[i]!,
+          color: colorOf(i),
         })),
       ),
     [found, names.join()],
@@ -74,7 +83,10 @@ function OfStep({ runs, step, title }: { runs: RunDetail[]; step: string; title:
       <div className="content">
         {error !== undefined && <Problem error={error} />}
         <Curves lines={lines} isLog={isLog} active={active} onActive={onActive}>
-          <LineLegend looks={names.map((label, i) => ({ label, color: COLORS[i]! }))} />
+          <LineLegend
+            looks={names.map((label, i) => ({ label, color: colorOf(i) }))}
+            onPoint={(i) => onActive(lines.find(({ key }) => key.startsWith(`${i} `))?.key)}
+          />
         </Curves>
         <p className="remark">
           {best.some(Boolean) && "A finished search has the curve of its best trial. "}

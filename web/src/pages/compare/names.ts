@@ -1,10 +1,37 @@
-import type { RunDetail } from "../../api/schema";
 import { formatShort } from "../../parts/Time";
 import { shortId } from "../../parts/ids";
+import { formatReadable } from "../../parts/values";
+import { type Experiment, fieldsOf } from "../runs/fields";
+import { ownFlags } from "../runs/flags";
 
-/** Names runs by their time. Runs of the same minute also get their short ids. */
-export function namesOf(runs: RunDetail[]): string[] {
-  const times = runs.map(({ created_at }) => formatShort(created_at));
-  const isShared = (time: string) => times.indexOf(time) !== times.lastIndexOf(time);
-  return times.map((time, i) => (isShared(time) ? `${time} (${shortId(runs[i]!.id)})` : time));
+const MAX_SETTINGS = 3;
+const MAX_VALUE_CHARS = 24;
+
+/** Names runs by the settings that differ, or else by their time. Runs with the same name also get their short ids. */
+export function namesOf(runs: Experiment[]): string[] {
+  const settings = fieldsOf(runs)
+    .filter(({ group }) => group === "Parameters")
+    .map((field) => ({ ...field, count: new Set(runs.map((run) => JSON.stringify(field.valueOf(run)))).size }))
+    .filter(({ count }) => count > 1)
+    .sort((a, b) => b.count - a.count)
+    .slice(0, MAX_SETTINGS);
+  const names = runs.map((run) => {
+    const own = settings.filter(({ valueOf }) => valueOf(run) !== undefined);
+    return (
+      own
+        .map(
+          ({ title, valueOf }) =>
+            (title === "command" && ownFlags(valueOf(run), runs.map(valueOf))) || `${title}=${shorten(valueOf(run))}`,
+        )
+        .join(" ") || formatShort(run.created_at)
+    );
+  });
+  const isShared = (name: string) => names.indexOf(name) !== names.lastIndexOf(name);
+  return names.map((name, i) => (isShared(name) ? `${name} (${shortId(runs[i]!.id)})` : name));
+}
+
+/** Keeps the end of a long value, because paths differ there. */
+function shorten(value: unknown): string {
+  const chars = [...formatReadable(value)];
+  return (chars.length > MAX_VALUE_CHARS ? "…" : "") + chars.slice(-MAX_VALUE_CHARS).join("");
 }

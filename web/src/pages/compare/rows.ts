@@ -1,8 +1,8 @@
 import type { RunDetail } from "../../api/schema";
 import { durationMs } from "../../parts/durations";
 
-/** More columns would be too narrow. */
-export const MAX_RUNS = 6;
+/** The page sends several requests for each run. */
+export const MAX_RUNS = 50;
 
 /** A fact about all compared runs. */
 export interface Row {

@@ -4,7 +4,7 @@ import { Dialog } from "../../parts/Dialog";
 import { formatCount } from "../../parts/amounts";
 import type { Field } from "./fields";
 
-const GROUPS = ["Run", "Parameters", "Results"] as const;
+const GROUPS = ["Run", "Parameters", "Metrics", "Results"] as const;
 const MAX_LISTED = 100;
 
 interface Props {

@@ -20,6 +20,7 @@ import { useUrlValue } from "../../parts/url";
 import { MAX_RUNS } from "../compare/rows";
 import { ChangeMany } from "./ChangeMany";
 import { ColumnChoice } from "./ColumnChoice";
+import { ScoreNotes } from "./ScoreNotes";
 import { columnOf, widthsOf } from "./columns";
 import { formatCsv } from "./csv";
 import { type Experiment, type Field, fieldsOf, sortRuns, usualFields } from "./fields";
@@ -70,11 +71,14 @@ export default function Runs() {
   const listed = useMemo(() => query.data?.pages.flatMap((page) => page.items) ?? [], [query.data]);
   const figures = useFigures(listed);
   const { fields, shown, rows, sorted } = useMemo(() => {
-    const runs = listed.map((run): Experiment => ({ ...run, figures: figures.data?.get(run.id) }));
+    const runs = listed.map((run): Experiment => ({ ...run, ...figures.data?.get(run.id) }));
     const fields = fieldsOf(runs);
     const ids = chosen.split(",");
-    const shown = chosen ? fields.filter(({ id }) => ids.includes(encodeURIComponent(id))) : usualFields(fields, runs);
     const sorted = fields.find(({ id }) => sort === id || sort === `-${id}`);
+    const wanted = chosen
+      ? fields.filter(({ id }) => ids.includes(encodeURIComponent(id)))
+      : [sorted, ...usualFields(fields, runs)];
+    const shown = fields.filter((field) => wanted.includes(field));
     return { fields, shown, sorted, rows: sorted ? sortRuns(runs, sorted, sort !== sorted.id) : runs };
   }, [listed, figures.data, chosen, sort]);
   const choose = (fields: Field[] | undefined) =>
@@ -129,6 +133,14 @@ export default function Runs() {
               Compare {compared.length === 1 ? "with the run before" : `${compared.length} runs`}
             </Link>
           )}
+          {compared.length === 0 && rows.length > 1 && !isReading && (
+            <Link
+              href={`/compare?runs=${rows.slice(0, MAX_RUNS).map(({ id }) => id)}&sort=${encodeURIComponent(sort)}`}
+              className="btn"
+            >
+              Compare {rows.length > MAX_RUNS ? `the first ${MAX_RUNS}` : `all ${rows.length}`}
+            </Link>
+          )}
           {rows.length > 0 && (
             <>
               <Button onClick={() => setChoosing(true)}>Columns…</Button>
@@ -167,6 +179,7 @@ export default function Runs() {
               />
             </div>
           </div>
+          <ScoreNotes runs={rows} />
           {rows.length === 0 && !query.hasNextPage && <NothingFound where={condition} />}
         </Card>
       )}

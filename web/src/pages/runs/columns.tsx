@@ -5,6 +5,7 @@ import { Duration, Time } from "../../parts/Time";
 import { formatDigits } from "../../parts/amounts";
 import { formatReadable } from "../../parts/values";
 import type { Experiment, Field } from "./fields";
+import { ownFlags } from "./flags";
 
 const PADDING_PX = 28;
 /** The room for the arrow in a head, whose letters are smaller. */
@@ -30,7 +31,10 @@ interface Sized {
 /** Returns the column of a field. `sort` is the id of the sorted field, with a minus before it for a descending order. */
 export function columnOf(field: Field, runs: Experiment[], sort: string, onSort: (sort: string) => void): Sized {
   const { id, title, group, valueOf } = field;
-  const textOf = (value: unknown) => (group === "Results" ? formatDigits(value as number) : formatReadable(value));
+  const textOf = (value: unknown) =>
+    group === "Results" || group === "Metrics"
+      ? formatDigits(value as number)
+      : (id === "params.command" && ownFlags(value, values.slice(0, MEASURED))) || formatReadable(value);
   const values = runs.map(valueOf).filter((value) => value !== undefined);
   const chars = Math.max(
     title.length + ARROW_CHARS,
@@ -41,7 +45,11 @@ export function columnOf(field: Field, runs: Experiment[], sort: string, onSort:
   const order = sort === id ? "ascending" : sort === `-${id}` ? "descending" : undefined;
   const isNumeric = group !== "Run" && values.every((value) => typeof value === "number");
   // A phone needs its width for the figures.
-  const isMinor = group === "Run" && id !== "run.state" && !order && runs.some((run) => run.figures?.size);
+  const isMinor =
+    group === "Run" &&
+    id !== "run.state" &&
+    !order &&
+    runs.some((run) => run.figures?.size || run.logged?.scores.length);
   const column: Column<Experiment> = {
     head: id,
     title: (

@@ -1,5 +1,6 @@
-import type { RunDetail, RunSummary } from "../../api/schema";
+import type { RunDetail, RunScores, RunSummary } from "../../api/schema";
 import { flatten, formatReadable, numberOf } from "../../parts/values";
+import { STATISTICS, metricsOf } from "./scores";
 
 /** The parameters and results of a run that can be columns. A longer object is data. */
 const MAX_FIELDS = 1000;
@@ -13,15 +14,18 @@ export type Figures = Map<string, unknown>;
 export interface Experiment extends RunSummary {
   /** `undefined`: they are not read yet. */
   figures?: Figures;
+  logged?: RunScores;
 }
 
 /** A column that can be chosen, sorted and exported. */
 export interface Field {
   id: string;
   title: string;
-  group: "Run" | "Parameters" | "Results";
+  group: "Run" | "Parameters" | "Metrics" | "Results";
   /** `undefined`: the run has no value. */
   valueOf: (run: Experiment) => unknown;
+  /** The list shows it only if the user chooses it. */
+  isOptional?: boolean;
 }
 
 export function figuresOf({ params, steps }: Pick<RunDetail, "params" | "steps">): Figures {
@@ -51,6 +55,21 @@ const OF_PEOPLE: Field[] = [
   { id: "run.owner", title: "Owner", group: "Run", valueOf: (run) => run.owner || undefined },
 ];
 
+function metricFields(runs: Experiment[]): Field[] {
+  return metricsOf(runs.map(({ logged }) => logged?.scores ?? [])).flatMap(({ title, isOwn, falls }) =>
+    STATISTICS.map((key): Field => ({
+      id: `${key}:${title}`,
+      title: key === "last" ? title : `${key} ${title}`,
+      group: "Metrics",
+      isOptional: key === (falls ? "max" : "min"),
+      valueOf: ({ logged }) => {
+        const score = logged?.scores.find(isOwn);
+        return score && (score[key] ?? NaN);
+      },
+    })),
+  );
+}
+
 /** Returns the columns in which at least one run has a value. */
 export function fieldsOf(runs: Experiment[]): Field[] {
   const ids = new Set(runs.flatMap((run) => [...(run.figures?.keys() ?? [])]));
@@ -62,6 +81,7 @@ export function fieldsOf(runs: Experiment[]): Field[] {
   return [
     ...OF_RUN.filter(isFilled),
     ...own.filter(({ group }) => group === "Parameters"),
+    ...metricFields(runs),
     ...own.filter(({ group }) => group === "Results"),
     ...OF_PEOPLE.filter(isFilled),
   ];
@@ -79,7 +99,7 @@ export function usualFields(fields: Field[], runs: Experiment[]): Field[] {
   const chosen: Field[] = [];
   for (const { field } of scored) {
     const others = chosen.filter(({ group }) => group === field.group);
-    if (others.length < FIRST_COLUMNS && !repeats(field, others, runs)) chosen.push(field);
+    if (others.length < FIRST_COLUMNS && !field.isOptional && !repeats(field, others, runs)) chosen.push(field);
   }
   return fields.filter((field) => field.group === "Run" || chosen.includes(field));
 }

@@ -2,15 +2,17 @@ import { type UseQueryResult, keepPreviousData, useQuery } from "@tanstack/react
 import { client, errorOf, problemOf } from "../../api/client";
 import { queries } from "../../api/queries";
 import type { RunSummary } from "../../api/schema";
-import { type Figures, figuresOf } from "./fields";
+import { type Experiment, figuresOf } from "./fields";
 
 /** A browser has six connections to a server. The page needs some for other requests. */
 const REQUESTS = 3;
 /** The results of a run that has not ended are read again after this time. */
 const REFRESH_MS = 15_000;
 
-/** Reads the parameters and results of runs, by id. A run that has ended is read only once. */
-export function useFigures(runs: RunSummary[]): UseQueryResult<Map<string, Figures>> {
+type Read = Pick<Experiment, "figures" | "logged">;
+
+/** Reads the parameters, metrics and results of runs, by id. A run that has ended is read only once. */
+export function useFigures(runs: RunSummary[]): UseQueryResult<Map<string, Read>> {
   return useQuery({
     queryKey: ["figures", runs.map(versionOf).join()],
     queryFn: ({ signal }) => readAll(runs, signal),
@@ -22,8 +24,8 @@ export function useFigures(runs: RunSummary[]): UseQueryResult<Map<string, Figur
 
 const versionOf = ({ id, state, retries }: RunSummary): string => `${id} ${state} ${retries}`;
 
-async function readAll(runs: RunSummary[], signal: AbortSignal): Promise<Map<string, Figures>> {
-  const found = new Map<string, Figures>();
+async function readAll(runs: RunSummary[], signal: AbortSignal): Promise<Map<string, Read>> {
+  const found = new Map<string, Read>();
   const waiting = runs.values();
   const work = async () => {
     for (const run of waiting) {
@@ -31,7 +33,7 @@ async function readAll(runs: RunSummary[], signal: AbortSignal): Promise<Map<str
       const figures = await queries.fetchQuery({
         queryKey: ["figures of a run", versionOf(run)],
         queryFn: () => readOne(run.id),
-        staleTime: run.finished_at ? "static" : REFRESH_MS / 2,
+        staleTime: ({ state }) => (run.finished_at && !state.data?.logged?.missing ? "static" : REFRESH_MS / 2),
       });
       found.set(run.id, figures);
     }
@@ -40,10 +42,19 @@ async function readAll(runs: RunSummary[], signal: AbortSignal): Promise<Map<str
   return found;
 }
 
-async function readOne(run: string): Promise<Figures> {
+async function readOne(run: string): Promise<Read> {
   const { data, error } = await client.GET("/v1/runs/{run}", { params: { path: { run } } });
-  if (data) return figuresOf(data);
+  if (data) {
+    const scores = await client.GET("/v1/runs/{run}/scores", { params: { path: { run } } });
+    const logged = scores.data ?? {
+      settings: data.params,
+      scores: [],
+      omitted: [],
+      missing: problemOf(scores.error).message,
+    };
+    return { figures: figuresOf({ params: logged.settings, steps: data.steps }), logged };
+  }
   // A deleted or damaged run must not hide the figures of the others.
   if (["unavailable", "unauthorized"].includes(problemOf(error).code)) throw errorOf(error);
-  return new Map();
+  return {};
 }

@@ -88,12 +88,18 @@ function Newest({ line: { curve } }: { line: Line }) {
   );
 }
 
+interface LegendProps {
+  looks: Pick<Look, "label" | "color">[];
+  /** Gets the index of the name under the pointer. */
+  onPoint?: (index: number | undefined) => void;
+}
+
 /** Names the colors of lines. */
-export function LineLegend({ looks }: { looks: Pick<Look, "label" | "color">[] }): ReactNode {
+export function LineLegend({ looks, onPoint }: LegendProps): ReactNode {
   return (
     <ul className="line-legend">
-      {looks.map(({ label, color }) => (
-        <li key={label + color}>
+      {looks.map(({ label, color }, i) => (
+        <li key={label + color} onPointerEnter={() => onPoint?.(i)} onPointerLeave={() => onPoint?.(undefined)}>
           <i style={{ background: `var(--${color})` }} />
           <span className="cut">{label}</span>
         </li>
