@@ -8,6 +8,7 @@ from typing import Any
 
 from .. import MesonError
 from .._shipping import versions
+from .._shipping.project import argv_of, steps_of
 from .._values.forms import JSON, PICKLE
 from .._values.uploads import Uploads
 from ..client import ApiError, Client, path
@@ -99,8 +100,11 @@ def _upload(client: Client, run: dict[str, Any], value: object) -> dict[str, Any
             shutil.copyfileobj(source, to)
         _unpack(packed, root)
     value = whole(_downloaded(client, value), uploads.new_path)
-    stored: dict[str, Any] = uploads.refer(versions.store(NAME, value, root, uploads.new_path))["$artifact"]
     definition = client.get(path("runs", run["id"], "definition"))
+    # In a workflow file, a step imports from the folder of its own file.
+    files = [word.partition(":")[0] for step in steps_of(definition) for word in argv_of(step)]
+    folders = sorted({os.path.dirname(it) for it in files if it.endswith(".py")})
+    stored: dict[str, Any] = uploads.refer(versions.store(NAME, value, root, uploads.new_path, folders))["$artifact"]
     place = {"region": definition.get("region", ""), "residency": ",".join(definition.get("residency", ()))}
     for digest, file in uploads.used_by(stored).items():
         client.put_file(digest, file, run["owner"], **{name: it for name, it in place.items() if it})

@@ -26,7 +26,9 @@ _MAX_BYTES = 60_000
 _PARAMETERS = "(parameters "
 
 
-def describe(project: Project, definition: Definition, listed: set[str], copied: Set[str] = frozenset()) -> dict[str, Any]:
+def describe(
+    project: Project, definition: Definition, listed: set[str], copied: Set[str] = frozenset()
+) -> dict[str, Any]:
     """Returns the field `code` of a submission. `listed` has the paths in the arguments `files`.
 
     Those in `copied` are there only because a `Script` gets the whole project.

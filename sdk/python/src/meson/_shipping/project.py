@@ -217,7 +217,11 @@ class Project:
 
         It gets the values of `place`, a step that `complete` has seen. Each byte of the files in `whole` counts.
         """
-        step = {**step, "cache": {"files": {path: self.bundle.digest(path) for path in sorted(named)}}, UNOBSERVED: True}
+        step = {
+            **step,
+            "cache": {"files": {path: self.bundle.digest(path) for path in sorted(named)}},
+            UNOBSERVED: True,
+        }
         reach = self._reach(step, self.call_of(step), named)
         received, has_alias = self._received[id(place)]
         for module, name in received if reach.counted else ():

@@ -10,7 +10,7 @@ import json
 import os
 import pickletools
 import zipfile
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import IO, Any
 
@@ -29,14 +29,17 @@ _OPCODES = {it.code.encode("latin-1"): it for it in pickletools.opcodes}
 _SKIPPED = {"BINBYTES": 4, "BINUNICODE": 4, "BINBYTES8": 8, "BINUNICODE8": 8, "BYTEARRAY8": 8}
 
 
-def store(name: str, value: Any, root: str, new_path: Callable[[str], str]) -> dict[str, Any]:
-    """Returns the file for the JSON of a value, which it changes. `root` has the unpacked bundle of its run."""
+def store(name: str, value: Any, root: str, new_path: Callable[[str], str], more: Sequence[str] = ()) -> dict[str, Any]:
+    """Returns the file for the JSON of a value, which it changes.
+
+    `root` has the unpacked bundle of its run. `more` has folders in it from which steps import, apart from its search path.
+    """
     objects = list(_objects(value))
     # Modules with one name in several folders need an archive for each folder.
     first = min((_folder(names) for _, names in objects if _folder(names)), default="")
     for folder in sorted({_folder(names) or first for _, names in objects}):
         own = [(part, names) for part, names in objects if (_folder(names) or first) == folder]
-        archive = _archive({it for _, names in own for it in names}, os.path.realpath(root), folder)
+        archive = _archive({it for _, names in own for it in names}, os.path.realpath(root), folder, more)
         if not archive:
             continue
         path = new_path("code.zip")
@@ -103,10 +106,10 @@ def _pickled_names(source: IO[bytes]) -> set[Name]:
     return found
 
 
-def _archive(names: set[Name], root: str, folder: str) -> bytes:
+def _archive(names: set[Name], root: str, folder: str, more: Sequence[str]) -> bytes:
     """Packs the modules of the bundle that these names reach. Empty: there are none. Equal code gives equal bytes."""
     listed = Path(root, ".meson-path")
-    folders = [folder, "", *(listed.read_text(encoding="utf-8").splitlines() if listed.is_file() else ())]
+    folders = [folder, "", *(listed.read_text(encoding="utf-8").splitlines() if listed.is_file() else ()), *more]
     finder = Finder([os.path.normpath(os.path.join(root, it)) for it in folders], False)
     reach = Reach(finder)
     for stored, name in sorted(names):
