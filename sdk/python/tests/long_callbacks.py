@@ -107,3 +107,51 @@ def test_search_stops_and_continues_trials(run, project):
     assert (rate, resumed, is_first) == (0.05, plain, False)
     curves = json.loads(project.start("mesonctl", "metrics", run_id, "--json").stdout)["curves"]
     assert [len(it["steps"]) for it in curves if it["name"] == "loss"] == [5, 1, 1]
+
+
+@pytest.mark.parametrize("run", ["transformers"], indirect=True)
+def test_notice_of_one_rank_saves_within_an_epoch(run):
+    resumed, plain, first = run("""
+        @meson.step(gang=meson.gang(tasks=2), retries=1, resources=dict(mem="1g"))
+        def train():
+            seen = []
+            def on_step(step):
+                seen.append(step)
+                if is_attempt(1) and os.environ["RANK"] == "1" and step >= 5:
+                    # The second time, it fails.
+                    open(os.environ["MESON_NOTICE"], "x").close()
+            return [fit(on_step=on_step), fit(with_meson=False), seen[0]]
+
+        @meson.workflow
+        def flow():
+            return train()
+
+        if __name__ == "__main__":
+            print(json.dumps(flow.submit().result))
+    """)
+    assert (resumed, first) == (plain, 6)
+
+
+def test_hung_script_with_two_devices_continues(project):
+    model = Path(__file__).with_name("with_lightning.py").read_text()
+    model = model.replace("callbacks.lightning", "callbacks.pytorch_lightning")
+    model = model.replace("lightning.pytorch", "pytorch_lightning").replace("num_nodes=tasks", "devices=tasks")
+    script = """
+        import os, signal, model
+
+        def on_step(step):
+            while (step, os.environ["MESON_ATTEMPT"], os.environ["LOCAL_RANK"]) == (9, "1", "1"):
+                signal.pause()
+
+        assert model.fit(0.05, on_step, True, "epochs") == model.fit(0.05, id, False, "epochs")
+    """
+    flow = """
+        train = python("train.py", env = {"WORLD_SIZE": "2"}, max_silence = "45s", retries = 1)
+        workflow(name = "devices", flow = train)
+    """
+    project.write({"model.py": model, "train.py": script, "flow.star": flow})
+    run = project.run("mesonctl", "run", "flow.star")
+    project.run("mesonctl", "status", run, "--watch")
+    first, second = (project.start("mesonctl", "logs", run, "train", "--attempt", it) for it in "12")
+    assert all(it in first.stdout + first.stderr for it in ("in on_step", "in backward"))
+    assert "Restored all states" in second.stdout + second.stderr

@@ -4,8 +4,9 @@ import json
 import re
 import textwrap
 
-import meson
 import pytest
+
+import meson
 from meson.client import Client
 
 HEAD = """
