@@ -59,6 +59,12 @@ pub(crate) async fn show(
             .map(|(task, problem)| format!("the values of {task} are missing: {problem}")),
         ..RunScores::default()
     };
+    // The run of a command has its flags only in this tag.
+    if let Some(command) = run.tags.get("command").filter(|_| run.params.is_empty()) {
+        found
+            .settings
+            .insert("command".to_owned(), command.as_str().into());
+    }
     let mut winners = best_trials(&state, &id, &run).await?;
     if let Some(task) = query.task.as_deref().filter(|it| !it.is_empty()) {
         let (task, definition) = (task_id(task)?, state.engine.definition(&id).await?);

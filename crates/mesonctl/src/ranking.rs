@@ -19,6 +19,8 @@ use crate::{show, values};
 const RANKED: usize = 1_000;
 /// Number of runs that are read at the same time.
 const PARALLEL: usize = 16;
+/// The setting with the command line of `mesonctl run -- COMMAND`.
+const COMMAND: &str = "command";
 
 #[derive(Serialize)]
 struct Row {
@@ -83,8 +85,9 @@ impl Ranking {
                 );
             }
             self.sort(&mut items, metric)?;
-            items.truncate(limit);
         }
+        let settings = Vec::from_iter(items.iter().map(|it| flat(&it.figures.settings)));
+        items.truncate(limit);
         show::print(
             json,
             &Page {
@@ -92,7 +95,7 @@ impl Ranking {
                 next,
                 missing,
             },
-            |page| self.table(&page.items),
+            |page| self.table(&page.items, &settings),
         )
     }
 
@@ -125,7 +128,8 @@ impl Ranking {
         Ok(())
     }
 
-    fn table(&self, rows: &[Row]) -> String {
+    /// `settings` has those of the rows, and then those of the worse runs. A value that all good runs share is of interest.
+    fn table(&self, rows: &[Row], settings: &[BTreeMap<String, Value>]) -> String {
         if rows.is_empty() {
             return "no runs".to_owned();
         }
@@ -149,8 +153,7 @@ impl Ranking {
         titles.extend(others.iter().map(String::as_str));
         titles.push("PARAMETERS");
         let mut table = show::table(&titles);
-        let settings = Vec::from_iter(rows.iter().map(|it| flat(&it.figures.settings)));
-        for (row, own) in rows.iter().zip(&settings) {
+        for (row, own) in rows.iter().zip(settings) {
             let cell = |name: &str, is_best: bool| {
                 let value = row
                     .named(name)
@@ -168,13 +171,34 @@ impl Ranking {
             cells.extend(others.iter().map(|name| cell(name, false)));
             let mut own = own.clone();
             own.retain(|name, value| {
-                rows.len() == 1 || settings.iter().any(|it| it.get(name) != Some(&*value))
+                settings.len() == 1 || settings.iter().any(|it| it.get(name) != Some(&*value))
             });
-            cells.push(Cell::new(values::outputs(&own, false)));
+            let flags = own_flags(&own, settings);
+            own.retain(|name, _| name != COMMAND || flags.is_empty());
+            cells.push(Cell::new(
+                format!("{flags} {}", values::outputs(&own, false)).trim(),
+            ));
             table.add_row(cells);
         }
         table.to_string()
     }
+}
+
+/// Returns the parts of a run's command that not all commands have. A part begins at a word like `--lr` or `lr=1`.
+fn own_flags(own: &BTreeMap<String, Value>, all: &[BTreeMap<String, Value>]) -> String {
+    let parts = |settings: &BTreeMap<String, Value>| {
+        let words = Vec::from_iter(settings.get(COMMAND)?.as_str()?.split(' '));
+        let is_flag =
+            |it: &str| it.contains('=') || (it.starts_with('-') && it.parse::<f64>().is_err());
+        Some(Vec::from_iter(
+            words
+                .chunk_by(|_, next| !is_flag(next))
+                .map(|it| it.join(" ")),
+        ))
+    };
+    let mut own = parts(own).unwrap_or_default();
+    own.retain(|part| all.iter().filter_map(parts).any(|it| !it.contains(part)));
+    own.join(" ")
 }
 
 fn order(a: Option<f64>, b: Option<f64>, is_ascending: bool) -> Ordering {

@@ -94,6 +94,8 @@ def test_best_trial_and_last_round_give_the_score(project):
         meson.alias("fold@best")
     runs[0].promote("fold@best", "fold", iteration=1)
     assert meson.alias("fold@best") == 2
+    shown = project.start("mesonctl", "artifacts", "show", "fold", "@best").stdout
+    assert "fold.rate=2" in shown and "fold loss 2 2 2" in " ".join(shown.split())
 
 
 def test_retried_run_gives_a_file_to_promote(project):

@@ -32,7 +32,7 @@ _SKIPPED = {"BINBYTES": 4, "BINUNICODE": 4, "BINBYTES8": 8, "BINUNICODE8": 8, "B
 def store(name: str, value: Any, root: str, new_path: Callable[[str], str], more: Sequence[str] = ()) -> dict[str, Any]:
     """Returns the file for the JSON of a value, which it changes.
 
-    `root` has the unpacked bundle of its run. `more` has folders in it from which steps import, apart from its search path.
+    `root` has the unpacked bundle of its run. `more` has folders in it from which single steps import.
     """
     objects = list(_objects(value))
     # Modules with one name in several folders need an archive for each folder.
