@@ -13,6 +13,7 @@ from .results import StepResult
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
+    from pathlib import Path
     from typing import Any
 
     from .results import Row
@@ -112,7 +113,9 @@ class Run:
                 if time.monotonic() - answered > _OUTAGE:
                     raise MesonError(f"{error}; the run is kept, and meson.Run({self.id!r}) finds it") from None
         if view["state"] != "succeeded":
-            raise RunFailed(f"run {self.id} {view['state']}: {view['error'] or 'see its page'}\n{self.url}")
+            remedy = f'\nto continue with corrected code: .with_options(from_run="{self.id}").submit(...)'
+            remedy = remedy if view["state"] == "failed" else ""
+            raise RunFailed(f"run {self.id} {view['state']}: {view['error'] or 'see its page'}{remedy}\n{self.url}")
         return self
 
     def cancel(self, reason: str = "", *, force: bool = False) -> None:
@@ -156,11 +159,31 @@ class Run:
 
         return promote(self._client, self.id, alias, step, output, None if iteration is None else str(iteration))
 
-    def __getitem__(self, step: str) -> StepResult:
-        views = {view["name"]: view for view in self._view()["steps"]}
+    def checkpoint(
+        self, step: str, *, iteration: int | str | None = None, rank: int = 0, to: str | Path | None = None
+    ) -> Path:
+        """Downloads the newest checkpoint of a step that has not succeeded. Returns its folder.
+
+        Args:
+            iteration: The iteration or trial. Needed if several have a checkpoint.
+            rank: The task of a gang.
+            to: A new folder. Without it, the folder is deleted when Python ends.
+        """
+        from ._client.checkpoints import fetch
+
+        view = self._step(step)
+        views = [view] if view["iterations"] is None else self._iterations(step)
+        chosen = [it for it in views if iteration is None or it.get("iteration") == str(iteration)]
+        return fetch(self._client, step, chosen, rank, to)
+
+    def _step(self, step: str) -> dict[str, Any]:
+        views: dict[str, dict[str, Any]] = {view["name"]: view for view in self._view()["steps"]}
         if step not in views:
             raise KeyError(f"{step}; the steps are {', '.join(views)}")
-        view = views[step]
+        return views[step]
+
+    def __getitem__(self, step: str) -> StepResult:
+        view = self._step(step)
         is_loop = view["iterations"] is not None
         items = self._iterations(step) if is_loop else [{**view, "items": {}}]
         rows = [_row(item) for item in items]

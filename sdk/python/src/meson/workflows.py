@@ -137,6 +137,7 @@ class Workflow:
             "replication": definition["replication"],
         }
         request = {"definition": definition, "params": {**compiled.nulls, **compiled.params}, **self._run}
+        request["code"] = compiled.code
         if "from" in request:
             request["from"] = Run(request["from"], client).id
         shell = compiled.upload(client, request)
