@@ -1,11 +1,17 @@
 //! `mesonctl run --from`: continues the work of an earlier run with new code.
 
+use std::time::Duration;
+
 use meson_core::run::RunCode;
 use meson_core::version::ClusterVersion;
 use meson_protocol::api::{ClusterView, RunDetail, SubmitRun};
+use tokio::time::{Instant, sleep};
 
 use crate::client::Client;
 use crate::failure::Failure;
+
+/// A submission waits this long for the first step that has to run.
+const PATIENCE: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct FromArgs {
@@ -44,6 +50,19 @@ impl FromArgs {
         })?;
         request.keep_checkpoints = self.keep_checkpoints;
         Ok(())
+    }
+}
+
+/// Prints the decisions of a new run, up to the first step that has to run.
+pub(crate) async fn print_start(client: &Client, run: &str) {
+    let (path, start) = (format!("/v1/runs/{run}"), Instant::now());
+    while let Some(detail) = client.try_get::<RunDetail>(&path, PATIENCE).await {
+        let has_task =
+            !detail.taken_over.is_empty() && detail.live.iter().any(|it| it.host.is_some());
+        if has_task || detail.run.finished_at.is_some() || start.elapsed() >= PATIENCE {
+            return detail.taken_over.iter().for_each(|it| eprintln!("{it}"));
+        }
+        sleep(Duration::from_millis(50)).await;
     }
 }
 

@@ -201,6 +201,9 @@ pub(crate) async fn send(
     if request.id.is_none() {
         shell.give(Receiver::Run(&accepted.id))?;
     }
+    if request.from.is_some() && !options.json {
+        crate::takeover::print_start(client, accepted.id.as_str()).await;
+    }
     Ok(accepted)
 }
 
@@ -216,7 +219,7 @@ pub(crate) async fn report(
     if !options.wait {
         if options.from.from.is_some() && !options.json {
             eprintln!(
-                "`mesonctl status {}` shows what the run reuses, and why it repeats the rest",
+                "`mesonctl status {}` shows what later steps reuse",
                 accepted.id
             );
         }

@@ -122,7 +122,7 @@ def test_called_workflow_continues_through_two_failures(project, options):
     code = f"""
     @workflow({options})
     def inner(data: list):
-        return train([*data, prepare(3)], 100)
+        return train(prepare.map(data), 100)
 
     @workflow
     def flow():
@@ -133,6 +133,7 @@ def test_called_workflow_continues_through_two_failures(project, options):
     assert (second.state, loop.notes) == ("failed", []), loop.printed
     loop.edit(*FIX)
     assert loop.run("--from", second.id).state == "succeeded"
+    assert re.search("inner/train.*: continued from checkpoint 2", loop.printed)
     assert loop.notes == ["epoch 99", "epoch 100"], loop.printed
 
 
@@ -166,7 +167,7 @@ def test_step_after_a_changed_one_reads_its_table_again(project, options):
     first = loop.run()
     loop.edit('"old"', '"new"')
     assert loop.run("--from", first.id).result == "new"
-    assert "query: not reused: earlier step fill changed" in loop.printed
+    assert re.search("query.*: not reused: earlier step fill changed", loop.printed)
 
 
 def test_search_repeats_no_epoch_until_its_result_changes(project):
@@ -200,6 +201,22 @@ def test_search_repeats_no_epoch_until_its_result_changes(project):
     assert same["trial"].metrics().equals(fixed["trial"].metrics())
     loop.edit("loss=rate", "loss=-rate")
     assert loop.run("--from", same.id).result == 3
+
+
+def test_corrected_command_continues_from_its_checkpoint(project):
+    script = """
+    import meson
+    file = meson.checkpoint_dir() / "state"
+    print("resumed" if file.exists() else "started")
+    file.touch()
+    meson.checkpoint()
+    """
+    project.write({"train.py": f"{script}typo"})
+    run = re.search(r"--from (\S+)", project.error("mesonctl", "run", "--", "python3", "train.py"))[1]
+    project.write({"train.py": script})
+    done = project.start("mesonctl", "run", "--from", run, "--", "python3", "train.py")
+    assert "resumed" in done.stdout
+    assert "train: continued from checkpoint 1" in done.stderr
 
 
 def test_running_deleted_and_foreign_runs_are_refused(project):

@@ -11,6 +11,7 @@ use super::effect::{Checkpoint, LaunchKind, LaunchSpec, ResolvedArtifact};
 use super::plan::Plan;
 use super::record::{RunHeader, RunStatus, StepPhase, StepRecord};
 use super::records::Records;
+use super::result::Reuse;
 use super::scope::Scope;
 use super::state::{header, status, step_record};
 use crate::definition::{Batching, Command, Step, StepKind};
@@ -59,6 +60,13 @@ pub fn launch_spec(
     let mut env = resolver.texts(&step.env)?;
     let kind = resolver.kind(step, &mut env)?;
     let allocation = allocation_of(step, &record, &header, &status);
+    let mut notes = resolver.empty_words(step)?;
+    if header.from.is_some()
+        && attempt.0 == 1
+        && let Some(reason @ Reuse::Not(_)) = record.reuse.as_deref()
+    {
+        notes.push(reason.to_string());
+    }
     Ok(LaunchSpec {
         task: TaskId {
             run: header.id.clone(),
@@ -78,7 +86,7 @@ pub fn launch_spec(
         resumes_trial: step.search.is_some()
             && super::step_record(records, instance)
                 .is_some_and(|it| it.training.is_some() && it.failures.iter().all(|it| *it == 0)),
-        notes: resolver.empty_words(step)?,
+        notes,
         uses_secrets: !step.secrets.is_empty(),
         inputs: resolver.inputs(step)?,
         params: batches::params(plan, instance.node, &header),

@@ -63,6 +63,7 @@ mod stacks;
 mod stores;
 mod stream;
 mod sweeps;
+mod taken_over;
 mod tasks;
 mod time_left;
 mod tokens;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use meson_core::definition::{Definition, Replication};
 use meson_core::ids::{IterPath, NodeId, RunId};
 use meson_core::owner::Owner;
@@ -23,7 +24,7 @@ use crate::retention::{self, DeleteRun};
 use crate::runs::control::{self, ChangeRun, ReadSummary, ResumeRun};
 use crate::runs::ids;
 use crate::runs::submit::{self, CreateRun, Submission};
-use crate::runs::{Json, Leader, ShardCall, shard_call, stuck};
+use crate::runs::{Json, Leader, Node, ShardCall, shard_call, stuck};
 
 /// The caller of a request that starts runs.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -348,8 +349,29 @@ impl ShardCall for ShowRun {
 
     async fn serve(self, leader: Leader) -> Result<Json<RunDetail>, EngineError> {
         let reader = leader.read().await?;
-        run_detail(&leader.node, &reader, &self.run).map(Json)
+        let mut detail = run_detail(&leader.node, &reader, &self.run)?;
+        if !detail.taken_over.is_empty() {
+            for (step, child) in super::taken_over::children(&leader.node, &reader, &self.run)? {
+                let lines = taken_over_by(leader.node.clone(), child).await;
+                detail
+                    .taken_over
+                    .extend(lines.iter().map(|it| format!("{step}/{it}")));
+            }
+        }
+        Ok(Json(detail))
     }
+}
+
+/// Returns no lines if the run does not exist yet, or its shard does not answer soon.
+fn taken_over_by(node: Node, run: RunId) -> BoxFuture<'static, Vec<String>> {
+    Box::pin(async move {
+        let key = ShardKey::run(&run);
+        match tokio::time::timeout(node.timing().call / 10, node.call(&key, ShowRun { run })).await
+        {
+            Ok(Ok(Json(detail))) => detail.taken_over,
+            _ => Vec::new(),
+        }
+    })
 }
 
 shard_call! {

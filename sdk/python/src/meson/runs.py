@@ -6,6 +6,7 @@ import sys
 import time
 
 from . import MesonError
+from ._client import takeover
 from ._client.run_names import resolve
 from .client import ApiError, Client, path
 from .results import StepResult
@@ -112,6 +113,7 @@ class Run:
                     raise
                 if time.monotonic() - answered > _OUTAGE:
                     raise MesonError(f"{error}; the run is kept, and meson.Run({self.id!r}) finds it") from None
+        takeover.show(view)
         if view["state"] != "succeeded":
             remedy = f'\nto continue with corrected code: .with_options(from_run="{self.id}").submit(...)'
             remedy = remedy if view["state"] == "failed" else ""

@@ -122,6 +122,7 @@ class Workflow:
 
     def submit(self, /, **params: object) -> Run:
         """Starts a run on the cluster. `mesonctl` and this function use the same address and token."""
+        from ._client import takeover
         from .client import Client
         from .runs import Run
 
@@ -147,6 +148,8 @@ class Workflow:
         run = Run(client.post("/v1/runs", request)["id"], client)
         if "key" in request:
             shell.give_to_run(run.id)
+        if "from" in request:
+            takeover.show_start(client, run.id)
         return run
 
     def deploy(self, note: str = "") -> str:

@@ -49,7 +49,7 @@ impl Transition<'_> {
             let record = state.step(&iteration(around, body, index))?;
             let training = record.training.as_ref()?;
             let state = match record.state {
-                StepState::Succeeded | StepState::Memoized => TrialState::Finished,
+                StepState::Succeeded => TrialState::Finished,
                 StepState::Skipped if training.is_paused => TrialState::Paused,
                 _ => TrialState::Other,
             };

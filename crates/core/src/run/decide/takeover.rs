@@ -1,7 +1,5 @@
 //! Gives a step the result or the checkpoint of an [earlier run](crate::run::takeover).
 
-use std::collections::BTreeMap;
-
 use super::Transition;
 use super::search::iteration;
 use crate::ids::{Instance, NodeId};
@@ -33,12 +31,29 @@ impl Transition<'_> {
                 folders,
             });
         }
-        if taken.outputs.is_none() && self.training(instance).is_paused {
+        // Clients rank the trials of a search by these two states.
+        let is_trial = self
+            .plan
+            .step(instance.node)
+            .is_some_and(|it| it.search.is_some());
+        let end = match taken.outputs {
+            Some(_) => is_trial.then_some(StepState::Succeeded),
+            None => self
+                .training(instance)
+                .is_paused
+                .then_some(StepState::Skipped),
+        };
+        if let Some(state) = end {
             self.emit(RunEvent::ResultSearched {
                 instance: instance.clone(),
                 reuse: taken.reuse.clone(),
             });
-            return self.end_step(instance, StepState::Skipped, None, BTreeMap::new());
+            return self.end_step(
+                instance,
+                state,
+                None,
+                taken.outputs.clone().unwrap_or_default(),
+            );
         }
         self.artifacts_looked_up(instance, taken.outputs.as_ref(), Some(&taken.reuse));
     }

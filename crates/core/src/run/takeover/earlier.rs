@@ -208,7 +208,19 @@ impl Earlier {
         changes: &Changes,
     ) -> Taken {
         if !changes.all().is_empty() {
-            return Reuse::changed(changes.all()).into();
+            return match Reuse::changed(changes.all()) {
+                Reuse::Not(why)
+                    if record
+                        .training
+                        .as_ref()
+                        .is_some_and(|it| it.checkpoints > 0) =>
+                {
+                    Taken::not(format!(
+                        "{why}, and a step keeps no checkpoint after its success"
+                    ))
+                }
+                other => other.into(),
+            };
         }
         if [old, new]
             .iter()

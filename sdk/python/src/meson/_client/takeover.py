@@ -1,0 +1,38 @@
+"""Prints what a run has taken over from an earlier one. crates/mesonctl/src/takeover.rs does the same."""
+
+from __future__ import annotations
+
+import sys
+import time
+from contextlib import suppress
+from typing import Any
+
+from .. import MesonError
+from ..client import Client, path
+
+# Seconds for which a submission waits for the first step that has to run.
+_PATIENCE = 3
+# The runs with their printed lines.
+_printed: set[tuple[str, str]] = set()
+
+
+def show(view: dict[str, Any]) -> None:
+    """Prints the lines that are new."""
+    for line in view.get("taken_over", ()):
+        if (view["id"], line) not in _printed:
+            _printed.add((view["id"], line))
+            print(line, file=sys.stderr, flush=True)
+
+
+def show_start(client: Client, run: str) -> None:
+    """Prints the decisions up to the first step that has to run."""
+    end = time.monotonic() + _PATIENCE
+    # The run exists, so its submission must not fail.
+    with suppress(MesonError):
+        while not _is_settled(view := client.get(path("runs", run))) and time.monotonic() < end:
+            time.sleep(0.05)
+        show(view)
+
+
+def _is_settled(view: dict[str, Any]) -> bool:
+    return bool(view["finished_at"] or (view.get("taken_over") and any(it.get("host") for it in view["live"])))
