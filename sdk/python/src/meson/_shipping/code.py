@@ -11,8 +11,10 @@ import json
 import os
 import re
 from collections.abc import Set
+from functools import cache
 from typing import Any
 
+from .keys import variables_digest
 from .project import Definition, Project, argv_of, with_workflows
 
 Step = dict[str, Any]
@@ -24,6 +26,7 @@ _NAMED = 4
 # See `MAX_CODE_BYTES` in crates/engine/src/runs/submit.rs. The remaining steps depend on the whole bundle.
 _MAX_BYTES = 60_000
 _PARAMETERS = "(parameters "
+_VARIABLE = re.compile(rb"""(?:environ(?:\[|\.get\()|getenv\()\s*["'](\w+)""")
 
 
 def describe(
@@ -39,18 +42,36 @@ def describe(
             uses.setdefault(name, []).append((workflow, step))
     called = {call[0] for same in uses.values() if (call := project.call_of(same[0][1]))}
     of_functions = listed - called - {it for it in copied if it.endswith(".py")}
+
+    @cache
+    def all_code(is_function: bool) -> dict[str, str]:
+        return _unparsed(project, called if is_function else set(), definition["name"])
+
     found, size = {}, 0
     for name, same in uses.items():
         step = _joined([step for _, step in same])
         workflows = {id(workflow): workflow for workflow, _ in same}.values()
         around = {part: [it for one in workflows for it in one.get(part, ())] for part in ("params", "nodes")}
         whole = of_functions if project.call_of(step) else listed
-        entry = _entry(_key(project, {"name": definition["name"], **around}, step, same[-1][1], whole))
+        is_function, key = bool(project.call_of(step)), {}
+        if any(it.endswith(".py") for it in whole):
+            key = dict(all_code(is_function))
+        if is_function or not key:
+            key = {**_key(project, {"name": definition["name"], **around}, step, same[-1][1], whole), **key}
+        entry = _entry(key)
         size += len(json.dumps({name: entry}))
         if size > _MAX_BYTES:
             break
         found[name] = entry
     return found
+
+
+def _unparsed(project: Project, without: set[str], salt: str) -> dict[str, str]:
+    """Returns the key for listed Python files, which may import any module. Their analysis would take too long."""
+    files = {path: file[1] for path, file in project.bundle.files.items() if path not in without}
+    quoted = {it.decode() for path, text in files.items() if path.endswith(".py") for it in _VARIABLE.findall(text)}
+    key = {f"${it}": variables_digest(it, set(), salt) for it in quoted if it in os.environ}
+    return {**key, **{path: project.bundle.digest(path) for path in files}}
 
 
 def _name(project: Project, workflow: Definition, step: Step) -> str:
@@ -77,12 +98,15 @@ def _key(project: Project, workflow: Definition, step: Step, last: Step, whole: 
     call = project.call_of(step)
     others = set(project.bundle.files) - {call and call[0]}
     # Only Python is analyzed, so another program may compute the name of a file.
-    named = whole | {it for it in others if not call and not it.endswith(".py")}
+    named = {it for it in (whole if call else others) if not it.endswith(".py")}
     given = json.dumps([step["inputs"], None if call else step["kind"]], ensure_ascii=False)
     while True:
         key, texts = project.key_without_cache(workflow, step, last, named, whole)
-        modules = set(re.findall(r"-m\W+([\w.]+)", given + texts))
-        more = {it for it in others - named if os.path.basename(it) in given + texts or _module(it) in modules}
+        texts += given
+        modules = set(re.findall(r"-m\W+([\w.]+)", texts))
+        more = {it for it in others - named if os.path.basename(it) in texts or _module(it) in modules}
+        # The key has all of these already.
+        more -= {it for it in key if it.endswith("__init__.py") or not it.endswith(".py")}
         if not more:
             return key
         named |= more
@@ -99,7 +123,7 @@ def _entry(key: dict[str, str]) -> dict[str, Any]:
     code = {name: it for name, it in files.items() if name.endswith(_CODE)}
     data = {name: it for name, it in files.items() if name not in code}
     # Code that passes on all variables must not lose its checkpoint in another terminal.
-    everything = {"environment": variables.pop("*")} if "*" in variables else {}
+    everything = {"environment": variables.pop("*")[:24]} if "*" in variables else {}
     return {
         "code": {**_parts(code, "code in", "code"), **everything},
         "inputs": {**_parts(data, "file", "files"), **_parts(variables, "environment variable", "environment")},

@@ -69,15 +69,13 @@ class Key:
                 words = self._reads(module, statement).words
                 has_other_name = "import_module" in words and not statement.computed_imports
                 if words & _LOADERS or {"sys", "modules"} <= words or has_other_name:
-                    for other in project:
-                        self._reach.add(other)
+                    self._reach.add_all((other, ()) for other in project)
                 elif words & {"locals", "vars"} and any(map(_lists_names, walk_scope(statement.node))):
                     self._reach.add(module)
                 gets_versions |= "read_pickle" in words or bool(words & _UNPICKLERS and words & {"load", "loads"})
-            for module in list(self._reach.counted) if gets_versions else ():
-                for statement in module.statements:
-                    if isinstance(statement.node, ast.ClassDef):
-                        self._reach.add(module, (statement.node.name,))
+            if gets_versions:
+                nodes = [(module, it.node) for module in self._reach.counted for it in module.statements]
+                self._reach.add_all((module, (it.name,)) for module, it in nodes if isinstance(it, ast.ClassDef))
 
     def entries(self, arguments: set[str] | None) -> dict[str, str]:
         """Returns the variables and parameters. `arguments` are those of its function. `None`: it is a script."""
@@ -86,7 +84,8 @@ class Key:
         named = set(re.findall(r"\w+", " ".join([*texts, self._texts])))
         patterns = self._variables(reads, texts, named, is_function=arguments is not None)
         own = {*self._step.get("env", ()), *self._step.get("secrets", ())}
-        found = {f"${it}": self._digest(it, own) for it in sorted(patterns | own) if not it.startswith("MESON_")}
+        salt, covered = self._definition.get("name", ""), sorted(patterns | own)
+        found = {f"${it}": variables_digest(it, own, salt) for it in covered if not it.startswith("MESON_")}
         if arguments is not None:
             patterns |= {f"{word}*" for word in named if word.startswith(("MESON_PARAM", "MESON_VALUES"))}
             names = self._parameters(arguments, patterns).union(*(it.parameters for it in reads))
@@ -123,13 +122,14 @@ class Key:
 
         return {it["name"] for it in self._definition.get("params", ()) if is_read(it["name"])}
 
-    def _digest(self, pattern: str, own: set[str]) -> str:
-        """Steps on this machine get the variables of this process, except Meson's and their own ones."""
-        names = {pattern}
-        if "*" in pattern:
-            names = {name for name in os.environ if fnmatchcase(name, pattern) and not _OF_TERMINAL.fullmatch(name)}
-        values = {it: os.environ[it] for it in sorted(names - own) if it in os.environ and not it.startswith("MESON_")}
-        return _slow_digest(json.dumps(values), self._definition.get("name", "")) if values else ""
+
+def variables_digest(pattern: str, own: set[str], salt: str) -> str:
+    """Steps on this machine get the variables of this process, except Meson's and their own ones."""
+    names = {pattern}
+    if "*" in pattern:
+        names = {name for name in os.environ if fnmatchcase(name, pattern) and not _OF_TERMINAL.fullmatch(name)}
+    values = {it: os.environ[it] for it in sorted(names - own) if it in os.environ and not it.startswith("MESON_")}
+    return _slow_digest(json.dumps(values), salt) if values else ""
 
 
 @lru_cache(256)

@@ -200,8 +200,7 @@ class Project:
             self._received[id(step)] = received, has_alias and takes_values
             earlier = earlier if values[number] <= earlier else earlier | values[number]
             if "cache" in step:
-                for module, name in received:
-                    reach.add(module, (name,))
+                reach.add_all((module, (name,)) for module, name in received)
                 if id(workflow) not in literals:
                     literals[id(workflow)] = _literals(workflow)
                 # The checks of the caller must not refuse code that the step only may use.
@@ -224,8 +223,8 @@ class Project:
         }
         reach = self._reach(step, self.call_of(step), named)
         received, has_alias = self._received[id(place)]
-        for module, name in received if reach.counted else ():
-            reach.add(module, (name,))
+        if reach.counted:
+            reach.add_all((module, (name,)) for module, name in received)
         entries = self._widen(workflow, step, reach, _literals(workflow), has_alias)
         texts = [text for counted in reach.counted.values() for it in counted for text in it.texts]
         texts += [self._text(path, (".sh", ".R", ".r", *_CONFIGURATIONS)) for path in named]

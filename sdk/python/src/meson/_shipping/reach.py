@@ -9,7 +9,7 @@ from __future__ import annotations
 import ast
 import hashlib
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import partial
 
 from .modules import Finder, Module
@@ -40,7 +40,12 @@ class Reach:
 
     def add(self, module: Module, names: tuple[str, ...] = ()) -> None:
         """Adds a name in a module, or all of the module."""
-        self._use(module, names, True)
+        self.add_all([(module, names)])
+
+    def add_all(self, used: Iterable[tuple[Module, tuple[str, ...]]]) -> None:
+        """Does the same for several names, with one search for subclasses."""
+        for module, names in used:
+            self._use(module, names, True)
         while self._left:
             while self._left:
                 self._left.pop()()
@@ -52,7 +57,7 @@ class Reach:
             self.add(module, names)
 
     def digest(self, module: Module) -> str:
-        counted = [ast.dump(it.node) for it in module.statements if it in self.counted[module]]
+        counted = [it.dump for it in module.statements if it in self.counted[module]]
         content = "\n".join(counted).encode(errors="backslashreplace") if module.statements else module.source
         return hashlib.sha256(content).hexdigest()
 
@@ -103,7 +108,7 @@ class Reach:
             return
         self.counted[module] = set()
         self._import(module.name.rpartition(".")[0])
-        used = {node.id for it in module.statements for node in ast.walk(it.node) if isinstance(node, ast.Name)}
+        used = {name for it in module.statements for name in it.names}
         for statement in module.statements:
             # An import that nothing uses is there for its effect.
             if statement.always_counts or (statement.is_import and not statement.binds & used):

@@ -136,6 +136,15 @@ class Statement:
         return bool(names) and (names[0] in self._own or names[-1] == "with_options")
 
     @cached_property
+    def dump(self) -> str:
+        """Its syntax tree as text, without comments and positions."""
+        return ast.dump(self.node)
+
+    @cached_property
+    def names(self) -> set[str]:
+        return {node.id for node in ast.walk(self.node) if isinstance(node, ast.Name)}
+
+    @cached_property
     def always_counts(self) -> bool:
         """Whether it can have another effect than binding its names."""
         node = self.node
