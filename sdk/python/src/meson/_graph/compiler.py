@@ -7,6 +7,7 @@ import json
 import os
 import sys
 from collections.abc import Callable
+from functools import cache, partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from .. import MesonError, flow, lowering, packages
@@ -16,6 +17,7 @@ from .._shipping import installed, left_behind, local_packages, seeds, syntax, t
 from .._shipping.code import describe
 from .._shipping.modules import Module
 from .._shipping.project import Project, steps_of
+from .._shipping.reach import Reach
 from .._values.forms import FLOAT, OBJECT
 from .._values.long import depth, to_text
 from .._values.uploads import Uploads
@@ -179,6 +181,7 @@ class Compiler:
         self._listed: set[str] = set()
         # The same without the copies of the project that scripts get.
         self._chosen: set[str] = set()
+        self._add_worktree = cache(partial(worktree.add, self.project.bundle))
         self._cells: Cells | None = None
 
     def definition(self, recorded: Recorded) -> dict[str, Any]:
@@ -214,7 +217,8 @@ class Compiler:
 
     def _add(self, call: Call, file: str) -> list[str]:
         if isinstance(file, worktree.Worktree):
-            paths = worktree.add(self.project.bundle, file.without)
+            paths = self._add_worktree(tuple(file.without))
+            self.project.copied.update(paths)
         else:
             paths = self.project.bundle.add(file, f"the file {file!r} of step {call.step.name}{call.place}")
             self._chosen.update(paths if file in call.step.files else ())
@@ -287,6 +291,9 @@ class Compiler:
             targets.refuse_changed_globals(reach)
         local_packages.add(definition, project.bundle)
         installed.add(definition, project, [module for module, _ in self.uploads.code])
+        # A script behaves as in a shell, and keeps what it writes.
+        scripts = [step.get("flavour") == "script" for step in steps_of(definition)]
+        reaches = [Reach(finder) if skips else reach for skips, reach in zip(scripts, reaches)]
         seeds.warn_about_seeds(definition, reaches)
         left_behind.warn_about_files(reaches, project.bundle)
         if self._cells:

@@ -63,6 +63,9 @@ class Project:
         self._import_path: dict[str, None] = {}
         # The classes and functions in the values that the user passes.
         self._passed: set[tuple[Module, str]] = set()
+        # The paths in the copy of the project that a `Script` gets.
+        self.copied: set[str] = set()
+        self._own_imports = Finder([], is_live)
         self._reads = cache(Reads)
         # The classes and functions in the values that each step may get, and whether it may get an alias. By its id.
         self._received: dict[int, tuple[set[tuple[Module, str]], bool]] = {}
@@ -148,8 +151,14 @@ class Project:
             file += "/__init__.py" if module.folders else "." + os.path.basename(module.file).partition(".")[2]
         else:
             file = os.path.relpath(module.file, module.import_folder).replace(os.sep, "/")
+        path = file if folder == "." else f"{folder}/{file}"
+        if path in self.copied:
+            # Only a folder that Python searches here, as for an editable install. Any other could hide modules.
+            if (found := self._own_imports.find(module.name)) and found.file == module.file:
+                self._import_path[folder] = None
+            return path
         if folder == ".":
-            return file
+            return path
         # A script, and the file of a call, find their neighbors without it.
         if (
             self._is_live
@@ -158,13 +167,15 @@ class Project:
             or module.import_folder in map(os.path.abspath, sys.path)
         ):
             self._import_path[folder] = None
-        return f"{folder}/{file}"
+        return path
 
     def _add_package(self, package: Module, path: str) -> None:
         """Adds all code and the small data of a package, because a package can load any of it."""
         folder, place = os.path.dirname(package.file), os.path.dirname(path)
         files = modules.package_files(folder)
         data = modules.small_data(files)
+        if self.bundle.path_of(package.file) in self.copied and package.name not in sys.modules:
+            data = [file for file in data if self.bundle.path_of(file) in self.copied]
         paths = {file: f"{place}/{os.path.relpath(file, folder).replace(os.sep, '/')}" for file, _ in files}
         for file in [*data, *filter(modules.is_code, paths)]:
             self.bundle.add_as(file, paths[file], f"the package {package.name}")

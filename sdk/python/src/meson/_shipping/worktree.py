@@ -43,6 +43,8 @@ def add(bundle: Bundle, without: Sequence[str]) -> list[str]:
     paths, total = [], 0
     sizes: Counter[str] = Counter()
     for path in _files(bundle.root, "", tuple(f"{it}/" for it in without), ()):
+        if path != path.encode(errors="replace").decode():
+            raise MesonError(f"cannot send {path!r}: its name is not UTF-8; rename it, or add it to .gitignore")
         paths.append(path)
         size = os.path.getsize(os.path.join(bundle.root, path))
         sizes[path.partition("/")[0]] += size
