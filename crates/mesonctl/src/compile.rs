@@ -222,7 +222,7 @@ impl Workflow {
             let cluster: ClusterView = client.get("/v1/cluster", &[]).await?;
             if cluster.version.is_some_and(|it| it < ClusterVersion::V4.0) {
                 return Err(Failure::input(
-                    "cannot keep the data in its regions: the cluster needs version 4 for `residency`; ask its operator to run `mesonctl cluster upgrade`",
+                    "cannot use the workflow: the cluster needs version 4 for one of its features, such as `residency` or a search over names with dots or dashes; ask its operator to run `mesonctl cluster upgrade`",
                 ));
             }
         }

@@ -14,7 +14,7 @@ use crate::logs::{self, LogFilter};
 use crate::paths::run_path;
 use crate::script_args::ScriptArgs;
 use crate::workflow::{self, SubmitOptions};
-use crate::{compile, explain, python, show};
+use crate::{compile, errors, explain, python, show};
 
 /// If the command has not started after this time, the user gets the reason.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -76,7 +76,7 @@ pub(crate) async fn run(
     }
 }
 
-/// Prints the log until the run ends, and then its result. Only the command writes to the standard output.
+/// Prints the log until the run ends, and then its result. Only the log goes to the standard output.
 async fn follow(client: &Client, id: &str) -> Result<(), Failure> {
     let all = LogFilter {
         step: None,
@@ -84,15 +84,21 @@ async fn follow(client: &Client, id: &str) -> Result<(), Failure> {
         attempt: None,
         stream: None,
     };
+    let mut shown = Vec::new();
     let mut log = Box::pin(logs::print(client, id, &all, true));
     tokio::select! {
         printed = &mut log => printed?,
-        _ = explain_waiting(client, id) => log.await?,
+        _ = explain_start(client, id, &mut shown) => log.await?,
     }
-    let RunDetail { run, .. } = client.get(&run_path(id)?, &[]).await?;
+    let RunDetail {
+        run, taken_over, ..
+    } = client.get(&run_path(id)?, &[]).await?;
+    print_new(taken_over, &mut shown);
     if run.state != "succeeded" {
-        let cause = run.error.as_deref().and_then(|it| it.lines().next());
-        let cause = cause.map(|it| format!(": {it}")).unwrap_or_default();
+        let cause = run.error.as_deref().filter(|it| !it.is_empty());
+        let cause = cause
+            .map(|it| format!(": {}", errors::line(it, false)))
+            .unwrap_or_default();
         return Err(Failure::RunFailed(format!(
             "run {id} {}{cause}\nto continue from its checkpoint, if it has one: mesonctl run --from {id} …",
             run.state
@@ -108,13 +114,22 @@ async fn follow(client: &Client, id: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn explain_waiting(client: &Client, id: &str) -> Result<(), Failure> {
+/// Prints what the run has taken over from an earlier one, and why it waits, if it does.
+async fn explain_start(client: &Client, id: &str, shown: &mut Vec<String>) -> Result<(), Failure> {
     tokio::time::sleep(PATIENCE).await;
     let path = run_path(id)?;
     let detail: RunDetail = client.get(&path, &[]).await?;
+    print_new(detail.taken_over, shown);
     if show::is_active(&detail.run.state) && detail.live.iter().all(|it| it.host.is_none()) {
         let explanation = client.get(&format!("{path}/explain"), &[]).await?;
         eprintln!("{}", explain::text(&explanation, None, false));
     }
     Ok(())
+}
+
+fn print_new(lines: Vec<String>, shown: &mut Vec<String>) {
+    for line in lines.iter().filter(|it| !shown.contains(it)) {
+        eprintln!("{line}");
+    }
+    *shown = lines;
 }
