@@ -214,7 +214,8 @@ impl Workdir {
         }
         let (mut kept, mut lost) = self.written(attempt).await.unwrap_or_default();
         let stored = self.stored.lock().unwrap_or_else(PoisonError::into_inner);
-        if !stored.contains(&attempt.layout.kept()) {
+        let is_kept = stored.contains(&attempt.layout.kept());
+        if !is_kept {
             lost.append(&mut kept);
         }
         if written::summary(&lost, written::LARGE_BYTES).is_none() {
@@ -233,6 +234,9 @@ impl Workdir {
             return;
         };
         let text = match succeeded || attempt.home.is_some() {
+            true if self.keeps() && !is_kept => format!(
+                "deleting files that the step has written: {names}; a stopped trial, or a task other than rank 0, keeps only its checkpoint"
+            ),
             true => format!(
                 "deleting files that the step has written: {names}; to keep them, make them outputs, or use `keep` for a script"
             ),
