@@ -9,17 +9,20 @@ function runsIn(...flags: string[]): string[] {
   return (JSON.parse(listed) as { items: { id: string }[] }).items.map(({ id }) => id);
 }
 
-test.beforeAll(async () => {
-  const file = fileURLToPath(new URL("demo/ranking.star", import.meta.url));
-  for (let rate = 1; rate <= 25; rate++) {
-    for (const depth of [2, 4])
-      mesonctl("run", file, "--key", `${rate}-${depth}`, "--param", `rate=${rate}`, "--param", `depth=${depth}`);
+test.beforeAll(async ({ request }) => {
+  mesonctl("deploy", fileURLToPath(new URL("demo/ranking.star", import.meta.url)));
+  for (const depth of [2, 4]) {
+    for (let rate = 1; rate <= 25; rate++) {
+      await expect(await request.post("/v1/workflows/flowers/runs", { data: { params: { rate, depth } } })).toBeOK();
+    }
   }
   await expect.poll(() => runsIn("--state", "succeeded")).toHaveLength(50);
 });
 
 // Other stories look for their runs at the top of the list.
-test.afterAll(() => runsIn().forEach((run) => mesonctl("delete", run)));
+test.afterAll(async ({ request }) => {
+  for (const run of runsIn()) await expect(await request.delete(`/v1/runs/${run}`)).toBeOK();
+});
 
 test("rank 50 runs by a logged metric, and compare them", async ({ page }) => {
   await page.goto("/runs?workflow=flowers");
