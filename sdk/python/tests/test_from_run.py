@@ -170,6 +170,26 @@ def test_step_after_a_changed_one_reads_its_table_again(project, options):
     assert re.search("query.*: not reused: earlier step fill changed", loop.printed)
 
 
+@pytest.mark.parametrize("cache", [False, True])
+def test_class_counts_for_others_only_in_a_cached_result(project, cache):
+    code = f"""
+    class Model:
+        size = 111
+
+    @step(cache={cache})
+    def build():
+        return Model()
+
+    @workflow(dynamic=True)
+    def flow():
+        return prepare(build())
+    """
+    loop, show = Loop(project, code), "from flow import flow; print(flow.compile().code['flow.py:prepare'])"
+    before = project.run("python", "-c", show)
+    loop.edit("111", "222")
+    assert (project.run("python", "-c", show) != before) == cache
+
+
 def test_search_repeats_no_epoch_until_its_result_changes(project):
     code = """
     @step(retries=0)

@@ -18,6 +18,7 @@ from .. import flow, pickles
 from .._runtime.functions import Function, unwrapped
 from .._shipping import targets
 from .._shipping.mentions import Mentions
+from .._shipping.project import UNCACHED
 from .._values.uploads import Uploads
 from ..bundle import Bundle
 from ..flow import Call, Recorded
@@ -83,9 +84,11 @@ def add_callees(recorded: Recorded, uploads: Uploads, add_workflow: Callable[...
             flow.recording().is_dynamic = True
             mentions = Mentions(workflow.__wrapped__)
             for step in filter(key_of, mentions.steps):
-                step = step.with_options(**{**missing_defaults(workflow.defaults, step._given), "cache": True})
+                defaults = missing_defaults(workflow.defaults, step._given)
+                first = "value" if step.cached or defaults.get("cache") else UNCACHED
+                step = step.with_options(**{**defaults, "cache": True})
                 # With inputs, its cache key has the classes of passed values, and no parameters.
-                flow.add(Call(step, dict.fromkeys(["value", *Function("", step, {}).arguments])))
+                flow.add(Call(step, dict.fromkeys([first, *Function("", step, {}).arguments])))
             steps = flow.calls(callees)
             for inner in mentions.workflows:
                 if inner.__wrapped__ not in flow.recording().workflows:

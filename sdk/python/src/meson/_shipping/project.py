@@ -28,6 +28,8 @@ _IMPORT_PATH = ".meson-path"
 _OUTSIDE = ".meson-modules"
 # Files in which a project may name its code, like `_target_: models.Net`.
 _CONFIGURATIONS = (".yaml", ".yml", ".toml", ".json", ".cfg", ".gin")
+# An input that marks a step in the catalog of a dynamic workflow: it has a key, but no `cache=True`.
+UNCACHED = "meson_uncached"
 
 Definition = dict[str, Any]
 
@@ -67,7 +69,8 @@ class Project:
         self.copied: set[str] = set()
         self._own_imports = Finder([], is_live)
         self._reads = cache(Reads)
-        # The classes and functions in the values that each step may get, and whether it may get an alias. By its id.
+        # For each step, by its id: the code in values from the user or the cache, and whether it may get an alias.
+        # A change of any other earlier step repeats it anyway.
         self._received: dict[int, tuple[set[tuple[Module, str]], bool]] = {}
 
     def finder(self, *first: str) -> Finder:
@@ -204,11 +207,12 @@ class Project:
         is_circle, has_loop, has_alias = (f'"{word}"' in text for word in ("carry", "for_each", "alias"))
         values = [set(reach.values) for reach in reaches]
         earlier = self._passed.union(*values * is_circle)
+        cached = self._passed.union(*(it.values for step, it in zip(steps, reaches) if _may_be_cached(step, it)))
         literals: dict[int, list[tuple[str, str]]] = {}
         for number, ((workflow, step), reach) in enumerate(zip(with_workflows(definition), reaches)):
             takes_values = "inputs" in step or has_loop
             received = earlier if takes_values else self._passed
-            self._received[id(step)] = received, has_alias and takes_values
+            self._received[id(step)] = received & cached, has_alias and takes_values
             earlier = earlier if values[number] <= earlier else earlier | values[number]
             if "cache" in step:
                 reach.add_all((module, (name,)) for module, name in received)
@@ -315,6 +319,14 @@ def with_workflows(definition: Definition) -> Iterator[tuple[Definition, dict[st
             yield from with_workflows(step["kind"]["workflow"]["definition"])
         if step:
             yield definition, step
+
+
+def _may_be_cached(step: dict[str, Any], reach: Reach) -> bool:
+    if "MESON_DYNAMIC_FUNCTION" in step.get("env", ()):
+        # It can set these options for any call.
+        dumps = [it.dump for counted in reach.counted.values() for it in counted]
+        return any("'cache'" in it or "'produces'" in it for it in dumps)
+    return "produces" in step or ("cache" in step and UNCACHED not in step.get("inputs", ()))
 
 
 def _literals(workflow: Definition) -> list[tuple[str, str]]:
