@@ -82,16 +82,9 @@ impl Waiting {
             if steps.contains(step.step.as_str())
                 && self.explained.insert((step.step.clone(), code))
             {
-                let more = reason
-                    .map(|it| &it.text)
-                    .into_iter()
-                    .chain(step.would_fit.first());
-                let more = more.filter(|it| !step.summary.contains(*it));
-                lines.push(
-                    more.fold(format!("{}: {}", step.step, step.summary), |line, it| {
-                        format!("{line}; {it}")
-                    }),
-                );
+                let more = reason.filter(|it| !step.summary.contains(&it.text));
+                let more = more.map(|it| format!("; {}", it.text)).unwrap_or_default();
+                lines.push(format!("{}: {}{more}", step.step, step.summary));
             }
         }
         lines

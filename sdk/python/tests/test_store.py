@@ -18,7 +18,7 @@ from meson.client import ApiError, Client
 
 MIB = 1 << 20
 TRAINING = """
-import os, random, subprocess, meson
+import random, subprocess, meson
 
 @meson.step(retries=0)
 def fit(url):
@@ -31,7 +31,7 @@ def fit(url):
         (folder / "head").write_bytes(bytes([epoch]) * (2 << 20))
         meson.checkpoint()
         if epoch == 0:
-            subprocess.run([os.environ["CONTROL"], "--url", url, "backup", "backup"], check=True)
+            subprocess.run([MESONCTL, "--url", url, "backup", "backup"], check=True)
     raise ValueError
 
 @meson.workflow
@@ -59,14 +59,14 @@ def store(project: Project, *arguments: str) -> Any:
 
 
 def test_only_replaced_checkpoints_without_a_backup_are_freed(own: Project, mesonctl: str) -> None:
-    own.write({"flow.py": TRAINING.replace('os.environ["CONTROL"]', repr(mesonctl))})
+    own.write({"flow.py": TRAINING.replace("MESONCTL", repr(mesonctl))})
     assert "ValueError" in own.error("mesonctl", "run", "flow.py", "--wait", "-p", f"url={own.url}")
     before = store(own)
     assert {it["kind"]: it["bytes"] // MIB for it in before["holders"]} == {"run": 11, "backups": 11}
     assert before["used_bytes"] < 15 * MIB, "the two checkpoints share a chunk"
     assert store(own, "free", "--yes")["freed_bytes"] == before["replaced_checkpoint_bytes"] > 4 * MIB
     assert store(own)["holders"] == before["holders"]
-    own.run("mesonctl", "retry", "last")
+    own.run("mesonctl", "run", "flow.py", "--from", "last", "--wait", "-p", f"url={own.url}")
     assert own.run("python", "-c", "import meson; print(meson.Run('last').result)") == "3"
     own.run("mesonctl", "delete", "--where", "workflow == 'flow'", "--yes")
     store(own, "free", "--yes")

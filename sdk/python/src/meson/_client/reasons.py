@@ -49,6 +49,6 @@ def _lines(run: dict[str, Any]) -> Iterator[tuple[tuple[str, str], str]]:
         yield ("", run["state"]), run["summary"]
     for step in run["steps"]:
         reasons, summary = step["reasons"][:1], step["summary"]
-        more = [text for text in [it["text"] for it in reasons] + step["would_fit"][:1] if text not in summary]
+        more = [it["text"] for it in reasons if it["text"] not in summary]
         code = reasons[0]["code"] if reasons else step["state"]
         yield (step["step"], code), "; ".join([f"{step['step']}: {summary}", *more])
