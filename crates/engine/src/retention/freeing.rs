@@ -11,8 +11,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::join_all;
+use futures::future::{join_all, try_join_all};
 use meson_artifacts::{Digest, Store, while_announced};
+use meson_consensus::Shard;
 use meson_core::ids::RunId;
 use meson_core::units::Timestamp;
 use meson_core::version::ClusterVersion;
@@ -101,21 +102,10 @@ pub(super) async fn holders(
 ) -> Result<BTreeMap<Holder, BTreeSet<Digest>>, EngineError> {
     let mut holders: BTreeMap<Holder, BTreeSet<Digest>> = BTreeMap::new();
     let shards = node.shards();
-    for shard in shards {
-        let mut from = None;
-        loop {
-            let page = node.call_shard(shard, ReadHolders { from }).await?;
-            for (holder, digests) in page.holders {
-                let found = Vec::from_iter(digests.iter().filter(|it| wanted.contains(it)));
-                if !found.is_empty() {
-                    holders.entry(holder).or_default().extend(found);
-                }
-            }
-            from = page.next;
-            if from.is_none() {
-                break;
-            }
-        }
+    // The leaders may be in other regions.
+    let pages = Vec::from_iter(shards.iter().map(|it| holders_in(node, it, wanted)));
+    for (holder, found) in try_join_all(pages).await?.into_iter().flatten() {
+        holders.entry(holder).or_default().extend(found);
     }
     // Other coordinators may already use new shards.
     if shards.len() < usize::from(node.topology().widest().shards()) {
@@ -125,6 +115,25 @@ pub(super) async fn holders(
         });
     }
     Ok(holders)
+}
+
+async fn holders_in(
+    node: &Node,
+    shard: &Shard,
+    wanted: &BTreeSet<Digest>,
+) -> Result<Vec<(Holder, Vec<Digest>)>, EngineError> {
+    let (mut holders, mut from) = (Vec::new(), None);
+    loop {
+        let page = node.call_shard(shard, ReadHolders { from }).await?;
+        for (holder, digests) in page.holders {
+            let found = Vec::from_iter(digests.iter().filter(|it| wanted.contains(it)));
+            holders.extend((!found.is_empty()).then_some((holder, found)));
+        }
+        from = page.next;
+        if from.is_none() {
+            return Ok(holders);
+        }
+    }
 }
 
 /// Reads the stores before the state, so that each label is older than the references.
@@ -162,9 +171,12 @@ async fn find(node: &Node, stores: &[Store], scope: &Scope) -> Result<Finding, E
     // Before the survey, which then has all references of the other runs.
     let mut active = Vec::new();
     if let Scope::OlderThan(_) = scope {
-        for shard in node.shards() {
-            active.extend(node.call_shard(shard, OldestActiveRun {}).await?);
-        }
+        let calls = Vec::from_iter(
+            node.shards()
+                .iter()
+                .map(|it| node.call_shard(it, OldestActiveRun {})),
+        );
+        active.extend(try_join_all(calls).await?.into_iter().flatten());
     }
     let survey = survey(node, stores).await?;
     let (unused, active_run) = match scope {
