@@ -3,9 +3,12 @@
 `cargo xtask bench --only dynamic` prepares everything and calls it. Arguments select parts by their names.
 """
 
+import atexit
 import os
+import shutil
 import statistics
 import sys
+import tempfile
 import time
 from typing import Any
 
@@ -66,10 +69,10 @@ def _with_prefect() -> Any:
 
 
 def chain() -> None:
-    import tempfile
-
-    home = tempfile.TemporaryDirectory()
-    os.environ.update(PREFECT_HOME=home.name, PREFECT_SERVER_ANALYTICS_ENABLED="false", DO_NOT_TRACK="1")
+    # Prefect stops its server at the exit, and needs the folder until then.
+    home = tempfile.mkdtemp()
+    atexit.register(shutil.rmtree, home)
+    os.environ.update(PREFECT_HOME=home, PREFECT_SERVER_ANALYTICS_ENABLED="false", DO_NOT_TRACK="1")
     os.environ.update(PREFECT_LOGGING_LEVEL="ERROR", PREFECT_SERVER_EPHEMERAL_STARTUP_TIMEOUT_SECONDS="120")
     sides = [lambda: dynamic.submit(calls=CHAIN).result, lambda: graph.submit().result, _with_prefect()]
     # The first round starts the servers and the workers.
