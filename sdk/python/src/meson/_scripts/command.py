@@ -106,6 +106,6 @@ def _values(name: str, text: str) -> Any:
 
 
 def _exact(text: str) -> object:
-    """Returns a number only if the command then gets the same text. So `1.10` and `007` stay as they are."""
+    """Returns a number for a rate like `5e-4`, or if the command then gets the same text. `1.10` and `007` stay."""
     is_number = re.fullmatch(r"-?\d{1,15}(\.\d+)?", text) and str(_json(text)) == text
-    return _json(text) if is_number else text
+    return _json(text) if is_number or re.fullmatch(r"-?[1-9](\.\d{1,9})?e-\d\d?", text) else text
