@@ -170,6 +170,64 @@ def test_step_after_a_changed_one_reads_its_table_again(project, options):
     assert re.search("query.*: not reused: earlier step fill changed", loop.printed)
 
 
+def test_dynamic_call_notices_changed_and_removed_calls(project):
+    code = """
+    @step
+    def table(text):
+        return (HOME / "table").write_text(text) if text else (HOME / "table").read_text()
+
+    @workflow(dynamic=True)
+    def flow():
+        return [table(it) for it in ("raw", "clean", "")][-1]
+    """
+    loop = Loop(project, code)
+    first = loop.run()
+    loop.edit('"clean"', '"cleaner"')
+    assert loop.run("--from", first.id).result == "cleaner"
+    loop.edit('"cleaner", ', "")
+    loop.run("--from", first.id)
+    assert "table (1 of 2): not reused: earlier step table changed" in loop.printed
+
+
+def test_dynamic_function_gets_no_released_lease(project):
+    code = """
+    @step
+    def lease():
+        (HOME / "lease").write_text("held")
+        return "lease"
+
+    @step(retries=0)
+    def use(name):
+        return (HOME / name).read_text() + typo
+
+    @step(retries=0, cleanup=True)
+    def release(name):
+        (HOME / name).unlink()
+
+    @workflow(dynamic=True)
+    def flow():
+        name = lease()
+        try:
+            return use(name)
+        finally:
+            release(name)
+    """
+    loop = Loop(project, code)
+    run = loop.run()
+    for old, new in [("typo", "' once'"), ("' once'", "' twice'")]:
+        loop.edit(old, new)
+        run = loop.run("--from", run.id)
+        assert run.result == "held" + new.strip("'")
+        assert not (project.folder / "lease").exists()
+
+
+def test_shell_script_depends_on_the_variables_it_names(project):
+    project.write({"show.sh": "echo ${RATE}"})
+    project.run("mesonctl", "run", "--", "sh", "show.sh", RATE="1")
+    done = project.start("mesonctl", "run", "--from", "last", "--", "sh", "show.sh", RATE="2")
+    assert "environment variable RATE changed" in done.stderr
+
+
 @pytest.mark.parametrize("cache", [False, True])
 def test_class_counts_for_others_only_in_a_cached_result(project, cache):
     code = f"""
@@ -213,6 +271,7 @@ def test_search_repeats_no_epoch_until_its_result_changes(project):
     loop.edit("raet", "rate")
     fixed = loop.run("--from", failed.id)
     assert fixed.result == 1
+    assert "with the scores of the earlier code" in loop.printed
     assert before
     assert not {*loop.notes} & {*before}, loop.printed
 

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::calls::Calls;
 use super::effects::{Effects, Side};
 use super::key::{Key, changes, iteration};
-use super::roles::{has_own_key, takes_over};
+use super::roles::{has_effects, has_own_key, takes_over};
 use crate::definition::StepKind;
 use crate::ids::{Instance, NodeId, TaskId};
 use crate::run::input::Taken;
@@ -18,7 +19,6 @@ use crate::run::records::{MemoryRecords, Records};
 use crate::run::result::Reuse;
 use crate::run::scope::Scope;
 use crate::run::state::{State, header};
-use crate::units::Timestamp;
 
 /// An ended run in memory.
 pub struct Earlier {
@@ -71,6 +71,7 @@ impl Earlier {
     pub fn new(plan: Arc<Plan>, records: MemoryRecords) -> Option<Self> {
         let header = Arc::new(header(&records)?.into_owned());
         let (mut free, mut effects) = (BTreeMap::<_, BTreeSet<_>>::new(), Effects::default());
+        effects.calls = Calls::of(&records);
         let state = State::new(&plan, &records);
         for (key, record) in records.iter() {
             if let (RecordKey::Instance(at), Record::Step(record)) = (key, record)
@@ -82,9 +83,8 @@ impl Earlier {
                 free.entry((at.node, values))
                     .or_default()
                     .insert(at.clone());
-                if let Some(end) = record.ended_at.filter(|_| has_result(record)) {
-                    let first: &mut Timestamp = effects.first_ends.entry(at.node).or_insert(end);
-                    *first = end.min(*first);
+                if has_result(record) && plan.step(at.node).is_some_and(has_effects) {
+                    effects.calls.expect(&plan, at);
                 }
             }
         }
@@ -131,6 +131,7 @@ impl Earlier {
             return (is_call && self.plan.function().is_some()).then_some(same_place);
         };
         let old = equal.take(&same_place).or_else(|| equal.pop_first())?;
+        self.effects.calls.meet(&self.plan, &old);
         self.paired.insert(new.at.clone(), old.clone());
         Some(old)
     }
@@ -225,8 +226,9 @@ impl Earlier {
         if [old, new]
             .iter()
             .any(|it| !it.plan.releases(it.at.node).is_empty())
+            || self.effects.calls.is_released(old.plan, old.at)
         {
-            return Taken::not("a cleanup step releases its result");
+            return Taken::not("it cleans up, or a cleanup step releases its result");
         }
         if [old, new]
             .iter()

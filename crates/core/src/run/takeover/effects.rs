@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::calls::Calls;
 use super::order::{precedes, shared_path, shared_repeat, uses};
 use super::roles::has_effects;
 use crate::ids::{Instance, IterPath, NodeId};
@@ -11,7 +12,6 @@ use crate::run::plan::Plan;
 use crate::run::record::StepState;
 use crate::run::records::Records;
 use crate::run::state::{step_record, summary};
-use crate::units::Timestamp;
 
 /// An instance in one of the two runs.
 #[derive(Clone, Copy)]
@@ -57,8 +57,8 @@ pub(super) struct Effects {
     pub(super) changed: BTreeSet<Instance>,
     /// Its instances that the earlier run has not finished.
     pub(super) added: BTreeSet<Instance>,
-    /// When each step of the earlier run had its first result.
-    pub(super) first_ends: BTreeMap<NodeId, Timestamp>,
+    /// The calls of the earlier run.
+    pub(super) calls: Calls,
     /// The answers of [`uses`].
     used: BTreeMap<(NodeId, NodeId), bool>,
 }
@@ -77,27 +77,37 @@ impl Effects {
     /// Returns the name of a step before the instance that has done other work than in the earlier run.
     pub(super) fn before(&mut self, old: Side<'_>, new: Side<'_>) -> Option<String> {
         let mut present = new.plan.definition().steps();
-        let differs = present.find(|(node, it)| {
-            *node != new.at.node && has_effects(it) && self.differs(old, new, *node, &it.name)
-        });
+        let differs =
+            present.find(|(node, it)| has_effects(it) && self.differs(old, new, *node, &it.name));
         let removed = || {
-            old.plan.definition().steps().find(|(node, it)| {
+            if old.plan.function().is_some() {
+                return old.plan.step(self.calls.missing_before(old.plan, old.at)?);
+            }
+            old.plan.definition().steps().map(|it| it.1).find(|it| {
                 has_effects(it)
                     && new.plan.step_named(&it.name).is_none()
-                    && self.came_before(old, *node, &it.name)
+                    && old.runs_before(&it.name) > 0
             })
         };
-        differs.or_else(removed).map(|(_, it)| it.name.clone())
+        differs
+            .map(|it| it.1)
+            .or_else(removed)
+            .map(|it| it.name.clone())
     }
 
-    fn came_before(&self, old: Side<'_>, step: NodeId, name: &str) -> bool {
-        if old.plan.function().is_none() {
-            return old.runs_before(name) > 0;
-        }
-        let entered_at = step_record(old.records, old.at).map(|it| it.entered_at);
-        self.first_ends
-            .get(&step)
-            .is_some_and(|it| Some(*it) <= entered_at)
+    /// Returns whether an earlier dynamic call of the same step has done other work, and had ended before the instance.
+    fn follows_own_change(&self, new: Side<'_>) -> bool {
+        let [first, own] = [0, 1].map(|depth| Instance {
+            node: new.at.node,
+            path: new.at.path.prefix(depth),
+        });
+        let entered_at = step_record(new.records, new.at).map(|it| it.entered_at);
+        let earlier = [&self.changed, &self.added].map(|it| it.range(&first..&own));
+        let mut records = earlier
+            .into_iter()
+            .flatten()
+            .filter_map(|it| step_record(new.records, it));
+        records.any(|it| it.state == StepState::Succeeded && it.ended_at <= entered_at)
     }
 
     fn differs(&mut self, old: Side<'_>, new: Side<'_>, step: NodeId, name: &str) -> bool {
@@ -111,7 +121,13 @@ impl Effects {
         let has_run = || summary(new.records, step).count(StepState::Succeeded) > 0;
         // Only the function knows the order of its calls, so each one that has ended counts.
         if new.plan.function().is_some() {
+            if step == new.at.node {
+                return has_run() && self.follows_own_change(new);
+            }
             return (is_changed || is_added) && has_run();
+        }
+        if step == new.at.node {
+            return false;
         }
         let is_before = repeat.is_some() || precedes(new.plan, step, new.at.node);
         if is_before && is_changed {

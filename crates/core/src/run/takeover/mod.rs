@@ -8,6 +8,7 @@
 //!
 //! Ordinary runs store no keys. The keys of both runs are computed from their records when the new run reaches a step.
 
+mod calls;
 mod earlier;
 mod effects;
 mod key;
@@ -94,12 +95,17 @@ fn lines(plan: &Plan, records: &dyn Records, node: NodeId, name: &str) -> Vec<St
         None,
         REPORTED,
     );
+    let is_search = plan.step(node).is_some_and(|it| it.search.is_some());
     let mut counts = BTreeMap::<String, usize>::new();
     for (_, record) in &read {
         let Record::Step(record) = record else {
             continue;
         };
         let text = match record.reuse.as_deref() {
+            Some(Reuse::Checkpoint { run, .. }) if is_search => format!(
+                "continued from a checkpoint of run {run}, with the scores of the earlier code; if your change alters \
+                 scores, start the search from its beginning"
+            ),
             Some(Reuse::Checkpoint { run, .. }) if read.len() > 1 => {
                 format!("continued from a checkpoint of run {run}")
             }

@@ -91,6 +91,8 @@ class Fragment:
         return value
 
     def _separate(self, call: Call) -> None:
+        # The function decides when a step runs, for example in a `finally` block.
+        call.fields.pop("cleanup", None)
         call.arguments = {name: self._argument(name, value) for name, value in call.arguments.items()}
         if call.step.awaited:
             if not all(isinstance(it, Future) for it in call.step.awaited):

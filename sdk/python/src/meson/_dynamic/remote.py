@@ -106,6 +106,7 @@ class Remote(Caller):
 
     def _submit(self, fragment: Fragment, result: flow.Call, pending: Pending) -> None:
         is_in_handler = sys.exc_info()[1] is not None
+        may_release = is_in_handler or guards.is_cleaning_up(Caller.run.__code__)
         if self._is_cancelled and not is_in_handler:
             self.stop()
         if self._journal.cancelled_at == self._position and not self._is_cancelled:
@@ -118,7 +119,7 @@ class Remote(Caller):
                 "fingerprint": fingerprints.of_arguments(fragment.arguments),
                 "place": fragment.place,
                 "is_in_handler": is_in_handler,
-                "releases": self._sources(fragment) if is_in_handler else [],
+                "releases": self._sources(fragment) if may_release else [],
                 "is_guarded": guards.is_guarded(Caller.run.__code__),
             }
             # The function may change or delete the files before the call starts.
@@ -146,6 +147,8 @@ class Remote(Caller):
             it for it in fragment.arguments.values() if not isinstance(it, (bool, type(None))) and not [*futures_in(it)]
         ]
         for call in reversed(self._calls):
+            if not values:
+                break
             result = call.outputs.get(RESULT, call.outputs)
             parts = [result, *(result.values() if isinstance(result, dict) else ())]
             if any(it in parts for it in values):

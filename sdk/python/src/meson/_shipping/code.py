@@ -14,7 +14,7 @@ from collections.abc import Set
 from functools import cache
 from typing import Any
 
-from .keys import variables_digest
+from .keys import OF_TERMINAL, variables_digest
 from .project import Definition, Project, argv_of, with_workflows
 
 Step = dict[str, Any]
@@ -26,6 +26,7 @@ _NAMED = 4
 # See `MAX_CODE_BYTES` in crates/engine/src/runs/submit.rs. The remaining steps depend on the whole bundle.
 _MAX_BYTES = 60_000
 _PARAMETERS = "(parameters "
+_SHELL_VARIABLE = re.compile(rb"\$\{?([A-Za-z_]\w*)")
 _VARIABLE = re.compile(rb"""(?:environ(?:\[|\.get\()|getenv\()\s*["'](\w+)""")
 
 
@@ -58,6 +59,8 @@ def describe(
             key = dict(all_code(is_function))
         if is_function or not key:
             key = {**_key(project, {"name": definition["name"], **around}, step, same[-1][1], whole), **key}
+        if not is_function:
+            key.update(_shell_variables(project, step, definition["name"]))
         entry = _entry(key)
         size += len(json.dumps({name: entry}))
         if size > _MAX_BYTES:
@@ -72,6 +75,15 @@ def _unparsed(project: Project, without: set[str], salt: str) -> dict[str, str]:
     quoted = {it.decode() for path, text in files.items() if path.endswith(".py") for it in _VARIABLE.findall(text)}
     key = {f"${it}": variables_digest(it, set(), salt) for it in quoted if it in os.environ}
     return {**key, **{path: project.bundle.digest(path) for path in files}}
+
+
+def _shell_variables(project: Project, step: Step, salt: str) -> dict[str, str]:
+    """Returns the key for the variables of this terminal that a command or a shell script names."""
+    texts = [file[1] for path, file in project.bundle.files.items() if path.endswith((".sh", ".bash"))]
+    names = {
+        it.decode() for text in [json.dumps(step["kind"]).encode(), *texts] for it in _SHELL_VARIABLE.findall(text)
+    }
+    return {f"${it}": variables_digest(it, set(step["env"]), salt) for it in names if not OF_TERMINAL.fullmatch(it)}
 
 
 def _name(project: Project, workflow: Definition, step: Step) -> str:

@@ -33,7 +33,7 @@ _UNPICKLERS = {"cloudpickle", "dill", "joblib", "pickle", "torch"}
 # New interpreters have no observer.
 _POOLS = {"ProcessPoolExecutor", "Parallel", "multiprocessing", "subprocess"}
 # These differ between terminals, so they count only if the code reads them by their names.
-_OF_TERMINAL = re.compile(r"_|(OLD)?PWD|SHLVL|COLUMNS|LINES|WINDOWID|\w*_SESSION(_ID)?|(SSH_|TMUX|VSCODE_|JPY_)\w*")
+OF_TERMINAL = re.compile(r"_|(OLD)?PWD|SHLVL|COLUMNS|LINES|WINDOWID|\w*_SESSION(_ID)?|(SSH_|TMUX|VSCODE_|JPY_)\w*")
 # Marks a step without `cache=True`, whose attempts have no observer.
 UNOBSERVED = "unobserved"
 # The limit for variables that are not set, and that the code only seems to name. Each needs room in the definition.
@@ -104,7 +104,7 @@ class Key:
             starts = ["", *(text for text in texts if text.endswith("_"))]
             fields = {f"{start}{field}".upper() for start in starts for field in words | named}
             present |= {name for name in os.environ if name.upper().partition("__")[0] in fields}
-        present = {name for name in present if not _OF_TERMINAL.fullmatch(name)}
+        present = {name for name in present if not OF_TERMINAL.fullmatch(name)}
         if PASSED in patterns:
             guesses.update(filter(is_variable, texts))
             is_observed = is_function and not words & _POOLS and self._step.get("gang", {}).get("tasks", 1) == 1
@@ -127,7 +127,7 @@ def variables_digest(pattern: str, own: set[str], salt: str) -> str:
     """Steps on this machine get the variables of this process, except Meson's and their own ones."""
     names = {pattern}
     if "*" in pattern:
-        names = {name for name in os.environ if fnmatchcase(name, pattern) and not _OF_TERMINAL.fullmatch(name)}
+        names = {name for name in os.environ if fnmatchcase(name, pattern) and not OF_TERMINAL.fullmatch(name)}
     values = {it: os.environ[it] for it in sorted(names - own) if it in os.environ and not it.startswith("MESON_")}
     return _slow_digest(json.dumps(values), salt) if values else ""
 
