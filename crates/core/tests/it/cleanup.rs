@@ -162,6 +162,27 @@ fn finish(world: &mut World, failing: &str) -> String {
 }
 
 #[test]
+fn retry_from_before_a_skipped_cleanup_acquires_again() {
+    let mut world = World::begin(machine("release ${{ up.out }}").define());
+    while let Some(place) = world.live_names().pop() {
+        match place.as_str() {
+            "down" | "report" => world.fail_with(&place, "no"),
+            _ => drop(world.succeed(&place)),
+        }
+    }
+    world.feed(Input::Skip {
+        node: world.node("down"),
+        path: None,
+        by: "ada".to_owned(),
+    });
+    world.feed(Input::Retry {
+        from: Some(world.node("train")),
+        after: None,
+    });
+    assert_eq!(finish(&mut world, ""), "down mount report train up");
+}
+
+#[test]
 fn retry_repeats_what_a_cleanup_step_has_released() {
     let flow = || machine("release ${{ up.out }}");
     for (flow, failing, from, expected) in [

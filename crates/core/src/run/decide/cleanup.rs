@@ -57,10 +57,13 @@ impl Transition<'_> {
                 return false;
             };
             let is_repeated = |work: &Instance| !state.is_done(work) || state.is_current(work);
+            // A retry from an earlier step takes back the skip of the cleanup.
+            let is_skipped = state
+                .step(&cleanup)
+                .is_some_and(|it| it.state == StepState::Skipped);
             ran.attempt.0 > 0
-                && [ran.state, step.state]
-                    .iter()
-                    .all(|it| *it != StepState::Skipped)
+                && !is_skipped
+                && step.state != StepState::Skipped
                 && (step.generation..state.generation()).contains(&ran.generation)
                 && self.work_before(&cleanup).iter().any(is_repeated)
         };
