@@ -1,6 +1,6 @@
 //! No attempt is preempted by a request that already waited at its launch.
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail};
 use meson_core::{ids::TaskId, run::Failure};
 use meson_engine::Engine;
 use meson_protocol::api::EventView;
@@ -14,6 +14,32 @@ pub(super) async fn story(users: Users) -> Result<String> {
     // After a fault, requests reach the new broker in any order.
     users.until_faults_are_over().await;
     users.until_upgraded().await;
+    let terms = async || {
+        let read = async |engine: Engine, ()| {
+            Ok(Vec::from_iter(
+                engine.cluster().shards.iter().map(|it| it.term),
+            ))
+        };
+        users.request((), read).await.0
+    };
+    let before = terms().await;
+    let mut outcome = compete(&users, "first").await?;
+    // They also do when leaders move to a replaced member.
+    if matches!(outcome, Outcome::Waste(_)) && terms().await != before {
+        outcome = compete(&users, "second").await?;
+    }
+    match outcome {
+        Outcome::Preemptions(count) => Ok(format!("{count} preemptions")),
+        Outcome::Waste(text) => bail!(text),
+    }
+}
+
+enum Outcome {
+    Preemptions(usize),
+    Waste(String),
+}
+
+async fn compete(users: &Users, round: &str) -> Result<Outcome> {
     let mut runs = Vec::new();
     for (owner, name, terms) in [
         ("ml", "patient", "preemptible = True"),
@@ -26,7 +52,9 @@ pub(super) async fn story(users: Users) -> Result<String> {
         ))?;
         runs.push((
             name,
-            users.submit(owner, &definition, name, json!({})).await,
+            users
+                .submit(owner, &definition, format!("{name}-{round}"), json!({}))
+                .await,
         ));
         users.rest(1_500).await;
     }
@@ -36,7 +64,8 @@ pub(super) async fn story(users: Users) -> Result<String> {
         let summary = users
             .runs(name)
             .await
-            .pop()
+            .into_iter()
+            .find(|it| it.id == run)
             .context("the list lacks a run")?;
         let read = async |engine: Engine, run| read_run(&engine, run).await;
         events.extend(users.request(summary, read).await.0.1.events);
@@ -77,14 +106,15 @@ pub(super) async fn story(users: Users) -> Result<String> {
         let is_waste = launched
             .zip(requested)
             .is_some_and(|(launched, requested)| launched.0 > requested.0 + ON_ITS_WAY_MS);
-        ensure!(
-            !is_waste,
-            "{by} already waited at the launch of {}",
-            victim.text
-        );
+        if is_waste {
+            return Ok(Outcome::Waste(format!(
+                "{by} already waited at the launch of {}",
+                victim.text
+            )));
+        }
         preempted += 1;
     }
-    Ok(format!("{preempted} preemptions"))
+    Ok(Outcome::Preemptions(preempted))
 }
 
 /// The most time between the start of an attempt and its arrival at the broker. It is shorter than a step.
