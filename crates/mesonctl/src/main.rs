@@ -183,7 +183,8 @@ async fn run(mut cli: Cli) -> Result<(), Failure> {
             if let Some(run) = &mut options.from.from {
                 *run = run_names::resolve(&client()?, run).await?;
             }
-            let Some(workflow) = workflow.or_else(|| script::as_workflow(&script)) else {
+            let Some(workflow) = workflow.or(script::as_workflow(&client()?, &script).await?)
+            else {
                 return Box::pin(script::run(&client()?, &script, &params.params, options)).await;
             };
             workflow::start(&client()?, &workflow, &params.params, options).await

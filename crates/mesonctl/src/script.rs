@@ -11,7 +11,7 @@ use crate::arguments::Arguments;
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::logs::{self, LogFilter};
-use crate::paths::run_path;
+use crate::paths::{run_path, workflow_path};
 use crate::script_args::ScriptArgs;
 use crate::workflow::{self, SubmitOptions};
 use crate::{compile, errors, explain, python, show};
@@ -21,24 +21,55 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// The exit code of a process that SIGINT has ended.
 const INTERRUPTED: i32 = 130;
 
-/// Returns the workflow in `mesonctl run -- train.star`: a single word that is not a program.
-pub(crate) fn as_workflow(args: &ScriptArgs) -> Option<String> {
-    let [word] = &args.command[..] else {
-        return None;
-    };
-    let is_executable = |path: &Path| {
-        (path.metadata()).is_ok_and(|it| it.is_file() && it.permissions().mode() & 0o111 != 0)
-    };
-    let is_program = match word.contains('/') {
-        true => is_executable(Path::new(word)) && !word.ends_with(".star"),
-        false => std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default())
-            .any(|folder| is_executable(&folder.join(word))),
-    };
+/// Returns the workflow in `mesonctl run -- train.star`: a single word that names a workflow, or is not a program.
+pub(crate) async fn as_workflow(
+    client: &Client,
+    args: &ScriptArgs,
+) -> Result<Option<String>, Failure> {
     let without_options = ScriptArgs {
         command: args.command.clone(),
         ..ScriptArgs::default()
     };
-    (!is_program && *args == without_options).then(|| word.clone())
+    match &args.command[..] {
+        [word]
+            if *args == without_options
+                && (!is_program(word) || is_registered(client, word).await?) =>
+        {
+            Ok(Some(word.clone()))
+        }
+        _ => Ok(None),
+    }
+}
+
+async fn is_registered(client: &Client, word: &str) -> Result<bool, Failure> {
+    let Ok(path) = workflow_path(word) else {
+        return Ok(false);
+    };
+    match client.get::<serde_json::Value>(&path, &[]).await {
+        Err(Failure::Input(_)) => Ok(false),
+        answer => answer.map(|_| true),
+    }
+}
+
+fn is_program(word: &str) -> bool {
+    let has_workflow = |text: String| {
+        ["@workflow", "@meson.workflow"]
+            .iter()
+            .any(|it| text.contains(it))
+    };
+    if word.ends_with(".star")
+        || (word.ends_with(".py") && std::fs::read_to_string(word).is_ok_and(has_workflow))
+    {
+        return false;
+    }
+    let is_executable = |path: &Path| {
+        (path.metadata()).is_ok_and(|it| it.is_file() && it.permissions().mode() & 0o111 != 0)
+    };
+    match word.contains('/') {
+        true => is_executable(Path::new(word)),
+        false => std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default())
+            .any(|folder| is_executable(&folder.join(word))),
+    }
 }
 
 pub(crate) async fn run(

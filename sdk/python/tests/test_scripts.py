@@ -64,6 +64,12 @@ def test_large_project_is_refused_until_it_is_ignored(project):
     project.run("mesonctl", "run", "--detach", "--", "true")
 
 
+def test_workflow_wins_over_a_program_with_its_name(project):
+    project.write({"w.star": "workflow(name = 'uname', flow = noop(name = 'nothing'))"})
+    project.run("mesonctl", "deploy", "w.star")
+    assert project.run("mesonctl", "run", "--", "uname").startswith("uname-")
+
+
 def test_failed_command_continues_in_its_own_folder(project):
     script = """
         import meson, os
