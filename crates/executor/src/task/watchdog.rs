@@ -8,13 +8,14 @@ use std::time::{Duration, SystemTime};
 
 use meson_core::units::Duration as CoreDuration;
 use meson_protocol::heartbeat::{HEARTBEAT_EVERY, Heartbeat, Instruction, MAX_STACKS_BYTES};
+use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Attempt;
 use crate::coordinators::REQUEST_TIMEOUT;
 use crate::failure::truncate;
 use crate::folder::Folder;
-use crate::layout::METRICS;
+use crate::layout::{METRICS, STACKS};
 use crate::masking::Masker;
 use crate::stacks;
 
@@ -25,6 +26,9 @@ const SHORTEST_PAUSE: Duration = Duration::from_millis(250);
 const CHECKS: u32 = 10;
 /// How long a hung task waits for the stacks of its gang.
 const GANG_PATIENCE: Duration = HEARTBEAT_EVERY.saturating_mul(3);
+
+/// An executor sends one heartbeat at a time that only polls for requests. So busy coordinators get fewer of them.
+static POLLS: Semaphore = Semaphore::const_new(1);
 
 /// The lengths of the streams and the times of the files that a working step changes.
 type Traces = ([u64; 3], [Option<SystemTime>; 2]);
@@ -107,7 +111,17 @@ impl<'a> Watchdog<'a> {
                 max_silence_ms: of_gang.map(|it| it.0),
                 ..Heartbeat::default()
             };
-            match self.send(&beat).await {
+            let instruction = match of_gang {
+                Some(_) => self.send(&beat).await,
+                // Only Python has stacks, so other tasks need not be quick.
+                None if start.elapsed() < HEARTBEAT_EVERY
+                    && training.entry(STACKS).symlink_metadata().is_err() =>
+                {
+                    None
+                }
+                None => self.poll(&beat, longest).await,
+            };
+            match instruction {
                 Some(Instruction::LogStacks | Instruction::Stop) => return,
                 Some(Instruction::SendStacks) => {
                     beat.stacks = Some(self.stacks(training).await);
@@ -146,6 +160,12 @@ impl<'a> Watchdog<'a> {
         let mut stacks = self.attempt.with_short_paths(&stacks);
         truncate(&mut stacks, MAX_STACKS_BYTES);
         stacks
+    }
+
+    /// Leaves out the heartbeat if its turn does not come `within` this time.
+    async fn poll(&self, beat: &Heartbeat, within: Duration) -> Option<Instruction> {
+        let _turn = timeout(within, POLLS.acquire()).await.ok()?.ok()?;
+        self.send(beat).await
     }
 
     /// Returns `None` if no coordinator has accepted the heartbeat.
