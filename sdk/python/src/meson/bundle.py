@@ -17,8 +17,8 @@ SAME_PACKAGES = ".meson-packages/requirements.txt"
 
 # See `MAX_BUNDLE_BYTES` and `MAX_UNPACKED_BYTES` in crates/artifacts/src/bundle.rs.
 _MAX_BYTES = 16 << 20
-MAX_UNPACKED_BYTES = 256 << 20
-MAX_FILES = 100_000
+_MAX_UNPACKED_BYTES = 256 << 20
+_MAX_FILES = 100_000
 
 _REMEDY = "pass data to the workflow as an argument of type pathlib.Path, or read it from shared storage"
 
@@ -58,7 +58,7 @@ class Bundle:
             for inside in _files_below(full):
                 found.append(inside)
                 size += os.path.getsize(inside)
-                if size > MAX_UNPACKED_BYTES or len(found) > MAX_FILES:
+                if size > _MAX_UNPACKED_BYTES or len(found) > _MAX_FILES:
                     raise MesonError(f"cannot use {what}: it is too large for the limit of 16 MB; {_REMEDY}")
         except OSError as error:
             raise MesonError(
@@ -74,7 +74,7 @@ class Bundle:
             return
         try:
             with open(file, "rb") as opened:
-                content = opened.read(MAX_UNPACKED_BYTES + 1)
+                content = opened.read(_MAX_UNPACKED_BYTES + 1)
                 self.put(path, content, what, _permissions(opened.fileno(), content))
         except OSError as error:
             raise MesonError(f"cannot use {what}: {error.strerror} ({file})") from None
@@ -82,7 +82,7 @@ class Bundle:
     def put(self, path: str, content: bytes, what: str, mode: int = 0o644) -> None:
         self.files[path], self._reasons[path] = (mode, content), what
         self._bytes += len(content)
-        if self._bytes > MAX_UNPACKED_BYTES:
+        if self._bytes > _MAX_UNPACKED_BYTES:
             raise self._too_large()
 
     def digest(self, path: str) -> str:

@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 
 from .. import MesonError
-from ..bundle import MAX_FILES, MAX_UNPACKED_BYTES, Bundle
+from ..bundle import _MAX_FILES, _MAX_UNPACKED_BYTES, Bundle
 
 _REMEDY = "add it to .gitignore; if the script reads it, name it in `data` (mesonctl run --data PATH)"
 _LIST = ("ls-files", "-z", "--cached", "--others", "--exclude-standard")
@@ -49,10 +49,10 @@ def add(bundle: Bundle, without: Sequence[str]) -> list[str]:
         size = os.path.getsize(os.path.join(bundle.root, path))
         sizes[path.partition("/")[0]] += size
         total += size
-        if len(paths) > MAX_FILES:
+        if len(paths) > _MAX_FILES:
             name = Counter(it.partition("/")[0] for it in paths).most_common(1)[0][0]
-            raise MesonError(f"cannot send {bundle.root}: it has over {MAX_FILES:,} files, most in {name}; {_REMEDY}")
-    if total > MAX_UNPACKED_BYTES:
+            raise MesonError(f"cannot send {bundle.root}: it has over {_MAX_FILES:,} files, most in {name}; {_REMEDY}")
+    if total > _MAX_UNPACKED_BYTES:
         name, size = sizes.most_common(1)[0]
         raise MesonError(
             f"cannot send {bundle.root}: the limit is 16 MB compressed, and {name} has {size >> 20:,} MB; {_REMEDY}"
