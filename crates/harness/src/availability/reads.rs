@@ -7,16 +7,20 @@ use tokio::time::Instant;
 use super::{Prober, Trial, repeat};
 
 /// Routes with these parts read the store.
-const IN_STORE: [&str; 6] = [
+const IN_STORE: [&str; 8] = [
     "/bundles/",
     "/content",
     "/files/",
     "/logs",
     "/curves",
+    "/scores",
+    USAGE,
     "/report/",
 ];
 /// The page of the web interface, which is not in the table.
 const PAGE: &str = "/";
+/// This route reads the references in all shards. Without one of them, it would report used data as unused.
+const USAGE: &str = "/v1/store";
 const RUNS: &str = "/v1/runs";
 
 pub(super) struct Read {
@@ -105,7 +109,8 @@ impl Trial<'_> {
                 ensure!(found == *status, "it returns {found} instead of {status}");
                 Ok(())
             };
-            if !needs_lost {
+            let lacks_shards = route == USAGE && !self.lost_shards.is_empty();
+            if !needs_lost && !lacks_shards {
                 self.expect(node, &format!("GET {route}"), read).await;
             }
         }
