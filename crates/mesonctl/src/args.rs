@@ -90,7 +90,7 @@ pub(crate) enum Command {
         /// Add a tag to the run, for filters. Can be repeated.
         #[arg(long = "tag", value_name = "NAME=VALUE", value_parser = parameter)]
         tags: Vec<(String, String)>,
-        /// Start at most one run with this key. A repeated command prints the id of the same run.
+        /// Start at most one run with this idempotency key. A repeated command prints the id of the same run.
         #[arg(long)]
         key: Option<String>,
         /// Wait until the run has ended, and exit with 1 if it did not succeed.
@@ -134,7 +134,7 @@ pub(crate) enum Command {
     },
     /// Start runs for times of a workflow's schedule in the past. Times that have a run get no second one.
     Backfill(BackfillArgs),
-    /// Show and set limits: how many slots steps can take with `limits = {"NAME": 1}`.
+    /// Show and set concurrency limits: how many slots steps can take with `limits = {"NAME": 1}`.
     Limit {
         #[command(subcommand)]
         command: LimitCommand,
@@ -378,7 +378,7 @@ pub(crate) enum Command {
         #[command(subcommand)]
         command: LocalCommand,
     },
-    /// Sign on with OpenID Connect, and save the token in the context.
+    /// Sign on with OpenID Connect (SSO), and save the token in the context.
     Login(Login),
     /// Save the addresses of clusters, and switch between them.
     Context {
@@ -670,7 +670,7 @@ pub(crate) enum ArtifactCommand {
         #[arg(long)]
         owner: Option<Owner>,
     },
-    /// Upload a file or folder as an artifact. Sends only the pieces that the store does not have.
+    /// Upload a file or folder as an artifact. Sends only the chunks that the store does not have.
     Put {
         /// Artifact name.
         name: String,

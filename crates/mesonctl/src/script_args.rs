@@ -45,7 +45,7 @@ pub(crate) struct ScriptArgs {
     /// The folder in which the command saves its checkpoints. `meson.checkpoint()` commits it.
     #[arg(long, value_name = "PATH")]
     pub(crate) checkpoint: Option<String>,
-    /// Search the values of a flag: `depth=2,4,8` or `optimizer.lr=log_uniform(1e-4,1)`. Can be repeated.
+    /// Tune a flag as a hyperparameter: `depth=2,4,8` or `optimizer.lr=log_uniform(1e-4,1)`. Can be repeated.
     #[arg(long, value_name = "NAME=VALUES")]
     pub(crate) search: Vec<String>,
     /// The metric of the search, if lower is better.

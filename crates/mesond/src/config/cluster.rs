@@ -68,7 +68,7 @@ pub(crate) struct GroupEntry {
     #[serde(default)]
     home: String,
     /// `regional`: the nodes of the home region have replicas, so the shards survive the loss of a node.
-    /// `global`: all nodes have replicas, so the shards survive the loss of a region.
+    /// `global`: all nodes have replicas, so the shards survive the loss of a region with less than half of them.
     #[cfg_attr(test, schemars(with = "String", extend("enum" = ["regional", "global"])))]
     replication: Replication,
     /// Number of shards.
