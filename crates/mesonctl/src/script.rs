@@ -14,12 +14,10 @@ use crate::logs::{self, LogFilter};
 use crate::paths::{run_path, workflow_path};
 use crate::script_args::ScriptArgs;
 use crate::workflow::{self, SubmitOptions};
-use crate::{compile, errors, explain, python, show};
+use crate::{compile, errors, python};
 
-/// If the command has not started after this time, the user gets the reason.
+/// After this time, a run has usually decided what it takes over.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// The exit code of a process that SIGINT has ended.
-const INTERRUPTED: i32 = 130;
 
 /// Returns the workflow in `mesonctl run -- train.star`: a single word that names a workflow, or is not a program.
 pub(crate) async fn as_workflow(
@@ -98,13 +96,7 @@ pub(crate) async fn run(
     }
     let id = accepted.id.as_str();
     eprintln!("run {id}: {}", client.page(id));
-    tokio::select! {
-        result = Box::pin(follow(client, id)) => result,
-        Ok(()) = tokio::signal::ctrl_c() => {
-            eprintln!("\nthe run continues; to follow it: mesonctl logs {id} --follow; to stop it: mesonctl cancel {id}");
-            std::process::exit(INTERRUPTED)
-        }
-    }
+    Box::pin(follow(client, id)).await
 }
 
 /// Prints the log until the run ends, and then its result. Only the log goes to the standard output.
@@ -116,10 +108,10 @@ async fn follow(client: &Client, id: &str) -> Result<(), Failure> {
         stream: None,
     };
     let mut shown = Vec::new();
-    let mut log = Box::pin(logs::print(client, id, &all, true));
+    let mut log = Box::pin(logs::follow(client, id, &all));
     tokio::select! {
         printed = &mut log => printed?,
-        _ = explain_start(client, id, &mut shown) => log.await?,
+        _ = print_taken_over(client, id, &mut shown) => log.await?,
     }
     let RunDetail {
         run, taken_over, ..
@@ -145,16 +137,16 @@ async fn follow(client: &Client, id: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Prints what the run has taken over from an earlier one, and why it waits, if it does.
-async fn explain_start(client: &Client, id: &str, shown: &mut Vec<String>) -> Result<(), Failure> {
+/// Prints what the run has taken over from an earlier one.
+async fn print_taken_over(
+    client: &Client,
+    id: &str,
+    shown: &mut Vec<String>,
+) -> Result<(), Failure> {
     tokio::time::sleep(PATIENCE).await;
     let path = run_path(id)?;
     let detail: RunDetail = client.get(&path, &[]).await?;
     print_new(detail.taken_over, shown);
-    if show::is_active(&detail.run.state) && detail.live.iter().all(|it| it.host.is_none()) {
-        let explanation = client.get(&format!("{path}/explain"), &[]).await?;
-        eprintln!("{}", explain::text(&explanation, None, false));
-    }
     Ok(())
 }
 
