@@ -3,14 +3,15 @@
 `cargo xtask bench --only python` prepares everything and calls it. Arguments select work or engines by their names.
 
 Each engine runs when the time starts, but has not imported the libraries. The time ends when the caller has all
-results, which must be equal on all engines. Plain processes are started within the time. All engines use one process
-for each core.
+results, which must be equal on all engines. Plain processes are started within the time. The peers use one process
+with one thread for each core, and all cores for a single call. Meson has its default settings.
 """
 
 import functools
 import logging
 import multiprocessing
 import os
+import pickle
 import sys
 import tempfile
 import time
@@ -32,10 +33,30 @@ Run = Callable[[Any, dict[str, str], int], list[Any]]
 @contextmanager
 def plain() -> Iterator[Run]:
     def run(function: Any, fixed: dict[str, str], count: int) -> list[Any]:
-        with multiprocessing.get_context("fork").Pool(CORES) as pool:
+        threads = {"OMP_NUM_THREADS": "1"} if count > 1 else {}
+        with mock.patch.dict(os.environ, threads), multiprocessing.get_context("fork").Pool(CORES) as pool:
             return pool.map(functools.partial(function, **fixed), range(count), chunksize=1)
 
     yield run
+
+
+def in_fork(function: Any, number: int) -> Any:
+    source, sink = os.pipe()
+    if (child := os.fork()) == 0:
+        os.write(sink, pickle.dumps(function(number)))
+        os._exit(0)
+    os.close(sink)
+    with open(source, "rb") as pipe:
+        result = pickle.load(pipe)
+    os.waitpid(child, 0)
+    return result
+
+
+@contextmanager
+def forks() -> Iterator[Run]:
+    """The limit for any engine that gives each call a new process."""
+    with plain() as run:
+        yield lambda function, fixed, count: run(functools.partial(in_fork, function), fixed, count)
 
 
 @contextmanager
@@ -78,10 +99,8 @@ def on_dask() -> Iterator[Run]:
 @contextmanager
 def on_meson(warm: bool) -> Iterator[Run]:
     def run(function: Any, fixed: dict[str, str], count: int) -> list[Any]:
-        each = meson.step(resources={"cpus": 0.5, "mem": "1g"}, warm=warm)(function).partial(**fixed)
-        # A tiny function is shorter than the commits before and after it, so other attempts use the core meanwhile.
-        parallel = None if function is python_work.add_one else CORES
-        flow = meson.workflow(name="bench")(lambda: each.map(list(range(count)), max_parallel=parallel))
+        each = meson.step(warm=warm)(function).partial(**fixed)
+        flow = meson.workflow(name="bench")(lambda: each.map(list(range(count))) if count > 1 else [each(0)])
         return list(flow.submit().result)
 
     run(python_work.add_one, {}, 10 * CORES)
@@ -95,27 +114,33 @@ def main() -> None:
     folder = snapshot_download("Xenova/all-MiniLM-L6-v2", allow_patterns=["tokenizer.json", "onnx/model.onnx"])
     engines: dict[str, Callable[[], AbstractContextManager[Run]]] = {
         "plain processes": plain,
+        "plain forks": forks,
         "Ray": on_ray,
         "Dask": on_dask,
         "Meson": functools.partial(on_meson, False),
         "Meson, warm": functools.partial(on_meson, True),
     }
-    works = {
-        "1,000 functions": (python_work.add_one, {}, 1000),
-        "100 fits": (python_work.fit, {}, 100),
-        "embeddings": (python_work.embed, {"folder": folder}, 20),
+    usual = ["plain processes", "Meson", "Meson, warm"]
+    works: dict[str, tuple[Any, dict[str, str], int, list[str]]] = {
+        "1,000 functions": (python_work.add_one, {}, 1000, list(engines)),
+        "10,000 functions": (python_work.add_one, {}, 10_000, ["Ray", "Meson, warm"]),
+        "short and long calls": (python_work.spin, {}, 1004, ["Meson, warm"]),
+        "12 SVDs": (python_work.decompose, {}, 12, usual),
+        "one product": (python_work.multiply, {}, 1, usual[:2]),
+        "100 fits": (python_work.fit, {}, 100, usual),
+        "embeddings": (python_work.embed, {"folder": folder}, 20, usual),
     }
-    # Ray and Dask set this for their workers.
-    os.environ["OMP_NUM_THREADS"] = "1"
+    print("short and long calls", "ideal", max(5, 21 / CORES), sep="\t")
     os.environ["ORT_DISABLE_TELEMETRY"] = "1"
-    expected: dict[str, list[Any]] = {}
+    expected: dict[str, list[Any]] = {"short and long calls": list(range(1004))}
     for engine in [name for name in engines if name in sys.argv] or engines:
-        with engines[engine]() as run:
+        # Ray and Dask set variables, which steps would inherit.
+        with mock.patch.dict(os.environ), engines[engine]() as run:
             for work in [name for name in works if name in sys.argv] or works:
-                if work == "embeddings" and engine in ("Ray", "Dask"):
+                if engine not in works[work][3]:
                     continue
                 start = time.perf_counter()
-                results = run(*works[work])
+                results = run(*works[work][:3])
                 print(work, engine, f"{time.perf_counter() - start:.3f}", sep="\t", flush=True)
                 if results != expected.setdefault(work, results):
                     sys.exit(f"{engine} has other results for {work}")

@@ -1,6 +1,7 @@
 """The functions that `python_engines.py` runs on each engine. They know nothing of the engines."""
 
 import functools
+import time
 from typing import Any
 
 TEXTS_IN_BATCH = 192
@@ -17,6 +18,32 @@ def fit(number: int) -> float:
 
 def add_one(number: int) -> int:
     return number + 1
+
+
+def decompose(number: int) -> float:
+    import numpy
+
+    matrices = numpy.random.default_rng(number).random((6, 500, 500))
+    return round(float(sum(numpy.linalg.svd(matrix)[1][0] for matrix in matrices)), 3)
+
+
+def multiply(number: int) -> float:
+    import numpy
+
+    matrix = numpy.random.default_rng(number).random((6000, 6000))
+    return round(float((matrix @ matrix)[0, 0]), 3)
+
+
+def spin(number: int) -> int:
+    """Uses a millisecond of processor time, or five seconds for each 251st number."""
+    end = time.thread_time() + (5 if number % 251 == 125 else 0.001)
+    while time.thread_time() < end:
+        pass
+    return number
+
+
+def numbers(count: int) -> list[int]:
+    return list(range(count))
 
 
 @functools.cache

@@ -14,13 +14,16 @@ use crate::cluster::Plan;
 use crate::figures::{Table, quantile};
 
 /// The ratios of the table: the work, a way to run it on Meson, the other side, and the goal.
-const RATIOS: [(&str, &str, &str, &str); 6] = [
+const RATIOS: [(&str, &str, &str, &str); 9] = [
+    ("12 SVDs", "Meson", "plain processes", "1.15"),
     ("100 fits", "Meson", "plain processes", "1.15"),
-    ("100 fits", "Meson", "Ray", ""),
+    ("embeddings", "Meson", "plain processes", "1.15"),
+    ("embeddings", "Meson, warm", "plain processes", "1.15"),
+    ("one product", "Meson", "plain processes", "1.1"),
+    ("10,000 functions", "Meson, warm", "Ray", "below 1"),
     ("1,000 functions", "Meson", "Dask", "below 1"),
-    ("1,000 functions", "Meson, warm", "Ray", "below 1"),
-    ("embeddings", "Meson", "plain processes", ""),
-    ("embeddings", "Meson, warm", "plain processes", "1.1"),
+    ("1,000 functions", "Meson", "plain forks", ""),
+    ("short and long calls", "Meson, warm", "ideal", "1.1"),
 ];
 
 pub(crate) fn measure(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
@@ -43,7 +46,31 @@ pub(crate) fn measure(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
         let ratio = format!("{:.2}", of(ours)? / of(other)?);
         table.add(format!("{work}: {ours} / {other}"), ratio, goal);
     }
+    for source in ["parameter", "result", "constant"] {
+        let (few, many) = (map_items(source, 500)?, map_items(source, 5_000)?);
+        for (index, figure) in ["time", "memory"].into_iter().enumerate() {
+            let ratio = format!("{:.1}", many[index] / few[index]);
+            table.add(
+                format!("5,000 / 500 items of a {source}: {figure}"),
+                ratio,
+                "11",
+            );
+        }
+    }
     Ok(())
+}
+
+/// Returns the seconds and the peak memory of a `map` on a new coordinator.
+fn map_items(source: &str, count: u32) -> anyhow::Result<[f64; 2]> {
+    let dev = Dev::start(&[]);
+    let mut command = script("python_items.py", &dev)?;
+    command.args([source, &count.to_string(), &dev.pid().to_string()]);
+    let printed = String::from_utf8(command.stderr(Stdio::inherit()).output()?.stdout)?;
+    let (seconds, memory) = printed
+        .trim()
+        .split_once(' ')
+        .context("cannot measure a map")?;
+    Ok([seconds.parse()?, memory.parse()?])
 }
 
 /// Returns the command for a script, with the Python that has the peers. A relative path starts in `benches/peers`.

@@ -219,6 +219,10 @@ url = "file://{data}/store"
         std::fs::read_to_string(self.folder.path().join("mesond.log")).unwrap_or_default()
     }
 
+    pub fn pid(&self) -> u32 {
+        self.process.as_ref().expect("it runs").id()
+    }
+
     /// Returns the address of the HTTP API.
     pub fn url(&self) -> &str {
         &self.url
