@@ -1,6 +1,7 @@
 //! The environment variables of a step. They contain its values and the paths of its files, so that steps can be
 //! written in any language.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -88,11 +89,24 @@ fn comma_separated(items: impl IntoIterator<Item = impl ToString>) -> String {
 const LONGEST_VARIABLE: usize = 128 << 10;
 
 /// Returns the variables that hold the parameters and loop variables of a step.
-fn values(spec: &LaunchSpec) -> impl Iterator<Item = (String, &Value)> {
-    let params = spec.params.iter().map(|value| ("PARAM", value));
-    let items = spec.items.iter().map(|value| ("ITEM", value));
-    let all = params.chain(items);
-    all.map(|(kind, (name, value))| (format!("MESON_{kind}_{}", variable(name)), value))
+fn values<'s>(
+    spec: &'s LaunchSpec,
+    local: &LocalArtifacts,
+    layout: &Layout,
+) -> Result<Vec<(String, Cow<'s, str>)>, TaskFailure> {
+    let params = spec
+        .params
+        .iter()
+        .map(|it| ("PARAM", it, spec.params.plain_json(it.0)));
+    let items = spec.items.iter().map(|it| ("ITEM", it, None));
+    let all = params.chain(items).map(|(kind, (name, value), json)| {
+        let text = match value.as_str().or(json) {
+            Some(text) => text.into(),
+            None => to_text(value, local, layout)?.into(),
+        };
+        Ok((format!("MESON_{kind}_{}", variable(name)), text))
+    });
+    all.collect()
 }
 
 fn fits(name: &str, text: &str) -> bool {
@@ -107,10 +121,9 @@ pub fn long_values(
     layout: &Layout,
 ) -> Result<Vec<(String, String)>, TaskFailure> {
     let mut long = Vec::new();
-    for (name, value) in values(spec) {
-        let text = to_text(value, local, layout)?;
+    for (name, text) in values(spec, local, layout)? {
         if !fits(&name, &text) {
-            long.push((name, text));
+            long.push((name, text.into_owned()));
         }
     }
     Ok(long)
@@ -123,6 +136,8 @@ pub fn input_file(name: &str) -> String {
 
 /// Returns the content of the file `MESON_VALUES`: all values with their exact names and types, and the names of the
 /// results. The package `meson` for Python and `meson.R` read it.
+///
+/// The value of each parameter stands between two tabs, and there are no others. So Python parses only those that a step reads.
 pub fn values_file(
     spec: &LaunchSpec,
     local: &LocalArtifacts,
@@ -146,14 +161,24 @@ pub fn values_file(
     let mut values = json!({
         "inputs": group(&spec.inputs)?,
         "items": group(&spec.items)?,
-        "params": group(&spec.params)?,
         "outputs": spec.outputs,
         "artifacts": artifacts.collect::<BTreeMap<_, _>>(),
     });
     if let Some(files) = &spec.files {
         values["cache"] = json!(files);
     }
-    Ok(values.to_string())
+    let mut text = values.to_string();
+    text.pop();
+    text.push_str(r#","params":{"#);
+    for (index, (name, value)) in spec.params.iter().enumerate() {
+        let json: Cow<'_, str> = match spec.params.plain_json(name) {
+            Some(json) => json.into(),
+            None => with_files(value, local, layout)?.to_string().into(),
+        };
+        let comma = if index == 0 { "" } else { "," };
+        text.extend([comma, &json!(name).to_string(), ":\t", &json, "\t"]);
+    }
+    Ok(text + "}}")
 }
 
 /// Returns the port on which the first task of a gang can listen. Without requested ports, all tasks derive it from their
@@ -243,10 +268,9 @@ pub fn for_step(
         let all = comma_separated(all.map(|(host, port)| format!("{host}:{port}")));
         env.insert("MESON_GANG_ADDRESSES".to_owned(), all);
     }
-    for (name, value) in values(spec) {
-        let text = to_text(value, local, layout)?;
+    for (name, text) in values(spec, local, layout)? {
         if fits(&name, &text) {
-            env.insert(name, text);
+            env.insert(name, text.into_owned());
         } else {
             let file = path_for_step(&layout.inputs().join(&name));
             env.insert(format!("{name}_FILE"), file);

@@ -16,7 +16,7 @@ use meson_core::definition::ProcessOptions;
 use meson_core::ids::TaskId;
 use meson_core::matching::Gang;
 use meson_core::resources::Resources;
-use meson_core::run::{Failure, LaunchKind, LaunchSpec, limits};
+use meson_core::run::{Failure, LaunchKind, LaunchSpec, Params, limits};
 pub use meson_core::sizing::Usage;
 use meson_core::units::Duration;
 use meson_core::units::Timestamp;
@@ -94,7 +94,8 @@ impl TaskPayload {
                 env: BTreeMap::new(),
                 uses_secrets: false,
                 inputs: BTreeMap::new(),
-                params: BTreeMap::new(),
+                params: Params::default(),
+                unused_params: Vec::new(),
                 items: BTreeMap::new(),
                 outputs: Vec::new(),
                 produces: Vec::new(),

@@ -12,13 +12,27 @@ impl LaunchSpec {
     /// once.
     #[must_use]
     pub fn artifacts(&self) -> Vec<ArtifactRef> {
+        self.artifacts_without(&[])
+    }
+
+    /// Returns the artifacts without those that only the unused parameters have.
+    #[must_use]
+    pub fn used_artifacts(&self) -> Vec<ArtifactRef> {
+        self.artifacts_without(&self.unused_params)
+    }
+
+    fn artifacts_without(&self, left_out: &[String]) -> Vec<ArtifactRef> {
         let mut found = BTreeMap::new();
         let mut add = |artifact: ArtifactRef| {
             found
                 .entry((artifact.digest.clone(), artifact.name.clone()))
                 .or_insert(artifact);
         };
-        let values = self.inputs.values().chain(self.params.values());
+        let params = self
+            .params
+            .with_artifacts()
+            .filter(|(name, _)| !left_out.contains(name));
+        let values = self.inputs.values().chain(params.map(|(_, value)| value));
         for value in values.chain(self.items.values()) {
             in_value(value, &mut add);
         }
@@ -58,7 +72,7 @@ impl LaunchKind {
     }
 }
 
-fn in_value(value: &Value, add: &mut impl FnMut(ArtifactRef)) {
+pub(super) fn in_value(value: &Value, add: &mut impl FnMut(ArtifactRef)) {
     if let Some(artifact) = ArtifactRef::from_value(value) {
         return add(artifact);
     }

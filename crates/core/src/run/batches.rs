@@ -9,12 +9,11 @@
 //! `first` and `next` are the first iterations of this page and of the following one. The step copies `next` to its outputs,
 //! and the `repeat` ends when it is null. Only the last page has the outputs of the `earlier` rounds, which are files.
 
-use std::collections::BTreeMap;
-
 use serde_json::{Value, json};
 
 use super::key::RecordKey;
 use super::limits;
+use super::params::Params;
 use super::plan::Plan;
 use super::record::{Record, RunHeader};
 use super::records::Records;
@@ -25,9 +24,9 @@ use crate::ids::{Instance, NodeId};
 
 /// Returns the parameters that a step gets. An iteration does not get one that its loop divides: it would download all items,
 /// and a change of one item would change the key of each batch.
-pub(super) fn params(plan: &Plan, node: NodeId, header: &RunHeader) -> BTreeMap<String, Value> {
+pub(super) fn params(plan: &Plan, node: NodeId, header: &RunHeader) -> Params {
     if plan.step(node).and_then(Batching::of).is_some() {
-        return BTreeMap::new();
+        return Params::default();
     }
     let lists = plan.loops(node).iter().flat_map(|it| match plan.kind(*it) {
         NodeKind::ForEach { over, .. } => &over[..],
@@ -36,6 +35,9 @@ pub(super) fn params(plan: &Plan, node: NodeId, header: &RunHeader) -> BTreeMap<
     let divided: Vec<&str> = lists
         .filter_map(|(_, items)| divided_param(plan, items))
         .collect();
+    if divided.is_empty() {
+        return header.params.clone();
+    }
     let kept = header.params.iter();
     kept.filter(|(name, _)| !divided.contains(&name.as_str()))
         .map(|(name, value)| (name.clone(), value.clone()))

@@ -143,7 +143,7 @@ pub fn facts(plan: &Plan, records: &dyn Records, steps: &[StepAt]) -> Vec<Fact> 
         if let Some(version) = header.version {
             add(FactKind::Version, "version", version.to_string());
         }
-        for (name, value) in &header.params {
+        for (name, value) in header.params.iter() {
             add(FactKind::Parameter, name, value_text(value));
         }
     }

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::params::Params;
 use super::record::AttemptPlacement;
 use super::result::ResultKey;
 use crate::definition::{Definition, ProcessOptions};
@@ -95,8 +96,10 @@ pub struct LaunchSpec {
     #[serde(with = "crate::json")]
     pub inputs: BTreeMap<String, Value>,
     /// Values for `MESON_PARAM_<NAME>`.
-    #[serde(with = "crate::json")]
-    pub params: BTreeMap<String, Value>,
+    pub params: Params,
+    /// The parameters with artifacts that the code of a function does not name. It gets no copy of them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unused_params: Vec<String>,
     /// Values for `MESON_ITEM_<NAME>`.
     #[serde(with = "crate::json")]
     pub items: BTreeMap<String, Value>,

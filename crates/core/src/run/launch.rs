@@ -90,6 +90,7 @@ pub fn launch_spec(
         uses_secrets: !step.secrets.is_empty(),
         inputs: resolver.inputs(step)?,
         params: batches::params(plan, instance.node, &header),
+        unused_params: unused_params(step, &header).unwrap_or_default(),
         items: resolver.scope.items()?.into_iter().collect(),
         outputs: step.outputs.clone(),
         produces: resolver.produced_artifacts(step)?,
@@ -119,6 +120,21 @@ pub fn launch_spec(
         region: plan.regions_of(step).first().cloned().unwrap_or_default(),
         pool: step.pool.clone(),
     })
+}
+
+/// Returns `None` if the submission has not said which parameters a step names.
+fn unused_params(step: &Step, header: &RunHeader) -> Option<Vec<String>> {
+    let StepKind::Command(Command::Function(call)) = &step.kind else {
+        return None;
+    };
+    let used = header.code.get(&call.first()?.0)?.parameters.as_ref()?;
+    let names = header.params.with_artifacts().map(|(name, _)| name);
+    Some(
+        names
+            .filter(|name| !used.contains(*name))
+            .cloned()
+            .collect(),
+    )
 }
 
 /// The resources of an attempt. A broker that did not place the attempt itself needs them to count

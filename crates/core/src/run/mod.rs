@@ -65,6 +65,7 @@ mod launch_format;
 pub mod limits;
 mod origin;
 mod output_cache;
+mod params;
 mod plan;
 pub mod record;
 pub mod records;
@@ -93,6 +94,7 @@ pub use launch::ARTIFACT_ID_BYTES;
 pub use launch::{Allocation, allocation, launch_spec};
 pub use origin::{Origin, RunCode, StepCode};
 pub use output_cache::OutputCache;
+pub use params::Params;
 pub use plan::Plan;
 pub use record::MAX_TAG_BYTES;
 pub use record::{

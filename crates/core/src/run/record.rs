@@ -13,6 +13,7 @@ use super::codec::{counters, decode, encode};
 use super::failure::{Failure, FailureClass};
 use super::journal::{Cause, Entry, Journal, StoredCallee};
 use super::origin::{Origin, RunCode};
+use super::params::Params;
 use super::result::Reuse;
 use super::seat::Seat;
 use super::selection::Selection;
@@ -67,8 +68,7 @@ pub struct RunHeader {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bundle: Option<String>,
     /// The values of all parameters, from [`bind`](crate::params::bind).
-    #[serde(with = "crate::json")]
-    pub params: BTreeMap<String, Value>,
+    pub params: Params,
     /// The owner for steps that have none.
     pub owner: Owner,
     /// Run steps even if their artifacts exist.
@@ -134,7 +134,7 @@ impl RunHeader {
             workflow: definition.name.clone(),
             definition: digest.into(),
             bundle: None,
-            params,
+            params: params.into(),
             owner: definition.owner.clone(),
             force: false,
             created_at,

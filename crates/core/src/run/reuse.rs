@@ -118,7 +118,7 @@ impl Resolver<'_> {
             };
             add(name, content.clone());
         }
-        for (name, value) in &batches::params(self.plan, self.scope.place().1.node, header) {
+        for (name, value) in batches::params(self.plan, self.scope.place().1.node, header).iter() {
             if reads_parameter(cache, name) {
                 add(format!("parameter {name}"), digest(&content_of(value)));
             }

@@ -163,11 +163,10 @@ impl<'a> Scope<'a> {
         let Value::Object(params) = context.entry("params").or_insert_with(|| json!({})) else {
             return;
         };
-        for (name, value) in &header.params {
-            if reference.path.first().is_none_or(|wanted| wanted == name)
-                && !params.contains_key(name)
-            {
-                params.insert(name.clone(), value.clone());
+        for (name, value) in header.params.iter() {
+            if reference.path.first().is_none_or(|wanted| wanted == name) {
+                let below = reference.path.get(1..).unwrap_or_default();
+                add_field(params.entry(name).or_insert(Value::Null), value, below);
             }
         }
     }
@@ -479,6 +478,23 @@ pub(super) fn outputs_of(step: &Step) -> impl Iterator<Item = &str> {
         .iter()
         .map(String::as_str)
         .chain(step.produces.iter().map(|produces| produces.name.as_str()))
+}
+
+/// Copies the field of `value` at `path` to the same place in `target`. Copies a whole object if it lacks the field, because
+/// the error lists its keys, or if it has a special meaning, like `{"$artifact": …}`.
+fn add_field(target: &mut Value, value: &Value, path: &[String]) {
+    if let (Some(fields), [key, below @ ..]) = (value.as_object(), path)
+        && let Some(field) = fields.get(key)
+        && !fields
+            .keys()
+            .take(1)
+            .chain([key])
+            .any(|it| it.starts_with('$'))
+    {
+        add_field(&mut target[key], field, below);
+    } else {
+        value.clone_into(target);
+    }
 }
 
 fn fits(value: &Value, bytes_left: &mut usize) -> bool {

@@ -35,7 +35,7 @@ pub(super) fn header(id: &str, at: u64) -> Box<RunHeader> {
         workflow: "w".to_owned(),
         definition: "sha256:00".to_owned(),
         bundle: None,
-        params: BTreeMap::new(),
+        params: BTreeMap::new().into(),
         owner: "".into(),
         force: false,
         created_at: Timestamp(at),

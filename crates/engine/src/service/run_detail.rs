@@ -98,7 +98,7 @@ fn unreadable(run: &RunId, records: &dyn Records, stuck: &Stuck) -> view::RunVie
     let (workflow, params, owner, version, tags) = header.map_or_else(Default::default, |header| {
         (
             header.workflow,
-            header.params,
+            header.params.to_map(),
             header.owner,
             header.version,
             header.tags,

@@ -60,7 +60,7 @@ impl Reuse {
         }
         let code = (&payload.bundle, &spec.files, &spec.kind);
         let packages = spec.inputs.get(PYTHON_ENVIRONMENT);
-        let settings = (&spec.env, &spec.params, &spec.resources, packages);
+        let settings = (&spec.env, spec.params.digest(), &spec.resources, packages);
         // A path on shared storage stays the same when its content changes.
         let mut external = spec.artifacts();
         external.retain(|it| it.name.ends_with(External::ENDING));

@@ -126,17 +126,20 @@ pub(super) async fn provide(
         provided.local.paths.insert(key(&artifact), path);
     }
     for artifact in &all {
-        if let Some((whole, pointer)) = artifact.as_part() {
+        if let Some((whole, _)) = artifact.as_part() {
             // The executor would read a file that a container must not see.
             if whole.name.ends_with(External::ENDING) {
                 return Err(TaskFailure::permanent(
                     "cannot read a part of external data; pass all of it to the step",
                 ));
             }
-            let (path, pointer) = (provided.local.path(&whole)?.to_owned(), pointer.to_owned());
+            if provided.local.parts.contains_key(&key(artifact)) {
+                continue;
+            }
+            let (path, part) = (provided.local.path(&whole)?.to_owned(), artifact.clone());
             let for_step = layout.of_step(&payload.spec).for_step(&path);
-            let part = blocking(move || parts::read(&path, &for_step, &pointer)).await??;
-            provided.local.parts.insert(key(artifact), part);
+            let read = blocking(move || parts::read_all(&path, &for_step, &[part])).await??;
+            provided.local.parts.extend(read.values);
         }
     }
     Ok(provided)
@@ -164,16 +167,53 @@ impl Provided {
         if storage.keeps(blob.bytes) || (storage.is_beside_store && !blob.is_directory()) {
             match storage.cache.get(source, blob, &wanted, now()).await {
                 Ok(cached) => {
-                    return match needed_entries(&attempt.payload.spec, artifact, &cached).await {
-                        None => self.place(attempt, cached, blob.bytes, path).await,
-                        some => cached.copy_some(&path, some).await.map(|()| path),
-                    };
+                    return self.add_cached(attempt, artifact, cached, path).await;
                 }
                 Err(error @ Error::Io { .. }) => tracing::warn!(%error, "cannot use the cache"),
                 Err(error) => return Err(error),
             }
         }
         fetch_input(source, blob, &path).await.map(|()| path)
+    }
+
+    /// Copies no more of an entry of the cache than the step can change.
+    async fn add_cached(
+        &mut self,
+        attempt: &Attempt<'_>,
+        artifact: &ArtifactRef,
+        cached: Cached,
+        path: PathBuf,
+    ) -> Result<PathBuf, Error> {
+        let spec = &attempt.payload.spec;
+        let is_same = |it: &ArtifactRef| it.digest == artifact.digest;
+        let mut parts = spec.artifacts();
+        parts.retain(is_same);
+        let is_unused = !spec.used_artifacts().iter().any(is_same);
+        let only_reads = only_reads(spec, cached.path(), is_unused);
+        let has_only_parts = parts.iter().all(|it| it.as_part().is_some());
+        parts.retain(|it| {
+            it.as_part()
+                .is_some_and(|(whole, _)| whole.name == artifact.name)
+        });
+        // The file in the cache has the same path for each attempt, so it is searched only once.
+        let (source, for_step) = (
+            cached.path().to_owned(),
+            attempt.layout.of_step(spec).for_step(&path),
+        );
+        if !parts.is_empty()
+            && let Ok(Ok(read)) =
+                blocking(move || parts::read_all(&source, &for_step, &parts)).await
+        {
+            self.local.parts.extend(read.values);
+            match read.entries.filter(|_| has_only_parts) {
+                Some(entries) if entries.is_empty() => return Ok(path),
+                Some(entries) if artifact.directory && !only_reads => {
+                    return cached.copy_some(&path, Some(entries)).await.map(|()| path);
+                }
+                _ => {}
+            }
+        }
+        self.place(cached, artifact.bytes.0, only_reads, path).await
     }
 
     async fn add_external(
@@ -209,7 +249,8 @@ impl Provided {
             }
             let wanted = data.wanted(&crate::downloads::scope(attempt.payload));
             let cached = storage.cache.get_with(&wanted, now(), &download).await?;
-            self.place(attempt, cached, data.bytes, path).await
+            let only_reads = only_reads(&attempt.payload.spec, cached.path(), false);
+            self.place(cached, data.bytes, only_reads, path).await
         };
         placed.await.map_err(external::failure)
     }
@@ -217,14 +258,14 @@ impl Provided {
     /// Makes an entry of the cache appear at `path`.
     async fn place(
         &mut self,
-        attempt: &Attempt<'_>,
         cached: Cached,
         bytes: u64,
+        only_reads: bool,
         path: PathBuf,
     ) -> Result<PathBuf, Error> {
         let is_shared = bytes >= SHARED_FROM_BYTES
             && self.shared.len() < MAX_SHARED
-            && only_reads(&attempt.payload.spec, cached.path())
+            && only_reads
             && can_protect_folders();
         // The folder above is the link. So `cp -r` and `find` treat the input like a copy.
         if let Some((entry, link)) = cached
@@ -242,29 +283,8 @@ impl Provided {
     }
 }
 
-/// Returns the entries of a folder to copy, if a step gets only parts of this long value, such as one batch.
-async fn needed_entries(
-    spec: &LaunchSpec,
-    folder: &ArtifactRef,
-    cached: &Cached,
-) -> Option<Vec<PathBuf>> {
-    if !folder.directory || !folder.name.ends_with(".value") || only_reads(spec, cached.path()) {
-        return None;
-    }
-    let all = spec.artifacts();
-    let same = all.iter().filter(|it| it.digest == folder.digest);
-    let pointers = same.map(|it| it.as_part().map(|(_, pointer)| pointer.to_owned()));
-    let (path, pointers) = (
-        cached.path().to_owned(),
-        pointers.collect::<Option<Vec<_>>>()?,
-    );
-    blocking(move || parts::needed(&path, &pointers))
-        .await
-        .ok()?
-}
-
 /// Returns whether a step does not change the file or folder at `path`.
-fn only_reads(spec: &LaunchSpec, path: &Path) -> bool {
+fn only_reads(spec: &LaunchSpec, path: &Path, is_unused: bool) -> bool {
     // A container has other users, and does not see the cache.
     if matches!(spec.kind, LaunchKind::Docker { .. }) {
         return false;
@@ -279,7 +299,9 @@ fn only_reads(spec: &LaunchSpec, path: &Path) -> bool {
         }
         false => name.ends_with(ending),
     };
-    spec.options.read_only_inputs || (calls_function && READ_BY_LIBRARY.iter().any(is_value))
+    is_unused
+        || spec.options.read_only_inputs
+        || (calls_function && READ_BY_LIBRARY.iter().any(is_value))
 }
 
 /// Returns the name of an artifact if it is a file name. The name may come from a step, so it must not lead to another

@@ -42,14 +42,16 @@ def _wrong(function: Function, problem: str) -> MesonError:
 def _arguments(function: Function, values: Values) -> dict[str, Any]:
     """Finds a value for each argument."""
     own = _with_identifiers({**values.items, **values.inputs})
-    known = {**_with_identifiers(values.params), **own}
+    params = {name.replace("-", "_"): name for name in values.params}
+    known = {**params, **own}
     missing = [name for name in function.arguments if name not in known and name not in function.optional]
     if missing:
         raise _wrong(function, _missing_value(missing, list(known)))
     found = {name: known[name] for name in function.arguments if name in known}
-    for name in values.params:
-        if name.replace("-", "_") in found.keys() - own.keys():
+    for argument, name in params.items():
+        if argument in found and argument not in own:
             observer.read_parameter(name)
+            found[argument] = values.params[name]
     if function.is_packed:
         found.update({name: values.inputs[name] for name in function.stars if name in values.inputs})
     elif function.stars[1]:

@@ -16,6 +16,7 @@ from __future__ import annotations
 
 import json
 import os
+from collections.abc import Iterator, Mapping
 
 from . import MesonError
 from ._values.forms import FILE, JSON, is_file
@@ -34,13 +35,29 @@ _REFERENCE_BYTES = 160
 _OUTPUT_DEPTH = 100
 
 
+class _Parameters(Mapping[str, object]):
+    """Parses a parameter when it is read."""
+
+    def __init__(self, texts: dict[str, bytes]) -> None:
+        self._texts = texts
+
+    def __getitem__(self, name: str) -> object:
+        return json.loads(self._texts[name])
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._texts)
+
+    def __len__(self) -> int:
+        return len(self._texts)
+
+
 class Values:
     """The content of the file MESON_VALUES."""
 
     def __init__(self, content: dict[str, Any]) -> None:
         self.inputs: dict[str, object] = content.get("inputs", {})
         self.items: dict[str, object] = content.get("items", {})
-        self.params: dict[str, object] = content.get("params", {})
+        self.params: Mapping[str, object] = content.get("params", {})
         # The names of the outputs that the step must write.
         self.outputs: list[str] = content.get("outputs", [])
         # The paths to which the step must write its artifacts, by name.
@@ -58,8 +75,14 @@ def of_step() -> Values:
     path = os.environ.get("MESON_VALUES")
     if path is None:
         raise MesonError("cannot read inputs and parameters: this process is not a step; start it with `mesonctl run`")
-    with open(path, encoding="utf-8") as file:
-        return Values(json.load(file))
+    with open(path, "rb", buffering=0) as file:
+        text = file.read()
+    # See `values_file` in crates/executor/src/environment.rs. A file of a user's test may have other tabs.
+    if not text.endswith(b"\t}}"):
+        return Values(json.loads(text))
+    pieces = text.split(b"\t")
+    content = json.loads(b"0".join(pieces[::2]))
+    return Values({**content, "params": _Parameters(dict(zip(content["params"], pieces[1::2])))})
 
 
 def encode(encoder: Encoder, name: str, value: object, exact: bool = False) -> Any:

@@ -74,10 +74,12 @@ impl Key {
         let mut key = Self::default();
         let code = key.add_code(resolver.plan.definition(), step, header, has_code);
         let read = code.and_then(|it| it.parameters.as_ref());
-        for (name, value) in batches::params(resolver.plan, resolver.scope.place().1.node, header) {
-            if step.kind.has_task() && read.is_none_or(|it| it.contains(&name)) {
+        for (name, value) in
+            batches::params(resolver.plan, resolver.scope.place().1.node, header).iter()
+        {
+            if step.kind.has_task() && read.is_none_or(|it| it.contains(name)) {
                 key.inputs
-                    .insert(format!("parameter {name}"), digest(&content_of(&value)));
+                    .insert(format!("parameter {name}"), digest(&content_of(value)));
             }
         }
         for (name, value) in resolver.inputs(step)? {

@@ -61,7 +61,7 @@ pub fn run(plan: &Plan, records: &dyn Records) -> Option<RunView> {
         id: header.id.to_string(),
         workflow: header.workflow.clone(),
         state: header.state_name(&status).to_owned(),
-        params: header.params.clone(),
+        params: header.params.to_map(),
         owner: header.owner.clone(),
         created_at: header.created_at.to_rfc3339(),
         started_at: header.started_at(&status).map(|at| at.to_rfc3339()),

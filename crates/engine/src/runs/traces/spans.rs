@@ -84,7 +84,7 @@ impl<'c> RunTrace<'c> {
             ended: None,
             steps: BTreeMap::new(),
             run: RunHeader {
-                params: BTreeMap::new(),
+                params: BTreeMap::new().into(),
                 learned: BTreeMap::new(),
                 ..header
             },
