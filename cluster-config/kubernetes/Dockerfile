@@ -2,5 +2,7 @@
 FROM scratch
 COPY ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
 COPY mesond mesonctl meson-executor /
+COPY uv/bin/uv /meson-uv
+COPY uv/uv-*.dist-info/licenses /licenses/uv/
 USER 65534:65534
 ENTRYPOINT ["/mesond"]

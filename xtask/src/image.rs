@@ -10,6 +10,8 @@ use crate::{releases, setup, web};
 
 const PROGRAMS: [&str; 3] = ["mesond", "mesonctl", "meson-executor"];
 const AUTHORITIES: &str = "/etc/ssl/certs/ca-certificates.crt";
+/// The same version as in `sdk/python/pyproject.toml`.
+const UV: &str = "uv==0.13.15";
 
 #[derive(Args)]
 pub(crate) struct Options {
@@ -52,6 +54,7 @@ pub(crate) fn build(options: &Options) -> anyhow::Result<()> {
         "there is no file {AUTHORITIES}; install the package ca-certificates"
     );
     copy(Path::new(AUTHORITIES))?;
+    add_uv(&folder)?;
     say(format!("building the image {}", options.tag));
     let mut image = program("docker");
     // The classic builder: the newer one is a separate package.
@@ -68,5 +71,24 @@ pub(crate) fn build(options: &Options) -> anyhow::Result<()> {
         program("docker")
             .args(["save", &options.tag, "--output"])
             .arg(file),
+    )
+}
+
+/// Unpacks the wheel of uv for musl, whose program needs no libraries.
+fn add_uv(folder: &Path) -> anyhow::Result<()> {
+    let (venv, target) = (cache()?.join("wheel"), folder.join("uv"));
+    setup::venv(&venv, &["pip"])?;
+    if target.exists() {
+        std::fs::remove_dir_all(&target)?;
+    }
+    shell::run(
+        program(venv.join("bin/pip"))
+            .args(["install", "--quiet", "--no-deps", UV])
+            .arg(format!(
+                "--platform=musllinux_1_1_{}",
+                std::env::consts::ARCH
+            ))
+            .arg("--target")
+            .arg(target),
     )
 }

@@ -42,6 +42,12 @@ impl TaskFailure {
         Self::new(FailureClass::Timeout, message, false)
     }
 
+    pub fn not_in_image(program: &str, image: &str) -> Self {
+        Self::permanent(format!(
+            "cannot start the step: the image {image} has no {program} in its PATH; install it there, or choose another `image`"
+        ))
+    }
+
     pub fn silent(limit: Duration) -> Self {
         Self::step(format!(
             "the step had no line, metric or checkpoint for {limit}; see the stacks in its log, or raise `max_silence`"

@@ -64,16 +64,21 @@ impl Folder {
                 let relative = link.strip_prefix(seen_as).map(|it| root.join(it));
                 symlink(relative.unwrap_or(link), &to)?;
             } else if kind.is_file() {
-                let (mut from, mut to) = (open_file(&from)?, File::create_new(&to)?);
-                io::copy(&mut from, &mut to)?;
-                let metadata = from.metadata()?;
-                to.set_modified(metadata.modified()?)?;
-                let mode = metadata.permissions().mode();
-                to.set_permissions(PermissionsExt::from_mode(mode & 0o777 | 0o400))?;
+                copy_file(&from, &to)?;
             }
         }
         File::open(target)?.set_modified(self.0.metadata()?.modified()?)
     }
+}
+
+/// Copies a regular file with its time. Does not follow a link.
+pub(crate) fn copy_file(from: &Path, to: &Path) -> io::Result<()> {
+    let (mut from, mut to) = (open_file(from)?, File::create_new(to)?);
+    io::copy(&mut from, &mut to)?;
+    let metadata = from.metadata()?;
+    to.set_modified(metadata.modified()?)?;
+    let mode = metadata.permissions().mode();
+    to.set_permissions(PermissionsExt::from_mode(mode & 0o777 | 0o400))
 }
 
 #[cfg(test)]

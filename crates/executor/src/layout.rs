@@ -13,10 +13,12 @@
 //!     report/             the file MESON_REPORT with its images
 //!     training/           the folder MESON_CHECKPOINT, and the files MESON_SAVE, MESON_NOTICE and MESON_METRICS
 //!       stacks, reason    what Python reports about its threads, and about its exception
+//!       scratch/          the home and the temporary files of a command in an image
 //!     calls, results/     the socket of a dynamic function, and the files that it has read
 //!     exception           what a step of a dynamic workflow has raised
 //!   tasks/.spare/         empty folders for later tasks
 //!   saving/<task id>/     the copy of a checkpoint, during its upload
+//!   handover/             the files of a dynamic function in a container, during their transfer
 //!   logs/<task id>/
 //!     stdout, stderr      also stdout.1 and stderr.1: the part before the last rotation; only if they have bytes
 //! ```
@@ -39,6 +41,10 @@ pub(crate) const NOTICE_FOLLOWS: &str = "notice.follows";
 pub const METRICS: &str = "metrics";
 pub(crate) const STACKS: &str = "stacks";
 pub(crate) const REASON: &str = "reason";
+
+/// The names in [`Layout::root`].
+pub(crate) const SOCKET: &str = "calls";
+pub(crate) const EXCEPTION: &str = "exception";
 
 /// The folder of an attempt.
 #[derive(Debug, Clone)]
@@ -66,10 +72,15 @@ impl Layout {
         }
     }
 
+    /// Creates the layout of a folder that a container will see at `step_root`.
+    pub(crate) fn seen_as(root: PathBuf, step_root: PathBuf) -> Self {
+        Self { root, step_root }
+    }
+
     /// Returns the layout that the step itself sees: [`Self::in_container`] or this one.
     pub fn of_step(&self, spec: &LaunchSpec) -> Self {
         match spec.kind {
-            LaunchKind::Docker { .. } => self.in_container(),
+            LaunchKind::Docker { .. } if self.step_root == self.root => self.in_container(),
             _ => self.clone(),
         }
     }
@@ -132,6 +143,16 @@ impl Layout {
 
     pub fn checkpoint(&self) -> PathBuf {
         self.training().join(CHECKPOINT)
+    }
+
+    /// The files that a dynamic function has read.
+    pub(crate) fn fetched(&self) -> PathBuf {
+        self.root.join("results")
+    }
+
+    /// The home and the temporary files of a command in an image. The executor cannot read the `/tmp` of a container.
+    pub(crate) fn scratch(&self) -> PathBuf {
+        self.training().join("scratch")
     }
 
     /// The folder for temporary files of Spark, which a killed driver does not delete.

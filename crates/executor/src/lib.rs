@@ -22,12 +22,13 @@
 //!   coordinators for them.
 //! * `metrics`, `tensorboard`: the curves of a training. `folder`: safe access to folders that a running step can change.
 //! * [`library`]: the Python package and the functions for R that steps can use. [`python`]: the packages of Python steps.
+//!   `models`: the lasting folder for their downloads.
 //! * [`reuse`]: Python processes that serve several attempts. `stacks`: where the Python processes of a step are.
 //! * [`secrets`]: fetches the secrets of a step. [`masking`]: hides them in text.
 //! * [`settings`]: the configuration, from environment variables. `gpus`: chooses and measures the GPUs of an attempt.
 //!
 //! Imports point down this list: `job`; `agent`; `worker`; `pod`, `leftovers`; `task`; `docker`, `spark`, `reuse`, `storage`; `downloads`, `uploads`; `metrics`, `stacks`; `logs`, `report`, `tensorboard`, `transfers`, `outputs`,
-//! `secrets`, `python`, `gang`, `gpus`; `environment`, `settings`, `coordinators`; `process`, `render`; `runner`, `layout`, `retry`; `machine`,
+//! `secrets`, `python`, `gang`, `gpus`; `models`; `environment`, `settings`, `coordinators`; `process`, `render`; `runner`, `layout`, `retry`; `machine`,
 //! `progress`; `failure`, `folder`, `library`, `masking`.
 //!
 //! All asynchronous code runs on the thread that `main` starts on. Processes must be started on this thread:
@@ -54,6 +55,7 @@ pub mod machine;
 pub mod masking;
 mod meter;
 mod metrics;
+mod models;
 pub mod outputs;
 pub mod pod;
 pub mod process;

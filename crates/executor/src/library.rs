@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
 use std::io;
-use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
+use std::os::unix::fs::{PermissionsExt, symlink};
+use std::path::{Path, PathBuf};
 
 /// The path of the files in a container.
 pub const IN_CONTAINER: &str = "/meson-lib";
@@ -17,6 +17,15 @@ pub const PYTHON_PATH: &str = "PYTHONPATH";
 
 /// The path and the content of each file. `build.rs` lists them.
 const FILES: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/library.rs"));
+
+/// The name of uv in the wheel and in the image, and of the folder in the library that has it as `uv`.
+pub const UV: &str = "meson-uv";
+
+/// Returns the uv in the folder of this program, if there is one.
+pub fn own_uv() -> Option<PathBuf> {
+    let uv = std::env::current_exe().ok()?.with_file_name(UV);
+    uv.is_file().then_some(uv)
+}
 
 /// Writes the files to `folder`. The user of a container can read them.
 ///
@@ -31,6 +40,13 @@ pub fn write(folder: &Path) -> io::Result<()> {
         }
         fs::write(&file, content)?;
         fs::set_permissions(&file, Permissions::from_mode(0o644))?;
+    }
+    if let Some(uv) = own_uv() {
+        let link = folder.join(UV).join("uv");
+        fs::create_dir_all(folder.join(UV))?;
+        // An earlier executor may have left its link.
+        let _ = fs::remove_file(&link);
+        symlink(uv, link)?;
     }
     // Python runs a module with this name at its start.
     fs::copy(

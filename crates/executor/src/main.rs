@@ -110,12 +110,16 @@ fn main() -> anyhow::Result<ExitCode> {
     job.run(instance)
 }
 
-/// Copies this program to a folder that the image of a step can use.
+/// Copies this program and its uv to a folder that the image of a step can use.
 fn install(folder: &Path) -> anyhow::Result<()> {
     let target = folder.join("meson-executor");
     std::fs::create_dir_all(folder)
         .and_then(|()| std::fs::copy(std::env::current_exe()?, &target))
         .with_context(|| format!("cannot write {}", target.display()))?;
+    if let Some(uv) = library::own_uv() {
+        std::fs::copy(&uv, folder.join(library::UV))
+            .with_context(|| format!("cannot copy {}", uv.display()))?;
+    }
     Ok(())
 }
 

@@ -1,6 +1,7 @@
 //! The modules and packages of Python steps. `requirements` and `lock` in the workflow language add an input with them.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use meson_core::definition::PYTHON_ENVIRONMENT;
 use meson_core::expression::ArtifactRef;
@@ -8,7 +9,8 @@ use meson_core::run::{LaunchKind, LaunchSpec};
 
 use crate::environment::variable;
 use crate::layout::Layout;
-use crate::library::PYTHON_PATH;
+use crate::library::{PYTHON_PATH, UV};
+use crate::models;
 
 /// A file of the bundle with a line for each of its folders in which Python finds modules, like `src`.
 pub const IMPORT_PATH: &str = ".meson-path";
@@ -39,6 +41,18 @@ pub fn add_packages(spec: &LaunchSpec, env: &mut BTreeMap<String, String>) {
         let rest = if list.is_empty() { "" } else { ":" };
         *list = format!("{folder}/{part}{rest}{list}");
     }
+}
+
+/// Gives the step that installs packages the uv in `library`. One of the agent takes precedence.
+pub(crate) fn add_uv(spec: &LaunchSpec, library: &Path, env: &mut BTreeMap<String, String>) {
+    if !spec.task.step.starts_with(PYTHON_ENVIRONMENT) {
+        return;
+    }
+    if let Some(path) = env.get_mut("PATH") {
+        *path = format!("{path}:{}", library.join(UV).display());
+    }
+    // The store keeps the packages, so uv must not fill the folder for models.
+    env.retain(|name, value| name != models::VARIABLE || !value.ends_with(models::NAME));
 }
 
 /// Adds the folders in [`IMPORT_PATH`] to `PYTHONPATH`.

@@ -15,6 +15,7 @@ use nix::unistd::Uid;
 
 use crate::coordinators::Coordinators;
 use crate::failure::TaskFailure;
+use crate::models::ModelCaches;
 use crate::settings::Settings;
 
 /// The number of bundles that an executor leaves in the cache when it starts.
@@ -32,6 +33,7 @@ pub struct Storage {
     is_reused: AtomicBool,
     /// Whether the store is a folder on this machine, as with `mesond dev`.
     pub(crate) is_beside_store: bool,
+    pub(crate) models: ModelCaches,
     bundles: PathBuf,
     /// Held while a bundle is downloaded.
     bundle_locks: DigestLocks,
@@ -65,6 +67,7 @@ impl Storage {
             cache: Cache::open(&folder.join("inputs"), user, limit)?,
             is_reused: is_reused.into(),
             is_beside_store: settings.shells.is_some() && !settings.is_job,
+            models: ModelCaches::new(&folder, settings),
             bundles: folder.join("bundles"),
             bundle_locks: DigestLocks::default(),
         })

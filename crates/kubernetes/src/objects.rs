@@ -179,6 +179,7 @@ impl Objects {
         }
         let mut pod = self.pod(&payload.spec, &task.resources, image, class);
         if let Some(spec) = &mut pod.spec {
+            cache::mount_models(&payload.spec.owner, spec);
             template::mount(spec, &volumes)?;
         }
         let info = TaskInfo {

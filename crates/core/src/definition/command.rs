@@ -34,6 +34,14 @@ pub(super) enum Stored {
 }
 
 impl Command {
+    /// Returns the program and its arguments. `None`: it is text for a shell.
+    pub(super) fn argv(&self) -> Option<Vec<Template>> {
+        match self.clone().into() {
+            Stored::Argv(words) => Some(words),
+            Stored::Shell(_) => None,
+        }
+    }
+
     pub fn from_argv(words: Vec<Template>) -> Self {
         let mut jobs = [Batching::Divide, Batching::Join].into_iter();
         match words.strip_prefix(&CALL_FUNCTION.map(Template::literal)) {

@@ -15,6 +15,7 @@ mod command;
 mod confine;
 mod downgrade;
 mod graph;
+mod image;
 mod notify;
 mod options;
 mod templates;
@@ -31,6 +32,7 @@ pub use self::callee::{CALL, Callee};
 pub(crate) use self::command::CALL_FUNCTION;
 pub use self::command::Command;
 pub use self::graph::Graph;
+pub use self::image::IN_IMAGE;
 pub use self::notify::NotifyOn;
 pub use self::options::ProcessOptions;
 use crate::expression::{Expression, Template};
@@ -362,6 +364,7 @@ impl Step {
                 ClusterVersion::V4
             }
             _ if self.options.dynamic || self.max_silence.is_some() => ClusterVersion::V4,
+            _ if self.in_image().is_some() => ClusterVersion::V4,
             _ if self.cleanup || Batching::of(self).is_some() => ClusterVersion::V3,
             _ if self.priority != 0 || self.search.is_some() => ClusterVersion::V3,
             StepKind::Builtin(_) => ClusterVersion::V3,

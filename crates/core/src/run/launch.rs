@@ -375,6 +375,14 @@ impl Resolver<'_> {
         step: &Step,
         env: &mut BTreeMap<String, ResolvedText>,
     ) -> Result<LaunchKind, EvalError> {
+        if let Some((image, argv)) = step.in_image() {
+            return Ok(LaunchKind::Docker {
+                image: self.plain(image)?,
+                args: Vec::new(),
+                entrypoint: Some(self.list(&argv)?),
+                mounts: Vec::new(),
+            });
+        }
         Ok(match &step.kind {
             // These steps are never launched. This command has no effect.
             StepKind::Noop

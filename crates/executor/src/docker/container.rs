@@ -11,6 +11,7 @@ use bollard::models::{
     ContainerCreateBody, DeviceRequest, HostConfig, HostConfigLogConfig, ImageInspect, Mount,
     PortBinding, ResourcesUlimits,
 };
+use meson_core::definition::IN_IMAGE;
 use meson_core::resources::Resources;
 use meson_core::run::{LaunchKind, LaunchSpec};
 use meson_protocol::token::Secret;
@@ -19,10 +20,10 @@ use super::label;
 use super::mounts::bind;
 use crate::failure::TaskFailure;
 use crate::layout::{CONTAINER_ROOT, Layout};
-use crate::library;
 use crate::render::{LocalArtifacts, Quoting, render};
 use crate::secrets::Secrets;
 use crate::settings::Settings;
+use crate::{environment, library, models};
 
 /// The limit for processes and threads in a container. It is half of the default limit of the machine
 /// (`kernel.pid_max`, 32768), so that one step cannot use all.
@@ -116,6 +117,14 @@ impl Container {
         let mut env = env;
         crate::python::add_import_path(&inside, &mut env);
         library::set_variables(Path::new(library::IN_CONTAINER), &mut env);
+        if env.contains_key(IN_IMAGE) {
+            environment::limit_threads(spec, &mut env);
+            let scratch = inside.for_step(&inside.scratch()).display().to_string();
+            for name in ["HOME", "TMPDIR", "MESON_SCRATCH"] {
+                env.entry(name.to_owned())
+                    .or_insert_with(|| scratch.clone());
+            }
+        }
         // The image may not contain a home directory for the user.
         env.entry("HOME".to_owned())
             .or_insert_with(|| inside.for_step(&inside.work()).display().to_string());
@@ -152,12 +161,31 @@ impl Container {
         })
     }
 
+    /// Returns whether it runs a command of the workflow, such as a function, and not a program of the image.
+    pub(crate) fn runs_command(&self) -> bool {
+        self.env.contains_key(IN_IMAGE)
+    }
+
+    pub(crate) fn mount_models(&mut self, folder: &Path) {
+        self.mounts
+            .push(super::mounts::folder(folder, models::IN_CONTAINER, false));
+    }
+
+    /// Replaces the long message of the engine if the image lacks the program of a command.
+    pub(super) fn explain(&self, failure: TaskFailure) -> TaskFailure {
+        let is_missing = self.runs_command() && failure.0.message.contains("not found in $PATH");
+        match self.entrypoint.iter().flatten().next() {
+            Some(program) if is_missing => TaskFailure::not_in_image(program, &self.image),
+            _ => failure,
+        }
+    }
+
     /// Returns the request that creates the container.
     pub(super) fn body(&self, image: &ImageInspect) -> ContainerCreateBody {
         let config = image.config.as_ref();
         let own_directory = config
             .and_then(|c| c.working_dir.as_ref())
-            .is_some_and(|d| !d.is_empty() && d != "/");
+            .is_some_and(|d| !d.is_empty() && d != "/" && !self.runs_command());
         let gpus = (self.resources.gpus > 0).then(|| {
             vec![DeviceRequest {
                 count: self
@@ -181,11 +209,15 @@ impl Container {
         let any_ports = !self.ports.is_empty() && self.network.as_deref() != Some("host");
         let mut env = self.env.clone();
         if let Some(path) = env.get_mut(library::PYTHON_PATH)
-            && *path == library::IN_CONTAINER
-            && let Some(own) = python_path(image)
+            && (*path == library::IN_CONTAINER || self.runs_command())
+            && let Some(own) = variable(image, library::PYTHON_PATH)
         {
-            // The step has not set the variable, so that of the image stays valid.
+            // The packages of the image stay visible, unless a `docker` step has set the variable.
             *path = format!("{path}:{own}");
+        }
+        if self.runs_command() && variable(image, models::VARIABLE).is_none() {
+            env.entry(models::VARIABLE.to_owned())
+                .or_insert_with(|| models::IN_CONTAINER.to_owned());
         }
         let env = env.iter().map(|(name, value)| (name, value.as_str()));
         let secrets = self.secrets.iter();
@@ -233,10 +265,10 @@ impl Container {
     }
 }
 
-/// Returns the folders in which Python searches for the packages of an image.
-fn python_path(image: &ImageInspect) -> Option<&str> {
+/// Returns an environment variable of an image.
+fn variable<'a>(image: &'a ImageInspect, name: &str) -> Option<&'a str> {
     let variables = image.config.as_ref()?.env.as_ref()?.iter();
-    let mut values = variables.filter_map(|text| text.strip_prefix("PYTHONPATH="));
+    let mut values = variables.filter_map(|text| text.strip_prefix(name)?.strip_prefix('='));
     values.next().filter(|path| !path.is_empty())
 }
 

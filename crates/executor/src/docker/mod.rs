@@ -128,7 +128,7 @@ pub async fn run(
     if let Err(error) = docker.remove_container(&id, Some(REMOVE)).await {
         tracing::warn!(container = id, %error, "cannot remove a container");
     }
-    result
+    result.map_err(|failure| container.explain(failure))
 }
 
 /// Starts a container, and waits for its end. `name` is for error messages.

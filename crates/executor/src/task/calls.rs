@@ -17,20 +17,19 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixListener;
 
+use super::handover::Handover;
 use super::results::Results;
 use super::{Attempt, collect, inputs};
 use crate::coordinators::{LONGEST_PAUSE, REQUEST_TIMEOUT, short_body};
 use crate::failure::TaskFailure;
 use crate::folder::Folder;
-use crate::layout::Layout;
+use crate::layout::{EXCEPTION, Layout, SOCKET};
 use crate::render::with_files;
 use crate::retry::Retry;
 use crate::secrets::Secrets;
 
-/// The names in the task folder: the socket, the folder for results, and the exception of a called step.
-const SOCKET: &str = "calls";
+/// The name of the input for a download.
 const FETCHED: &str = "results";
-const EXCEPTION: &str = "exception";
 const MESSAGE_BYTES: u64 = 8 << 20;
 /// How long the coordinators may be unavailable before the attempt fails.
 const RETRY_FOR: Duration = Duration::from_secs(600);
@@ -98,15 +97,7 @@ pub(super) async fn serve(
                 payload.grants.extend(grants);
                 Ok(json!(page))
             }),
-            Ok(Message::Store(value)) => {
-                collect::upload_files(
-                    &mut Results::new(attempt, attempt.layout),
-                    attempt.layout,
-                    "argument",
-                    value,
-                )
-                .await
-            }
+            Ok(Message::Store(value)) => store(attempt, value, number).await,
             Ok(Message::Fetch(value)) => fetch(attempt, &mut payload, secrets, value, number).await,
             Err(error) => Err(TaskFailure::permanent(format!(
                 "it is too long or too deep ({error}); pass less data at once"
@@ -127,6 +118,22 @@ pub(super) async fn serve(
     Ok(())
 }
 
+/// Uploads a list of files.
+async fn store(attempt: &Attempt<'_>, mut files: Value, number: u64) -> Result<Value, TaskFailure> {
+    let handover = Handover::of(attempt, number);
+    if let Some(handover) = &handover {
+        handover.take(attempt, &mut files).await?;
+    }
+    let layout = handover.as_ref().map_or(attempt.layout, |it| &it.layout);
+    collect::upload_files(
+        &mut Results::new(attempt, layout),
+        layout,
+        "argument",
+        files,
+    )
+    .await
+}
+
 /// Downloads the files of a value as if it were the only input of an attempt.
 async fn fetch(
     attempt: &Attempt<'_>,
@@ -137,10 +144,16 @@ async fn fetch(
 ) -> Result<Value, TaskFailure> {
     let spec = &mut payload.spec;
     // A running process cannot get further read-only folders, so all files are copies.
-    (spec.kind, spec.options) = (LaunchKind::Argv(Vec::new()), Default::default());
-    (spec.params, spec.env) = Default::default();
+    let handover = Handover::of(attempt, number);
+    if handover.is_none() {
+        spec.kind = LaunchKind::Argv(Vec::new());
+    }
+    (spec.params, spec.env, spec.options) = Default::default();
     spec.inputs = [(FETCHED.to_owned(), value.clone())].into();
-    let layout = Layout::on_host(attempt.layout.root().join(FETCHED).join(number.to_string()));
+    let layout = match &handover {
+        Some(handover) => handover.layout.clone(),
+        None => Layout::on_host(attempt.layout.fetched().join(number.to_string())),
+    };
     std::fs::create_dir_all(layout.inputs()).map_err(broken)?;
     let provided = inputs::provide(
         &Attempt {
@@ -151,7 +164,9 @@ async fn fetch(
         secrets,
     )
     .await?;
-    with_files(&value, &provided.local, &layout)
+    let value = with_files(&value, &provided.local, &layout)?;
+    handover.map_or(Ok(()), |it| it.give()).map_err(broken)?;
+    Ok(value)
 }
 
 /// Commits the exception that a called step has written, so that the function can raise it.

@@ -15,6 +15,7 @@ mod checkpoints;
 mod collect;
 mod external;
 mod file_order;
+mod handover;
 mod inputs;
 mod line_endings;
 mod notice;
@@ -455,7 +456,7 @@ impl Attempt<'_> {
                      set `gang_network` in the pool",
                 );
             }
-            prepare::open_to_container(self.layout, container.user).map_err(|error| {
+            self.open_to(&mut container).map_err(|error| {
                 TaskFailure::infrastructure(format!(
                     "cannot give the container access to the task folder: {error}"
                 ))
@@ -466,6 +467,15 @@ impl Attempt<'_> {
             return docker::run(container, logs, limit, stop, self.events).await;
         }
         process_runner::run(self, artifacts, secrets, stop).await
+    }
+
+    fn open_to(&self, container: &mut docker::Container) -> std::io::Result<()> {
+        if container.runs_command() {
+            prepare::open_to_python(self.layout)?;
+            let models = &self.context.storage.models;
+            container.mount_models(&models.for_container(&self.payload.spec.owner)?);
+        }
+        prepare::open_to_container(self.layout, container.user)
     }
 
     /// Reports long downloads and uploads until the handle is dropped.

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use meson_core::definition::IN_IMAGE;
 use nix::unistd::Uid;
 
 use super::inputs::{Provided, folders, provide};
@@ -15,7 +16,7 @@ use super::{Attempt, Retention, checkpoints};
 use crate::docker::ContainerUser;
 use crate::environment::{input_file, long_values, values_file};
 use crate::failure::TaskFailure;
-use crate::layout::Layout;
+use crate::layout::{EXCEPTION, Layout, SOCKET};
 use crate::python::IMPORT_PATH;
 use crate::render::{as_file, with_paths};
 use crate::reuse::Python;
@@ -73,8 +74,22 @@ pub fn open_to_container(layout: &Layout, user: ContainerUser) -> io::Result<()>
     Ok(())
 }
 
+/// Lets a container use the further files that the Python package needs. Must be called before the container starts.
+pub(super) fn open_to_python(layout: &Layout) -> io::Result<()> {
+    let [socket, exception] = [SOCKET, EXCEPTION].map(|it| layout.root().join(it));
+    fs::write(&exception, "")?;
+    for folder in [layout.scratch(), layout.fetched()] {
+        fs::create_dir_all(&folder)?;
+        fs::set_permissions(folder, fs::Permissions::from_mode(0o777))?;
+    }
+    for file in [socket, exception].iter().filter(|it| it.exists()) {
+        fs::set_permissions(file, fs::Permissions::from_mode(0o666))?;
+    }
+    Ok(())
+}
+
 /// Changes the owner of a file, or of a folder and its content. Does not follow links.
-fn change_owner(path: &Path, user: ContainerUser) -> io::Result<()> {
+pub(super) fn change_owner(path: &Path, user: ContainerUser) -> io::Result<()> {
     lchown(path, Some(user.uid), Some(user.gid))?;
     if fs::symlink_metadata(path)?.is_dir() {
         for entry in fs::read_dir(path)? {
@@ -116,7 +131,8 @@ pub(super) async fn download(
                 .await?;
         }
         if let Some(files) = &spec.files {
-            let is_function = Python::of(spec) == Some(Python::Function);
+            let is_function =
+                Python::of(spec) == Some(Python::Function) || spec.env.contains_key(IN_IMAGE);
             let others = is_function.then(|| layout.root().join("others"));
             keep_only(&layout.work(), Path::new(""), files, others.as_deref()).map_err(failed)?;
         }

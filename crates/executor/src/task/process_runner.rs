@@ -9,6 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use meson_core::definition::IN_IMAGE;
 use meson_core::run::{LaunchKind, LaunchSpec};
 use meson_protocol::shell;
 use meson_protocol::task::Started;
@@ -168,6 +169,8 @@ async fn plan(
     if !matches!(spec.kind, LaunchKind::Spark { .. }) {
         environment::limit_threads(spec, &mut env);
     }
+    context.storage.models.add_to(&spec.owner, &mut env);
+    python::add_uv(spec, &context.settings.library(), &mut env);
     python::add_import_path(layout, &mut env);
     python::add_packages(spec, &mut env);
     library::set_variables(&context.settings.library(), &mut env);
@@ -295,6 +298,9 @@ fn not_started(program: &Program, error: &io::Error) -> TaskFailure {
             "cannot start {name:?}: there is no such file; add it to the workflow's files, or correct the path, which \
              is relative to the workflow's folder"
         )),
+        io::ErrorKind::NotFound if let Some(image) = program.env.get(IN_IMAGE) => {
+            TaskFailure::not_in_image(name, image)
+        }
         io::ErrorKind::NotFound => TaskFailure::permanent(format!(
             "cannot start {name:?}: command not found in PATH={path}; install it on the agent, or correct its name"
         )),

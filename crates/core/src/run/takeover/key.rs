@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::definition::{Command, Definition, NodeKind, PYTHON_ENVIRONMENT, Step, StepKind};
+use crate::definition::{
+    Command, Definition, IN_IMAGE, NodeKind, PYTHON_ENVIRONMENT, Step, StepKind,
+};
 use crate::expression::EvalError;
 use crate::run::batches;
 use crate::run::effect::LaunchKind;
@@ -90,7 +92,10 @@ impl Key {
             };
         }
         for (name, text) in resolver.texts(&step.env)? {
-            key.inputs.insert(format!("variable {name}"), digest(&text));
+            // An image counts as code.
+            if name != IN_IMAGE {
+                key.inputs.insert(format!("variable {name}"), digest(&text));
+            }
         }
         for (name, secret) in &step.secrets {
             key.code.insert(format!("secret {name}"), digest(secret));
