@@ -1,4 +1,4 @@
-"""Adds `mesonctl`, `mesond` and `meson-executor` to the wheel. pip and `cargo xtask wheel` both run this hook.
+"""Adds `mesonctl`, `mesond`, `meson-executor` and uv to the wheel. pip and `cargo xtask wheel` both run this hook.
 
 The variable MESON_PROGRAMS selects the programs:
 
@@ -18,6 +18,7 @@ import shutil
 import subprocess
 import sys
 import sysconfig
+from importlib.metadata import distribution
 from pathlib import Path
 from typing import Any
 
@@ -39,8 +40,17 @@ class ProgramsHook(BuildHookInterface):  # type: ignore[type-arg]  # The number 
             return
         programs = find_programs(Path(choice)) if choice else compile_programs(Path(self.root).parents[1])
         build_data["shared_scripts"].update({str(program): program.name for program in programs})
+        programs.append(add_uv(build_data))
         build_data["pure_python"] = False
         build_data["tag"] = f"py3-none-{platform_tag(programs)}"
+
+
+def add_uv(build_data: dict[str, Any]) -> Path:
+    """Adds uv with its licenses. Unlike a dependency, this needs no index, and does not replace the uv of the user."""
+    files = {it.name: Path(it.locate()).resolve() for it in distribution("uv").files or ()}
+    build_data["shared_scripts"][str(files["uv"])] = "meson-uv"
+    build_data["extra_metadata"].update({str(files[it]): f"uv/{it}" for it in files if it.startswith("LICENSE")})
+    return files["uv"]
 
 
 def find_programs(folder: Path) -> list[Path]:

@@ -13,6 +13,7 @@ mod framework;
 mod functions;
 mod gangs;
 mod helm;
+mod images;
 mod interface;
 mod isolation;
 mod kubernetes;

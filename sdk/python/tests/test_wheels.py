@@ -16,6 +16,7 @@ from conftest import program
 TESTS = Path(__file__).parent
 VERSION = re.search(r'^version = "(.+)"', (TESTS.parents[2] / "Cargo.toml").read_text(), re.MULTILINE)[1]
 PROGRAMS = ["mesonctl", "mesond", "meson-executor"]
+WITH_PACKAGES = 'workflow(name = "uv", flow = command(name = "a", run = "true", requirements = "requirements.txt"))'
 # Windows has none of these modules and functions.
 WITHOUT_POSIX = """
 import os, sys
@@ -72,7 +73,9 @@ def test_linux_wheel_runs_the_quick_start_behind_a_proxy(tmp_path):
     # The coordinator has a fixed port, so the test needs a network of its own. Its processes end with the shell.
     isolated = ["unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
     isolated += ["--map-root-user"] if os.getuid() else []
-    script = 'ip link set lo up; python3 "$0"; meson-executor --help'
+    (tmp_path / "requirements.txt").touch()
+    (tmp_path / "uv.star").write_text(WITH_PACKAGES)
+    script = 'ip link set lo up; python3 "$0"; meson-executor --help; mesonctl local start; mesonctl run uv.star --wait'
     output = succeed(*isolated, "sh", "-ec", script, TESTS / "quickstart.py", cwd=tmp_path, env=env)
     assert "Hello, Ada!" in output
     assert f"stopped; your runs are still in {tmp_path}" in output

@@ -217,6 +217,8 @@ def _remedy(error: BaseException) -> str:
     if not isinstance(error, ModuleNotFoundError) or not error.name:
         return ""
     package = error.name.partition(".")[0]
+    if image := os.environ.get("MESON_IN_IMAGE"):
+        return f"; install {package} in the image {image}, or add its file to `files` if it is your own module"
     return f'; add {package} to the `requirements` of the step, or its file to `files` if it is your own module'
 
 

@@ -31,6 +31,7 @@ if TYPE_CHECKING:
         requirements: str
         lock: str
         same_packages: bool
+        image: str
         cache: bool
         outputs: Sequence[str]
         produces: Setting | Sequence[Setting]
@@ -97,7 +98,9 @@ _AMBIGUOUS = {
     r"\d\s*$": "a number has no unit",
     r"\d\s*(mo|months?|y|years?)\b": "months and years differ in length",
 }
-_PACKAGES = {"requirements", "lock", "same_packages"}
+_PACKAGES = {"requirements", "lock", "same_packages", "image"}
+# See crates/core/src/definition/image.rs.
+IN_IMAGE = "MESON_IN_IMAGE"
 _EVENTS = ("failed", "recovered", "late", "stuck", "approval")
 _DEFAULT_RESOURCES = {"cpus": 500, "mem": 256 << 20, "disk": 0, "gpus": 0, "ports": 0, "stated": False}
 
@@ -243,6 +246,17 @@ def _environment(name: str, value: object) -> dict[str, Any]:
     return {"env": env, "secrets": secrets}
 
 
+def _image(name: str, value: object) -> dict[str, object]:
+    if not (re.fullmatch(r"\w[\w.:/@\[\]-]*", value) if isinstance(value, str) else isinstance(value, (Placeholder, Text))):
+        raise _wrong(name, value, 'the name of an image, like "python:3.12"')
+    return {IN_IMAGE: value}
+
+
+def names_packages(given: Mapping[str, Any]) -> bool:
+    """Returns whether the arguments of a step decide where its packages come from."""
+    return bool(_PACKAGES.intersection(given) or {"PATH", "PYTHONPATH"}.intersection(given.get("env") or ()))
+
+
 def _unreachable(name: str, value: object) -> object:
     after = None if value == "wait" else _duration(name, value)
     # Five minutes are the default, which a definition leaves out.
@@ -293,6 +307,7 @@ _STEP: dict[str, Callable[[str, object], dict[str, Any]]] = {
     "requirements": _single("packages", lambda name, value: (name, _paths(name, [value])[0])),
     "lock": _single("packages", lambda name, value: (name, _paths(name, [value])[0])),
     "same_packages": lambda name, value: {"packages": ("requirements", SAME_PACKAGES)} if _truth(name, value) else {},
+    "image": _single("image", _image),
     "cache": _single("cache", _truth),
     "outputs": _single("outputs", _texts),
     "produces": _single("produces", lambda name, value: _several("artifact", name, value)),
@@ -377,6 +392,13 @@ def step_fields(options: Mapping[str, object]) -> dict[str, Any]:
     if options.get("same_packages") and (options.get("requirements") or options.get("lock")):
         raise MesonError("a step takes either `same_packages` or a file with packages, not both; remove one of them")
     fields = _fields("argument of step()", _STEP, options)
+    if "image" in fields:
+        if "packages" in fields:
+            raise MesonError(
+                "a step with `image` has the packages of that image; install them there, and remove `requirements`, "
+                "`lock` or `same_packages`"
+            )
+        fields["env"] = {**fields.get("env", {}), **fields.pop("image")}
     if fields.get("warm") and fields.get("cold"):
         raise MesonError("a step takes either `warm` or `cold`, not both; remove one of them")
     if fields.get("warm") and fields.get("gang", {}).get("tasks", 1) > 1:

@@ -45,7 +45,7 @@ def install(flow: Block, bundle: Bundle) -> Block:
             argument, path = call.step.packages
             file = _add(bundle, path, f"{argument} = {path!r} of step {call.step.name}{call.place}")
             place: dict[str, Any] = {name: call.fields[name] for name in _PLACE if name in call.fields}
-            id = f"python-{_digest(_program(), argument, file, _content(argument, file, bundle), place)[:32]}"
+            id = f"python-{_digest(_program(file), argument, file, _content(argument, file, bundle), place)[:32]}"
             if id not in pairs:
                 pairs[id] = _steps(argument, file, id, place)
             call.arguments[_INPUT] = Placeholder(pairs[id][1], (_ARTIFACT,))
@@ -57,8 +57,10 @@ def install(flow: Block, bundle: Bundle) -> Block:
     return everything
 
 
-def _program() -> str:
-    with open(os.path.join(os.path.dirname(__file__), "environment.py"), encoding="utf-8") as opened:
+def _program(file: str) -> str:
+    """Returns the installer. A change of its text installs all environments again, with the newest versions."""
+    name = "_shipping/interpreter.py" if file == SAME_PACKAGES else "environment.py"
+    with open(os.path.join(os.path.dirname(__file__), name), encoding="utf-8") as opened:
         return opened.read()
 
 
@@ -67,7 +69,7 @@ def _steps(argument: str, file: str, id: str, place: dict[str, Any]) -> tuple[Ca
 
     def call(action: str, given: dict[str, Any], **fields: object) -> Call:
         step = Step(python_environment, {**given, "retries": 1}, {})
-        argv = ["python3", "-I", "-c", _program().replace("${{", "$${{"), action, file]
+        argv = ["python3", "-I", "-c", _program(file).replace("${{", "$${{"), action, file]
         step.fields.update(place, kind={"command": {"argv": argv}}, **fields)
         step.outputs = step.outputs or (_ARTIFACT,)
         return Call(step, {})

@@ -160,7 +160,7 @@ class Step(Generic[Arguments, Result]):
 
     def _warn_about_options(self) -> None:
         """Warns if another step calls this one, which needs more than a plain call gives it."""
-        lost = [name for name in ("resources", "gang", "env") if self._given.get(name)]
+        lost = [name for name in ("resources", "gang", "env", "image") if self._given.get(name)]
         if lost and not os.environ.get("MESON_STEP", "").startswith(self._given.get("name") or self.__name__):
             import warnings
 

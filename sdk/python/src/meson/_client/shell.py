@@ -18,6 +18,7 @@ class Shell:
 
     def __init__(self, folder: str | None) -> None:
         self._folder = folder if folder and _is_private(folder) else None
+        self.is_shared = self._folder is not None
 
     def give_to_run(self, run: str) -> None:
         self._write(os.path.join("runs", f"{run}.json"))

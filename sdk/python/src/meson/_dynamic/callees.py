@@ -12,6 +12,7 @@ from .. import MesonError, flow, lowering, pickles
 from .._graph import catalog
 from .._values.uploads import Uploads
 from ..flow import Call
+from ..options import IN_IMAGE
 from ..placeholders import Placeholder, Source
 from .fragments import ARGUMENTS, Fragment
 
@@ -34,8 +35,12 @@ class Callees:
     def nodes(self, fragment: Fragment, taken: set[str]) -> list[dict[str, Any]]:
         """Returns the nodes of a call, whose steps and variables have none of the `taken` names."""
         for call in fragment.calls:
+            if IN_IMAGE in call.fields.get("env", ()):
+                continue
             if packages := self._packages(call):
                 call.arguments[catalog.PACKAGES] = Placeholder(Source(packages[3:-2].strip(), "the packages"))
+            elif IN_IMAGE in os.environ and call.fields.get("flavour") in ("batches", "concat"):
+                call.fields["env"] = {**call.fields["env"], IN_IMAGE: os.environ[IN_IMAGE]}
         taken = {*taken, *self._catalog["names"], ARGUMENTS.name}
         later = {step["name"] for step in self._catalog["callees"].values()}
         return lowering.nodes(fragment.flow, self._params, cast("Compiler", self), taken, later)

@@ -23,6 +23,7 @@ from .._graph import catalog
 from .._graph.programs import add_step
 from .._runtime import failures
 from .._runtime.failures import Cancelled, StepFailed, StepOutOfMemory, StepTimeout
+from .._values import container
 from .._values.uploads import Uploads
 from ..call import NOT_RETRIED
 from ..placeholders import Placeholder
@@ -66,7 +67,7 @@ class _Unsent:
 
 class Remote(Caller):
     def __init__(self, workflow: Workflow) -> None:
-        files = Uploads(os.environ["MESON_SANDBOX"])
+        files = Uploads(container.scratch())
         self._callees = Callees(list(inspect.signature(workflow.__wrapped__).parameters), files)
         super().__init__(self._callees.defaults, files)
         self.run_id, self.folder = os.environ["MESON_RUN"], self._callees.folder
@@ -302,9 +303,9 @@ def _exception(failure: dict[str, Any]) -> Exception:
 def run(workflow: Workflow, positional: tuple[Any, ...], named: dict[str, Any]) -> NoReturn:
     """Runs an attempt, and writes its output."""
     # The next attempt continues the function, so a stop must not run its `finally` blocks.
-    signal.signal(signal.SIGTERM, signal.SIG_DFL)
+    signal.signal(signal.SIGTERM, container.default_handler())
     # Only its own files travel to steps. A path elsewhere stays a path, whether it exists in a replay or not.
-    tempfile.tempdir = tempfile.mkdtemp(dir=os.environ["MESON_SANDBOX"])
+    tempfile.tempdir = tempfile.mkdtemp(dir=container.scratch())
     remote = Remote(workflow)
     try:
         result = remote.run(workflow.__wrapped__, positional, named, catalog.FOR_GRAPH not in os.environ)

@@ -8,7 +8,7 @@ from contextlib import suppress
 from typing import Any
 
 from .. import MesonError
-from .._values import long
+from .._values import container, long
 from .._values.encoding import decode
 from .._values.forms import FILE, KINDS, is_file
 from .._values.uploads import Uploads
@@ -54,7 +54,7 @@ class Transfers:
 
     def refuse_own_paths(self, value: Any) -> None:
         """Refuses texts with a path in the folder of this attempt, which another agent does not have."""
-        if isinstance(value, str) and self._sandbox in value:
+        if isinstance(value, str) and self._sandbox in value and container.names_own_path(value):
             raise MesonError(
                 "it gets a path in the folder of the workflow function, which a step cannot use; pass an existing "
                 "file as a Path and not in a string, or use a relative path"

@@ -20,7 +20,7 @@ from .._values.uploads import Uploads
 from ..batching import join, kinds
 from ..batching.divide import check_file, check_size, divide
 from ..batching.kinds import Reading
-from ..options import auto
+from ..options import IN_IMAGE, auto
 from ..placeholders import Placeholder, has_placeholder, keys_of, source_of, user_line
 from .programs import add_step
 
@@ -260,11 +260,15 @@ def _users(nodes: list[dict[str, Any]], name: str) -> Iterator[dict[str, Any]]:
 
 
 def _adopt(step: dict[str, Any], neighbors: list[dict[str, Any]]) -> None:
-    if _PACKAGES in step["inputs"] or any(step.get(name) for name in _PLACE):
+    if _PACKAGES in step["inputs"] or IN_IMAGE in step["env"] or any(step.get(name) for name in _PLACE):
         return
     tasks = [
         it for it in neighbors if isinstance(it["kind"], dict) and it["kind"].keys() & {"command", "docker", "spark"}
     ]
-    for model in [*(it for it in tasks if _PACKAGES in it.get("inputs", {})), *tasks][:1]:
+    # The name of an image can depend on the variable of a loop, which this step is not in.
+    in_images = [it for it in tasks if "${{" not in it.get("env", {}).get(IN_IMAGE, "${{").replace("${{ params.", "")]
+    for model in [*(it for it in tasks if _PACKAGES in it.get("inputs", {})), *in_images, *tasks][:1]:
+        if model in in_images:
+            step["env"] = {**step["env"], IN_IMAGE: model["env"][IN_IMAGE]}
         step.update({name: model[name] for name in _PLACE if name in model})
         step["inputs"].update({name: it for name, it in model.get("inputs", {}).items() if name == _PACKAGES})

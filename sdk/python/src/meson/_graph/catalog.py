@@ -22,7 +22,7 @@ from .._shipping.project import UNCACHED
 from .._values.uploads import Uploads
 from ..bundle import Bundle
 from ..flow import Call, Recorded
-from ..options import missing_defaults
+from ..options import IN_IMAGE, missing_defaults
 from ..placeholders import Placeholder
 from ..steps import Step
 from . import parameters
@@ -38,7 +38,7 @@ CATALOG, SCHEDULED_AT = "MESON_CATALOG", "MESON_SCHEDULED_AT"
 FOR_GRAPH = "MESON_FOR_GRAPH"
 PACKAGES = "python_environment"
 # The defaults of a workflow that its function needs too.
-_SHARED = ("requirements", "lock", "same_packages", "env", "region", "pool", "where", "files")
+_SHARED = ("requirements", "lock", "same_packages", "image", "env", "region", "pool", "where", "files")
 _PLACE = ("where", "regions", "pool")
 
 
@@ -110,8 +110,12 @@ def _complete(function: Call, steps: list[Call], files: set[str]) -> None:
         and any(Bundle(root).path_of(it) and os.path.exists(os.path.join(root, it)) for root in (folder, os.getcwd()))
     ]
     packages = {it.step.packages for it in steps if it.step.packages}
-    if function.step.packages is None and len(packages) == 1:
-        function.step.packages = packages.pop()
+    images = {it.fields["env"][IN_IMAGE] for it in steps if IN_IMAGE in it.fields.get("env", ())}
+    if function.step.packages is None and IN_IMAGE not in function.fields["env"]:
+        if len(packages) == 1:
+            function.step.packages = packages.pop()
+        elif len(images) == 1 and "image" not in function.step._given:
+            function.fields["env"][IN_IMAGE] = images.pop()
     lists = [it.fields.get("regions", ()) for it in steps]
     if regions := list(dict.fromkeys(region for it in lists if len(it) > 1 for region in it)):
         function.fields.setdefault("regions", regions)

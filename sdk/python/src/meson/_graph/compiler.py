@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from .. import MesonError, flow, lowering, packages
 from .._client.shell import Shell
 from .._runtime.functions import is_step, unwrapped
-from .._shipping import installed, left_behind, local_packages, seeds, syntax, targets, worktree
+from .._shipping import installed, left_behind, local_packages, missing, seeds, syntax, targets, worktree
 from .._shipping.code import describe
 from .._shipping.modules import Module
 from .._shipping.project import Project, steps_of
@@ -26,6 +26,7 @@ from ..call import module_name
 from ..cells import Cells
 from ..client import Client, path
 from ..flow import Call, Recorded
+from ..options import IN_IMAGE, names_packages
 from ..pickles import NOTEBOOK, main_name
 from . import catalog, limits, parameters
 from .checks.clocks import is_deploying
@@ -50,6 +51,8 @@ class Compiled(NamedTuple):
     nulls: dict[str, None]
     # The digests that a later run with `from_run` compares.
     code: dict[str, Any]
+    # The steps that rely on the packages of the agents, with their code.
+    bare: list[tuple[dict[str, Any], Reach]]
 
     def upload(self, client: Client, request: dict[str, Any]) -> Shell:
         """Uploads the files of a request, and adds its bundle."""
@@ -85,6 +88,11 @@ class Compiled(NamedTuple):
                 "cannot search settings with dots or dashes in their names: the cluster needs version 4 for them; ask "
                 "its operator to run `mesonctl cluster upgrade`"
             )
+        if cluster.get("version", 4) < 4 and any(IN_IMAGE in it.get("env", ()) for it in steps_of(self.definition)):
+            raise MesonError(
+                "cannot run a step with `image`: the cluster needs version 4 for it; ask its operator to run "
+                "`mesonctl cluster upgrade`"
+            )
         if cluster.get("version", 0) < 4:
             request.pop("code", None)
             if "from" in request:
@@ -101,6 +109,8 @@ class Compiled(NamedTuple):
             client.open("PUT", path("bundles", digest), place, content).close()
             request["bundle"] = digest
         shell = Shell(cluster.get("shells"))
+        if not shell.is_shared:
+            missing.warn(self.bare)
         inner = [step["kind"]["workflow"] for step in steps_of(self.definition) if "workflow" in step["kind"]]
         for definition in [self.definition, *(it["definition"] for it in inner)]:
             shell.give_to_workflow(definition["name"])
@@ -125,7 +135,7 @@ def compile(workflow: Workflow, given: dict[str, object], texts: dict[str, str] 
     catalog.take_out(recorded, definition, compiler.project.bundle)
     limits.check_bytes(definition)
     nulls = {parameter.name: None for parameter, _ in declared if parameter.is_null}
-    return Compiled(definition, compiler.project.bundle, uploads, params, nulls, code)
+    return Compiled(definition, compiler.project.bundle, uploads, params, nulls, code, compiler.bare)
 
 
 def _residency(definition: dict[str, Any]) -> set[str]:
@@ -183,6 +193,8 @@ class Compiler:
         self._chosen: set[str] = set()
         self._add_worktree = cache(partial(worktree.add, self.project.bundle))
         self._cells: Cells | None = None
+        self._bare_names: set[str] = set()
+        self.bare: list[tuple[dict[str, Any], Reach]] = []
 
     def definition(self, recorded: Recorded) -> dict[str, Any]:
         workflow = recorded.workflow
@@ -229,6 +241,8 @@ class Compiler:
 
     def files(self, call: Call) -> dict[str, str]:
         """Adds the files that a step names. Returns their digests."""
+        if not names_packages(call.step._given):
+            self._bare_names.add(call.name)
         listed = [added for file in call.step.files for added in self._add(call, file)]
         self._listed.update(listed)
         named = [added for file in _named_files(call.fields) for added in self._add(call, file)]
@@ -291,6 +305,10 @@ class Compiler:
             targets.refuse_changed_globals(reach)
         local_packages.add(definition, project.bundle)
         installed.add(definition, project, [module for module, _ in self.uploads.code])
+        for step, reach in zip(steps_of(definition), reaches):
+            has_own = catalog.PACKAGES in step.get("inputs", ()) or IN_IMAGE in step.get("env", ())
+            if step["name"] in self._bare_names and "command" in step["kind"] and not has_own:
+                self.bare.append((step, reach))
         # A script behaves as in a shell, and keeps what it writes.
         scripts = [step.get("flavour") == "script" for step in steps_of(definition)]
         reaches = [Reach(finder) if skips else reach for skips, reach in zip(scripts, reaches)]

@@ -51,6 +51,12 @@ def passing_step(name: str, inputs: dict[str, object], function: str = "choice")
 def _call(function: str, kind: Any, options: dict[str, Any], name: str) -> flow.Call:
     if options.get("warm"):
         raise MesonError(f"this step{user_line()} cannot be warm: only a function with @step can; remove `warm`")
+    is_command = isinstance(kind, dict) and "argv" in kind.get("command", ()) and function != "external"
+    if options.get("image") is not None and not is_command:
+        raise MesonError(
+            f"this step{user_line()} cannot have an `image`: only functions, scripts and command(argv=[...]) can; "
+            "remove it, or use docker()"
+        )
     options = workdir.lower(options)
     inputs = options.pop("inputs", None) or {}
     step = Step(program, {**options, "name": options.get("name") or name or function}, {})

@@ -14,6 +14,7 @@ from .._graph.parameters import holds
 from .._runtime.functions import unwrapped
 from ..bundle import SAME_PACKAGES
 from ..flow import Call, Parallel, Parameter, calls, parts_in
+from ..options import IN_IMAGE
 from .cel_functions import is_float
 
 if TYPE_CHECKING:
@@ -70,6 +71,8 @@ def _of_step(call: Call) -> Iterator[str]:
         yield f"cannot read a secret for {{step}}; set the variable {variable} yourself"
     if call.step.packages and (file := call.step.packages[1]) != SAME_PACKAGES:
         yield f"does not install {file} for {{step}}; install its packages yourself, or use submit()"
+    if IN_IMAGE in fields.get("env", ()):
+        yield "runs {step} with your Python, and not in its image; use submit() to test the image"
     code = getattr(unwrapped(call.step)[-1], "__code__", None)
     for name in code.co_consts if code else ():
         if isinstance(name, str) and _OF_AGENTS.fullmatch(name) and name not in os.environ:

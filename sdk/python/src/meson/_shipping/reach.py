@@ -56,6 +56,10 @@ class Reach:
         for module, names in self._finder.named(text):
             self.add(module, names)
 
+    def is_own(self, module: str) -> bool:
+        """Returns whether a module is a part of the project."""
+        return self._finder.find(module) is not None
+
     def digest(self, module: Module) -> str:
         counted = [it.dump for it in module.statements if it in self.counted[module]]
         content = "\n".join(counted).encode(errors="backslashreplace") if module.statements else module.source

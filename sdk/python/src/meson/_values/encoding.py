@@ -132,6 +132,10 @@ class Encoder:
             )
 
     def file(self, path: str | os.PathLike[str]) -> dict[str, Any]:
+        if "MESON_SCRATCH" in os.environ:
+            from .container import readable
+
+            path = readable(path, self._new_path)
         self.files.append({FILE: os.path.abspath(path)})
         return self.files[-1]
 

@@ -81,6 +81,8 @@ def _travels(path: str) -> bool:
 
     full = os.path.realpath(path)
     own = [os.getcwd(), tempfile.gettempdir(), os.environ.get("MESON_SANDBOX") or os.getcwd()]
+    # A container has another TMPDIR.
+    own += ["/tmp"] if "MESON_SCRATCH" in os.environ else []
     is_own = any(full.startswith(os.path.join(os.path.realpath(folder), "")) for folder in own)
     return is_own and os.path.exists(full) and not os.path.join(os.getcwd(), "").startswith(os.path.join(full, ""))
 
