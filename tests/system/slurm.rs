@@ -650,6 +650,8 @@ exec < ready
 read _ MESON_URL
 export MESON_URL HF_HOME=/models SLURM_JOB_ID=99
 mesonctl logs $(mesonctl run w.star --wait | sed -n 1p)
+curl -s --noproxy "*" --cacert meson-data/slurm/coordinator/certificates/ca.pem -w "status %{http_code}" \
+    https://localhost:$(cat meson-data/slurm/port)/v1/runs
 kill $!
 wait
 "#;
@@ -664,4 +666,5 @@ wait
         text.contains("Partition nope not found") && text.contains("/models in job 1\n"),
         "{text}"
     );
+    assert!(text.contains("status 403"), "{text}");
 }

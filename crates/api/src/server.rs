@@ -51,6 +51,16 @@ impl Api {
         tls: Option<ServerConfig>,
         options: ApiOptions,
     ) -> Result<Self, ApiError> {
+        Self::start_with(listener, tls, None, options)
+    }
+
+    /// Also serves HTTPS on a `second` listener. No client there counts as the coordinator's own user.
+    pub fn start_with(
+        listener: TcpListener,
+        tls: Option<ServerConfig>,
+        second: Option<(TcpListener, ServerConfig)>,
+        options: ApiOptions,
+    ) -> Result<Self, ApiError> {
         let failed = |reason| ApiError::at(&listener, reason);
         let addr = listener.local_addr().map_err(failed)?;
         let state = web::Data::new(options);
@@ -88,7 +98,7 @@ impl Api {
                 .wrap(from_fn(headers::protect))
         })
         .on_connect(|connection, data| {
-            // The address of the listener may be 0.0.0.0.
+            // A connection with TLS has another type, so it has no user.
             if let Some(Ok(own)) = connection.downcast_ref().map(TcpStream::local_addr) {
                 data.insert::<SocketAddr>(own);
             }
@@ -100,6 +110,10 @@ impl Api {
         let server = match tls {
             Some(tls) => server.listen_rustls_0_23(listener, tls),
             None => server.listen(listener),
+        };
+        let server = match second {
+            Some((listener, tls)) => server.and_then(|it| it.listen_rustls_0_23(listener, tls)),
+            None => server,
         };
         let failed = |reason| ApiError::Listen {
             listen: addr,

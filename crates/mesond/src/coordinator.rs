@@ -75,7 +75,7 @@ impl Coordinator {
             .with_context(|| format!("cannot create the data folder {}", data.display()))?;
         let secret = meson_protocol::secret::read_or_create(&file, rand::random())?;
         let certificates = Certificates::load(&config, &secret)?;
-        let https = certificates.https()?;
+        let mut https = certificates.https()?;
         let stores = config.open_stores()?;
         let claim = Claim::new(&config, stores.clone())?;
         claim.check_start().await?;
@@ -90,8 +90,10 @@ impl Coordinator {
             .parse()
             .context("invalid address in http.listen")?;
         let listener = Api::bind(listen)?;
+        let for_jobs = config.for_jobs.map(Api::bind).transpose()?;
+        let for_jobs = for_jobs.and_then(|it| Some((it, https.take()?)));
         let starting = Starting::serve(&listener, https.clone(), "it is opening its data")?;
-        let scheme = config.http.scheme();
+        let scheme = if https.is_some() { "https" } else { "http" };
         let own_url = format!("{scheme}://{}", listener.local_addr()?);
         let advertise = if config.http.advertise.is_empty() {
             vec![own_url.clone()]
@@ -189,9 +191,10 @@ impl Coordinator {
         starting.stop().await;
         let mesh = member.as_ref().map(ClusterNode::mesh);
         tokio::spawn(certificates.maintain(mesh, engine.metrics().clone()));
-        let api = Api::start(
+        let api = Api::start_with(
             listener,
             https,
+            for_jobs,
             ApiOptions {
                 engine: engine.clone(),
                 stores,

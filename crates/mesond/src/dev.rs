@@ -55,7 +55,7 @@ pub(crate) struct Options {
     #[arg(long)]
     all_users: bool,
     /// Run steps as jobs in this Slurm partition. Its nodes need the data folder and the programs under the same paths. The
-    /// coordinator then also listens in the network, where it needs the token of an attempt.
+    /// coordinator then also listens in the network, on a second port with TLS and tokens.
     #[arg(long, value_name = "PARTITION", conflicts_with_all = ["agents", "resources", "enforce_memory", "all_users"])]
     slurm: Option<String>,
 }
@@ -114,7 +114,7 @@ pub(crate) async fn run(mut options: Options) -> anyhow::Result<()> {
         let data = prepare(&options.data.join("slurm"))?;
         let pool = login_node::pool(partition, &data, &executor()?).await?;
         let mut config = config(&options, &data, AnyPool::Slurm(pool));
-        login_node::open_to_nodes(&mut config.http)?;
+        login_node::open_to_jobs(&mut config, &data)?;
         (config, None, Vec::new())
     } else {
         let data = prepare(&options.data)?;
@@ -129,10 +129,7 @@ pub(crate) async fn run(mut options: Options) -> anyhow::Result<()> {
     };
     let coordinator = Coordinator::start(config).await?;
     let signal = system::stop_signal()?;
-    println!(
-        "ready {}",
-        coordinator.url().replace("0.0.0.0", "127.0.0.1")
-    );
+    println!("ready {}", coordinator.url());
     println!("open this address in a browser to see your workflows and runs");
 
     let failed = tokio::select! {
@@ -379,6 +376,7 @@ fn config(options: &Options, data: &Path, pool: AnyPool) -> Config {
             .resources
             .is_none()
             .then(|| (processors(), memory_mib())),
+        for_jobs: None,
         only_own_user: !options.all_users,
         shells: Some(data.join(SHELLS).display().to_string()),
     }

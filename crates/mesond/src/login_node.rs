@@ -7,8 +7,11 @@ use anyhow::Context;
 use meson_slurm::{Slurm, SlurmError};
 use serde_json::json;
 
-use crate::config::{ConfigError, Http, SlurmPool};
+use crate::config::{Config, ConfigError, SlurmPool, Tls};
 use crate::system;
+
+/// Below the ports of outgoing connections and of gangs, so that a restart finds its port free.
+const PORTS: std::ops::Range<u16> = 10_000..20_000;
 
 /// The user could also pass them to `sbatch`.
 const STEP_OPTIONS: [&str; 10] = [
@@ -51,20 +54,34 @@ pub(crate) async fn pool(
     Err(ConfigError::Argument(format!("cannot use --slurm {partition}: {problem}")).into())
 }
 
-/// Lets executors reach the coordinator under the name of this machine.
-pub(crate) fn open_to_nodes(http: &mut Http) -> anyhow::Result<()> {
-    let mut listen = SocketAddr::from((
-        Ipv4Addr::UNSPECIFIED,
-        http.listen.parse::<SocketAddr>()?.port(),
-    ));
-    if listen.port() == 0 {
-        listen = TcpListener::bind(listen)?.local_addr()?;
-    }
+/// Lets executors reach the coordinator with TLS, under the name of this machine.
+///
+/// It listens on all interfaces, because only the nodes know which address that name has for them.
+pub(crate) fn open_to_jobs(config: &mut Config, data: &Path) -> anyhow::Result<()> {
+    let port = port(&data.join("port"))?;
     let host = std::fs::read_to_string("/proc/sys/kernel/hostname")
         .context("cannot read the name of this machine")?;
-    http.listen = listen.to_string();
-    http.advertise = vec![format!("http://{}:{}", host.trim(), listen.port())];
-    // Only for the own user: see `only_own_user`.
-    http.tokens = Some(false);
+    config.for_jobs = Some(SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)));
+    let http = &mut config.http;
+    http.tls = Tls::Cluster { names: Vec::new() };
+    http.advertise = vec![format!("https://{}:{port}", host.trim())];
+    http.run_page = Some(format!("http://{}/runs/{{run}}", http.listen));
     Ok(())
+}
+
+/// Returns the port of the last start, which running jobs use. The first start chooses one.
+fn port(file: &Path) -> anyhow::Result<u16> {
+    let is_free =
+        |port: &u16| *port != 0 && TcpListener::bind((Ipv4Addr::UNSPECIFIED, *port)).is_ok();
+    let shown = file.display();
+    if let Ok(text) = std::fs::read_to_string(file) {
+        let text = text.trim();
+        return text.parse().ok().filter(is_free).with_context(|| {
+            format!("cannot listen for jobs on port {text:?}; free it, or cancel the running jobs and delete {shown}")
+        });
+    }
+    let port = (0..100).map(|_| rand::random_range(PORTS)).find(is_free);
+    let port = port.with_context(|| format!("cannot find a free port; write one to {shown}"))?;
+    std::fs::write(file, port.to_string()).with_context(|| format!("cannot write {shown}"))?;
+    Ok(port)
 }

@@ -134,6 +134,9 @@ pub(crate) struct Config {
     // Whether `mesond dev` refuses other users of its machine.
     #[serde(skip)]
     pub(crate) only_own_user: bool,
+    // The address of `mesond dev --slurm` for its jobs. `http.tls` then applies only there.
+    #[serde(skip)]
+    pub(crate) for_jobs: Option<std::net::SocketAddr>,
 }
 
 fn no_targets() -> Option<BTreeMap<String, NotifyTarget>> {
