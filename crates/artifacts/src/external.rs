@@ -68,6 +68,22 @@ const FILES: [(&str, &str, &str); 2] = [
     ),
 ];
 
+/// Parts of the errors of `object_store` that neither a retry nor another key ends, with their remedies.
+const REMEDIES: [(&str, &str); 3] = [
+    (
+        "redirect without LOCATION",
+        "set AWS_REGION in `env` of this step to the region of the bucket",
+    ),
+    (
+        "empty path segment",
+        "a file cannot have // in its name, so rename the object or use a longer prefix",
+    ),
+    (
+        "Content-Length Header missing",
+        "store the object without Content-Encoding",
+    ),
+];
+
 /// One version of a file, a folder, an object, or all objects with a prefix.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct External {
@@ -286,6 +302,9 @@ fn failed(url: &str, error: &object_store::Error) -> Error {
     }
     // The error of a listing has its status only in the text.
     let text = error.to_string();
+    if let Some((_, remedy)) = REMEDIES.iter().find(|it| text.contains(it.0)) {
+        return refused(url, format!("{text}; {remedy}"));
+    }
     let is_refused = matches!(
         error,
         NotFound { .. } | PermissionDenied { .. } | Unauthenticated { .. }
@@ -348,6 +367,7 @@ async fn list(url: &str, access: &Access) -> Result<(Bucket, Objects), Error> {
         .config(url)
         .and_then(|it| Bucket::open(&it, access.is_on_agent));
     let (bucket, prefix) = opened.map_err(|problem| refused(url, problem))?;
+    let mut denied = None;
     if !url.ends_with('/') && !prefix.as_ref().is_empty() {
         match bucket.store.head(&prefix).await {
             // Some stores have an empty object for each folder.
@@ -355,6 +375,10 @@ async fn list(url: &str, access: &Access) -> Result<(Bucket, Objects), Error> {
                 return Ok((bucket, [(PathBuf::new(), object)].into()));
             }
             Ok(_) | Err(object_store::Error::NotFound { .. }) => {}
+            // A right for `days/*` does not include `days`.
+            Err(error @ object_store::Error::PermissionDenied { .. }) => {
+                denied = Some(failed(url, &error))
+            }
             Err(error) => return Err(failed(url, &error)),
         }
     }
@@ -413,6 +437,7 @@ async fn list(url: &str, access: &Access) -> Result<(Bucket, Objects), Error> {
         }
     }
     if objects.is_empty() {
+        denied.map_or(Ok(()), Err)?;
         let found = bucket
             .store
             .head(&prefix)
