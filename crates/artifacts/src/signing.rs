@@ -97,10 +97,9 @@ impl BlobStore {
     }
 
     /// Google and Azure need a permission of their own for signatures.
-    pub(crate) async fn check_signing(&self, object: &str) -> Result<(), Error> {
+    pub(crate) async fn check_signing(&self, object: &str) -> Result<Option<SignedRequest>, Error> {
         self.signed(Method::GET, object, SignedUrlOptions::default())
             .await
-            .map(drop)
     }
 
     async fn signed(

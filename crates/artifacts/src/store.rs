@@ -62,6 +62,33 @@ impl BlobStore {
         Digest::of(&written).expect(Digest::of(&read), || self.backend.location(&object))
     }
 
+    /// Tests that a conditional write replaces no object, and calls `get` with a signed URL of that object. `None`: the store
+    /// signs no requests.
+    ///
+    /// # Errors
+    /// An error of the store, or [`Error::Config`] if it ignores the condition.
+    pub async fn check_features<T>(
+        &self,
+        get: impl AsyncFnOnce(String) -> T,
+    ) -> Result<Option<T>, Error> {
+        let object = format!("probe/{}", uuid::Uuid::new_v4().simple());
+        let create = || self.backend.create(&object, Bytes::from_static(b"meson"));
+        create().await?;
+        let is_replaced = create().await?;
+        let got = match self.check_signing(&object).await? {
+            Some(signed) => Some(get(signed.url).await),
+            None => None,
+        };
+        self.backend.delete(&object).await?;
+        if is_replaced {
+            return Err(Error::Config {
+                url: self.url().to_owned(),
+                problem: "it ignores If-None-Match; use a store with conditional writes".to_owned(),
+            });
+        }
+        Ok(got)
+    }
+
     /// Returns the file that has a blob, or would have it. `None`: the store is not a folder.
     #[must_use]
     pub fn file_of(&self, digest: &Digest) -> Option<PathBuf> {

@@ -65,6 +65,16 @@ impl Certificates {
         Ok(expiries.iter().filter_map(|it| it.warning(now)).collect())
     }
 
+    /// Returns the CA certificates that clients of this node must trust, without creating any.
+    pub(crate) fn authority_of(
+        config: &Config,
+        secret: &ClusterSecret,
+    ) -> anyhow::Result<Option<String>> {
+        Ok(Sources::new(config, secret)
+            .load(system::system_time())?
+            .authority)
+    }
+
     /// The certificate for other coordinators. `None` without a `[cluster]` section.
     pub(crate) fn identity(&self) -> Option<Identity> {
         self.loaded.identity.clone()

@@ -1,8 +1,9 @@
-//! `mesond check`: tries everything that a coordinator needs, and starts nothing.
+//! `mesond check`: tries everything that a coordinator needs.
 
 use std::path::Path;
+use std::time::Duration;
 
-use meson_artifacts::{Store, Stores};
+use meson_artifacts::{BlobStore, Store, Stores};
 use meson_protocol::token::ClusterSecret;
 use nix::unistd::{AccessFlags, access};
 
@@ -10,13 +11,19 @@ use crate::certificates::Certificates;
 use crate::claim::Claim;
 use crate::config::{Config, ConfigError};
 use crate::notifier::Targets;
-use crate::{pools, store, topology};
+use crate::{pools, store, topology, trial};
 
-/// Prints one line for each part.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Prints one line for each part. `trial` is the time for a step in each pool.
 ///
 /// # Errors
 /// The configuration is invalid, or a part has a problem.
-pub(crate) async fn run(path: &Path, node: Option<u64>) -> anyhow::Result<()> {
+pub(crate) async fn run(
+    path: &Path,
+    node: Option<u64>,
+    trial: Option<Duration>,
+) -> anyhow::Result<()> {
     let config = Config::read(path, node)?;
     let mut problems = 0;
     let mut report = |part: &str, found: Vec<String>| {
@@ -70,6 +77,12 @@ pub(crate) async fn run(path: &Path, node: Option<u64>) -> anyhow::Result<()> {
             }
         }
     }
+    if let Some(limit) = trial {
+        for pool in &config.pools {
+            let outcome = trial::run(&config, pool.name(), limit).await;
+            report(&format!("step in pool {}", pool.name()), one(outcome));
+        }
+    }
     match problems {
         0 => Ok(()),
         1 => Err(ConfigError::Argument("the check found a problem".to_owned()).into()),
@@ -81,6 +94,9 @@ async fn store_problem(config: &Config, stores: &Stores, store: &Store) -> Optio
     if let Some(problem) = store::problem(&store.blobs).await {
         return Some(format!("{problem}; check [{}]", store.section()));
     }
+    if let Err(problem) = store_features(&store.blobs).await {
+        return Some(format!("{problem}; check [{}]", store.section()));
+    }
     let joins = config.cluster.as_ref().is_some_and(|it| it.join);
     let problem = async {
         Claim::new(config, stores.clone())?
@@ -90,6 +106,30 @@ async fn store_problem(config: &Config, stores: &Stores, store: &Store) -> Optio
     problem
         .await
         .unwrap_or_else(|error| Some(format!("{error:#}")))
+}
+
+/// Tries the features that some imitations of S3 lack.
+async fn store_features(blobs: &BlobStore) -> anyhow::Result<()> {
+    let http = client(blobs.authority())?;
+    let get = async |url: String| http.get(url).send().await.map(|it| it.status());
+    // Without an answer, this machine may only lack the store's `proxy_url`.
+    if let Some(Ok(status)) = blobs.check_features(get).await? {
+        anyhow::ensure!(
+            status.is_success(),
+            "a signed request gets the status {status}, so all data would pass the coordinators"
+        );
+    }
+    Ok(())
+}
+
+/// Returns a client that trusts these CA certificates. `None`: those of the system.
+pub(crate) fn client(authority: Option<String>) -> reqwest::Result<reqwest::Client> {
+    let builder = meson_http::client_builder().timeout(REQUEST_TIMEOUT);
+    match authority {
+        Some(pem) => builder.tls_certs_only(reqwest::Certificate::from_pem_bundle(pem.as_bytes())?),
+        None => builder,
+    }
+    .build()
 }
 
 /// A start creates a missing folder. Here it counts as a problem, because it may be a share that is not mounted.

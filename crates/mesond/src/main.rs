@@ -6,7 +6,7 @@
 //! * [`dev`]: a coordinator with an embedded Mesos master. [`agent`]: its Mesos agents, which are child
 //!   processes of the same program.
 //! * [`coordinator`]: creates, runs and stops a node. [`restore`]: creates the data of a new node from a
-//!   backup. [`check`]: tries a configuration.
+//!   backup. [`check`]: tries a configuration. [`trial`]: runs a step for it.
 //! * [`recover`]: continues without a majority. [`takeover`]: prepares the store after a restore or a recovery.
 //! * [`claim`]: which cluster owns the store. [`notes`]: what a node knows before it opens its data.
 //! * [`convert`]: converts the data from before release 0.1.
@@ -46,6 +46,7 @@ mod system;
 mod takeover;
 mod topology;
 mod traces;
+mod trial;
 mod watchdog;
 
 use std::io::IsTerminal;
@@ -71,7 +72,13 @@ enum Command {
     /// Start a coordinator with a configuration file.
     Start(Configuration),
     /// Try the store, the pools, the certificates and the rights of a configuration, and start nothing.
-    Check(Configuration),
+    Check {
+        #[command(flatten)]
+        file: Configuration,
+        /// Also run a step in each pool, and wait this long for it, or else two minutes. The coordinator must be running.
+        #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "120")]
+        trial: Option<u64>,
+    },
     /// Create the data of a new node from a backup of `mesonctl backup`, before the node starts.
     Restore(restore::Options),
     /// Let shards continue on this stopped node, after their majority is lost for good.
@@ -125,7 +132,10 @@ fn main() -> ExitCode {
     let outcome = match command {
         Command::Dev(options) => system::run(dev::run(options)),
         Command::Start(it) => system::run(coordinator::run(it.config, it.node)),
-        Command::Check(it) => system::run(async move { check::run(&it.config, it.node).await }),
+        Command::Check { file, trial } => {
+            let trial = trial.map(Duration::from_secs);
+            system::run(async move { check::run(&file.config, file.node, trial).await })
+        }
         Command::Restore(options) => system::run(restore::run(options)),
         Command::Recover(options) => system::run(recover::run(options)),
         Command::TakeStore(it) => {
