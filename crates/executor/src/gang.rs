@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use meson_core::run::LaunchSpec;
+use meson_core::run::{Failure, LaunchSpec};
 use meson_protocol::folder::{Claim, TaskFolder};
 use meson_protocol::task::{GangHosts, GangMember};
 use tokio::time::{Instant, sleep};
@@ -38,6 +38,7 @@ pub(crate) async fn meet(
                 .collect()),
             None => join(coordinators, host).await,
         };
+        let others_are_queued = settings.in_pod && hosts.is_ok();
         match hosts {
             Ok(hosts) if hosts.len() == spec.hosts.len() => {
                 spec.hosts = hosts;
@@ -48,9 +49,13 @@ pub(crate) async fn meet(
         }
         if Instant::now() > until {
             let minutes = WITHIN.as_secs() / 60;
-            return Err(TaskFailure::infrastructure(format!(
-                "some tasks of the gang did not start within {minutes} minutes"
-            )));
+            let mut message =
+                format!("some tasks of the gang did not start within {minutes} minutes");
+            if others_are_queued {
+                // A full cluster must not use up the infrastructure failures of the step.
+                message = format!("{}other Pods: {message}", Failure::DISPLACED);
+            }
+            return Err(TaskFailure::infrastructure(message));
         }
         sleep(PAUSE).await;
     }

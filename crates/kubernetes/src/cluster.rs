@@ -210,7 +210,12 @@ impl Cluster {
         let new = PostParams::default();
         let name = secret.metadata.name.as_deref().unwrap_or_default();
         match patiently(|| self.secrets.create(&new, secret)).await {
-            Ok(_) => {}
+            Ok(_) => {
+                if let Err(missing) = self.check_secrets(pod).await {
+                    self.delete_secret(name).await;
+                    return Err(missing);
+                }
+            }
             Err(Error::Api(status)) if status.is_already_exists() => {
                 let known = patiently(|| self.secrets.get_opt(name)).await;
                 let known = known.map_err(not_created)?;
@@ -235,8 +240,22 @@ impl Cluster {
         }
     }
 
+    /// Refuses a Pod if the API server confirms that one of its Secrets is missing.
+    async fn check_secrets(&self, pod: &Pod) -> Result<(), NotCreated> {
+        for name in crate::secrets::needed(pod) {
+            if let Ok(None) = once(self.secrets.get_opt(name)).await {
+                return Err(NotCreated::Invalid(format!(
+                    "the namespace {} has no Secret {name}, which `pod_template` names",
+                    self.namespace
+                )));
+            }
+        }
+        Ok(())
+    }
+
     /// Asks whether a Pod would be accepted.
     pub(crate) async fn try_pod(&self, pod: &Pod) -> Result<(), NotCreated> {
+        self.check_secrets(pod).await?;
         let trial = PostParams {
             dry_run: true,
             ..PostParams::default()

@@ -31,6 +31,7 @@ mod objects;
 mod quota;
 #[cfg(test)]
 mod recorded;
+mod secrets;
 mod session;
 mod spark;
 mod template;

@@ -29,7 +29,7 @@ use crate::cluster::{self, Cluster, NotCreated, SESSION};
 use crate::nodes::{Nodes, classes};
 use crate::objects::{Objects, POOL};
 use crate::quota::{lacks_only_gpus, never_fits};
-use crate::{KubernetesPool, PodTemplate, check};
+use crate::{KubernetesPool, PodTemplate, check, verdict};
 
 /// Most commands that wait. If there are more, the broker gives the session up.
 const BACKLOG: usize = 8192;
@@ -308,7 +308,14 @@ impl Driver {
                     self.attempts.listed(&listed, actions);
                 }
             }
-            Apply(pod) => drop(self.attempts.seen(&pod, now, actions)),
+            Apply(pod) => {
+                if let Some(task) = self.attempts.seen(&pod, now, actions)
+                    && let Some(host) = verdict::node(&pod).map(str::to_owned)
+                    && matches!(verdict::state(&pod), verdict::State::Starting(_))
+                {
+                    self.ready.push_back(Event::Located { task, host });
+                }
+            }
             Delete(pod) => {
                 // Its last state may contain the result.
                 if let Some(task) = self.attempts.seen(&pod, now, actions) {
