@@ -209,7 +209,7 @@ fn count(
         .map(|(predicate, (agents, left, total))| Reason {
             text: match predicate {
                 Predicate::GpusKept => {
-                    "the agent has GPUs, which are reserved for steps that need them".to_owned()
+                    "the agent has GPUs, which are reserved for steps that need them (`keep_gpus` of the pool)".to_owned()
                 }
                 Predicate::Where(text) => format!("where: {text}"),
                 // Some resource managers have no ports to give at all.
