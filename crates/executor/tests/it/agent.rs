@@ -1,7 +1,7 @@
 //! A simulated Mesos agent, and the executor that it starts.
 
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -60,7 +60,7 @@ impl Agent {
         Self::with(&[]).await
     }
 
-    /// Adds variables to the environment of the executor.
+    /// Adds variables to the environment of the executor, as `environment` of a pool does.
     pub(crate) async fn with(extra: &[(&str, &str)]) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let sandbox = folder.path().join("sandbox");
@@ -69,7 +69,8 @@ impl Agent {
         let server = Server::start(0, handler(received.clone())).await;
         let port = server.address.port();
         let log = std::fs::File::create(sandbox.join("stderr")).unwrap();
-        let executor = Command::new(env!("CARGO_BIN_EXE_meson-executor"))
+        // An agent sets no `HOME`. An engine at another address needs `environment` in the pool.
+        let executor = crate::support::executor(&["PATH", "DOCKER_HOST"])
             .current_dir(&sandbox)
             .envs([
                 ("MESOS_FRAMEWORK_ID", "framework-1"),

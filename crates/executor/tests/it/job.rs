@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Child, ExitStatus, Stdio};
 
 use meson_mesos::types::{Data, TaskInfo, TaskState, TaskStatus};
 use meson_protocol::folder::{Claim, TaskFolder};
@@ -35,7 +35,7 @@ impl Job {
     }
 
     fn start(&self, number: u32, more: &[&str]) -> Child {
-        Command::new(env!("CARGO_BIN_EXE_meson-executor"))
+        crate::support::executor(&["PATH", "HOME", "USER"])
             .arg("--task-folder")
             .arg(self.folder.path())
             .args(more)

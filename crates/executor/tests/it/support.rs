@@ -198,3 +198,13 @@ pub(crate) async fn pid_in(file: &Path) -> i32 {
     })
     .await
 }
+
+/// Returns the command of an executor that inherits only these variables. No pool passes on a whole environment.
+pub(crate) fn executor(inherited: &[&str]) -> std::process::Command {
+    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_meson-executor"));
+    let variables = inherited
+        .iter()
+        .filter_map(|name| Some((name, std::env::var_os(name)?)));
+    command.env_clear().envs(variables);
+    command
+}
