@@ -2,6 +2,7 @@
 # A real Kubernetes cluster with one node, for tests. It runs in the foreground, in the current folder:
 #   kubernetes.sh PROGRAMS ETCD_PORT PEER_PORT KUBELET_PORT BRIDGE PODS SERVICES [PATH[:rw]]...
 # PODS and SERVICES are the first three numbers of networks. All containers see the files at the PATHs.
+# KUBELET_SETTINGS has further lines for the configuration of the kubelet.
 # `kubernetes.rs` starts it in its own process namespace, so that all processes end with it.
 set -eu
 programs=$1 etcd=$2 peer=$3 kubelet=$4 bridge=$5 pods=$6 services=$7
@@ -110,6 +111,7 @@ healthzPort: 0
 podLogsDir: $here/pods
 resolvConf: ""
 evictionHard: {memory.available: 1Mi, nodefs.available: 1%, imagefs.available: 1%}
+${KUBELET_SETTINGS:-}
 END
 keep kubelet "$programs/kubelet" --kubeconfig=admin.kubeconfig --config=kubelet.yaml \
     --hostname-override=node-1 --node-ip="$pods.1" --root-dir="$here/kubelet" --cert-dir="$here/kubelet-certs"

@@ -1,4 +1,4 @@
-//! The Helm chart, rendered by Helm. The Kubernetes of the tests has no DNS, which the coordinators would need.
+//! The Helm chart, rendered by Helm. The long tests in `tests/clusters` install it.
 
 use std::process::Command;
 

@@ -8,9 +8,12 @@ use meson_tests::{DEADLINE, Dev, find_step, text, wait_for};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
+/// Starts a shared cluster: it has a foreign Pod, a quota and the restricted standard, and Meson is no administrator.
 fn start() -> Option<(Kubernetes, Dev)> {
     let cluster = Kubernetes::start()?;
-    let pool = cluster.pool("default", "default", "admin");
+    let rules = concat!(env!("CARGO_MANIFEST_DIR"), "/system/shared.yaml");
+    cluster.kubectl(&["apply", "--filename", rules]);
+    let pool = cluster.pool("default", "default", "guest");
     let dev = Dev::with_pools_at(&cluster.host(), &pool);
     Some((cluster, dev))
 }
@@ -425,6 +428,10 @@ workflow(name = "read", flow = read)
         (
             "      securityContext: {capabilities: {add: [SYS_ADMIN]}}",
             "violates PodSecurity",
+        ),
+        (
+            "      envFrom: [{secretRef: {name: absent}}]",
+            "has no Secret absent",
         ),
         (
             "      image: other",

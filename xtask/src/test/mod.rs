@@ -6,9 +6,10 @@
 //! installation ───────────────────────────────────┘                    └─ at low priority: simulations ─────┘
 //! ```
 //!
-//! * [`rust`], [`python`]: the commands of the suites.
+//! * [`rust`], [`python`], [`clusters`]: the commands of the suites.
 //! * [`left_out`]: the tests that could not run.
 
+mod clusters;
 mod left_out;
 mod python;
 mod rust;
@@ -33,7 +34,8 @@ pub(crate) struct Options {
     /// Run only the short tests that need neither root nor a server, without the checks.
     #[arg(long)]
     quick: bool,
-    /// Run only the long tests, which a full run leaves out. The filter `callbacks` selects those with PyTorch.
+    /// Run only the long tests, which a full run leaves out. The filter `callbacks` selects those with PyTorch, and
+    /// `clusters` those on a busy Slurm and Kubernetes.
     #[arg(long, conflicts_with = "quick")]
     long: bool,
     /// Skip the checks of `cargo xtask verify`.
@@ -140,10 +142,19 @@ impl TestRun {
             self.build()?;
             self.quiet_suite("tests of the callbacks", &Tools::new()?, python::callbacks)
         };
+        let clusters = || {
+            self.build()?;
+            self.quiet_suite(
+                "tests on shared clusters",
+                &Tools::new()?,
+                clusters::command,
+            )
+        };
         match filter {
+            Some("clusters") => clusters(),
             Some("callbacks") => callbacks(),
             Some(filter) => self.filtered("long", filter),
-            None => all_passed(vec![self.filtered("long", "::"), callbacks()]),
+            None => all_passed(vec![self.filtered("long", "::"), callbacks(), clusters()]),
         }
     }
 

@@ -1,7 +1,7 @@
 //! The commands that run the tests of Python.
 
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::setup;
@@ -78,8 +78,8 @@ pub(super) fn front_end(version: Option<&str>) -> anyhow::Result<Command> {
     Ok(pytest)
 }
 
-/// Installs the training libraries, and returns the command for the tests of their callbacks.
-pub(super) fn callbacks() -> anyhow::Result<Command> {
+/// Installs the training libraries and `more` packages, and returns their Python.
+pub(super) fn with_torch(more: &[&str]) -> anyhow::Result<PathBuf> {
     // The build on PyPI would bring several gigabytes of CUDA.
     let packages = ["python=3.12", "pytorch-cpu", "libblas=*=*openblas", "pip"];
     let programs = from_conda(
@@ -87,7 +87,18 @@ pub(super) fn callbacks() -> anyhow::Result<Command> {
         setup::conda("callbacks", &packages, "torchrun")?,
     )?;
     let mut install = program(programs.join("python3"));
-    shell::run_quietly(install.args(["-m", "pip", "install"]).args(FOR_CALLBACKS))?;
+    shell::run_quietly(
+        install
+            .args(["-m", "pip", "install"])
+            .args(FOR_CALLBACKS)
+            .args(more),
+    )?;
+    Ok(programs.join("python3"))
+}
+
+/// Returns the command for the tests of the callbacks.
+pub(super) fn callbacks() -> anyhow::Result<Command> {
+    with_torch(&[])?;
     let mut pytest = pytest(&setup::conda_folder("callbacks"), PACKAGE)?;
     pytest.arg("tests/long_callbacks.py");
     Ok(pytest)
