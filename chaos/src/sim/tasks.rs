@@ -7,6 +7,7 @@
 //!
 //! All messages have random delays. Calls to the master get lost, or their answers do. Calls and status updates arrive
 //! twice. Brokers and step actors are killed, and continue from the committed state. With odd seeds, tasks become workers.
+//! A quarter of those seeds also have loops of short steps, which fill the windows of the workers.
 //! With half of the seeds, urgent steps displace preemptible ones.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -46,6 +47,7 @@ use super::{
 };
 
 const AGENTS: usize = 3;
+const ITERATIONS: u32 = 200;
 /// Milliseconds until the end of the last fault.
 const FAULTS: u64 = 90_000;
 /// Milliseconds that all attempts have to end after that. Reconciliation waits up to 15 minutes.
@@ -54,6 +56,7 @@ const RECOVERY: u64 = 3_600_000;
 enum Event {
     /// A new step.
     Request,
+    Loop,
     /// A message from a step actor to this life of the broker.
     ToBroker(u32, Box<Input>),
     ToStep(TaskId, Box<StepEvent>),
@@ -67,6 +70,8 @@ enum Event {
     /// The request of a worker, and the answer to its request after an attempt.
     Work(TaskId, WorkerRequest),
     ToWorker(TaskId, TaskId, WorkerAnswer),
+    /// The broker stops holding this request.
+    Wait(TaskId, WorkerRequest),
     StartBroker,
     Fault,
     Heal(Heal),
@@ -114,8 +119,8 @@ struct Leader {
     /// When the last call arrives at the master, and when the last signal at a step actor.
     called: u64,
     told: u64,
-    /// Workers that wait for an answer, with their last attempts.
-    workers: BTreeMap<TaskId, TaskId>,
+    /// Workers that wait for an answer, with their requests.
+    workers: BTreeMap<TaskId, WorkerRequest>,
 }
 
 struct Simulation {
@@ -132,6 +137,10 @@ struct Simulation {
     ends: BTreeSet<Vec<u8>>,
     has_workers: bool,
     has_priorities: bool,
+    has_loops: bool,
+    /// How often an attempt was passed to a window, and how often one was returned.
+    in_windows: usize,
+    returned: usize,
     requested: u32,
     faults_until: u64,
     problem: Option<String>,
@@ -150,7 +159,10 @@ pub(super) fn run(seed: u64) -> Report {
     let displaced = outcomes
         .filter(|it| matches!(it, Some(Outcome::Failed(it)) if it.is_displacement()))
         .count();
-    let done = format!("{all} attempts, {in_workers} in workers, {displaced} displaced");
+    let (in_windows, returned) = (simulation.in_windows, simulation.returned);
+    let done = format!(
+        "{all} attempts, {in_workers} in workers, {in_windows} in windows, {returned} returned, {displaced} displaced"
+    );
     Report::new(seed, ms, simulation.timeline, 0, ended.map(|()| done))
 }
 
@@ -171,6 +183,9 @@ impl Simulation {
             ends: BTreeSet::new(),
             has_workers: seed % 2 == 1,
             has_priorities: seed % 4 >= 2,
+            has_loops: matches!(seed % 16, 13 | 15),
+            in_windows: 0,
+            returned: 0,
             requested: 0,
             faults_until: EPOCH + FAULTS,
             problem: None,
@@ -192,7 +207,9 @@ impl Simulation {
     }
 
     fn delay(&mut self) -> u64 {
-        match self.random.random_range(0..20) {
+        // A late signal delays all later ones, and loops have many.
+        let one_in = if self.has_loops { 500 } else { 20 };
+        match self.random.random_range(0..one_in) {
             0 => self.random.random_range(0..500),
             _ => self.random.random_range(1..5),
         }
@@ -283,6 +300,7 @@ impl Simulation {
 
     fn happen(&mut self, event: Event) {
         match event {
+            Event::Loop => self.request_loop(),
             Event::Request => self.request(),
             Event::ToBroker(life, input) => {
                 if self.leader.as_ref().is_some_and(|it| it.life == life) {
@@ -301,6 +319,11 @@ impl Simulation {
             Event::ToWorker(worker, succeeded, answer) => {
                 self.mesos.answer(&worker, &succeeded, answer);
             }
+            Event::Wait(worker, request) => {
+                if self.leader.as_ref().and_then(|it| it.workers.get(&worker)) == Some(&request) {
+                    self.answer_worker(worker, WorkerAnswer::Wait);
+                }
+            }
             Event::StartBroker => self.start_broker(),
             Event::Fault => self.fault(),
             Event::Heal(Heal::Master) => self.mesos.start_master(),
@@ -313,34 +336,48 @@ impl Simulation {
         let Some(leader) = &mut self.leader else {
             return;
         };
-        let (task, result) = (request.succeeded, request.result);
-        leader.workers.insert(worker.clone(), task.clone());
-        let wait = Event::ToWorker(worker.clone(), task.clone(), WorkerAnswer::Wait);
-        self.later(2_000, wait);
-        let input = Input::WorkerSucceeded {
-            worker,
-            task,
-            result,
+        leader.workers.insert(worker.clone(), request.clone());
+        let wait = match request.window {
+            Some(_) => Event::Wait(worker.clone(), request.clone()),
+            None => Event::ToWorker(
+                worker.clone(),
+                request.succeeded.clone(),
+                WorkerAnswer::Wait,
+            ),
         };
+        self.later(2_000, wait);
+        let input = Input::Work { worker, request };
         self.react(|scheduler, now| scheduler.input(input, now));
     }
 
     /// Passes an answer to a worker, and checks that everything it says was committed.
     fn answer_worker(&mut self, worker: TaskId, answer: WorkerAnswer) {
         let leader = self.leader.as_mut();
-        let Some(last) = leader.and_then(|it| it.workers.remove(&worker)) else {
+        let Some(request) = leader.and_then(|it| it.workers.remove(&worker)) else {
             return;
         };
-        let has_ended = self
-            .attempts
-            .get(&last)
-            .is_some_and(|it| it.outcome.is_some());
+        let last = request.succeeded;
+        let is_over = |task: &TaskId| {
+            self.attempts
+                .get(task)
+                .is_some_and(|it| it.outcome.is_some())
+        };
+        let has_ended = is_over(&last);
+        let is_placed = |payload: &[u8]| {
+            let next = TaskPayload::decode(payload).ok();
+            let next = next.and_then(|it| self.attempts.get(&it.spec.task));
+            let mut seats = next.into_iter().flat_map(|it| &it.agents);
+            seats.any(|(_, seat)| seat.worker.as_deref() == Some(&worker))
+        };
         let is_right = match &answer {
-            WorkerAnswer::Run(payload) => {
-                let next = TaskPayload::decode(payload).ok();
-                let next = next.and_then(|it| self.attempts.get(&it.spec.task));
-                let mut seats = next.into_iter().flat_map(|it| &it.agents);
-                has_ended && seats.any(|(_, seat)| seat.worker.as_deref() == Some(&worker))
+            WorkerAnswer::Run(payload) => has_ended && is_placed(payload),
+            WorkerAnswer::Window(answer) => {
+                self.in_windows += answer.attempts.len();
+                let mut successes = request.window.iter().flat_map(|it| &it.successes);
+                has_ended
+                    && answer.attempts.iter().all(|(_, it)| is_placed(it))
+                    && successes
+                        .all(|it| !answer.committed.contains(&it.ticket) || is_over(&it.task))
             }
             WorkerAnswer::Leave { is_committed } => has_ended || !is_committed,
             WorkerAnswer::Wait => true,
@@ -359,25 +396,40 @@ impl Simulation {
         self.requested += 1;
         let tasks = if self.random.random_ratio(1, 8) { 2 } else { 1 };
         let cpus = self.random.random_range(1..=3);
-        self.attempt(self.requested, 1, tasks, cpus);
+        self.attempt(self.first_attempt(IterPath::default()), tasks, cpus);
         if self.now < self.faults_until - 20_000 {
             // Workers need successors.
-            let most = if self.has_workers { 1_000 } else { 3_000 };
+            let most = if self.has_workers && !self.has_loops {
+                1_000
+            } else {
+                3_000
+            };
             let pause = self.random.random_range(0..most);
             self.later(pause, Event::Request);
         }
     }
 
-    fn attempt(&mut self, step: u32, attempt: u32, tasks: u32, cpus: u64) {
-        let task = TaskId {
-            run: format!("run-{step}")
+    /// Begins a loop of short steps.
+    fn request_loop(&mut self) {
+        self.requested += 1;
+        for index in 0..ITERATIONS {
+            self.attempt(self.first_attempt(IterPath::default().child(index)), 1, 1);
+        }
+    }
+
+    fn first_attempt(&self, path: IterPath) -> TaskId {
+        TaskId {
+            run: format!("run-{}", self.requested)
                 .parse()
                 .unwrap_or_else(|_| unreachable!("valid")),
             step: "step".to_owned(),
-            path: IterPath::default(),
-            attempt: Attempt(attempt),
+            path,
+            attempt: Attempt(1),
             rank: 0,
-        };
+        }
+    }
+
+    fn attempt(&mut self, task: TaskId, tasks: u32, cpus: u64) {
         let committed = Committed {
             seats: Vec::new(),
             agents: BTreeSet::new(),
@@ -436,6 +488,15 @@ impl Simulation {
 
     fn carry_out(&mut self, task: &TaskId, action: Action) {
         let input = match action {
+            // The run does not describe an attempt that has ended.
+            Action::Enqueue
+                if self
+                    .attempts
+                    .get(task)
+                    .is_some_and(|it| it.outcome.is_some()) =>
+            {
+                return self.carry_out(task, Action::Stop);
+            }
             Action::Enqueue => {
                 let Some(attempt) = self.attempts.get(task) else {
                     return;
@@ -532,18 +593,24 @@ impl Simulation {
     }
 
     fn payload(&mut self, task: &TaskId) -> Vec<u8> {
+        let is_iteration = !task.path.0.is_empty();
         let seconds = match self.random.random_range(0..10) {
+            0 if is_iteration && self.random.random_ratio(1, 8) => 1.0,
+            _ if is_iteration => 0.0,
             0 => 20.0,
             1..4 => 2.0,
             _ => 0.01,
         };
         let text = ResolvedText(vec![Piece::Text(format!("sleep {seconds}"))]);
         let mut payload = TaskPayload::of(task.clone(), LaunchKind::Shell(text));
+        payload.spec.options.warm = is_iteration;
         payload.spec.outputs = vec!["by".to_owned()];
         let is_single = self.attempts.get(task).is_some_and(|it| it.tasks == 1);
         payload.worker = (self.has_workers && is_single).then(|| WorkerTerms {
             pool: "default".to_owned(),
             life: Duration::from_secs(40),
+            // The others behave like executors of release 0.3.
+            allows_window: self.has_loops && self.random.random_ratio(7, 8),
         });
         payload.encode().unwrap_or_default()
     }
@@ -567,6 +634,11 @@ impl Simulation {
                 let agents = attempt.seats.iter().map(|seat| seat.agent.clone());
                 attempt.agents.extend((0..).zip(agents));
             }
+            RunInput::Returned { .. } => {
+                attempt.seats.clear();
+                attempt.agents.clear();
+                self.returned += 1;
+            }
             RunInput::Ended { outcome, .. } => {
                 if !matches!(outcome, Outcome::Succeeded { .. }) {
                     next = Some((attempt.tasks, attempt.cpus));
@@ -582,8 +654,9 @@ impl Simulation {
         }
         self.answer(task, life);
         if let Some((tasks, cpus)) = next {
-            let step = task.run.as_str().trim_start_matches("run-").parse();
-            self.attempt(step.unwrap_or(0), task.attempt.0 + 1, tasks, cpus);
+            let mut next = task.clone();
+            next.attempt.0 += 1;
+            self.attempt(next, tasks, cpus);
         }
     }
 
@@ -874,6 +947,11 @@ impl Simulation {
         let pause = self.random.random_range(0..10_000);
         let next = (self.now + pause).min(self.faults_until);
         self.at(next, Event::Fault);
+        if self.has_loops && self.random.random_ratio(1, 2) {
+            // The fault should hit full windows.
+            let start = next - self.random.random_range(0..2_000);
+            self.at(start.max(self.now), Event::Loop);
+        }
     }
 
     /// Checks the traces of the processes.
@@ -887,15 +965,13 @@ impl Simulation {
                 );
             }
         }
-        for step in 1..=self.requested {
-            let run = format!("run-{step}");
-            let succeeded = self.attempts.iter().filter(|(task, it)| {
-                task.run.as_str() == run && matches!(it.outcome, Some(Outcome::Succeeded { .. }))
-            });
-            ensure!(
-                succeeded.count() == 1,
-                "{run} has no successful attempt, or several"
-            );
+        let mut successes = BTreeMap::new();
+        for (task, attempt) in &self.attempts {
+            let has_succeeded = matches!(attempt.outcome, Some(Outcome::Succeeded { .. }));
+            *successes.entry((&task.run, &task.path)).or_insert(0) += u32::from(has_succeeded);
+        }
+        for ((run, path), count) in successes {
+            ensure!(count == 1, "{run}[{path}] has {count} successful attempts");
         }
         if let Some(leader) = &self.leader {
             ensure!(

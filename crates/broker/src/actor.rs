@@ -390,12 +390,7 @@ impl Handler<Work> for BrokerActor {
     fn handle(&mut self, Work { worker, request }: Work, ctx: &mut Context<Self>) -> Self::Result {
         let (waiting, answer) = oneshot::channel();
         self.workers.insert(worker.clone(), waiting);
-        let input = Input::WorkerSucceeded {
-            worker,
-            task: request.succeeded,
-            result: request.result,
-        };
-        self.handle_input(input, ctx);
+        self.handle_input(Input::Work { worker, request }, ctx);
         // Each worker gets an answer in the end, which removes its entry.
         Box::pin(async move {
             let answer = tokio::time::timeout(WORKER_WAITS, answer).await;

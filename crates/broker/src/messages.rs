@@ -256,4 +256,6 @@ pub enum AttemptState {
     },
     /// The attempt was killed on request.
     Killed,
+    /// The worker in [`Update::agent`] has not begun the attempt, and never will. Needs cluster version 4.
+    Returned,
 }

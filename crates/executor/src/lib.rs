@@ -14,7 +14,8 @@
 //!   Slurm job, or in a Kubernetes Pod ([`pod`]). [`gang`]: finds the other Pods of a gang.
 //! * [`machine`]: the life of each task as a pure state machine. It keeps the status updates that the agent has
 //!   not acknowledged.
-//! * [`worker`]: runs further attempts in the same task. `leftovers`: deletes their files in a Pod.
+//! * [`worker`]: runs further attempts in the same task. [`window`]: those that it gets ahead. `broker`: its requests.
+//!   `leftovers`: deletes their files in a Pod.
 //! * [`task`]: runs one attempt, from its folder to its result. It uses [`environment`] and [`outputs`].
 //! * [`docker`], [`spark`], [`process`]: how containers, Spark applications and processes run. They receive
 //!   stop requests and report events through [`runner`].
@@ -27,7 +28,7 @@
 //! * [`secrets`]: fetches the secrets of a step. [`masking`]: hides them in text.
 //! * [`settings`]: the configuration, from environment variables. `gpus`: chooses and measures the GPUs of an attempt.
 //!
-//! Imports point down this list: `job`; `agent`; `worker`; `pod`, `leftovers`; `task`; `docker`, `spark`, `reuse`, `storage`; `downloads`, `uploads`; `metrics`, `stacks`; `logs`, `report`, `tensorboard`, `transfers`, `outputs`,
+//! Imports point down this list: `job`; `agent`; `worker`; `broker`; `pod`, `leftovers`, `window`; `task`; `docker`, `spark`, `reuse`, `storage`; `downloads`, `uploads`; `metrics`, `stacks`; `logs`, `report`, `tensorboard`, `transfers`, `outputs`,
 //! `secrets`, `python`, `gang`, `gpus`; `models`; `environment`, `settings`, `coordinators`; `process`, `render`; `runner`, `layout`, `retry`; `machine`,
 //! `progress`; `failure`, `folder`, `library`, `masking`.
 //!
@@ -35,6 +36,7 @@
 //! the kernel kills them when the *thread* that started them ends.
 
 pub mod agent;
+mod broker;
 pub mod coordinators;
 mod curve_names;
 pub mod docker;
@@ -76,4 +78,5 @@ pub mod task;
 mod tensorboard;
 mod transfers;
 pub mod uploads;
+pub mod window;
 pub mod worker;

@@ -7,69 +7,172 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use meson_core::ids::TaskId;
-use meson_protocol::task::{ExecutorMessage, TaskPayload, TaskResult, WorkerTerms};
-use meson_protocol::worker::{MAX_WORKER_BYTES, WorkerAnswer, WorkerRequest};
+use bytes::Bytes;
+use meson_protocol::task::{ExecutorMessage, TaskPayload, TaskResult};
+use meson_protocol::worker::WorkerAnswer;
 use tokio::sync::mpsc;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
-use crate::coordinators::{self, Coordinators, REQUEST_TIMEOUT};
+use crate::broker::{Broker, SharedWindow};
+use crate::coordinators::Coordinators;
 use crate::leftovers::Leftovers;
 use crate::machine::Outcome;
 use crate::pod;
-use crate::retry::Retry;
 use crate::runner::{EventSender, StopSignal, TaskEvent};
 use crate::task::{self, Context};
 
-/// A worker ends if no coordinator answers for this time. The resource manager then keeps its result.
-const ANSWER_WITHIN: Duration = Duration::from_secs(3);
+/// How often a worker without an attempt checks the time limits of its window.
+const LOOK_AGAIN: Duration = Duration::from_millis(250);
 const EVENT_QUEUE: usize = 16;
 
 /// Runs a task to its end. Returns the description of its last attempt.
 pub async fn run(
     context: Arc<Context>,
     mut payload: Box<TaskPayload>,
-    mut stop: StopSignal,
+    stop: StopSignal,
     events: EventSender,
 ) -> Box<TaskPayload> {
     let broker = payload.worker.clone().and_then(|terms| {
         let coordinators = Coordinators::of(&context.http, &payload, events.task()).ok()?;
-        Some(Broker::new(coordinators, terms))
+        Some(Broker::new(coordinators, terms, payload.spec.task.clone()))
     });
     let Some(broker) = broker else {
         task::run(context, payload.clone(), stop, events).await;
         return payload;
     };
-    let leftovers = context.settings.in_pod.then(Leftovers::of_pod);
-    let first = payload.spec.task.clone();
-    loop {
-        let task = payload.spec.task.clone();
-        let is_first = task == first;
-        let (mut outcome, is_stopped) =
-            attempt(&context, &payload, &mut stop, is_first.then_some(&events)).await;
-        let (Outcome::Completed(result) | Outcome::Killed(result)) = &mut outcome;
-        result.attempt = (!is_first).then(|| task.clone());
-        if let (Outcome::Completed(result), false) = (&mut outcome, is_stopped)
-            && result.failure.is_none()
-            && result.late_log.is_none()
-            && !context.ends_soon.is_cancelled()
-        {
-            let next = tokio::select! {
-                next = broker.next(task, result) => next,
-                _ = stop.requested() => None,
+    let mut worker = Worker {
+        leftovers: context.settings.in_pod.then(Leftovers::of_pod),
+        context,
+        broker,
+        stop,
+    };
+    let outcome = Box::pin(worker.run(&mut payload, &events)).await;
+    events.ended(outcome).await;
+    payload
+}
+
+struct Worker {
+    context: Arc<Context>,
+    leftovers: Option<Leftovers>,
+    broker: Broker,
+    stop: StopSignal,
+}
+
+/// The end of an attempt in a worker.
+struct Ended {
+    outcome: Outcome,
+    is_stopped: bool,
+    micros: u64,
+}
+
+impl Ended {
+    fn result(&mut self) -> &mut TaskResult {
+        let (Outcome::Completed(result) | Outcome::Killed(result)) = &mut self.outcome;
+        result
+    }
+
+    /// Returns the result for the broker. `None`: it goes through the resource manager.
+    fn success(&self) -> Option<Bytes> {
+        let Outcome::Completed(result) = &self.outcome else {
+            return None;
+        };
+        let is_plain = !self.is_stopped && result.failure.is_none() && result.late_log.is_none();
+        is_plain.then(|| result.encode().ok().map(Bytes::from))?
+    }
+}
+
+impl Worker {
+    /// Runs one attempt after the other. `payload` is always the description of the last one.
+    async fn run(&mut self, payload: &mut TaskPayload, events: &EventSender) -> Outcome {
+        let mut last = self.attempt(payload, Some(events)).await;
+        while let Some(result) = last.success().filter(|_| self.may_stay()) {
+            let answer = tokio::select! {
+            answer = self.broker.next(payload.spec.task.clone(), result, last.micros) => answer,
+            _ = self.stop.requested() => break,
             };
-            if let Some(next) = next {
-                context.storage.expect_reuse();
-                context.children.kill_orphans().await;
-                if let Some(leftovers) = &leftovers {
-                    leftovers.delete(&payload.spec, &next.spec).await;
+            match answer {
+                Some(WorkerAnswer::Run(next)) => match TaskPayload::decode(&next) {
+                    Ok(next) => last = self.next_attempt(payload, next).await,
+                    Err(_) => break,
+                },
+                Some(WorkerAnswer::Window(_)) => {
+                    let (window, broker) = (SharedWindow::new(), self.broker.clone());
+                    tokio::select! {
+                    () = Box::pin(self.run_window(&window, payload, &mut last)) => {}
+                    () = broker.send_reports(&window) => {}
+                    }
+                    window.lock().conclude(last.result());
+                    break;
                 }
-                payload = next;
-                continue;
+                Some(WorkerAnswer::Leave { is_committed: true }) => {
+                    // The attempt has no right to store them any more.
+                    last.result().outputs.clear();
+                    break;
+                }
+                _ => break,
             }
         }
-        events.ended(outcome).await;
-        return payload;
+        last.outcome
+    }
+
+    /// Runs the attempts of a window until the task ends.
+    async fn run_window(
+        &mut self,
+        window: &SharedWindow,
+        payload: &mut TaskPayload,
+        last: &mut Ended,
+    ) {
+        while !window.lock().is_over(window.now()) {
+            if !self.may_stay() {
+                window.lock().close();
+            }
+            let next = window.lock().begin(window.now());
+            let Some(next) = next else {
+                window.drained.notify_one();
+                tokio::select! {
+                biased;
+                _ = self.stop.requested() => window.lock().stop(),
+                () = window.answered.notified() => {}
+                () = sleep(LOOK_AGAIN) => {}
+                }
+                continue;
+            };
+            *last = self.next_attempt(payload, *next).await;
+            match last.success() {
+                Some(result) => window.lock().succeed(result, last.micros),
+                None => window.lock().end_with_current(),
+            }
+            if last.is_stopped {
+                window.lock().stop();
+            }
+        }
+    }
+
+    fn may_stay(&self) -> bool {
+        Instant::now() < self.broker.last_start && !self.context.ends_soon.is_cancelled()
+    }
+
+    async fn next_attempt(&mut self, payload: &mut TaskPayload, next: TaskPayload) -> Ended {
+        self.context.storage.expect_reuse();
+        self.context.children.kill_orphans().await;
+        if let Some(leftovers) = &self.leftovers {
+            leftovers.delete(&payload.spec, &next.spec).await;
+        }
+        *payload = next;
+        let mut ended = self.attempt(payload, None).await;
+        ended.result().attempt = Some(payload.spec.task.clone());
+        ended
+    }
+
+    async fn attempt(&mut self, payload: &TaskPayload, events: Option<&EventSender>) -> Ended {
+        let start = Instant::now();
+        let (outcome, is_stopped) = attempt(&self.context, payload, &mut self.stop, events).await;
+        let micros = start.elapsed().as_micros() as u64;
+        Ended {
+            outcome,
+            is_stopped,
+            micros,
+        }
     }
 }
 
@@ -126,70 +229,5 @@ async fn attempt(
         if let Some(to) = &messages {
             let _ = to.try_send(message);
         }
-    }
-}
-
-/// The broker of a worker's pool.
-struct Broker {
-    coordinators: Coordinators,
-    pool: String,
-    last_start: Instant,
-}
-
-impl Broker {
-    fn new(coordinators: Coordinators, terms: WorkerTerms) -> Self {
-        Self {
-            coordinators,
-            pool: terms.pool,
-            last_start: Instant::now() + terms.life.to_std(),
-        }
-    }
-
-    /// Reports a success, and waits for the next attempt. `None`: the task ends. If the result is committed, its outputs
-    /// are removed, because their attempt has no right to store them any more.
-    async fn next(&self, succeeded: TaskId, result: &mut TaskResult) -> Option<Box<TaskPayload>> {
-        if Instant::now() >= self.last_start {
-            return None;
-        }
-        let request = WorkerRequest {
-            pool: self.pool.clone(),
-            result: result.encode().ok()?.into(),
-            succeeded,
-        };
-        let body = bytes::Bytes::from(request.encode().ok()?);
-        let new_retry = || Retry::within(ANSWER_WITHIN, ANSWER_WITHIN / 4);
-        let mut retry = new_retry();
-        loop {
-            match self.ask(&body).await {
-                Ok(WorkerAnswer::Run(payload)) => {
-                    return TaskPayload::decode(&payload).ok().map(Box::new);
-                }
-                Ok(WorkerAnswer::Wait) => retry = new_retry(),
-                Ok(WorkerAnswer::Leave { is_committed }) => {
-                    if is_committed {
-                        result.outputs.clear();
-                    }
-                    return None;
-                }
-                Err(error) if !retry.wait().await => {
-                    tracing::warn!(error, "the worker ends: its broker does not answer");
-                    return None;
-                }
-                Err(_) => {}
-            }
-        }
-    }
-
-    async fn ask(&self, body: &bytes::Bytes) -> Result<WorkerAnswer, String> {
-        let path = format!("/v1/tasks/{}/worker", self.coordinators.task());
-        let response = self.coordinators.request(REQUEST_TIMEOUT, |client, url| {
-            client.post(format!("{url}{path}")).body(body.clone())
-        });
-        let response = response.await?;
-        if !response.status().is_success() {
-            return Err(coordinators::short_body(response).await);
-        }
-        let answer = coordinators::body(response, MAX_WORKER_BYTES).await?;
-        WorkerAnswer::decode(&answer).map_err(|error| error.to_string())
     }
 }

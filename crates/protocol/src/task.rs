@@ -77,6 +77,9 @@ pub struct WorkerTerms {
     pub pool: String,
     /// The worker takes no attempt later than this after its start.
     pub life: Duration,
+    /// Whether all coordinators know windows.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allows_window: bool,
 }
 
 impl TaskPayload {

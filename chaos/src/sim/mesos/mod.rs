@@ -2,6 +2,7 @@
 //! The processes are in [`steps`](super::steps).
 
 mod puppets;
+mod windows;
 mod workers;
 
 use std::{
@@ -71,6 +72,8 @@ enum Event {
     Exit(usize, ContainerId),
     /// A worker repeats its request after this attempt.
     Ask(MesosTaskId, TaskId),
+    /// A worker looks at its window.
+    Window(MesosTaskId),
 }
 
 /// An agent, with the data that survive its process.
@@ -424,6 +427,7 @@ impl Mesos {
             }
             Event::Task(number, container, input) => self.task(number, &container, *input),
             Event::Exit(number, container) => self.exit_if_idle(number, &container),
+            Event::Window(task) => self.wake_window(&task),
             Event::Ask(task, after) => self.ask(&task, Some(after)),
         }
     }
@@ -743,7 +747,9 @@ impl Mesos {
         process.result.entered_at =
             meson_protocol::token::ClusterSecret::entered_at(payload.token.expose());
         let outcome = Outcome::Completed(Box::new(process.result.clone()));
-        let (wait, ms) = (self.random.random_range(1..30), process.ms);
+        // A warm process needs no start.
+        let longest = if payload.spec.options.warm { 2 } else { 30 };
+        let (wait, ms) = (self.random.random_range(1..longest), process.ms);
         if let Some(container) = self.agents[number].containers.get_mut(id) {
             container.start_attempt(&task, payload, self.now);
             container.processes.insert(task.clone(), (process, false));

@@ -10,6 +10,7 @@ use meson_protocol::{
     worker::{WorkerAnswer, WorkerRequest},
 };
 
+use super::windows::OpenWindow;
 use super::{Container, Event, Mesos};
 
 /// Milliseconds after which a request without an answer is repeated.
@@ -18,9 +19,14 @@ const ASK_AGAIN: u64 = 2_500;
 const PATIENCE: u64 = 6_000;
 
 pub(super) struct Worker {
-    pool: String,
-    last_start: u64,
+    pub(super) pool: String,
+    pub(super) last_start: u64,
     attempt: TaskId,
+    /// When the attempt began, and how long it took.
+    since: u64,
+    micros: u64,
+    allows_window: bool,
+    pub(super) window: Option<OpenWindow>,
     is_stopped: bool,
     /// The result that it has reported, and when it gives up.
     waiting: Option<(Box<TaskResult>, u64)>,
@@ -41,8 +47,12 @@ impl Container {
             attempt: attempt.clone(),
             is_stopped: false,
             waiting: None,
+            since: now,
+            micros: 0,
+            allows_window: terms.allows_window,
+            window: None,
         });
-        worker.attempt = attempt;
+        (worker.attempt, worker.since) = (attempt, now);
     }
 
     /// Handles the end of an attempt. Returns whether its task stays.
@@ -52,6 +62,11 @@ impl Container {
         };
         let (Outcome::Completed(result) | Outcome::Killed(result)) = outcome;
         result.attempt = Some(worker.attempt.clone()).filter(|it| it.to_string() != task.value);
+        worker.micros = (now - worker.since) * 1_000;
+        if let Some(window) = &mut worker.window {
+            window.ended(outcome, worker.is_stopped, worker.micros);
+            return true;
+        }
         match outcome {
             Outcome::Completed(result)
                 if result.failure.is_none() && !worker.is_stopped && now < worker.last_start =>
@@ -70,7 +85,10 @@ impl Mesos {
         std::mem::take(&mut self.requests)
     }
 
-    fn worker(&mut self, task: &MesosTaskId) -> Option<(usize, ContainerId, &mut Worker)> {
+    pub(super) fn worker(
+        &mut self,
+        task: &MesosTaskId,
+    ) -> Option<(usize, ContainerId, &mut Worker)> {
         let mut agents = self.agents.iter_mut().enumerate();
         agents.find_map(|(number, agent)| {
             let mut containers = agent.containers.iter_mut();
@@ -84,6 +102,9 @@ impl Mesos {
         let Some((_, _, worker)) = self.worker(task) else {
             return;
         };
+        if worker.window.is_some() {
+            return self.drive_window(task);
+        }
         let is_current = after.is_none_or(|it| it == worker.attempt);
         let Some((result, until)) = worker.waiting.as_ref().filter(|_| is_current) else {
             return;
@@ -95,6 +116,8 @@ impl Mesos {
             pool: worker.pool.clone(),
             succeeded: worker.attempt.clone(),
             result: result.encode().unwrap_or_default().into(),
+            micros: worker.allows_window.then_some(worker.micros),
+            window: None,
         };
         let again = Event::Ask(task.clone(), request.succeeded.clone());
         self.requests
@@ -108,12 +131,23 @@ impl Mesos {
         let Some((number, container, worker)) = self.worker(&task) else {
             return;
         };
+        if let Some(window) = &mut worker.window {
+            window.answer(answer, now);
+            return self.drive_window(&task);
+        }
         let is_current = worker.attempt == *succeeded;
         let Some((result, until)) = worker.waiting.as_mut().filter(|_| is_current) else {
             return;
         };
         match answer {
             WorkerAnswer::Wait => *until = now + PATIENCE,
+            WorkerAnswer::Window(_) => {
+                worker.window = worker
+                    .waiting
+                    .take()
+                    .map(|(last, _)| OpenWindow::after(last));
+                self.drive_window(&task);
+            }
             WorkerAnswer::Run(payload) => {
                 worker.waiting = None;
                 if let Ok(payload) = TaskPayload::decode(&payload) {
@@ -133,6 +167,10 @@ impl Mesos {
     pub(super) fn stop_worker(&mut self, task: &MesosTaskId) {
         if let Some((_, _, worker)) = self.worker(task) {
             worker.is_stopped = true;
+            if let Some(window) = &mut worker.window {
+                window.state.stop();
+                return self.drive_window(task);
+            }
             self.leave(task);
         }
     }

@@ -8,7 +8,7 @@ use meson_core::run::{Allocation, TaskPlacement};
 use meson_core::sizing::Usage;
 use meson_core::units::Timestamp;
 use meson_protocol::task::ExecutorMessage;
-use meson_protocol::worker::WorkerAnswer;
+use meson_protocol::worker::{WorkerAnswer, WorkerRequest};
 
 use crate::manager::{Command, Event};
 use crate::messages::{AttemptState, Signal, Update};
@@ -64,10 +64,9 @@ pub enum Input {
         wanted: Option<bool>,
     },
     /// See [`Work`](crate::messages::Work).
-    WorkerSucceeded {
+    Work {
         worker: TaskId,
-        task: TaskId,
-        result: Bytes,
+        request: WorkerRequest,
     },
     /// An operator resumes launches that the circuit breaker has paused.
     ResumeLaunches,

@@ -204,11 +204,7 @@ impl Broker {
             Input::Acknowledge { task, agent, uuid } => self.acknowledge(task, agent, uuid, out),
             Input::Unobserved(task) => self.unobserved(&task, now, out),
             Input::Wanted { task, wanted } => self.wanted(&task, wanted, now, out),
-            Input::WorkerSucceeded {
-                worker,
-                task,
-                result,
-            } => self.worker_succeeded(worker, task, result, now, out),
+            Input::Work { worker, request } => self.work(&worker, request, now, out),
             Input::ResumeLaunches => {
                 if self.breaker.close() {
                     self.launches_resumed(out);
@@ -238,6 +234,7 @@ impl Broker {
         self.check_unobserved(now, out);
         self.repeat_kills(now, out);
         self.address_workers(out, start);
+        self.answer_windows(now, out);
         self.tasks.reindex();
     }
 
@@ -246,6 +243,7 @@ impl Broker {
     fn settle(&mut self, now: Timestamp, out: &mut Vec<Output>) {
         self.resume_after_limits(now);
         self.place(now, out);
+        self.fill_windows(now, out);
         self.launch(now, out);
         self.release_unused(now, out);
         self.send_demand(out);

@@ -55,6 +55,9 @@ impl Broker {
     /// Counts what a task holds that another broker has launched, unless it is counted already. If its agent is
     /// unknown, it is not counted, because it could not be subtracted later.
     pub(super) fn count_claim(&mut self, task: &TaskId, claim: &Allocation, now: Timestamp) {
+        if self.is_worker_counted(task) {
+            return;
+        }
         let Some(known) = self.tasks.get_mut(task) else {
             return;
         };
@@ -168,7 +171,10 @@ impl Broker {
             Some(known) => {
                 known.observed = true;
                 known.vacating = false;
-                known.kill(now);
+                if !known.killing {
+                    known.kill(now);
+                    self.spare_window(&task, now, out);
+                }
             }
             None => match agent {
                 Some(agent) => {
@@ -244,6 +250,9 @@ impl Broker {
         now: Timestamp,
         out: &mut Vec<Output>,
     ) {
+        if wanted == Some(false) {
+            self.drop_success(task);
+        }
         let Some(known) = self.tasks.get_mut(task).filter(|known| !known.observed) else {
             return;
         };
@@ -263,15 +272,17 @@ impl Broker {
         } else if !known.killing {
             known.kill(now);
             self.stats.orphans_killed += 1;
+            self.spare_window(task, now, out);
         }
     }
 
     /// Removes a task, and everything that is counted for it.
     pub(super) fn forget(&mut self, task: &TaskId) -> Option<TrackedTask> {
-        let known = self.tasks.remove(task)?;
+        let mut known = self.tasks.remove(task)?;
         self.reconciler.answered(task);
         let worker = known.worker.as_deref().unwrap_or(task);
         self.left_worker(worker, task, known.is_launched());
+        self.pass_resources(task, &mut known);
         if let Some(held) = self.held.get_mut(&known.owner) {
             *held = held.minus(&known.resources);
             if held.is_nothing() {

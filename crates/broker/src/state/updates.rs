@@ -236,7 +236,10 @@ impl Broker {
         };
         if is_lost {
             let agent = known.agent.as_deref().unwrap_or_default();
-            self.breaker.task_lost(task, agent, now);
+            // A window counts as one task.
+            if known.worker.is_none() || !known.is_uncounted() {
+                self.breaker.task_lost(task, agent, now);
+            }
             // A master reports the loss of an agent only once, maybe to an earlier broker.
             if self.exclusive && *state == AttemptState::Unreachable {
                 for role in self.roles.values_mut() {

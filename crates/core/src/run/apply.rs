@@ -158,6 +158,7 @@ pub fn apply(records: &mut dyn RecordsMut, event: &RunEvent) {
             with_step(records, instance, |step| step.training = None)
         }
         RunEvent::AttemptRequested { .. }
+        | RunEvent::AttemptReturned { .. }
         | RunEvent::AttemptPoolChanged { .. }
         | RunEvent::AttemptLaunching { .. }
         | RunEvent::AttemptRunning { .. }
@@ -489,6 +490,12 @@ fn step(records: &mut dyn RecordsMut, event: &RunEvent) {
     let before = step.state;
     match event {
         RunEvent::AttemptRequested { .. } => step.state = StepState::Requested,
+        RunEvent::AttemptReturned { .. } => {
+            (step.state, step.started_at, step.timer) = (StepState::Requested, None, None);
+            if let Some(before) = step.place.take() {
+                step.place.get_or_insert_default().pool = before.pool;
+            }
+        }
         RunEvent::AttemptPoolChanged { to, .. } => {
             step.place.get_or_insert_default().pool.clone_from(to);
         }

@@ -121,6 +121,12 @@ pub enum RunEvent {
         attempt: Attempt,
         at: Timestamp,
     },
+    /// A worker has returned the attempt before its start. It waits for resources again.
+    AttemptReturned {
+        instance: Instance,
+        attempt: Attempt,
+        at: Timestamp,
+    },
     /// The attempt waited for an unreachable pool and moves to another one. It was not launched.
     #[serde(rename = "AttemptSpilled")]
     AttemptPoolChanged {
@@ -381,6 +387,7 @@ impl RunEvent {
             Self::AttemptSuspended { .. }
             | Self::Dynamic { .. }
             | Self::CancelForced { .. }
+            | Self::AttemptReturned { .. }
             | Self::TrainingTakenOver { .. }
             | Self::ResultSearched {
                 reuse: Reuse::Checkpoint { .. } | Reuse::Called(_),
@@ -461,6 +468,7 @@ impl RunEvent {
             | Self::AttemptSized { instance, .. }
             | Self::AttemptMeasured { instance, .. }
             | Self::AttemptRequested { instance, .. }
+            | Self::AttemptReturned { instance, .. }
             | Self::AttemptPoolChanged { instance, .. }
             | Self::AttemptLaunching { instance, .. }
             | Self::AttemptRunning { instance, .. }

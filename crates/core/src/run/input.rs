@@ -45,6 +45,11 @@ pub enum Input {
         instance: Instance,
         attempt: Attempt,
     },
+    /// The worker of the attempt has not begun it, and never will.
+    Returned {
+        instance: Instance,
+        attempt: Attempt,
+    },
     /// The attempt waits for an unreachable pool and moves to another one. It is not running: a
     /// broker launches nothing before the placement is committed.
     #[serde(rename = "Spilled")]
@@ -170,9 +175,10 @@ impl Input {
     #[must_use]
     pub fn needs(&self) -> ClusterVersion {
         match self {
-            Self::TakenOver { .. } | Self::ForceCancel { .. } | Self::Dynamic { .. } => {
-                ClusterVersion::V4
-            }
+            Self::TakenOver { .. }
+            | Self::Returned { .. }
+            | Self::ForceCancel { .. }
+            | Self::Dynamic { .. } => ClusterVersion::V4,
             Self::Saved { .. } => ClusterVersion::V3,
             Self::RetryIterations { .. }
             | Self::Pause { .. }

@@ -27,6 +27,7 @@ pub(super) fn broken_by(records: &dyn Records, event: &RunEvent) -> Option<&'sta
             "attempts have consecutive numbers",
         ),
         RunEvent::AttemptLaunching { attempt, .. }
+        | RunEvent::AttemptReturned { attempt, .. }
         | RunEvent::AttemptRunning { attempt, .. }
         | RunEvent::AttemptFailed { attempt, .. }
         | RunEvent::AttemptSuspended { attempt, .. }

@@ -362,6 +362,9 @@ impl Trace {
                 self.given_up = *given_up;
                 self.has_ended |= !given_up;
             }
+            RunEvent::AttemptReturned { attempt, .. } if *attempt == self.attempt => {
+                self.place = None
+            }
             RunEvent::AttemptSuspended { attempt, .. } => {
                 self.has_ended |= *attempt == self.attempt
             }

@@ -143,6 +143,11 @@ fn describe(event: &RunEvent) -> (&'static str, Option<Attempt>, String) {
             Some(*attempt),
             "waits for resources".to_owned(),
         ),
+        RunEvent::AttemptReturned { attempt, .. } => (
+            "attempt_requested",
+            Some(*attempt),
+            "waits for resources again: its worker has not begun it".to_owned(),
+        ),
         RunEvent::AttemptPoolChanged {
             attempt,
             from,

@@ -492,6 +492,7 @@ fn uuid_of(state: &AttemptState) -> Vec<u8> {
         AttemptState::Running { .. } => b"running",
         AttemptState::Unreachable => b"unreachable",
         AttemptState::Killing => b"killing",
+        AttemptState::Returned => b"returned",
         AttemptState::Finished { .. } | AttemptState::Failed { .. } | AttemptState::Killed => {
             b"ended"
         }

@@ -16,7 +16,7 @@ mod stream;
 mod submit;
 mod workload;
 
-pub(crate) use self::workload::DATA;
+pub(crate) use self::workload::{BURST, DATA};
 pub(crate) use self::{
     automation::{Automated, is_automated},
     own::{OwnLoad, OwnRuns},

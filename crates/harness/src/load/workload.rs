@@ -19,6 +19,9 @@ pub(crate) const SWEEP: &str = "sweep";
 /// The same holds for this workflow with large files.
 pub(crate) const DATA: &str = "data";
 
+/// And for this one, which fills the windows of workers.
+pub(crate) const BURST: &str = "burst";
+
 /// The trainings with their numbers of tasks. Each has one run, whose id is its name.
 pub(crate) const TRAININGS: [(&str, u32); 2] = [("training", 1), ("team", 2)];
 
@@ -28,7 +31,8 @@ pub(crate) const SEARCH: &str = "search";
 /// The number of trials for each round.
 pub(crate) const BATCH: u32 = 50;
 
-const FILES: [(&str, &str); 17] = [
+const FILES: [(&str, &str); 18] = [
+    ("burst.star", include_str!("workflows/burst.star")),
     ("data.star", include_str!("workflows/data.star")),
     ("traced.star", include_str!("workflows/traced.star")),
     ("pair.star", include_str!("workflows/pair.star")),
@@ -83,7 +87,7 @@ impl Workload {
         Ok(Self {
             chosen: definitions
                 .keys()
-                .filter(|name| ![SWEEP, DATA].contains(&name.as_str()))
+                .filter(|name| ![SWEEP, DATA, BURST].contains(&name.as_str()))
                 .cloned()
                 .collect(),
             definitions,
@@ -278,7 +282,7 @@ mod tests {
         files.sort_unstable();
         let compiled: Vec<&String> = workload.definitions().keys().collect();
         assert_eq!(compiled, files);
-        files.retain(|name| ![SWEEP, DATA].contains(name));
+        files.retain(|name| ![SWEEP, DATA, BURST].contains(name));
         assert_eq!(workload.chosen(), files);
     }
 

@@ -24,6 +24,7 @@ mod store;
 mod training;
 mod upgrades;
 mod upkeep;
+mod workers;
 
 use meson_core::definition::Replication;
 

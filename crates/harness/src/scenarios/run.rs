@@ -271,12 +271,7 @@ async fn one_round(scenario: Scenario, stage: &mut Stage) -> Result<()> {
         Scenario::Replace => super::replace::replace(stage).await,
         Scenario::Training => training(stage).await,
         Scenario::Search => search(stage).await,
-        Scenario::Workers => match stage.round % 4 {
-            1 => leader_kill(stage).await,
-            2 => executor_kill(stage).await,
-            3 => agent_kill(stage).await,
-            _ => kill_all(stage).await,
-        },
+        Scenario::Workers => super::workers::workers(stage).await,
         Scenario::Drain => drain(stage).await,
         Scenario::RollingRestart => rolling_restart(stage).await,
         Scenario::MajorityKill => majority_kill(stage).await,

@@ -54,6 +54,11 @@ impl Groups {
         }
     }
 
+    pub(super) fn oldest_like(&self, task: &TaskId, request: &QueuedRequest) -> Option<&TaskId> {
+        let group = self.0.get(&GroupKey::new(task, request))?;
+        group.first().map(|(_, task)| task)
+    }
+
     /// Returns the `most` oldest tasks of each group with a priority above `priority`.
     pub(super) fn above(&self, priority: i32, most: usize) -> impl Iterator<Item = &TaskId> {
         let higher = self

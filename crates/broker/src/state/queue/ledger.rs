@@ -113,6 +113,14 @@ impl Ledger {
         }
     }
 
+    pub(super) fn pass(&mut self, from: &TaskId, to: &TaskId) {
+        if let Some(mut holding) = self.holdings.get(from).cloned() {
+            holding.is_start = false;
+            self.released(from);
+            self.add(to.clone(), holding);
+        }
+    }
+
     pub(super) fn holding(&self, task: &TaskId) -> Option<&Holding> {
         self.holdings.get(task)
     }

@@ -124,6 +124,11 @@ impl Queue {
         Some(request)
     }
 
+    /// Returns the oldest request that is interchangeable with this one.
+    pub(super) fn next_like(&self, task: &TaskId, request: &QueuedRequest) -> Option<&TaskId> {
+        self.groups.oldest_like(task, request)
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.requests.is_empty()
     }
@@ -182,6 +187,11 @@ impl Queue {
     ) {
         let holding = Holding::found(agent, *resources, claim, now);
         self.ledger.add(task, holding);
+    }
+
+    /// Notes that another attempt of the same worker holds the resources.
+    pub(super) fn pass_holding(&mut self, from: &TaskId, to: &TaskId) {
+        self.ledger.pass(from, to);
     }
 
     /// Notes that a task holds nothing any more.

@@ -2,7 +2,7 @@
 
 use meson_core::run::Allocation;
 use meson_protocol::task::TaskResult;
-use meson_protocol::worker::WorkerAnswer;
+use meson_protocol::worker::{WorkerAnswer, WorkerRequest};
 
 use super::*;
 
@@ -50,10 +50,15 @@ impl World {
     }
 
     fn succeed(&mut self, worker: u32, n: u32) -> Vec<Output> {
-        self.input(Input::WorkerSucceeded {
+        self.input(Input::Work {
             worker: task(worker),
-            task: task(n),
-            result: result((n != worker).then_some(n)),
+            request: WorkerRequest {
+                pool: String::new(),
+                succeeded: task(n),
+                result: result((n != worker).then_some(n)),
+                micros: None,
+                window: None,
+            },
         })
     }
 

@@ -16,20 +16,25 @@
 //! * `placing`: the room of idle workers in the matching.
 //! * `requests`: requests of workers.
 //! * `translation`: updates and commands between the attempts and their workers.
+//! * `turns`: which attempts a worker gets ahead. `windows`: the reports of such a worker.
 
 mod placing;
 mod requests;
 mod translation;
+mod turns;
+mod windows;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use meson_core::ids::TaskId;
 use meson_core::matching::Shape;
 use meson_core::resources::Resources;
 use meson_core::units::{Duration, Timestamp};
-use meson_protocol::worker::WorkerAnswer;
+use meson_protocol::worker::{WindowAnswer, WorkerAnswer};
 
+use self::turns::{Durations, Turn};
+use self::windows::Window;
 use super::agents::Room;
 use super::{Broker, Output, TaskSignal};
 use crate::manager::Command;
@@ -50,6 +55,13 @@ pub(super) struct Workers {
     next_due: Option<Timestamp>,
     /// How many workers have to leave for tasks that cannot start, and when that is counted again.
     surplus: (usize, Timestamp),
+    /// By worker. After a change of the broker, a window can be known before its worker.
+    windows: BTreeMap<TaskId, Window>,
+    turns: BTreeMap<TaskId, Turn>,
+    durations: Durations,
+    /// Workers whose windows may have room, and those that may get an answer at the next tick.
+    hungry: BTreeSet<TaskId>,
+    changed: BTreeSet<TaskId>,
 }
 
 #[derive(Debug)]
@@ -64,11 +76,12 @@ struct Worker {
     phase: Phase,
     /// When the phase ends, or when the last result must be committed.
     until: Option<Timestamp>,
-    /// The attempts that are placed in it and have not ended. There are several only after a change of the broker.
+    /// The attempts that are placed in it and have not ended. There are several only in a window, or after a change of the broker.
     attempts: Vec<TaskId>,
-    /// The last success that it has reported.
+    /// The last success that it has reported without a window.
     succeeded: Option<TaskId>,
     is_committed: bool,
+    takes_window: bool,
     /// The description of its next attempt. It is kept until the attempt ends, because an answer may get lost.
     next: Option<Bytes>,
     /// Whether its resources count as [room](Room) on its agent.
@@ -97,15 +110,19 @@ impl Worker {
             attempts: Vec::new(),
             succeeded: None,
             is_committed: false,
+            takes_window: false,
             next: None,
             room: None,
         }
     }
 
     /// Returns the answer to its request. `None`: it has to wait.
-    fn answer(&self) -> Option<WorkerAnswer> {
+    fn answer(&self, has_window: bool) -> Option<WorkerAnswer> {
         let is_committed = self.is_committed;
         match &self.phase {
+            Phase::Busy if is_committed && has_window => {
+                Some(WorkerAnswer::Window(WindowAnswer::default()))
+            }
             Phase::Busy if is_committed => self.next.clone().map(WorkerAnswer::Run),
             Phase::Busy | Phase::Idle => None,
             Phase::Leaving | Phase::Ended(_) => Some(WorkerAnswer::Leave { is_committed }),
@@ -118,6 +135,12 @@ impl Workers {
         self.next_due
     }
 
+    fn remove(&mut self, id: &TaskId) {
+        self.all.remove(id);
+        self.windows.remove(id);
+        self.turns.remove(id);
+    }
+
     /// Forgets an ended worker with the id of a new attempt. Returns false if that worker can still get updates,
     /// or if the attempt's own `worker` has just reported this id: its next report would look like a repetition.
     /// A run that is deleted and started again has the same ids.
@@ -125,9 +148,9 @@ impl Workers {
         if self
             .all
             .get(id)
-            .is_some_and(|it| it.phase == Phase::Ended(None))
+            .is_none_or(|it| it.phase == Phase::Ended(None))
         {
-            self.all.remove(id);
+            self.remove(id);
         }
         let last = worker.and_then(|it| self.all.get(it)?.succeeded.as_ref());
         !self.all.contains_key(id) && last != Some(id)
@@ -188,7 +211,12 @@ impl Broker {
         let Some(worker) = self.workers.all.get_mut(id) else {
             return;
         };
-        let Some(answer) = worker.answer() else {
+        let window = self.workers.windows.get(id);
+        if window.is_some_and(Window::is_in_use) {
+            self.workers.changed.insert(id.clone());
+            return;
+        }
+        let Some(answer) = worker.answer(window.is_some()) else {
             return;
         };
         let is_new = matches!(answer, WorkerAnswer::Run(_)) && worker.until.take().is_some();
@@ -221,7 +249,7 @@ impl Broker {
                     };
                     self.set_phase(&id, next, now);
                 }
-                Phase::Ended(_) => drop(self.workers.all.remove(&id)),
+                Phase::Ended(_) => self.workers.remove(&id),
             }
         }
         self.workers.next_due = self.workers.all.values().filter_map(|it| it.until).min();
@@ -232,14 +260,21 @@ impl Broker {
         let Some(worker) = self.workers.all.get_mut(id) else {
             return;
         };
-        worker.attempts.retain(|it| it != task);
+        if let Some(index) = worker.attempts.iter().position(|it| it == task) {
+            worker.attempts.remove(index);
+        }
+        let mut is_free = !was_launched;
+        if let Some(window) = self.workers.windows.get_mut(id) {
+            window.remove(task);
+            is_free &= window.is_free();
+        }
         if worker.phase != Phase::Busy || !worker.attempts.is_empty() {
             return;
         }
         worker.next = None;
-        let phase = match was_launched {
-            true => Phase::Leaving,
-            false => Phase::Idle,
+        let phase = match is_free {
+            true => Phase::Idle,
+            false => Phase::Leaving,
         };
         self.set_phase(id, phase, self.last_tick);
     }

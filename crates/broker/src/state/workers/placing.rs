@@ -11,7 +11,7 @@ use meson_core::run::Seat;
 use meson_core::run::TaskPlacement;
 use meson_core::units::Timestamp;
 
-use super::{Phase, Worker};
+use super::{IDLE, Phase, Worker};
 use crate::state::gang::placed;
 use crate::state::queue::QueuedRequest;
 use crate::state::task::{Stage, TrackedTask};
@@ -80,11 +80,17 @@ impl Broker {
             agent: Seat::in_worker(&agent, id, &task),
             host: host.unwrap_or_else(|| self.settings.planned_host(&self.host_of(&agent))),
         };
+        self.begin_turn(id, &task, &request, &seat, now);
+        // The commit may wait behind those of a whole window.
+        let hold = match self.workers.windows.contains_key(id) {
+            true => IDLE,
+            false => self.hold_timeout.get(),
+        };
         let stage = Stage::Placed {
             request: Box::new(request),
             revocable: Resources::ZERO,
             since: now,
-            until: now.after(self.hold_timeout.get()),
+            until: now.after(hold),
         };
         let state = TrackedTask::placed(seat.agent.clone(), resources, owner, stage);
         self.tasks.insert(task.clone(), state);
@@ -110,7 +116,10 @@ impl Broker {
             let waited = now.since(request.since);
             out.push(Output::Measured(Timing::RequestToLaunch(waited)));
         }
-        worker.next = Some(payload);
+        match self.workers.windows.get_mut(id) {
+            Some(window) => window.add(task.clone(), payload),
+            None => worker.next = Some(payload),
+        }
         self.stats.launched += 1;
         self.answer_worker(id, out);
     }

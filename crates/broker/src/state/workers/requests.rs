@@ -5,7 +5,7 @@ use bytes::Bytes;
 use meson_core::ids::TaskId;
 use meson_core::run::Seat;
 use meson_core::units::{Duration, Timestamp};
-use meson_protocol::worker::WorkerAnswer;
+use meson_protocol::worker::{WorkerAnswer, WorkerRequest};
 
 use super::{Phase, Worker};
 use crate::manager::{TaskReport, TaskUpdate};
@@ -17,6 +17,29 @@ pub(super) const OWN_UPDATE: &[u8] = b"worker";
 const STUCK_AFTER: Duration = Duration::from_secs(15);
 
 impl Broker {
+    pub(in crate::state) fn work(
+        &mut self,
+        id: &TaskId,
+        request: WorkerRequest,
+        now: Timestamp,
+        out: &mut Vec<Output>,
+    ) {
+        if let Some(report) = request.window {
+            return self.window_reported(id, *report, now, out);
+        }
+        let task = request.succeeded;
+        if let Some(micros) = request.micros
+            && self.tasks.contains_key(&task)
+            && self.task_of(&task) == *id
+        {
+            self.workers.durations.add(&task, micros);
+        }
+        self.worker_succeeded(id.clone(), task, request.result, now, out);
+        if let Some(worker) = self.workers.all.get_mut(id) {
+            worker.takes_window = request.micros.is_some();
+        }
+    }
+
     /// Handles the success of a worker's attempt. The worker repeats it until it has an answer.
     pub(in crate::state) fn worker_succeeded(
         &mut self,
@@ -77,6 +100,14 @@ impl Broker {
 
     /// Notes that the last result of a worker is committed.
     pub(super) fn worker_committed(&mut self, id: &TaskId, task: &TaskId, out: &mut Vec<Output>) {
+        if self
+            .workers
+            .windows
+            .get_mut(id)
+            .is_some_and(|it| it.commit(task))
+        {
+            self.workers.changed.insert(id.clone());
+        }
         let worker = self.workers.all.get_mut(id);
         if let Some(worker) = worker.filter(|it| it.succeeded.as_ref() == Some(task)) {
             worker.is_committed = true;
@@ -86,7 +117,7 @@ impl Broker {
 
     /// Returns whether a worker has to leave for a task that cannot start. Reported capacity is no promise, so such a task
     /// would otherwise wait behind all attempts that the workers take.
-    fn has_surplus_worker(&mut self, now: Timestamp) -> bool {
+    pub(super) fn has_surplus_worker(&mut self, now: Timestamp) -> bool {
         let (surplus, count_at) = &mut self.workers.surplus;
         if self.starting == 0 {
             *surplus = 0;
@@ -108,10 +139,18 @@ impl Broker {
         let id = seat.worker.as_deref().unwrap_or(task);
         if let Some(worker) = self.workers.all.get_mut(id) {
             // This broker knows what a worker runs that it has heard from.
-            if worker.succeeded.is_none() && !worker.attempts.contains(task) {
-                worker.attempts.push(task.clone());
+            if worker.succeeded.is_some() || worker.attempts.contains(task) {
+                return worker.attempts.contains(task);
             }
-            return worker.attempts.contains(task);
+            if matches!(&worker.phase, Phase::Ended(receiver) if receiver.as_ref() != Some(task)) {
+                return false;
+            }
+            worker.attempts.push(task.clone());
+            // Its window has looked empty, but this attempt may run for long.
+            if worker.phase == Phase::Leaving && self.workers.windows.contains_key(id) {
+                (worker.phase, worker.until) = (Phase::Busy, None);
+            }
+            return true;
         }
         if id == task {
             return true;

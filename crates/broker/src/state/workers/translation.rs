@@ -156,7 +156,7 @@ impl Broker {
     }
 
     /// Returns the task of the resource manager that runs an attempt.
-    fn task_of(&self, attempt: &TaskId) -> TaskId {
+    pub(super) fn task_of(&self, attempt: &TaskId) -> TaskId {
         let worker = self.tasks.get(attempt).and_then(|it| it.worker.as_deref());
         worker.unwrap_or(attempt).clone()
     }

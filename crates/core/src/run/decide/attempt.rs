@@ -62,6 +62,25 @@ impl Transition<'_> {
         Ok(())
     }
 
+    pub(super) fn returned(
+        &mut self,
+        instance: &Instance,
+        attempt: Attempt,
+    ) -> Result<(), Rejected> {
+        let record = self.current(instance, attempt, LateReport::Alive)?;
+        if record
+            .and_then(|it| it.place)
+            .is_some_and(|it| it.agent.worker.is_some())
+        {
+            self.emit(RunEvent::AttemptReturned {
+                instance: instance.clone(),
+                attempt,
+                at: self.now,
+            });
+        }
+        Ok(())
+    }
+
     pub(super) fn report_written(&mut self, instance: &Instance, attempt: Attempt) {
         let is_first = self.step_record(instance).is_some_and(|record| {
             record.attempt == attempt && record.phase == StepPhase::Attempt && !record.has_report

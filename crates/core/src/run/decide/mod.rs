@@ -180,6 +180,7 @@ impl Transition<'_> {
                 self.taken_over(instance, taken);
             }
             Input::Requested { instance, attempt } => self.requested(instance, *attempt)?,
+            Input::Returned { instance, attempt } => self.returned(instance, *attempt)?,
             Input::PoolChanged {
                 instance,
                 attempt,

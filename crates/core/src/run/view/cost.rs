@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::definition::Definition;
-use crate::ids::{Instance, NodeId};
+use crate::ids::{Instance, NodeId, TaskId};
 use crate::resources::Resources;
 use crate::run::event::RunEvent;
 use crate::sizing::Usage;
@@ -104,6 +104,7 @@ struct Open {
     tasks: u32,
     /// The pool and the time of the launch.
     launch: Option<(String, Timestamp)>,
+    worker: Option<Box<TaskId>>,
     usage: Option<Usage>,
 }
 
@@ -111,6 +112,8 @@ struct Open {
 pub struct Ledger<'d> {
     definition: &'d Definition,
     open: HashMap<Instance, Open>,
+    /// The last end of an attempt in each worker. An attempt reserves nothing while it waits behind another.
+    worker_ends: HashMap<TaskId, Timestamp>,
     steps: BTreeMap<(NodeId, String), StepCost>,
 }
 
@@ -119,6 +122,7 @@ impl<'d> Ledger<'d> {
         Self {
             definition,
             open: HashMap::new(),
+            worker_ends: HashMap::new(),
             steps: BTreeMap::new(),
         }
     }
@@ -135,6 +139,7 @@ impl<'d> Ledger<'d> {
                         resources: step.resources,
                         tasks: step.gang.tasks,
                         launch: None,
+                        worker: None,
                         usage: None,
                     };
                     self.open.insert(instance.clone(), open);
@@ -143,9 +148,16 @@ impl<'d> Ledger<'d> {
             (RunEvent::AttemptSized { asked, .. }, Some(open)) => {
                 (open.resources.cpus, open.resources.mem) = (asked.cpus, asked.mem);
             }
-            (RunEvent::AttemptLaunching { pool, at, .. }, Some(open)) => {
+            (
+                RunEvent::AttemptLaunching {
+                    pool, agent, at, ..
+                },
+                Some(open),
+            ) => {
+                open.worker.clone_from(&agent.worker);
                 open.launch = Some((pool.clone(), *at))
             }
+            (RunEvent::AttemptReturned { .. }, Some(open)) => open.launch = None,
             (RunEvent::AttemptMeasured { usage, .. }, Some(open)) => open.usage = Some(*usage),
             (
                 RunEvent::AttemptFailed { at, .. }
@@ -165,11 +177,14 @@ impl<'d> Ledger<'d> {
             resources,
             tasks,
             launch: Some((pool, since)),
+            worker,
             usage,
         }) = self.open.remove(instance)
         else {
             return;
         };
+        let free_at = worker.and_then(|it| self.worker_ends.insert(*it, at));
+        let since = since.max(free_at.unwrap_or(since));
         let tasks = f64::from(tasks);
         let hours = at.since(since).0 as f64 / HOUR_MS * tasks;
         let reserved = Hours {

@@ -74,6 +74,8 @@ pub(super) enum AfterCommit {
     Launch,
     /// The attempt now waits in this pool.
     Move(String),
+    /// The attempt has no placement any more.
+    Enqueue,
     Stop,
 }
 

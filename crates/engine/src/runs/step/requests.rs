@@ -188,9 +188,13 @@ impl StepActor {
             && self.seed.residency.is_anywhere()
             && !spec.env.contains_key(meson_protocol::task::SBATCH)
             && spec.resources.ports == 0;
-        let is_known = node.peer_table().version() >= Some(ClusterVersion::V3);
+        let version = node.peer_table().version();
         let pool = pool.to_owned();
-        (is_plain && is_known).then_some(WorkerTerms { pool, life })
+        (is_plain && version >= Some(ClusterVersion::V3)).then_some(WorkerTerms {
+            pool,
+            life,
+            allows_window: version >= Some(ClusterVersion::V4),
+        })
     }
 
     /// Encodes the data for the executor.

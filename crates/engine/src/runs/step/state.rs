@@ -15,7 +15,8 @@
 //!
 //! * A status update is acknowledged only after the run has committed it.
 //! * An attempt with a committed placement is never enqueued again. It is only adopted, in the same
-//!   pool. So there is at most one process per task.
+//!   pool. So there is at most one process per task. If a worker returns an attempt that it has not begun, a commit
+//!   removes the placement first.
 //!
 //! An attempt has one task, or several [`tasks`] if the step requests a gang. The tasks of a gang
 //! are placed together, and their placement is committed before the first one is launched. If one
@@ -54,7 +55,7 @@ pub struct StepState {
     killed: bool,
     /// A task failed, and the others are being killed.
     failing: bool,
-    /// The move to another pool is being committed.
+    /// The move to another pool, or back to the queue, is being committed.
     moving: bool,
 }
 
@@ -331,6 +332,7 @@ impl StepState {
                 }
             }
             AfterCommit::Move(pool) => self.moved(pool, actions),
+            AfterCommit::Enqueue => self.wait_again(actions),
             AfterCommit::Stop => {
                 self.phase = Phase::Over;
                 actions.push(Action::Stop);

@@ -7,7 +7,7 @@ code=$?
 [ $code -eq 0 ] && trace end
 exit $code"""
 
-def traced(body = "true", **common):
+def traced(body = "true", cpus = 0.1, **common):
     """`body` is shell text. The trace's end is written when it has succeeded; of a gang,
     the first task writes it."""
-    return command(run = _TRACE.replace("BODY", body), resources = {"cpus": 0.1, "mem": "32m"}, **common)
+    return command(run = _TRACE.replace("BODY", body), resources = {"cpus": cpus, "mem": "32m"}, **common)

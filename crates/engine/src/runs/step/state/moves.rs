@@ -1,6 +1,7 @@
 //! Reactions to an unreachable pool: a waiting attempt moves to another pool, a launched one stays.
+//! And the move from a worker back to the queue.
 
-use meson_core::run::Input;
+use meson_core::run::{Input, Outcome, Seat};
 
 use super::{AfterCommit, Phase, StepState};
 use crate::runs::step::events::Action;
@@ -42,6 +43,30 @@ impl StepState {
                 }
             }
             Phase::Placing { .. } | Phase::Ending | Phase::Over => {}
+        }
+    }
+
+    /// Removes the placement of an attempt that this worker will never begin.
+    pub(super) fn returned(&mut self, from: Option<&Seat>, actions: &mut Vec<Action>) {
+        let Phase::Launched { tasks, .. } = &self.phase else {
+            return;
+        };
+        if !matches!(&tasks[..], [task] if Some(&task.agent) == from) {
+            return;
+        }
+        if self.killed {
+            return self.end(Outcome::Killed, None, Vec::new(), actions);
+        }
+        (self.phase, self.moving) = (Phase::Waiting { reported: true }, true);
+        let (instance, attempt) = (self.instance.clone(), self.attempt());
+        let input = Input::Returned { instance, attempt };
+        self.report(input, Vec::new(), AfterCommit::Enqueue, actions);
+    }
+
+    pub(super) fn wait_again(&mut self, actions: &mut Vec<Action>) {
+        self.moving = false;
+        if self.is_waiting() && self.has_broker {
+            self.broker_available(actions);
         }
     }
 

@@ -16,6 +16,9 @@ pub(in super::super) const MAX_STAGED: u32 = 10;
 
 impl StepState {
     pub(super) fn update(&mut self, update: Update, actions: &mut Vec<Action>) {
+        if update.state == AttemptState::Returned {
+            return self.returned(update.agent.as_ref(), actions);
+        }
         if !self.accepts(&update, actions) {
             return;
         }
@@ -112,6 +115,7 @@ impl StepState {
                 let outcome = result::failed(class, &message, &data);
                 self.task_ended(rank, outcome, usage, ack, actions);
             }
+            AttemptState::Returned => {}
             AttemptState::Killed => {
                 let outcome = if self.is_unwanted() {
                     Outcome::Killed
