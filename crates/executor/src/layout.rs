@@ -16,7 +16,7 @@
 //!       scratch/          the home and the temporary files of a command in an image
 //!     calls, results/     the socket of a dynamic function, and the files that it has read
 //!     exception           what a step of a dynamic workflow has raised
-//!   tasks/.spare/         empty folders for later tasks
+//!   tasks/.spare-<n>/     the folder of a task that has succeeded, until the next task gets it
 //!   saving/<task id>/     the copy of a checkpoint, during its upload
 //!   handover/             the files of a dynamic function in a container, during their transfer
 //!   logs/<task id>/

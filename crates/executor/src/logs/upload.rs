@@ -54,14 +54,15 @@ impl Upload {
             }
             lost += chunk.offset - sent;
             sent = chunk.offset + chunk.bytes.len() as u64;
-            self.send(chunk.offset, chunk.bytes, "").await?;
+            // Most streams stay empty, and need no room for a request.
+            Box::pin(self.send(chunk.offset, chunk.bytes, "")).await?;
             self.log.keep_from(sent);
             // A coordinator merges the log of an ended attempt. Both must not do so at the same time.
             if let Some(range) = merges.add(sent).filter(|_| !length.borrow().closed)
                 && let Ok(all) = self.log.read(range.start, bytes_in(&range))
                 && all.offset == range.start
             {
-                self.send(all.offset, all.bytes, "&merge=true").await?;
+                Box::pin(self.send(all.offset, all.bytes, "&merge=true")).await?;
             }
         }
         match lost {

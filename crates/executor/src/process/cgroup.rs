@@ -7,7 +7,9 @@
 //! counters.
 
 use std::fs;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Without a limit, the kernel reports a greater value.
@@ -41,12 +43,6 @@ impl Cgroup {
             .ok()
     }
 
-    /// Returns the value of a line `key value`.
-    fn line(&self, file: &str, key: &str) -> Option<u64> {
-        let text = super::procfs::read(self.folder.join(file))?;
-        value_of(&text, key)
-    }
-
     /// Returns the memory limit in bytes, if there is one.
     pub fn limit(&self) -> Option<u64> {
         let limit = if self.unified {
@@ -57,20 +53,19 @@ impl Cgroup {
         limit.filter(|limit| *limit < NO_LIMIT)
     }
 
-    /// Returns how many processes the kernel has killed because of the limit.
-    pub fn oom_kills(&self) -> u64 {
+    pub fn oom_kills(&self) -> OomKills {
         let file = if self.unified {
             "memory.events"
         } else {
             "memory.oom_control"
         };
-        self.line(file, "oom_kill").unwrap_or(0)
+        OomKills(fs::File::open(self.folder.join(file)).ok().map(Arc::new))
     }
 
     /// Returns the used memory in bytes, without the page cache.
     pub fn resident(&self) -> Option<u64> {
         let key = if self.unified { "anon" } else { "total_rss" };
-        self.line("memory.stat", key)
+        value_of(&super::procfs::read(self.folder.join("memory.stat"))?, key)
     }
 
     /// Creates a cgroup for a step, with a limit of `bytes`. Returns `None` if this is not possible here.
@@ -95,6 +90,22 @@ impl Cgroup {
             bytes.to_string(),
         );
         Some(child)
+    }
+}
+
+/// Counts the processes that the kernel has killed because of a limit. The file stays open, because each attempt reads it.
+#[derive(Debug, Clone, Default)]
+pub struct OomKills(Option<Arc<fs::File>>);
+
+impl OomKills {
+    pub fn count(&self) -> u64 {
+        let mut text = [0; 512];
+        let length = self.0.as_ref().and_then(|it| it.read_at(&mut text, 0).ok());
+        value_of(
+            &String::from_utf8_lossy(&text[..length.unwrap_or(0)]),
+            "oom_kill",
+        )
+        .unwrap_or(0)
     }
 }
 

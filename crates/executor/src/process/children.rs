@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::process::Child;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid, waitpid};
@@ -25,6 +26,8 @@ use super::usage::{SAMPLE_EVERY, UsageMeter};
 
 /// Pause after a sample, as a multiple of its duration.
 const PAUSE_FACTOR: u32 = 20;
+/// Younger attempts cause no regular sample. Each attempt is also measured at its end.
+const SAMPLE_FROM: Duration = Duration::from_millis(50);
 
 /// The processes of one task.
 #[derive(Debug)]
@@ -36,6 +39,8 @@ struct TaskProcesses {
     usage: UsageMeter,
     cgroup: Option<Cgroup>,
     is_idle: bool,
+    /// The start of the last attempt.
+    since: Instant,
 }
 
 impl TaskProcesses {
@@ -46,6 +51,7 @@ impl TaskProcesses {
             usage: UsageMeter::default(),
             cgroup,
             is_idle: false,
+            since: Instant::now(),
         }
     }
 
@@ -95,7 +101,7 @@ impl ChildProcesses {
     /// Starts the usage of an idle task at zero.
     pub fn begin_attempt(&self, first: i32) {
         if let Some(task) = self.state().tasks.get_mut(&first) {
-            task.is_idle = false;
+            (task.is_idle, task.since) = (false, Instant::now());
             task.known.clear();
             task.usage.restart();
         }
@@ -116,7 +122,7 @@ impl ChildProcesses {
             let stat = Stat::of(pid).filter(|it| !it.dead && Some(it.session) != first);
             stat.is_some_and(|it| state.tasks.contains_key(&it.session) || is_helper(&it))
         };
-        procfs::own_children()
+        procfs::children_of_main_thread()
             .into_iter()
             .any(|pid| !state.tasks.contains_key(&pid) && !is_of_other(pid))
     }
@@ -131,6 +137,11 @@ impl ChildProcesses {
         let mut pause = SAMPLE_EVERY;
         loop {
             sleep(pause).await;
+            let is_due = |it: &TaskProcesses| !it.is_idle && it.since.elapsed() >= SAMPLE_FROM;
+            let has_work = self.state().tasks.values().any(is_due);
+            if !has_work && !self.may_have_orphans(None) {
+                continue;
+            }
             let children = self.clone();
             let began = Instant::now();
             let _ = spawn_blocking(move || children.sample()).await;

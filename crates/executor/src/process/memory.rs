@@ -12,7 +12,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::cgroup::{Cgroup, StepCgroup};
+use super::cgroup::{Cgroup, OomKills, StepCgroup};
 use super::procfs::{Stat, proportional_memory};
 use crate::failure::Exit;
 
@@ -51,6 +51,7 @@ impl std::str::FromStr for MemoryPolicy {
 pub struct MemoryLimiter {
     /// The cgroup of the executor.
     container: Option<Cgroup>,
+    kills: OomKills,
     enforced: bool,
     /// Whether steps may get their own cgroups.
     use_cgroups: bool,
@@ -72,6 +73,10 @@ impl MemoryLimiter {
         };
         tracing::debug!(?container, enforced, "memory limits of steps");
         Self {
+            kills: container
+                .as_ref()
+                .map(Cgroup::oom_kills)
+                .unwrap_or_default(),
             container,
             enforced,
             use_cgroups: policy != MemoryPolicy::Watch,
@@ -106,8 +111,8 @@ impl MemoryLimiter {
             watched: self.enforced && cgroup.is_none(),
             is_alone: self.is_alone,
             samples_above: 0,
-            kills_before: self.container.as_ref().map_or(0, Cgroup::oom_kills),
-            container: self.container.clone(),
+            kills_before: self.kills.count(),
+            kills: self.kills.clone(),
             cgroup,
         }
     }
@@ -121,7 +126,7 @@ pub struct MemoryLimit {
     is_alone: bool,
     /// Successive samples above the limit.
     samples_above: u32,
-    container: Option<Cgroup>,
+    kills: OomKills,
     /// The counter of the container when the step started.
     kills_before: u64,
     cgroup: Option<StepCgroup>,
@@ -141,7 +146,7 @@ impl MemoryLimit {
     /// Forgets what has happened before another attempt in the same process.
     pub fn begin_attempt(&mut self) {
         self.samples_above = 0;
-        self.kills_before = self.container.as_ref().map_or(0, Cgroup::oom_kills);
+        self.kills_before = self.kills.count();
     }
 
     /// Adds a sample of the resident memory. Returns whether the step was above its limit for too long.
@@ -166,9 +171,15 @@ impl MemoryLimit {
 
     /// Returns the message for the user if the kernel killed the step because of its memory.
     pub fn kill_reason(&self, exit: Exit) -> Option<String> {
+        if exit == Exit::Code(0) {
+            return None;
+        }
         let requested = self.bytes >> 20;
-        let kills = self.container.as_ref().map_or(0, Cgroup::oom_kills);
-        let own_kills = self.cgroup.as_ref().map_or(0, |it| it.cgroup().oom_kills());
+        let kills = self.kills.count();
+        let own_kills = self
+            .cgroup
+            .as_ref()
+            .map_or(0, |it| it.cgroup().oom_kills().count());
         // The kernel may have killed a worker, whose parent then fails with any code.
         if own_kills > 0 || self.is_alone && kills > self.kills_before {
             return Some(format!(
@@ -196,7 +207,7 @@ mod tests {
             watched: true,
             is_alone: false,
             samples_above: 0,
-            container: None,
+            kills: OomKills::default(),
             kills_before: 0,
             cgroup: None,
         }

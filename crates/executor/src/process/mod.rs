@@ -193,9 +193,11 @@ impl StepProcess {
         self.children.set_idle(self.pid);
     }
 
-    /// Starts the measurements for another attempt in an idle process.
-    pub fn begin_attempt(&mut self) {
-        procfs::reset_peak_memory(self.pid);
+    /// Starts the measurements for another attempt in an idle process. `was_quiet`: its peak has not risen since the last call.
+    pub fn begin_attempt(&mut self, was_quiet: bool) {
+        if !was_quiet {
+            procfs::reset_peak_memory(self.pid);
+        }
         self.children.begin_attempt(self.pid);
         self.memory.begin_attempt();
     }

@@ -29,7 +29,12 @@ pub const TICKS_PER_SECOND: u64 = 100;
 impl Stat {
     pub fn parse(pid: i32, text: &str) -> Option<Self> {
         // The name of the program is in parentheses. It may contain spaces and parentheses itself.
-        let fields: Vec<&str> = text.rsplit_once(')')?.1.split_whitespace().collect();
+        let fields: Vec<&str> = text
+            .rsplit_once(')')?
+            .1
+            .split_ascii_whitespace()
+            .take(20)
+            .collect();
         let number = |index: usize| fields.get(index)?.parse::<u64>().ok();
         Some(Self {
             pid,
@@ -74,6 +79,14 @@ pub fn own_children() -> Vec<i32> {
             .map(|stat| stat.pid)
             .collect()
     })
+}
+
+/// Returns the children of the main thread. The kernel gives orphans to this thread: `find_new_reaper` in its `exit.c`.
+pub fn children_of_main_thread() -> Vec<i32> {
+    let Some(list) = read(format!("/proc/self/task/{}/children", std::process::id())) else {
+        return own_children();
+    };
+    list.split_ascii_whitespace().flat_map(str::parse).collect()
 }
 
 /// Returns `None` if the process has ended, or if the kernel was built without `CONFIG_PROC_CHILDREN`.

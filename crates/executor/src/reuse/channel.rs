@@ -37,6 +37,8 @@ pub enum Answer {
     Outdated,
     /// The function has returned.
     Done,
+    /// The same, and a new sample of the process would show nothing new.
+    Quiet,
 }
 
 /// The result of `plan` in `sdk/python/src/meson/_runtime/preload.py`.

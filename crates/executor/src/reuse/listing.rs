@@ -1,68 +1,91 @@
 //! Remembers the content of a folder, to undo what an attempt has done to it.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File, Metadata};
+use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use meson_artifacts::remove_folder;
 
-/// The mode, and for files also the inode, the size and the time.
-type Version = (u32, u64, u64, i64, i64);
+/// Differs after each change of a file, or of the names in a folder.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Version {
+    pub(super) is_folder: bool,
+    pub(super) modified: SystemTime,
+    /// The mode, the user and the group.
+    access: [u32; 3],
+    /// The inode, the size, and the time of the last change, which a step cannot set.
+    content: (u64, u64, i64, i64),
+}
 
+impl Version {
+    pub(super) fn at(path: &Path) -> io::Result<Self> {
+        let meta = fs::symlink_metadata(path)?;
+        Ok(Self {
+            is_folder: meta.is_dir(),
+            modified: meta.modified()?,
+            access: [meta.mode(), meta.uid(), meta.gid()],
+            content: (meta.ino(), meta.len(), meta.ctime(), meta.ctime_nsec()),
+        })
+    }
+
+    /// The clock of files is coarse. A change in the next millisecond must lead to another time.
+    pub(super) fn backdated(path: &Path) -> io::Result<Self> {
+        let meta = fs::symlink_metadata(path)?;
+        // The files of an input keep their order. A folder comes again and again, and must not get ever older.
+        if meta.is_file() && meta.mtime() > 1 || meta.is_dir() && meta.mtime() >= meta.ctime() {
+            File::open(path)?.set_modified(meta.modified()? - Duration::from_secs(1))?;
+        }
+        Self::at(path)
+    }
+}
+
+/// By the path from the listed folder.
 #[derive(Debug, Default)]
-pub(super) struct Listing(BTreeMap<PathBuf, Version>);
+pub(super) struct Listing(pub(super) BTreeMap<PathBuf, Version>);
 
 impl Listing {
     /// Lists everything below a folder that the executor has just filled.
-    pub(super) fn of(folder: &Path) -> io::Result<Self> {
-        let mut listing = Self::default();
-        for entry in fs::read_dir(folder)? {
-            let path = entry?.path();
-            let mut meta = fs::symlink_metadata(&path)?;
-            if meta.is_dir() {
-                listing.0.append(&mut Self::of(&path)?.0);
-            } else if meta.is_file() && meta.mtime() > 1 {
-                // The clock of files is coarse. A change in the next millisecond must lead to another time.
-                let file = File::open(&path)?;
-                file.set_modified(meta.modified()? - Duration::from_secs(1))?;
-                meta = file.metadata()?;
+    pub(super) fn of(root: &Path) -> io::Result<Self> {
+        let (mut listing, mut folders) = (Self::default(), vec![PathBuf::new()]);
+        while let Some(folder) = folders.pop() {
+            for entry in fs::read_dir(root.join(&folder))? {
+                let entry = entry?;
+                let name = folder.join(entry.file_name());
+                let version = if entry.file_type()?.is_dir() {
+                    folders.push(name.clone());
+                    Version::at(&entry.path())
+                } else {
+                    Version::backdated(&entry.path())
+                };
+                listing.0.insert(name, version?);
             }
-            listing.0.insert(path, version(&meta));
         }
         Ok(listing)
     }
 
     /// Deletes what is new in the folder. Returns whether the rest is complete and unchanged.
     pub(super) fn restore(&self, folder: &Path) -> bool {
-        self.count_unchanged(folder)
+        self.count_unchanged(folder, Path::new(""))
             .is_ok_and(|count| count == self.0.len())
     }
 
-    fn count_unchanged(&self, folder: &Path) -> io::Result<usize> {
+    fn count_unchanged(&self, folder: &Path, at: &Path) -> io::Result<usize> {
         let mut count = 0;
         for entry in fs::read_dir(folder)? {
             let entry = entry?;
-            let (path, meta) = (entry.path(), entry.metadata()?);
-            if self.0.get(&path) != Some(&version(&meta)) {
-                remove(&path)?;
-            } else if meta.is_dir() {
-                count += 1 + self.count_unchanged(&path)?;
-            } else {
-                count += 1;
+            let (path, name) = (entry.path(), at.join(entry.file_name()));
+            match (self.0.get(&name), Version::at(&path)?) {
+                (Some(known), found) if found.is_folder && found.access == known.access => {
+                    count += 1 + self.count_unchanged(&path, &name)?;
+                }
+                (Some(known), found) if found == *known => count += 1,
+                _ => remove(&path)?,
             }
         }
         Ok(count)
-    }
-}
-
-fn version(meta: &Metadata) -> Version {
-    let (time, nanos) = (meta.mtime(), meta.mtime_nsec());
-    match meta.is_dir() {
-        true => (meta.mode(), 0, 0, 0, 0),
-        false => (meta.mode(), meta.ino(), meta.len(), time, nanos),
     }
 }
 

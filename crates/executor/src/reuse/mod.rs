@@ -1,12 +1,14 @@
 //! Python processes that serve several attempts, so that a step does not import its libraries again.
 //!
 //! * [`template`]: a process that has imported libraries, and forks a process for each attempt.
-//! * [`warm`]: a process that runs the attempts of a step with `warm = True` itself. `listing` resets its files.
+//! * [`warm`]: a process that runs the attempts of a step with `warm = True` itself.
+//! * `files`: the folder of such a process, or of one task after the other. A `listing` finds its changes.
 //! * `idle`: these processes between two attempts. [`channel`]: their sockets and pipes.
 //!
 //! A [`Key`] has everything that two attempts must have in common to share a process, starting with their owner.
 
 pub mod channel;
+pub mod files;
 mod idle;
 mod listing;
 pub mod template;

@@ -3,10 +3,9 @@
 //! The folder has the [layout](crate::layout) of a task, and all attempts of the process use it. So the paths that the
 //! process has stored stay valid. Before each attempt, the executor removes the files that the last one has written.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
+use std::collections::BTreeSet;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -18,9 +17,9 @@ use nix::unistd::Uid;
 use serde_json::{Value, json};
 
 use super::channel::Server;
-use super::listing::{Listing, remove};
+use super::files::{Files, Keeps};
 use super::{Key, Python, Reuse, idle, split_variables};
-use crate::layout::{Layout, STACKS};
+use crate::layout::Layout;
 use crate::process::Program;
 use crate::process::children::ChildProcesses;
 use crate::process::memory::MemoryLimit;
@@ -47,6 +46,8 @@ pub struct WarmProcess {
     /// Its memory after the first of them, and after the last one.
     pub first_bytes: u64,
     pub bytes: u64,
+    /// Whether the last attempt has left its memory as it was.
+    pub was_quiet: bool,
 }
 
 impl Reuse {
@@ -75,11 +76,7 @@ impl Reuse {
         ));
         Some(self.idle.take(key).unwrap_or_else(|| {
             let id = uuid::Uuid::new_v4().simple().to_string();
-            let files = Files {
-                layout: Layout::on_host(sandbox.join("warm").join(id)),
-                work: Mutex::default(),
-                inputs: Mutex::default(),
-            };
+            let files = Files::new(sandbox.join("warm").join(id), Keeps::Process);
             Box::new(Home {
                 key,
                 process: Mutex::default(),
@@ -88,19 +85,24 @@ impl Reuse {
         }))
     }
 
-    /// Keeps the process for the next attempt, if this one has succeeded. Otherwise moves the folder to `task`.
-    pub fn release(&self, home: Box<Home>, succeeded: bool, last: &Resources, task: &Layout) {
+    /// Keeps the process for the next attempt, if this one has succeeded. Otherwise moves the folder to `task`, and returns false.
+    pub fn release(
+        &self,
+        home: Box<Home>,
+        succeeded: bool,
+        last: &Resources,
+        task: &Layout,
+    ) -> bool {
         let bytes = lock(&home.process).as_ref().map(|it| it.bytes);
         if let Some(bytes) = bytes.filter(|_| succeeded) {
-            return self.idle.add(home.key, home, bytes, last);
+            self.idle.add(home.key, home, bytes, last);
+            return true;
         }
         drop(lock(&home.process).take());
-        let tasks = task.root().parent().unwrap_or(task.root());
-        let moved = fs::create_dir_all(tasks)
-            .and_then(|()| fs::rename(home.files.layout.root(), task.root()));
-        if let Err(error) = moved {
+        if let Err(error) = home.files.rename(task.root()) {
             tracing::debug!(%error, "cannot keep the folder of a warm process");
         }
+        false
     }
 }
 
@@ -126,7 +128,7 @@ impl Home {
         if let Some(mut kept) = kept {
             // Threads may have written this while no attempt ran.
             kept.server.output.drain(|_, _| {});
-            kept.server.process.begin_attempt();
+            kept.server.process.begin_attempt(kept.was_quiet);
             return Ok(kept);
         }
         let mut program = program.clone();
@@ -138,6 +140,7 @@ impl Home {
             attempts: 0,
             first_bytes: 0,
             bytes: 0,
+            was_quiet: false,
         })
     }
 
@@ -147,12 +150,13 @@ impl Home {
     }
 }
 
-/// Returns the request that starts an attempt.
-pub fn request(program: &Program) -> Value {
+/// Returns the request that starts an attempt. `is_measured`: the executor knows the memory of the process.
+pub fn request(program: &Program, is_measured: bool) -> Value {
     let protects = Uid::effective().is_root() && can_protect_folders();
     json!({
         "variables": split_variables(program).0,
         "protects": protects,
+        "is_measured": is_measured,
         "read_only": if protects { &program.read_only[..] } else { &[] },
     })
 }
@@ -173,101 +177,5 @@ impl idle::Process for Home {
             drop(server.process);
             drop(self);
         });
-    }
-}
-
-/// The files of a [`Home`]. The methods block.
-#[derive(Debug)]
-pub struct Files {
-    pub layout: Layout,
-    /// The unpacked bundle.
-    work: Mutex<Option<Listing>>,
-    /// The copies of inputs, by their folders.
-    inputs: Mutex<BTreeMap<PathBuf, Listing>>,
-}
-
-impl Files {
-    /// Removes what the last attempt has left. Keeps the bundle and the folders of these `inputs` if they are unchanged.
-    ///
-    /// # Errors
-    /// An error of the file system.
-    pub fn reset(&self, inputs: &BTreeSet<PathBuf>) -> io::Result<()> {
-        let layout = &self.layout;
-        let (mut work, mut kept) = (lock(&self.work), lock(&self.inputs));
-        if !work.as_ref().is_some_and(|it| it.restore(&layout.work())) {
-            *work = None;
-            empty(&layout.work())?;
-        }
-        kept.retain(|folder, listing| inputs.contains(folder) && listing.restore(folder));
-        for entry in fs::read_dir(layout.inputs()).into_iter().flatten() {
-            let path = entry?.path();
-            if !kept.contains_key(&path) {
-                remove(&path)?;
-            }
-        }
-        if kept.is_empty() {
-            empty(&layout.inputs())?;
-        }
-        empty(&layout.artifacts())?;
-        empty(&layout.report())?;
-        for entry in fs::read_dir(layout.training()).into_iter().flatten() {
-            let path = entry?.path();
-            // The process keeps the file for its stacks open.
-            if path != layout.checkpoint() && !path.ends_with(STACKS) {
-                remove(&path)?;
-            }
-        }
-        empty(&layout.checkpoint())?;
-        // New files, because ext4 writes a truncated one to the disk at once.
-        for file in [layout.values(), layout.output(), layout.progress()] {
-            let _ = remove(&file);
-        }
-        fs::File::create_new(layout.output())?;
-        fs::File::create_new(layout.progress()).map(drop)
-    }
-
-    pub fn has_bundle(&self) -> bool {
-        lock(&self.work).is_some()
-    }
-
-    pub fn has_input(&self, folder: &Path) -> bool {
-        lock(&self.inputs).contains_key(folder)
-    }
-
-    /// Returns whether [`Self::remember`] has nothing to do.
-    pub fn knows(&self, inputs: &BTreeSet<PathBuf>) -> bool {
-        self.has_bundle() && inputs.len() == lock(&self.inputs).len()
-    }
-
-    /// Lists the bundle and the inputs that are new. Without a listing, the next attempt gets a new copy.
-    pub fn remember(&self, inputs: &BTreeSet<PathBuf>) {
-        let (mut work, mut kept) = (lock(&self.work), lock(&self.inputs));
-        if work.is_none() {
-            *work = Listing::of(&self.layout.work()).ok();
-        }
-        // A link leads to the cache, in which each attempt must lock the entry.
-        for folder in inputs.iter().filter(|it| !it.is_symlink()) {
-            if !kept.contains_key(folder) {
-                kept.extend(Listing::of(folder).map(|it| (folder.clone(), it)));
-            }
-        }
-    }
-}
-
-fn empty(folder: &Path) -> io::Result<()> {
-    if Listing::default().restore(folder) {
-        return Ok(());
-    }
-    let _ = remove(folder);
-    fs::create_dir_all(folder)
-}
-
-impl Drop for Files {
-    fn drop(&mut self) {
-        let folder = self.layout.root().to_owned();
-        // Without a runtime, the executor is exiting, and its folder is deleted later.
-        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-            runtime.spawn_blocking(move || remove(&folder));
-        }
     }
 }

@@ -63,6 +63,7 @@ use crate::progress::{ProgressFile, READ_EVERY};
 use crate::render::LocalArtifacts;
 use crate::report::Report;
 use crate::reuse::Reuse;
+use crate::reuse::files::Files;
 use crate::reuse::warm::Home;
 use crate::runner::{EndCause, EventSender, RunResult, StopSignal};
 use crate::secrets::Secrets;
@@ -118,15 +119,12 @@ pub async fn run(
     let sandbox = &context.settings.sandbox;
     let own_layout = Layout::on_host(sandbox.join("tasks").join(events.task()));
     let home = context.reuse.home(&payload, sandbox);
-    let layout = home.as_ref().map_or(&own_layout, |it| &it.files.layout);
+    let files = match &home {
+        Some(home) => Arc::clone(&home.files),
+        None => Arc::new(context.retention.folder(&payload, own_layout.root())),
+    };
     let logs_folder = sandbox.join("logs").join(events.task());
-    let outcome = match open(
-        &context,
-        &payload,
-        home.is_none().then_some(layout),
-        &logs_folder,
-        events.task(),
-    ) {
+    let outcome = match open(&context, &payload, &logs_folder, events.task()) {
         Err(failure) => Outcome::failed(failure),
         Ok((coordinators, logs)) => {
             let met = if context.settings.is_job && payload.spec.hosts.len() > 1 {
@@ -144,7 +142,8 @@ pub async fn run(
                     let attempt = Attempt {
                         context: &context,
                         payload: &payload,
-                        layout,
+                        layout: &files.layout,
+                        files: &files,
                         home: home.as_deref(),
                         logs: &logs,
                         coordinators: &coordinators,
@@ -152,7 +151,7 @@ pub async fn run(
                         gpus: &gpus,
                         workdir: &Workdir::default(),
                     };
-                    attempt.run(&mut stop).await
+                    Box::pin(attempt.run(&mut stop)).await
                 }
                 Err(outcome) => outcome,
             };
@@ -172,44 +171,30 @@ pub async fn run(
         }
     };
     let succeeded = matches!(&outcome, Outcome::Completed(result) if result.failure.is_none());
-    if let Some(home) = home {
-        let resources = &payload.spec.resources;
-        context
-            .reuse
-            .release(home, succeeded, resources, &own_layout);
-    }
+    let resources = &payload.spec.resources;
+    let stays_warm = home.map(|it| context.reuse.release(it, succeeded, resources, &own_layout));
     drop(gpus);
     events.ended(outcome).await;
     let retention = &context.retention;
-    let input_bytes = payload
-        .spec
-        .artifacts()
-        .iter()
-        .map(|it| it.bytes.0)
-        .fold(0, u64::saturating_add);
+    let is_reused = match stays_warm {
+        Some(stays) => stays,
+        None => succeeded && retention.recycle(&payload, &files).await.is_some(),
+    };
+    let left = (!is_reused).then_some(own_layout);
     retention
-        .task_ended(own_layout, logs_folder, succeeded, input_bytes)
+        .task_ended(&payload, left, logs_folder, succeeded)
         .await;
 }
 
-/// Creates the logs of an attempt, and its folders unless a warm process has them.
+/// Creates the logs of an attempt.
 fn open(
     context: &Context,
     payload: &TaskPayload,
-    layout: Option<&Layout>,
     logs_folder: &Path,
     task: &str,
 ) -> Result<(Coordinators, Logs), TaskFailure> {
     let coordinators = Coordinators::of(&context.http, payload, task)?;
-    layout
-        .map_or(Ok(()), |it| prepare::create_folders(it, &context.retention))
-        .and_then(|()| retention::remove_old(logs_folder))
-        .map_err(|error| {
-            TaskFailure::infrastructure(format!(
-                "cannot create the task folder {}: {error}; check the disk of the agent",
-                layout.map_or(logs_folder, Layout::root).display()
-            ))
-        })?;
+    retention::remove_old(logs_folder).map_err(|error| prepare::no_folder(logs_folder, &error))?;
     let is_one = payload.spec.options.one_log;
     let (settings, uploads) = (&context.settings, &context.log_uploads);
     let logs = Logs::create(logs_folder, settings, &coordinators, uploads, is_one);
@@ -240,7 +225,8 @@ struct Attempt<'a> {
     context: &'a Arc<Context>,
     payload: &'a TaskPayload,
     layout: &'a Layout,
-    /// The folder and the process of a warm step.
+    files: &'a Arc<Files>,
+    /// The process of a warm step.
     home: Option<&'a Home>,
     logs: &'a Logs,
     coordinators: &'a Coordinators,
@@ -325,7 +311,9 @@ impl Attempt<'_> {
             training.has_checkpoint.load(Ordering::Relaxed),
             Ordering::Relaxed,
         );
-        report.finish().await;
+        if !self.files.is_untouched() {
+            report.finish().await;
+        }
         let RunResult { cause, usage } = match result {
             Ok(result) => result,
             Err(failure) => return Outcome::failed(self.with_line_endings(failure)),

@@ -11,8 +11,7 @@ use meson_core::definition::IN_IMAGE;
 use nix::unistd::Uid;
 
 use super::inputs::{Provided, folders, provide};
-use super::retention::remove_old;
-use super::{Attempt, Retention, checkpoints};
+use super::{Attempt, checkpoints};
 use crate::docker::ContainerUser;
 use crate::environment::{input_file, long_values, values_file};
 use crate::failure::TaskFailure;
@@ -23,25 +22,11 @@ use crate::reuse::Python;
 use crate::secrets::Secrets;
 use crate::storage::blocking;
 
-/// Creates the folders of an attempt, and the files that the step may write.
-///
-/// # Errors
-/// An error of the file system.
-pub fn create_folders(layout: &Layout, retention: &Retention) -> io::Result<()> {
-    remove_old(layout.root())?;
-    for folder in [
-        layout.root().to_owned(),
-        layout.work(),
-        layout.inputs(),
-        layout.artifacts(),
-        layout.report(),
-        layout.training(),
-        layout.checkpoint(),
-    ] {
-        retention.create_folder(&folder)?;
-    }
-    fs::write(layout.output(), "")?;
-    fs::write(layout.progress(), "")
+pub(super) fn no_folder(folder: &Path, error: &io::Error) -> TaskFailure {
+    TaskFailure::infrastructure(format!(
+        "cannot create the task folder {}: {error}; check the disk of the agent",
+        folder.display()
+    ))
 }
 
 /// Lets a container read the files of its attempt, and write those that a step may write. The task folder itself still
@@ -112,18 +97,16 @@ pub(super) async fn download(
         ..
     } = attempt;
     let spec = &payload.spec;
-    let kept = attempt.home.map(|it| Arc::clone(&it.files));
-    let inputs = kept.as_ref().map(|_| folders(attempt)).unwrap_or_default();
+    let inputs = attempt.home.map(|_| folders(attempt)).unwrap_or_default();
     let failed = |error: io::Error| {
         TaskFailure::infrastructure(format!("cannot prepare the files of the step: {error}"))
     };
-    if let Some(kept) = kept.clone() {
-        let inputs = inputs.clone();
-        blocking(move || kept.reset(&inputs))
-            .await?
-            .map_err(failed)?;
+    if !attempt.files.reset_quickly() {
+        let (files, inputs) = (Arc::clone(attempt.files), inputs.clone());
+        let reset = blocking(move || files.reset(&inputs)).await?;
+        reset.map_err(|error| no_folder(layout.root(), &error))?;
     }
-    if !kept.as_ref().is_some_and(|it| it.has_bundle()) {
+    if !attempt.files.has_bundle() {
         if let Some(digest) = &payload.bundle {
             context
                 .storage
@@ -139,7 +122,8 @@ pub(super) async fn download(
     }
     let mut provided = provide(attempt, secrets).await?;
     provided.curves = checkpoints::restore(attempt).await?;
-    if let Some(kept) = kept.filter(|it| !it.knows(&inputs)) {
+    if !attempt.files.knows(&inputs) {
+        let kept = Arc::clone(attempt.files);
         blocking(move || kept.remember(&inputs)).await?;
     }
     let artifacts = &provided.local;
@@ -228,15 +212,5 @@ mod tests {
         keep_only(folder.path(), Path::new(""), &files, None).unwrap();
         let left = ["fit.py", "lib/a.py", "lib/b.py", "b.py"].map(|file| path(file).exists());
         assert_eq!(left, [true, false, true, false]);
-    }
-
-    #[test]
-    fn files_of_a_dead_executor_are_deleted() {
-        let folder = tempfile::tempdir().unwrap();
-        let layout = Layout::on_host(folder.path().join("t"));
-        create_folders(&layout, &Retention::default()).unwrap();
-        fs::write(layout.output(), "a=1\n").unwrap();
-        create_folders(&layout, &Retention::default()).unwrap();
-        assert_eq!(fs::read(layout.output()).unwrap(), b"");
     }
 }

@@ -1,153 +1,158 @@
-//! Deletes the files of ended tasks. One executor can run thousands of tasks.
+//! Provides the folders of tasks, and deletes the files of ended ones. One executor can run thousands of tasks.
 //!
-//! Later tasks get the emptied folders. A file system can take longer to free the block of a folder than a short step runs.
+//! After a success, a later task of the same owner gets the folder. A file system can take longer to create and delete it than a
+//! short step runs.
 
-use std::collections::VecDeque;
-use std::fs;
+use std::collections::{BTreeSet, VecDeque};
 use std::io;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use meson_artifacts::remove_folder;
+use meson_core::run::LaunchKind;
+use meson_protocol::task::TaskPayload;
 
 use crate::layout::Layout;
+use crate::reuse::Python;
+use crate::reuse::files::{Files, Keeps};
+use crate::storage::blocking;
 
 /// The folders of this number of ended tasks are kept, so that users can inspect them.
 const KEPT_TASKS: usize = 200;
 /// Larger inputs of a failed task are deleted. The store has them.
 const KEPT_INPUT_BYTES: u64 = 64 << 20;
-/// The number of empty folders that wait for a task.
-const SPARE_FOLDERS: usize = 200;
+/// The number of folders that wait for a task.
+const SPARE_FOLDERS: usize = 32;
 
 #[derive(Debug, Default)]
 pub struct Retention {
-    /// The folders of ended tasks that still exist: the task folder and the logs of each, oldest first.
-    ended: Mutex<VecDeque<[PathBuf; 2]>>,
-    spare: Arc<Spare>,
+    /// The folders of ended tasks that still exist, oldest first.
+    ended: Mutex<VecDeque<Vec<PathBuf>>>,
+    /// Oldest first.
+    spare: Mutex<VecDeque<(Content, Files)>>,
+    /// Names the next spare folder.
+    count: AtomicU64,
 }
 
-#[derive(Debug, Default)]
-struct Spare {
-    folders: Mutex<Vec<PathBuf>>,
-    /// The [`properties`] of a new folder.
-    new: OnceLock<Option<Properties>>,
+#[derive(Debug, PartialEq)]
+struct Content {
+    owner: String,
+    /// Everything that decides which files are unpacked.
+    code: String,
 }
 
-type Properties = (u32, u32, u32, u64);
-
-/// Returns what a step or its container may have changed in a folder.
-fn properties(folder: &Path) -> Option<Properties> {
-    let meta = fs::symlink_metadata(folder).ok()?;
-    Some((meta.mode(), meta.uid(), meta.gid(), meta.blocks()))
+impl Content {
+    /// Returns `None` for a container, which gets a folder with other permissions.
+    fn of(payload: &TaskPayload) -> Option<Self> {
+        let spec = &payload.spec;
+        let code = (
+            &payload.bundle,
+            &spec.files,
+            Python::of(spec),
+            spec.env.keys(),
+        );
+        (!matches!(spec.kind, LaunchKind::Docker { .. })).then(|| Self {
+            owner: spec.owner.key(),
+            code: format!("{code:?}"),
+        })
+    }
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Spare {
-    /// Removes a folder of a task. If it is like a new one without its content, it moves to `spare`.
-    fn recycle(&self, folder: &Path, spare: &Path) -> io::Result<()> {
-        let is_like_new = self
-            .new
-            .get()
-            .is_some_and(|it| it.is_some() && *it == properties(folder));
-        if !is_like_new || lock(&self.folders).len() >= SPARE_FOLDERS {
-            return meson_artifacts::remove_folder(folder);
-        }
-        for entry in fs::read_dir(folder)? {
-            let entry = entry?;
-            match entry.file_type()?.is_dir() {
-                true if ["report", "training", "checkpoint"]
-                    .map(Some)
-                    .contains(&entry.file_name().to_str()) =>
-                {
-                    self.recycle(&entry.path(), spare)?
-                }
-                true => meson_artifacts::remove_folder(&entry.path())?,
-                false => fs::remove_file(entry.path())?,
-            }
-        }
-        let target = spare.join(uuid::Uuid::new_v4().simple().to_string());
-        fs::rename(folder, &target).or_else(|_| {
-            fs::create_dir_all(spare)?;
-            fs::rename(folder, &target)
-        })?;
-        lock(&self.folders).push(target);
-        Ok(())
-    }
+/// Returns the oldest item if there are too many.
+fn push<T>(queue: &Mutex<VecDeque<T>>, item: T, limit: usize) -> Option<T> {
+    let mut queue = lock(queue);
+    queue.push_back(item);
+    (queue.len() > limit).then(|| queue.pop_front())?
 }
 
 impl Retention {
-    /// Creates an empty folder for a task.
-    ///
-    /// # Errors
-    /// An error of the file system.
-    pub fn create_folder(&self, path: &Path) -> io::Result<()> {
-        let spare = lock(&self.spare.folders).pop();
-        // A process that has escaped from its task may have written to the folder.
-        let spare = spare.filter(|it| fs::read_dir(it).is_ok_and(|mut all| all.next().is_none()));
-        if spare.is_none_or(|spare| fs::rename(spare, path).is_err()) {
-            fs::create_dir_all(path)?;
-            self.spare.new.get_or_init(|| properties(path));
-        }
-        Ok(())
+    /// Returns the folder for a task at `root`. It needs a reset. Only a bundle that comes a second time is worth keeping.
+    pub(super) fn folder(&self, payload: &TaskPayload, root: &Path) -> Files {
+        let reused = Content::of(payload).and_then(|wanted| {
+            let mut spare = lock(&self.spare);
+            let stacks = Python::of(&payload.spec).is_some();
+            let (index, keeps) = match spare.iter().rposition(|it| it.0 == wanted) {
+                Some(index) => (index, Keeps::Bundle { stacks }),
+                None => (
+                    spare.iter().position(|it| it.0.owner == wanted.owner)?,
+                    Keeps::Folders,
+                ),
+            };
+            spare.remove(index)?.1.move_to(root.to_owned(), keeps).ok()
+        });
+        reused.unwrap_or_else(|| Files::new(root.to_owned(), Keeps::Folders))
     }
 
-    /// Deletes the large files of a task that succeeded, and all files of the oldest task if there are too many.
-    pub async fn task_ended(
+    /// Takes back the folder of a task that has succeeded. `None`: it stays in its place.
+    pub(super) async fn recycle(&self, payload: &TaskPayload, files: &Files) -> Option<()> {
+        let content = Content::of(payload).filter(|_| files.is_reusable())?;
+        let name = format!(".spare-{}", self.count.fetch_add(1, Ordering::Relaxed));
+        let mut spare = files
+            .move_to(files.layout.root().with_file_name(name), files.keeps)
+            .ok()?;
+        if !files.is_untouched() || !payload.spec.artifacts().is_empty() {
+            let reset = blocking(move || (spare.reset(&BTreeSet::new()), spare));
+            spare = match reset.await.ok()? {
+                (Ok(()), spare) => spare,
+                (Err(_), spare) => {
+                    delete(vec![spare.layout.root().to_owned()]).await;
+                    return Some(());
+                }
+            };
+        }
+        if let Some((_, oldest)) = push(&self.spare, (content, spare), SPARE_FOLDERS) {
+            delete(vec![oldest.layout.root().to_owned()]).await;
+        }
+        Some(())
+    }
+
+    /// Deletes the large files of a task, and all files of the oldest task if there are too many. `left` is the task's folder,
+    /// unless later attempts use it.
+    pub(super) async fn task_ended(
         &self,
-        layout: Layout,
+        payload: &TaskPayload,
+        left: Option<Layout>,
         logs: PathBuf,
         succeeded: bool,
-        input_bytes: u64,
     ) {
-        let surplus = {
-            let mut kept = lock(&self.ended);
-            kept.push_back([layout.root().to_owned(), logs]);
-            if kept.len() > KEPT_TASKS {
-                kept.pop_front()
-            } else {
-                None
-            }
-        };
-        let spare = Arc::clone(&self.spare);
-        let removal = tokio::task::spawn_blocking(move || {
-            let place = layout.root().with_file_name(".spare");
-            let remove = |folder: &Path| report(folder, spare.recycle(folder, &place));
+        let (mut kept, mut surplus) = (Vec::from_iter(logs.exists().then_some(logs)), Vec::new());
+        if let Some(layout) = left {
+            kept.push(layout.root().to_owned());
             // The store has the checkpoint.
-            remove(&layout.training());
-            report(&layout.kept(), remove_old(&layout.kept()));
+            surplus.extend([layout.training(), layout.kept()]);
+            let inputs = payload.spec.artifacts().into_iter().map(|it| it.bytes.0);
             if succeeded {
-                for folder in [layout.work(), layout.inputs(), layout.artifacts()] {
-                    remove(&folder);
-                }
-            } else if input_bytes > KEPT_INPUT_BYTES {
-                remove(&layout.inputs());
+                surplus.extend([layout.work(), layout.inputs(), layout.artifacts()]);
+            } else if inputs.fold(0, u64::saturating_add) > KEPT_INPUT_BYTES {
+                surplus.push(layout.inputs());
             }
-            for folder in surplus.iter().flatten() {
-                remove(folder);
-            }
-        });
-        let _ = removal.await;
-    }
-}
-
-fn report(folder: &Path, removed: io::Result<()>) {
-    match removed {
-        Ok(()) => {}
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        Err(error) => {
-            tracing::warn!(folder = %folder.display(), %error, "cannot delete the files of an ended task");
+        }
+        if !kept.is_empty() {
+            surplus.extend(push(&self.ended, kept, KEPT_TASKS).unwrap_or_default());
+        }
+        if !surplus.is_empty() {
+            delete(surplus).await;
         }
     }
 }
 
-/// Deletes the folder of a task if it exists. Task ids are unique, so it belongs to an executor that has died.
-///
-/// # Errors
-/// An error of the file system.
+async fn delete(folders: Vec<PathBuf>) {
+    let deletion = blocking(move || {
+        for folder in folders {
+            if let Err(error) = remove_old(&folder) {
+                tracing::warn!(folder = %folder.display(), %error, "cannot delete the files of an ended task");
+            }
+        }
+    });
+    let _ = deletion.await;
+}
+
+/// Deletes a folder if it exists.
 pub(super) fn remove_old(path: &Path) -> io::Result<()> {
     match remove_folder(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),

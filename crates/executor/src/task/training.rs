@@ -137,13 +137,17 @@ impl<'a> Training<'a> {
                 result = step => result,
                 never = Box::pin(self.stop_if_hung()) => match never {},
             };
+            self.attempt.files.inspect();
             self.has_ended.cancel();
             // Another task of a gang may have seen its notice, and told this one. Slurm may signal the step itself.
             let is_alone = self.attempt.payload.spec.gang.is_single()
                 && self.attempt.context.settings.task_folder.is_none();
             (
                 result,
-                is_alone && self.stop.borrow().is_none() && notice::is_unseen(&self.folder),
+                is_alone
+                    && !self.attempt.files.is_untouched()
+                    && self.stop.borrow().is_none()
+                    && notice::is_unseen(&self.folder),
             )
         };
         let store = async {
@@ -151,7 +155,9 @@ impl<'a> Training<'a> {
                 () = async { self.save_on_request().await; drop(self.reporting.lock().await); } => {}
                 never = self.follow_metrics() => match never {},
             }
-            let _ = timeout(FINISH_WITHIN, self.finish_metrics()).await;
+            if !self.attempt.files.is_untouched() {
+                let _ = timeout(FINISH_WITHIN, self.finish_metrics()).await;
+            }
         };
         let beside = async {
             tokio::select! {

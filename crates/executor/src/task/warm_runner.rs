@@ -36,10 +36,10 @@ pub(super) async fn run(
         home.take_process(program, events.task(), &context.children, memory)
     };
     let write = |index: usize, bytes: &[u8]| [&logs.stdout, &logs.stderr][index].append(bytes);
-    let request = request(program);
     let mut warm = take()?;
     events.started(Started { url: None }).await;
     let ended = loop {
+        let request = request(program, warm.attempts > 0);
         let server = &mut warm.server;
         let answer = async {
             match server.channel.ask(&request, &[]).await {
@@ -59,7 +59,8 @@ pub(super) async fn run(
         warm = take()?;
     };
     let cause = match ended {
-        Ok(_) => {
+        Ok(answer) => {
+            warm.was_quiet = matches!(answer, Answer::Quiet);
             warm.server.output.drain(write);
             return Ok(completed(attempt, home, warm, &supervisor));
         }
@@ -79,8 +80,13 @@ fn completed(
     supervisor: &Supervisor<'_>,
 ) -> RunResult {
     let process = &warm.server.process;
-    warm.bytes = process.sample_all();
-    let usage = process.usage(supervisor.elapsed());
+    if !warm.was_quiet {
+        warm.bytes = process.sample_all();
+    }
+    let mut usage = process.usage(supervisor.elapsed());
+    if warm.was_quiet {
+        usage.peak_rss_bytes = usage.peak_rss_bytes.max(warm.bytes);
+    }
     if warm.attempts == 0 {
         warm.first_bytes = warm.bytes;
     }

@@ -127,7 +127,13 @@ impl Workdir {
         if let Some(name) = &settings.checkpoint {
             link(&layout.for_step(&layout.checkpoint()), &work.join(name)).map_err(failure)?;
         }
-        let mut files = match list(&roots.as_slice().into()).await {
+        // The listing of the bundle already has all files.
+        let is_listed = attempt.files.has_bundle() && !spec.env.contains_key(VARIABLE);
+        let listed = match is_listed {
+            true => Ok(Files::new()),
+            false => list(&roots.as_slice().into()).await,
+        };
+        let mut files = match listed {
             // Only a note in the log depends on the listing.
             Err(_) if settings.keep.is_empty() => return Ok(()),
             files => files?,
@@ -166,6 +172,9 @@ impl Workdir {
         let files = list(&roots).await?.into_iter();
         Ok(files
             .filter(|(name, file)| start.files.get(name) != Some(file))
+            .filter(|(name, file)| {
+                !(start.files.is_empty() && attempt.files.is_original(name, file.modified))
+            })
             .partition(|(name, _)| start.keep.iter().any(|it| name.starts_with(it))))
     }
 
@@ -204,6 +213,9 @@ impl Workdir {
 
     /// Names the large files that the step has written, and that are not in the store.
     pub(super) async fn report(&self, attempt: &Attempt<'_>, masker: &Masker, succeeded: bool) {
+        if attempt.files.is_untouched() {
+            return;
+        }
         if !self.has_checkpoint.load(Ordering::Relaxed)
             && fs::read_dir(attempt.layout.checkpoint()).is_ok_and(|mut it| it.next().is_some())
         {

@@ -23,7 +23,7 @@ pub(super) struct Entry {
     pub(super) path: PathBuf,
     bytes: u64,
     inode: u64,
-    modified: SystemTime,
+    pub(super) modified: SystemTime,
     is_link: bool,
 }
 
