@@ -2,15 +2,15 @@
 //! they start.
 //!
 //! ```text
-//!  agent ══ events ══► agent::run ──► Machine::decide ──► actions
-//!    ▲                  │   ▲                               │
-//!    └───── calls ──────┘   └──── TaskEvent ───── attempts ◄─┘
+//!  adapter ═ inputs ═► Tasks ───────► Machine::decide ──► actions
+//!    ▲                  │   ▲                                │
+//!    └──── outputs ─────┘   └──── TaskEvent ───── attempts ◄─┘
 //!                                                 │
 //!                prepare (bundle, inputs) → run (process, container, Spark)
 //!                → outputs → uploads → terminal status update
 //! ```
 //!
-//! * [`agent`]: the loop that serves a Mesos agent. [`job`]: the loop for one attempt that was submitted as a
+//! * `tasks`: the loop that runs all tasks. Its adapters are [`agent`] for a Mesos agent, and [`job`] for one task in a
 //!   Slurm job, or in a Kubernetes Pod ([`pod`]). [`gang`]: finds the other Pods of a gang.
 //! * [`machine`]: the life of each task as a pure state machine. It keeps the status updates that the agent has
 //!   not acknowledged.
@@ -28,7 +28,7 @@
 //! * [`secrets`]: fetches the secrets of a step. [`masking`]: hides them in text.
 //! * [`settings`]: the configuration, from environment variables. `gpus`: chooses and measures the GPUs of an attempt.
 //!
-//! Imports point down this list: `job`; `agent`; `worker`; `broker`; `pod`, `leftovers`, `window`; `task`; `docker`, `spark`, `reuse`, `storage`; `downloads`, `uploads`; `metrics`, `stacks`; `logs`, `report`, `tensorboard`, `transfers`, `outputs`,
+//! Imports point down this list: `job`, `agent`; `tasks`; `worker`; `broker`; `pod`, `leftovers`, `window`; `task`; `docker`, `spark`, `reuse`, `storage`; `downloads`, `uploads`; `metrics`, `stacks`; `logs`, `report`, `tensorboard`, `transfers`, `outputs`,
 //! `secrets`, `python`, `gang`, `gpus`; `models`; `environment`, `settings`, `coordinators`; `process`, `render`; `runner`, `layout`, `retry`; `machine`,
 //! `progress`; `failure`, `folder`, `library`, `masking`.
 //!
@@ -75,6 +75,7 @@ pub mod spark;
 mod stacks;
 pub mod storage;
 pub mod task;
+mod tasks;
 mod tensorboard;
 mod transfers;
 pub mod uploads;

@@ -36,17 +36,13 @@ pub fn create_folder(file: &Path, folder: &TaskFolder) -> anyhow::Result<()> {
 /// Returns the termination message of a task that has ended. `attempt` describes its last attempt.
 ///
 /// # Errors
-/// There is no final update, or a large result cannot be stored.
+/// A large result cannot be stored.
 pub(crate) async fn termination_message(
     context: &Context,
-    folder: &TaskFolder,
+    status: &TaskStatus,
     attempt: Option<&TaskPayload>,
 ) -> anyhow::Result<String> {
-    let last = folder.message_numbers()?.pop();
-    let last = last.map(|number| folder.read_message(number)).transpose()?;
-    let last = last.flatten().context("the attempt has no final update")?;
-    let status: TaskStatus = serde_json::from_slice(&last)?;
-    let result = status.data.map(|data| data.0.to_vec()).unwrap_or_default();
+    let result = status.data.as_deref().unwrap_or_default().to_vec();
     let mut end = PodEnd {
         state: match status.state {
             TaskState::Finished => EndState::Finished,

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use meson_protocol::task::{Started, Usage};
 use tokio::sync::{mpsc, watch};
-use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, sleep};
+use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, sleep, sleep_until};
 
 use crate::failure::Exit;
 use crate::machine::Outcome;
@@ -187,6 +187,14 @@ impl RunResult {
 pub async fn wait_for(limit: Option<Duration>) {
     match limit {
         Some(limit) => sleep(limit).await,
+        None => std::future::pending().await,
+    }
+}
+
+/// Waits until `time`, or forever if it is `None`.
+pub async fn wait_until(time: Option<Instant>) {
+    match time {
+        Some(time) => sleep_until(time).await,
         None => std::future::pending().await,
     }
 }
