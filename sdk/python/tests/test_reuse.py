@@ -251,3 +251,38 @@ def test_forks_compile_a_module_once_for_each_content(project):
             return "helper.py" in compiled, helper.where() == os.path.abspath("helper.py"), written.N
     """
     assert sweep(project, code) == [[True, True, 0], [False, True, 1], [False, True, 2]]
+
+
+@pytest.mark.parametrize("warm", [False, True])
+def test_writes_after_quiet_attempts_are_noticed_and_undone(project: Project, warm: bool) -> None:
+    code = f"""
+        import meson
+        from pathlib import Path
+        @step(warm={warm})
+        def fit(action):
+            root, source = Path(os.environ["MESON_SANDBOX"]), Path("flow.py")
+            files = [it for it in root.rglob("*") if it.is_file() and it.name != "values"]
+            seen = sorted((str(it.relative_to(root)), it.stat().st_mode, it.read_text()[:9]) for it in files)
+            if action == "edit":
+                before = source.stat()
+                source.write_text(source.read_text().upper())
+                os.utime(source, ns=(before.st_atime_ns, before.st_mtime_ns))
+            elif action == "metric":
+                Path(os.environ["MESON_METRICS"]).write_text("1 loss 0.25\\n")
+            elif action:
+                (root / action).write_text("x" * 2**21)
+            return seen
+        def all_actions(items, **options):
+            actions = ["metric", "work/large", "training/checkpoint/a", "in/a", "out/a", "progress", "edit", ""]
+            return fit.map(["", *(it for action in actions for it in ("", "", action))], **options)
+    """
+    first, *later = sweep(project, code, last="all_actions")
+    assert later == [first] * 24
+
+    def shown(command: str, *options: str) -> str:
+        done = project.start("mesonctl", command, project.run_id, *options)
+        return done.stdout + done.stderr
+
+    assert "0.25" in shown("metrics")
+    assert "has written: large (2.0 MiB);" in shown("logs", "fit", "--iteration=6")
+    assert "never committed its checkpoint" in shown("logs", "fit", "--iteration=9")

@@ -114,7 +114,7 @@ def load(file: str, name: str) -> Any:
         # The neighbors in a package can also be imported by their short names, but they hide no other module.
         sys.path.append(folder)
         return import_module(name)
-    with open(path, "rb") as source:
+    with open(path, "rb", buffering=0) as source:
         code = SourceFileLoader(name, path).source_to_code(source.read(), path)
     module = ModuleType(f"{name}_" if name in sys.modules else name)
     module.__file__ = path

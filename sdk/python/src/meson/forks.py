@@ -23,7 +23,17 @@ from itertools import takewhile
 from types import ModuleType
 
 from . import _imported_early, call
-from ._runtime.channel import Channel, Sources, flush, is_installed, libc, namespace, protect, separate_mounts
+from ._runtime.channel import (
+    Channel,
+    Sources,
+    flush,
+    is_installed,
+    libc,
+    namespace,
+    protect,
+    separate_mounts,
+    set_variables,
+)
 from ._runtime.compiled import Compiled
 from ._runtime.fork_safety import Unsafe, Watcher
 from ._runtime.sitecustomize import offer_stacks
@@ -62,7 +72,7 @@ class Template:
         events.register(self._ended, select.POLLIN)
         events.register(self._channel, select.POLLIN)
         while True:
-            if any(descriptor == self._ended for descriptor, _ in events.poll()):
+            if self._ended in dict(events.poll()):
                 self._report_ends()
                 continue
             request, descriptors = self._channel.receive()
@@ -146,7 +156,7 @@ class Template:
         pid = os.fork()
         if pid != 0:
             self._running[pid] = descriptors[0]
-            self._channel.send({"forked": pid})
+            self._channel.send(b'{"forked":%d}' % pid)
             return False
         if callable(handler):
             # `call` removes its handler after each fork, for the sake of process pools.
@@ -171,10 +181,10 @@ class Template:
             os.close(descriptor)
         _signal.pthread_sigmask(_signal.SIG_UNBLOCK, [_signal.SIGCHLD])
         root = request["root"]
-        os.chdir(os.path.join(root, "work"))
+        os.chdir(f"{root}/work")
         self._compiled.enter(os.getcwd())
-        os.environ.update({name: value.replace(self._root, root) for name, value in self._with_root.items()})
-        os.environ.update(request["variables"])
+        set_variables({name: value.replace(self._root, root) for name, value in self._with_root.items()})
+        set_variables(request["variables"])
         offer_stacks()
         for entry in sys.path:
             if entry.startswith(self._root):

@@ -33,6 +33,7 @@ MAX_OUTPUTS_BYTES = 256 << 10
 _REFERENCE_BYTES = 160
 # Coordinators read JSON of up to 128 levels, and their messages have some of these.
 _OUTPUT_DEPTH = 100
+_COMPACT = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"))
 
 
 class _Parameters(Mapping[str, object]):
@@ -130,8 +131,13 @@ class Writer:
 
             line, files = json.dumps(store(name, value, self.new_path), ensure_ascii=False).encode(), 1
         self._bytes += len(line) + files * _REFERENCE_BYTES
-        with open(os.environ["MESON_OUTPUT"], "ab") as file:
-            file.write(b"%s=%s\n" % (name.encode(), line))
+        rest = b"%s=%s\n" % (name.encode(), line)
+        file = os.open(os.environ["MESON_OUTPUT"], os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o666)
+        try:
+            while rest:
+                rest = rest[os.write(file, rest) :]
+        finally:
+            os.close(file)
 
     def artifact(self, name: str, value: object, target: str, exact: bool = False) -> None:
         """Writes an artifact to the path `target`.
@@ -174,5 +180,5 @@ def _line(value: object, limit: int) -> bytes | None:
     limit = max(limit, 4 * _REFERENCE_BYTES)
     if isinstance(value, (str, list)) and len(value) > limit:
         return None
-    text = json.dumps(value, ensure_ascii=False, separators=(",", ":"))
+    text = _COMPACT.encode(value)
     return text.encode() if len(text) <= limit and len(text.encode()) <= limit else None

@@ -10,8 +10,9 @@ import os
 import sys
 
 from . import call
+from ._runtime.activity import Activity
 from ._runtime.carry_over import ImportedFiles, pass_variables_to_workers
-from ._runtime.channel import Channel, Sources, flush, protect, release, separate_mounts
+from ._runtime.channel import Channel, Sources, flush, protect, release, separate_mounts, set_variables
 from .values import writer
 
 
@@ -19,6 +20,7 @@ def main() -> None:
     channel = Channel()
     pid, files = os.getpid(), ImportedFiles(os.environ["MESON_SANDBOX"])
     sources = Sources(os.environ["MESON_SANDBOX"])
+    activity = Activity()
     call.handle_signals()
     step = call.Call(sys.argv[1:])
     variables: dict[str, str] = {}
@@ -32,7 +34,7 @@ def main() -> None:
         for name in variables.keys() - request["variables"].keys():
             os.environ.pop(name, None)
         variables = request["variables"]
-        os.environ.update(variables)
+        set_variables(variables)
         for path in protected.difference(request["read_only"]):
             release(path)
         protected = set(request["read_only"])
@@ -47,7 +49,7 @@ def main() -> None:
             return
         flush()
         sources.add_imported()
-        channel.send("done")
+        channel.send(b'"quiet"' if request.get("is_measured") and activity.is_quiet() else b'"done"')
 
 
 if __name__ == "__main__":

@@ -21,6 +21,7 @@ libc = ctypes.CDLL(None, use_errno=True)
 _CLONE_NEWNS = 0x20000
 _MS_RDONLY, _MS_REMOUNT, _MS_BIND, _MS_REC, _MS_SLAVE = 1, 32, 1 << 12, 1 << 14, 1 << 19
 _MNT_DETACH = 2
+_DECODER = json.JSONDecoder()
 _STANDARD = os.path.join(os.path.dirname(os.__file__), "")
 
 
@@ -44,16 +45,28 @@ class Channel:
             parts.append(part)
             for _, _, numbers in attached:
                 descriptors += memoryview(numbers).cast("i")
-        return json.loads(b"".join(parts)), descriptors
+        return _DECODER.raw_decode(b"".join(parts).decode())[0], descriptors
 
     def send(self, message: object) -> None:
-        self._socket.sendall(json.dumps(message).encode() + b"\n")
+        """Sends a value. Bytes are JSON already."""
+        self._socket.sendall((message if isinstance(message, bytes) else json.dumps(message).encode()) + b"\n")
 
     def fileno(self) -> int:
         return self._socket.fileno()
 
     def close(self) -> None:
         self._socket.close()
+
+
+def set_variables(variables: dict[str, str]) -> None:
+    """Does the same as `os.environ.update` in a fraction of its time."""
+    known: dict[bytes, bytes] = os.environ._data  # type: ignore[attr-defined]
+    encoding = sys.getfilesystemencoding()
+    for name, text in variables.items():
+        key, value = name.encode(encoding, "surrogateescape"), text.encode(encoding, "surrogateescape")
+        if known.get(key) != value:
+            os.putenv(key, value)
+            known[key] = value
 
 
 def is_installed(path: str) -> bool:
@@ -84,6 +97,8 @@ class Sources:
     def __init__(self, own: str) -> None:
         # Only the executor writes to these folders.
         self._fixed = (own, os.path.dirname(os.path.dirname(os.path.dirname(__file__))))
+        # Python lists this archive of its own modules, although it rarely exists.
+        self._archive = "/python{}{}.zip".format(*sys.version_info)
         self._versions: dict[str, object] = {}
         self._modules = 0
         self._run = ""
@@ -94,7 +109,7 @@ class Sources:
         self._modules = len(sys.modules)
         files = [namespace(module).get("__file__") for module in list(sys.modules.values())]
         for path in [*sys.path, *files]:
-            is_new = isinstance(path, str) and path not in self._versions
+            is_new = isinstance(path, str) and path not in self._versions and not path.endswith(self._archive)
             if is_new and path and not path.startswith(self._fixed) and not is_standard(path):
                 self._versions[path] = _version(path)
 

@@ -1,6 +1,6 @@
 """Lets the forks of a template compile each module of the user once.
 
-Each attempt has a new copy of its files, so Python's own cache in `__pycache__` is always empty.
+No attempt gets the files that another one has written, so `__pycache__` would always be empty. Forks do not write it.
 """
 
 from __future__ import annotations
@@ -26,16 +26,21 @@ class Compiled:
         self._work = "\0"
 
     def enter(self, work: str) -> None:
-        self._work = os.path.join(work, "")
+        self._work = f"{work}/"
 
     def serve_imports(self) -> None:
-        original = SourceFileLoader.source_to_code
+        original, write = SourceFileLoader.source_to_code, SourceFileLoader.set_data
 
         def source_to_code(loader: Any, data: Any, path: Any, *more: Any, **options: Any) -> Any:
             if type(data) is bytes and type(path) is str and path.startswith(self._work) and not options:
                 return self.code(data, path)
             return original(loader, data, path, *more, **options)
 
+        def set_data(loader: Any, path: Any, *more: Any, **options: Any) -> None:
+            if not (type(path) is str and path.startswith(self._work) and path.endswith(".pyc")):
+                write(loader, path, *more, **options)
+
+        SourceFileLoader.set_data = set_data  # type: ignore[method-assign,assignment]
         SourceFileLoader.source_to_code = source_to_code  # type: ignore[method-assign,assignment]
 
     def code(self, source: bytes, path: str) -> CodeType:
