@@ -12,6 +12,7 @@ use meson_tests::azurite::Azurite;
 use meson_tests::pool::Pool;
 use meson_tests::s3::S3;
 use meson_tests::{DEADLINE, Dev, find_step, text, wait_for};
+use nix::unistd::Pid;
 
 /// Sends a request as an executor does. Returns status and body of the response.
 fn ask(dev: &Dev, token: &str, method: &str, path: &str, body: &[u8]) -> (u16, Vec<u8>) {
@@ -253,9 +254,12 @@ fn wait_for_note(pool: &Pool, run: &str, note: &str) {
 #[test]
 fn log_of_a_lost_executor_says_that_its_end_may_be_missing() {
     let pool = Pool::start(1, "");
-    let flow =
-        r#"workflow(name = "lost", flow = command(run = "echo up; sleep 999", name = "talk"))"#;
-    let run = start(&pool, flow, &[]);
+    let pid_file = pool.path().join("executor.pid");
+    let flow = format!(
+        r#"workflow(name = "lost", flow = command(run = "echo $PPID > {}; echo up; sleep 999", name = "talk"))"#,
+        pid_file.display()
+    );
+    let run = start(&pool, &flow, &[]);
     wait_for("the first line", DEADLINE, || {
         let is_running = pool
             .mesonctl(&["history", &run])
@@ -263,9 +267,9 @@ fn log_of_a_lost_executor_says_that_its_end_may_be_missing() {
             .contains("talk: running");
         (is_running && pool.mesonctl(&["logs", &run]).ok()? == "up\n").then_some(())
     });
-    pool.left("meson-executor")
-        .into_iter()
-        .for_each(meson_tests::kill_hard);
+    // Not its guard: without that, the executor would stop in order, and complete the log.
+    let pid = std::fs::read_to_string(pid_file).expect("the step has written it");
+    meson_tests::kill_hard(Pid::from_raw(pid.trim().parse().expect("a pid")));
     wait_for_note(&pool, &run, "may be missing");
 }
 
