@@ -16,7 +16,7 @@ use meson_protocol::task::TaskPayload;
 use crate::layout::Layout;
 use crate::reuse::Python;
 use crate::reuse::files::{Files, Keeps};
-use crate::storage::blocking;
+use crate::storage::{SHARED_FROM_BYTES, blocking};
 
 /// The folders of this number of ended tasks are kept, so that users can inspect them.
 const KEPT_TASKS: usize = 200;
@@ -95,7 +95,7 @@ impl Retention {
         let mut spare = files
             .move_to(files.layout.root().with_file_name(name), files.keeps)
             .ok()?;
-        if !files.is_untouched() || !payload.spec.artifacts().is_empty() {
+        if !files.is_untouched() || input_bytes(payload) >= SHARED_FROM_BYTES {
             let reset = blocking(move || (spare.reset(&BTreeSet::new()), spare));
             spare = match reset.await.ok()? {
                 (Ok(()), spare) => spare,
@@ -125,10 +125,9 @@ impl Retention {
             kept.push(layout.root().to_owned());
             // The store has the checkpoint.
             surplus.extend([layout.training(), layout.kept()]);
-            let inputs = payload.spec.artifacts().into_iter().map(|it| it.bytes.0);
             if succeeded {
                 surplus.extend([layout.work(), layout.inputs(), layout.artifacts()]);
-            } else if inputs.fold(0, u64::saturating_add) > KEPT_INPUT_BYTES {
+            } else if input_bytes(payload) > KEPT_INPUT_BYTES {
                 surplus.push(layout.inputs());
             }
         }
@@ -139,6 +138,11 @@ impl Retention {
             delete(surplus).await;
         }
     }
+}
+
+fn input_bytes(payload: &TaskPayload) -> u64 {
+    let inputs = payload.spec.artifacts().into_iter().map(|it| it.bytes.0);
+    inputs.fold(0, u64::saturating_add)
 }
 
 async fn delete(folders: Vec<PathBuf>) {
