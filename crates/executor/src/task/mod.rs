@@ -1,7 +1,7 @@
 //! Task workers. One worker runs one attempt, from the creation of its folder to its result.
 //!
 //! 1. [`prepare`] creates the folder, and downloads the files of the workflow and the `inputs`.
-//! 2. `process_runner` or `warm_runner` runs the step as a process, under a `supervisor`. Containers run in [`crate::docker`].
+//! 2. `launch` starts its `program` under a `supervisor`: cold, forked, or with the `warm_runner`. Containers run in [`crate::docker`].
 //!    Meanwhile, `training` commits its `checkpoints` and reads its metrics. `calls` serves a dynamic function.
 //!    The `watchdog` notices if the step hangs.
 //! 3. `collect` reads the outputs, and `results` stores their files. `workdir` keeps or names the other `written` files.
@@ -17,11 +17,12 @@ mod external;
 mod file_order;
 mod handover;
 mod inputs;
+mod launch;
 mod line_endings;
 mod notice;
 mod parts;
 pub mod prepare;
-mod process_runner;
+mod program;
 mod reason;
 mod results;
 mod retention;
@@ -37,8 +38,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use meson_core::run::{LaunchKind, limits};
-use meson_core::units::Duration as CoreDuration;
+use meson_core::run::limits;
 use meson_protocol::task::{TaskPayload, TaskResult, Usage};
 use meson_protocol::token::ClusterSecret;
 use tokio::time::{sleep, timeout};
@@ -49,8 +49,6 @@ use self::inputs::Provided;
 use self::training::{Interruption, Training};
 use self::workdir::Workdir;
 use crate::coordinators::{Clients, Coordinators};
-use crate::docker;
-use crate::environment;
 use crate::failure::{MAYBE_OUT_OF_MEMORY, TaskFailure, from_exit};
 use crate::gang;
 use crate::gpus::Claim;
@@ -414,7 +412,7 @@ impl Attempt<'_> {
         secrets: &Secrets,
         stop: &mut StopSignal,
     ) -> Result<RunResult, TaskFailure> {
-        let mut step = std::pin::pin!(self.run_step(artifacts, secrets, stop));
+        let mut step = std::pin::pin!(launch::run(self, artifacts, secrets, stop));
         let Some(listener) = calls::listen(self)? else {
             return step.await;
         };
@@ -422,48 +420,6 @@ impl Attempt<'_> {
             result = &mut step => result,
             served = Box::pin(calls::serve(self, listener, secrets)) => served.and(step.await),
         }
-    }
-
-    /// Runs the process or the container.
-    async fn run_step(
-        &self,
-        artifacts: &LocalArtifacts,
-        secrets: &Secrets,
-        stop: &mut StopSignal,
-    ) -> Result<RunResult, TaskFailure> {
-        let spec = &self.payload.spec;
-        if let LaunchKind::Docker { .. } = spec.kind {
-            let env = environment::for_step(spec, artifacts, &self.layout.in_container())?;
-            let settings = &self.context.settings;
-            let mut container =
-                docker::Container::for_step(spec, env, secrets, artifacts, self.layout, settings)?;
-            container.gpus.clone_from(&self.gpus.uuids);
-            if spec.hosts.len() > 1 && settings.gang_network.is_none() {
-                self.logs.stderr.note(
-                    "the containers of this gang reach each other only on their `ports`; for PyTorch, an operator must \
-                     set `gang_network` in the pool",
-                );
-            }
-            self.open_to(&mut container).map_err(|error| {
-                TaskFailure::infrastructure(format!(
-                    "cannot give the container access to the task folder: {error}"
-                ))
-            })?;
-            let limit = spec.timeout.map(CoreDuration::to_std);
-            let logs = (self.logs.stdout.clone(), self.logs.stderr.clone());
-            let _reservation = self.context.reuse.reserve(&spec.resources);
-            return docker::run(container, logs, limit, stop, self.events).await;
-        }
-        process_runner::run(self, artifacts, secrets, stop).await
-    }
-
-    fn open_to(&self, container: &mut docker::Container) -> std::io::Result<()> {
-        if container.runs_command() {
-            prepare::open_to_python(self.layout)?;
-            let models = &self.context.storage.models;
-            container.mount_models(&models.for_container(&self.payload.spec.owner)?);
-        }
-        prepare::open_to_container(self.layout, container.user)
     }
 
     /// Reports long downloads and uploads until the handle is dropped.

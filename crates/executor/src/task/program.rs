@@ -1,157 +1,35 @@
-//! Runs steps that are processes on the agent: shell commands, programs and Spark applications.
+//! Determines the command and the environment of a process: a shell command, a program or a Spark application.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
-use std::fs::File;
 use std::io;
-use std::os::fd::{AsFd, OwnedFd};
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use meson_core::definition::IN_IMAGE;
 use meson_core::run::{LaunchKind, LaunchSpec};
 use meson_protocol::shell;
-use meson_protocol::task::Started;
-use tokio::net::unix::pipe;
-use tokio::task::JoinHandle;
-use tokio::time::timeout;
-use tokio_util::task::AbortOnDropHandle;
 
-use super::supervisor::Supervisor;
-use super::{Attempt, Context, warm_runner};
+use super::Context;
 use crate::environment;
 use crate::failure::TaskFailure;
 use crate::layout::Layout;
 use crate::library;
-use crate::logs::capture::{Log, copy_pipe};
-use crate::masking::Masker;
-use crate::process::usage::UsageMeter;
-use crate::process::{Program, StepProcess, which};
-use crate::progress::Progress;
+use crate::logs::capture::Log;
+use crate::process::{Program, which};
 use crate::python;
 use crate::render::{LocalArtifacts, Quoting, render};
-use crate::reuse::template::Request;
-use crate::reuse::{Python, START};
-use crate::runner::{EndCause, EventSender, RunResult, StopSignal};
-use crate::secrets::Secrets;
 use crate::spark::{self, find::Spark};
-
-/// After the end of all processes, their pipes are read for at most this time. Another process may hold one open.
-const READ_REST_WITHIN: Duration = Duration::from_secs(2);
 
 type Env = BTreeMap<String, String>;
 
-struct Plan {
-    program: Program,
+pub(super) struct Plan {
+    pub(super) program: Program,
     /// The port of the Spark driver's page. `None` for other steps.
-    spark_port: Option<u16>,
-}
-
-/// Runs an attempt until all its processes have ended.
-///
-/// # Errors
-/// The process could not be started.
-pub(super) async fn run(
-    attempt: &Attempt<'_>,
-    artifacts: &LocalArtifacts,
-    secrets: &Secrets,
-    stop: &mut StopSignal,
-) -> Result<RunResult, TaskFailure> {
-    let Attempt {
-        context,
-        payload,
-        layout,
-        logs,
-        events,
-        ..
-    } = attempt;
-    let (spec, stderr) = (&payload.spec, &logs.stderr);
-    let Plan {
-        mut program,
-        spark_port,
-    } = tokio::select! {
-        plan = plan(context, spec, artifacts, layout, stderr) => plan?,
-        _ = stop.requested() => return Ok(RunResult::not_started()),
-    };
-    program.secrets.clone_from(secrets.variables());
-    let mut supervisor = Supervisor::new(attempt, stop);
-    if let Some(home) = attempt.home {
-        program.env.insert(START.to_owned(), "warm".to_owned());
-        let result = warm_runner::run(attempt, home, &program, supervisor).await;
-        return result.map_err(|error| not_started(&program, &error));
-    }
-    if Python::of(spec).is_some() {
-        program.env.insert(START.to_owned(), "cold".to_owned());
-    }
-    let may_fork = context.reuse.may_fork(payload);
-    let mut forked = None;
-    if may_fork {
-        // The imports of a template count as those of the attempt.
-        events.started(Started { url: None }).await;
-        let request = Request {
-            payload,
-            program: &program,
-            layout,
-            sandbox: &context.settings.sandbox,
-            children: &context.children,
-            memory: &context.memory,
-        };
-        forked = match supervisor
-            .before(Box::pin(context.reuse.fork(&request)))
-            .await
-        {
-            Ok(forked) => forked,
-            Err(cause) => {
-                let usage = UsageMeter::default().usage(supervisor.elapsed());
-                return Ok(RunResult { cause, usage });
-            }
-        };
-    }
-    let (_lease, _reservation);
-    let (mut process, [out, err]) = if let Some(forked) = forked {
-        _lease = forked.lease;
-        logs.stdout.append(&forked.printed[0]);
-        stderr.append(&forked.printed[1]);
-        (forked.process, forked.pipes)
-    } else {
-        _reservation = context.reuse.reserve(&spec.resources);
-        let memory = context.memory.limit(spec.resources.mem.0);
-        let (task, children) = (events.task(), &context.children);
-        File::open("/dev/null")
-            .and_then(|empty| StepProcess::spawn(&program, empty.as_fd(), task, children, memory))
-            .map_err(|error| not_started(&program, &error))?
-    };
-    let pipes = [copy(out, logs.stdout.clone()), copy(err, stderr.clone())];
-    if !may_fork {
-        let url = spark_port.map(|port| spark::progress::page(context.host(), port));
-        events.started(Started { url }).await;
-    }
-    let spark_progress = spark_port
-        .map(|port| report_spark_progress(context, port, secrets.masker(), (*events).clone()));
-    let never = std::future::pending::<Infallible>();
-    let Err(cause) = supervisor.watch(&mut process, never).await;
-    drop(spark_progress);
-    let finished = process.finish().await;
-    for mut pipe in pipes.into_iter().flatten() {
-        if timeout(READ_REST_WITHIN, &mut pipe).await.is_err() {
-            pipe.abort();
-        }
-    }
-    if finished.left_behind > 0 && matches!(cause, EndCause::Exited { .. }) {
-        let count = finished.left_behind;
-        stderr.note(&format!(
-            "killed {count} background process(es) that still ran at the end of the step"
-        ));
-    }
-    Ok(RunResult {
-        cause,
-        usage: finished.usage.usage(supervisor.elapsed()),
-    })
+    pub(super) spark_port: Option<u16>,
 }
 
 /// Determines the command and the environment of a step.
-async fn plan(
+pub(super) async fn plan(
     context: &Arc<Context>,
     spec: &LaunchSpec,
     artifacts: &LocalArtifacts,
@@ -269,28 +147,11 @@ fn set_temporary_folder(folder: &Path, env: &mut Env) -> Result<(), TaskFailure>
     Ok(())
 }
 
-/// Reports the progress of a Spark application until the handle is dropped.
-fn report_spark_progress(
-    context: &Context,
-    port: u16,
-    masker: Masker,
-    events: EventSender,
-) -> AbortOnDropHandle<()> {
-    let (client, host) = (context.http.system.clone(), context.host().to_owned());
-    AbortOnDropHandle::new(tokio::spawn(async move {
-        let report = |mut progress: Progress| {
-            progress.message = masker.mask(&progress.message);
-            events.spark_progress(progress);
-        };
-        spark::progress::follow(&client, &host, port, events.task(), report).await;
-    }))
-}
-
 fn path_of(env: &Env) -> &str {
     env.get("PATH").map(String::as_str).unwrap_or_default()
 }
 
-fn not_started(program: &Program, error: &io::Error) -> TaskFailure {
+pub(super) fn not_started(program: &Program, error: &io::Error) -> TaskFailure {
     let name = program.argv.first().map(String::as_str).unwrap_or_default();
     let path = path_of(&program.env);
     match error.kind() {
@@ -312,12 +173,4 @@ fn not_started(program: &Program, error: &io::Error) -> TaskFailure {
         )),
         _ => TaskFailure::infrastructure(format!("cannot start {name:?}: {error}")),
     }
-}
-
-/// Starts to copy the output of the process to a log.
-fn copy(pipe: OwnedFd, log: Log) -> io::Result<JoinHandle<()>> {
-    let pipe = pipe::Receiver::from_owned_fd(pipe).inspect_err(|error| {
-        tracing::error!(%error, "cannot read the output of a step");
-    })?;
-    Ok(tokio::spawn(copy_pipe(pipe, log)))
 }
