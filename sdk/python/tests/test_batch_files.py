@@ -261,3 +261,10 @@ def test_options_and_dicts_pass_through_a_cluster(project):
             return show(joined, joined["rows"])
     """)
     assert result == str([["7", "8", "7"]] * 3)
+
+
+@pytest.mark.parametrize("header", ["gene,24,6,0\n", "gene,0.1,0.5,0.9\n"])
+def test_numbers_unlike_all_rows_are_a_header(tmp_path, header):
+    path = write(tmp_path / "genes.csv", header + "".join(f"g{n},{n}.5,0.25,{n}.75\n" for n in range(30)))
+    with pytest.warns(UserWarning, match="header_lines = 1 "):
+        assert [it.read_text().startswith(header) for it in batches(path, 15)] == [True, True]

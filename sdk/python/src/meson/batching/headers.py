@@ -64,6 +64,13 @@ def _is_series(row: list[str]) -> bool:
     return len(values) > 4 and len(set(map(_pattern, values))) == 1 and values == sorted(set(values))
 
 
+def _ascends(values: list[str]) -> bool:
+    try:
+        return all(float(a) < float(b) for a, b in zip(values, values[1:]))
+    except ValueError:
+        return False
+
+
 class _Sample:
     """The first rows of a file. `at` is the position of one of them."""
 
@@ -101,7 +108,7 @@ class _Sample:
                 return self._either(at, "can be the header or the first row", is_open=True)
         if self._words(at) or self._are_labels(at):
             return self._with_further_rows(at)
-        if self._is_data(at):
+        if self._is_data(at) and not self._stands_out(at):
             return self._either(at, "looks like data, not like a header", is_open=True)
         return self._either(at, "can be the header or the first row")
 
@@ -196,6 +203,15 @@ class _Sample:
             and all(re.fullmatch(r"-?(?!(19|20)\d\d$)\d*[.,]?\d*", other) for other in below)
             for it, cell in values
         )
+
+    def _stands_out(self, at: int) -> bool:
+        """Returns whether a row of different numbers is unlike all below it, as hours, ids or quantiles are."""
+        values, others = self._values(at), [self._values(it) for it in self._filled if it > at]
+        if len(values) < 2 or len(set(values)) < len(values) or len(others) < 3:
+            return False
+        if all(map(str.isdigit, values)) and not any(it.lstrip("-").isdigit() for row in others for it in row):
+            return True
+        return len(values) > 2 and len(others) >= 20 and _ascends(values) and not any(map(_ascends, others))
 
     def _is_data(self, at: int) -> bool:
         if self._words(at):
