@@ -16,13 +16,16 @@ if TYPE_CHECKING:
     from types import CodeType
     from typing import Any
 
+# With PYTHONDONTWRITEBYTECODE, each start of a dynamic function would compile half of this package.
+_PACKAGE = os.path.join(os.path.dirname(os.path.dirname(__file__)), "")
+
 
 class Compiled:
     """A folder with a file for each module. It has the source too, so that other source never gets this code."""
 
     def __init__(self, folder: str) -> None:
         self._folder = folder
-        # The working directory of the attempt. Only files in it are kept.
+        # The working directory of the attempt. Other files of the user are not kept.
         self._work = "\0"
 
     def enter(self, work: str) -> None:
@@ -32,7 +35,7 @@ class Compiled:
         original, write = SourceFileLoader.source_to_code, SourceFileLoader.set_data
 
         def source_to_code(loader: Any, data: Any, path: Any, *more: Any, **options: Any) -> Any:
-            if type(data) is bytes and type(path) is str and path.startswith(self._work) and not options:
+            if type(data) is bytes and type(path) is str and path.startswith((self._work, _PACKAGE)) and not options:
                 return self.code(data, path)
             return original(loader, data, path, *more, **options)
 
@@ -44,10 +47,10 @@ class Compiled:
         SourceFileLoader.source_to_code = source_to_code  # type: ignore[method-assign,assignment]
 
     def code(self, source: bytes, path: str) -> CodeType:
-        if not path.startswith(self._work):
+        if not path.startswith((self._work, _PACKAGE)):
             return compile(source, path, "exec", dont_inherit=True)
         # All forks have the same seed for `hash`.
-        entry = f"{self._folder}/{hash(path[len(self._work) :])}.code"
+        entry = f"{self._folder}/{hash(path.removeprefix(self._work))}.code"
         try:
             with open(entry, "rb", buffering=0) as file:
                 content: tuple[bytes, CodeType] = marshal.loads(file.read())
