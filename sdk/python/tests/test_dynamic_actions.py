@@ -98,7 +98,7 @@ def test_retry_repeats_failures_and_what_was_released(tmp_path):
     run = load(tmp_path, text).submit()
     assert "AssertionError" in failure(run)
     assert retry(run).result == retry(run, **{"from": "train"}).result == "report"
-    expected = "data lease train release  lease resume report release  train report release"
+    expected = "data lease train release  lease resume report release  lease train report release"
     assert noted(tmp_path) == expected.split()
 
 
@@ -167,3 +167,36 @@ def test_exception_does_not_show_a_secret(tmp_path, project):
     """
     meson.client.Client().put("/v1/secrets/dynamic-key", {"value": "open-sesame-123"})
     assert load(tmp_path, text).submit().result == "the message contains a secret"
+
+
+def test_retry_renews_only_the_lease_of_a_caught_failure(tmp_path):
+    text = """
+        @step(retries=0)
+        def use(lease):
+            assert lease == "b" or not is_first(lease)
+
+        @step
+        def release(lease):
+            note("-" + lease)
+
+        @workflow(dynamic=True)
+        def flow():
+            for lease in map(same, "ab"):
+                try:
+                    use(lease)
+                except AssertionError:
+                    pass
+                finally:
+                    release(lease)
+            use("last")
+    """
+    run = load(tmp_path, text).submit()
+    assert "AssertionError" in failure(run)
+    assert (retry(run).result, " ".join(noted(tmp_path))) == (None, "a -a b -b a -a")
+
+
+def test_functions_that_fill_the_pool_all_end(tmp_path):
+    """`crowd` in benches/peers/dynamic.py does this with 100 runs."""
+    flow = load(tmp_path, '@workflow(dynamic=True, resources={"mem": "2g"})\ndef flow(n: int): return same(n)')
+    runs = [flow.submit(n=n) for n in range(4)]
+    assert [run.result for run in runs] == [0, 1, 2, 3]

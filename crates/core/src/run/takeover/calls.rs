@@ -13,6 +13,9 @@ use crate::run::records::MemoryRecords;
 pub(super) struct Calls {
     spans: BTreeMap<CallId, Span>,
     /// The calls in handlers, and those whose results they got.
+    ///
+    /// A released result is made again if a call before its release may run again. With new code, any call may. A retry knows
+    /// which ones do: see `_released` in `sdk/python/src/meson/_dynamic/journal.py`.
     released: BTreeSet<CallId>,
     /// The finished calls with effects that the new run has not made, by their end. Each has its position and its step.
     missing: BTreeMap<usize, (u32, NodeId)>,

@@ -63,17 +63,30 @@ class Journal:
     def _retry(self, step: str | None) -> None:
         """Selects the calls that keep their results or checkpoints."""
         calls = [self.calls[position] for position in sorted(self.calls)]
-        # The last calls may have cleaned up after the failure. They run again, and so does what they have released.
-        released: set[tuple[int, ...]] = set()
-        for call in reversed(calls):
-            if not call["is_in_handler"]:
-                break
-            if call["id"] in self._succeeded:
-                released.update([call["id"], *map(tuple, call["releases"])])
-        calls += self._earlier.values()
+        current, calls = calls, [*calls, *self._earlier.values()]
         if step is not None:
             del calls[next((at for at, it in enumerate(calls) if step in self.steps[it["id"][0]]), 0) :]
+        released = self._released(current, len(calls))
         self._earlier = {it["id"]: it for it in calls if it["id"] not in released}
         self._equal, self.calls, self.results, self.cancelled_at = {}, {}, {}, None
         for id, call in reversed(self._earlier.items()):
             self._equal.setdefault(call["fingerprint"], []).append(id)
+
+    def _released(self, calls: list[Entry], kept: int) -> set[CallId]:
+        """Returns the cleanup calls that must run again, with the calls whose results they have released.
+
+        A released result is made again if a call before its release runs again: one that has not succeeded, or that
+        follows the first `kept`. crates/core/src/run/takeover/calls.rs has this rule for new code.
+        """
+        places = {it["id"]: at for at, it in enumerate(calls)}
+        # The calls after this one have cleaned up after the failure of the function.
+        last = max((at for at, it in enumerate(calls) if not it["is_in_handler"]), default=-1)
+        released: set[CallId] = set()
+        repeated = -1
+        for at, call in enumerate(calls):
+            sources, has_succeeded = [tuple(it) for it in call["releases"]], call["id"] in self._succeeded
+            if has_succeeded and (at > last or any(places.get(it, at) < repeated for it in sources)):
+                released.update([call["id"], *sources])
+            if at >= kept or not has_succeeded:
+                repeated = at
+        return released
