@@ -9,6 +9,7 @@ from typing import Any
 
 from .._values import long
 from .._values.forms import FILE, OBJECT, is_file
+from .._values.uploads import digest_of
 from .futures import Future
 
 
@@ -40,11 +41,7 @@ def _content(path: str) -> str:
     if os.path.isdir(path):
         entries = [(name, link, os.path.join(path, name)) for name, link in long.entries(path)]
         return of_json([[name, link or os.path.isdir(file) or _content(file)] for name, link, file in entries])
-    digest = hashlib.sha256()
-    with open(path, "rb") as file:
-        while block := file.read(1 << 20):
-            digest.update(block)
-    return digest.hexdigest()
+    return digest_of(path)
 
 
 def _without_pickles(value: Any) -> Any:

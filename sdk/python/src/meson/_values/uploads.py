@@ -82,11 +82,7 @@ class Uploads:
 
     def _reference(self, path: str) -> dict[str, Any]:
         file = self._pack(path) if os.path.isdir(path) else path
-        hasher = hashlib.sha256()
-        with open(file, "rb") as opened:
-            while block := opened.read(1 << 20):
-                hasher.update(block)
-        digest = f"sha256:{hasher.hexdigest()}"
+        digest = digest_of(file)
         self._files[digest] = file
         reference = {"name": os.path.basename(path), "digest": digest, "bytes": os.path.getsize(file)}
         return {**reference, "directory": True} if file != path else reference
@@ -110,6 +106,14 @@ class Uploads:
         """Returns the files that a request refers to, by digest."""
         text = json.dumps(request) if self._files else ""
         return {digest: file for digest, file in self._files.items() if digest in text}
+
+
+def digest_of(file: str) -> str:
+    hasher = hashlib.sha256()
+    with open(file, "rb") as opened:
+        while block := opened.read(1 << 20):
+            hasher.update(block)
+    return f"sha256:{hasher.hexdigest()}"
 
 
 def _check_size(path: str) -> None:
