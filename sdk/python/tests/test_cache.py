@@ -145,3 +145,24 @@ def test_package_that_was_installed_from_a_folder_counts(project):
         project.write({f"{installed}/shop/__init__.py": f"RATE = {rate}"})
         files = [".meson-modules/shop/__init__.py", ".meson-path", "flow.py"]
         assert project.run("python", "flow.py", path=[installed]) == f"{rate} {files}"
+
+
+@pytest.mark.parametrize("dynamic", [False, True])
+def test_own_key_has_its_version_and_counted_arguments(project, dynamic):
+    text = """
+        import meson
+
+        @meson.step(cache=meson.cache_key(version={}, ignore="label"))
+        def scale(n, label):
+            return n * {}
+
+        @meson.workflow(name="own_key_{dynamic}", dynamic={dynamic})
+        def flow(label: str = "{}"):
+            return scale({}, label)
+
+        if __name__ == "__main__":
+            print(flow.submit().result)
+    """
+    for *values, expected in [(1, 2, "a", 1, "2"), (1, 3, "b", 1, "2"), (1, 3, "b", 2, "6"), (2, 4, "b", 2, "8")]:
+        project.write({"flow.py": text.format(*values, dynamic=dynamic)})
+        assert project.run("python", "flow.py") == expected

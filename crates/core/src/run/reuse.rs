@@ -29,6 +29,9 @@ use crate::definition::{Cache, Step};
 use crate::expression::{ArtifactRef, EvalError};
 use crate::ids::Instance;
 
+/// The entry of [`Cache::files`] with a version from the user, which replaces the digests of Python code.
+const VERSION: &str = "(version)";
+
 /// Returns the key of a step's result. `None`: the step always runs. An error is caused by the step.
 pub fn result_key(
     plan: &Plan,
@@ -48,9 +51,18 @@ pub fn result_key(
 /// Returns whether a step may read a parameter by itself. Only a Python function has a list, like
 /// `(parameters month rate)` or `(parameters *)`. See `_shipping/keys.py` in the package.
 fn reads_parameter(cache: &Cache, name: &str) -> bool {
+    listed(cache, "(parameters ")
+        .is_none_or(|list| list.split(' ').any(|it| it == name || it == "*"))
+}
+
+/// Returns whether the user has left an argument out of the key, with an entry like `(ignores verbose)`.
+fn ignores(cache: &Cache, name: &str) -> bool {
+    listed(cache, "(ignores ").is_some_and(|list| list.split(' ').any(|it| it == name))
+}
+
+fn listed<'c>(cache: &'c Cache, start: &str) -> Option<&'c str> {
     let mut entries = cache.files.keys();
-    let list = entries.find_map(|it| it.strip_prefix("(parameters ")?.strip_suffix(')'));
-    list.is_none_or(|list| list.split(' ').any(|it| it == name || it == "*"))
+    entries.find_map(|it| it.strip_prefix(start)?.strip_suffix(')'))
 }
 
 /// Returns a value without [`ArtifactRef::ORDER`].
@@ -98,6 +110,7 @@ impl Resolver<'_> {
         header: &RunHeader,
     ) -> Result<ResultKey, EvalError> {
         let mut items = self.scope.labels()?;
+        items.retain(|(name, _)| !ignores(cache, name));
         for (_, item) in &mut items {
             *item = content_of(item);
         }
@@ -112,19 +125,24 @@ impl Resolver<'_> {
         let mut add = |name: String, digest: String| parts.insert(name, digest);
         // An entry without a digest only tells the attempt what the key covers.
         for (path, content) in cache.files.iter().filter(|(_, it)| !it.is_empty()) {
+            let is_code = path.ends_with(".py") || path.ends_with(" (installed)");
             let name = match path.strip_prefix('$') {
                 Some(variable) => format!("environment variable {variable}"),
+                None if path == VERSION => "version".to_owned(),
+                None if is_code && cache.files.contains_key(VERSION) => continue,
                 None => format!("file {path}"),
             };
             add(name, content.clone());
         }
         for (name, value) in batches::params(self.plan, self.scope.place().1.node, header).iter() {
-            if reads_parameter(cache, name) {
+            if reads_parameter(cache, name) && !ignores(cache, name) {
                 add(format!("parameter {name}"), digest(&content_of(value)));
             }
         }
         for (name, value) in &self.inputs(step)? {
-            add(format!("input {name}"), digest(&content_of(value)));
+            if !ignores(cache, name) {
+                add(format!("input {name}"), digest(&content_of(value)));
+            }
         }
         for (name, text) in &self.texts(&step.env)? {
             add(format!("variable {name}"), digest(text));

@@ -43,6 +43,7 @@ if TYPE_CHECKING:
     from .placeholders import run_id as run_id
     from .placeholders import scheduled_at as scheduled_at
     from .placeholders import text as text
+    from ._graph.cache_keys import cache_key as cache_key
     from ._graph.programs import approval as approval
     from ._graph.programs import command as command
     from ._graph.programs import docker as docker
@@ -100,6 +101,7 @@ _NAMES = {
     "artifact": ("meson.options", "artifact"),
     "auto": ("meson.options", "auto"),
     "batches": ("meson._graph.batch_steps", "batches"),
+    "cache_key": ("meson._graph.cache_keys", "cache_key"),
     "checkpoint": ("meson._runtime.training", "checkpoint"),
     "checkpoint_dir": ("meson._runtime.training", "checkpoint_dir"),
     "command": ("meson._graph.programs", "command"),

@@ -167,6 +167,9 @@ class _Lowering:
                 if name not in call.arguments and name in self._visible:
                     is_plain = value is None or type(value) in (bool, str) or (type(value) is int and abs(value) < 1 << 63)
                     arguments[name] = value if is_plain else DEFAULT
+        if not isinstance(step.cached, bool):
+            known = {*call.arguments, *Function(step.__name__, step, call.options).arguments}
+            files = {**files, **step.cached.entries(f"{step.name}(){call.place}", known)}
         if step.cached:
             fields["cache"] = {"files": files}
         inputs = {name: template(name, value, compiler.uploads, call.place) for name, value in arguments.items()}

@@ -10,6 +10,7 @@ import os
 import re
 
 from . import MesonError
+from ._graph.cache_keys import CacheKey
 from .bundle import SAME_PACKAGES
 from .placeholders import Placeholder, Text
 
@@ -32,7 +33,7 @@ if TYPE_CHECKING:
         lock: str
         same_packages: bool
         image: str
-        cache: bool
+        cache: bool | CacheKey
         outputs: Sequence[str]
         produces: Setting | Sequence[Setting]
         resources: Mapping[str, object] | Setting
@@ -308,7 +309,7 @@ _STEP: dict[str, Callable[[str, object], dict[str, Any]]] = {
     "lock": _single("packages", lambda name, value: (name, _paths(name, [value])[0])),
     "same_packages": lambda name, value: {"packages": ("requirements", SAME_PACKAGES)} if _truth(name, value) else {},
     "image": _single("image", _image),
-    "cache": _single("cache", _truth),
+    "cache": _single("cache", lambda name, value: value if isinstance(value, CacheKey) else _truth(name, value)),
     "outputs": _single("outputs", _texts),
     "produces": _single("produces", lambda name, value: _several("artifact", name, value)),
     "resources": _resources,

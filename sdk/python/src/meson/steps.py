@@ -20,6 +20,7 @@ if TYPE_CHECKING:
 
     from . import options
     from ._dynamic.futures import Future
+    from ._graph.cache_keys import CacheKey
 
     Arguments = ParamSpec("Arguments")
     Result = TypeVar("Result")
@@ -52,7 +53,7 @@ class Step(Generic[Arguments, Result]):
     # `requirements` or `lock`, and the path of the file.
     packages: tuple[str, str] | None
     # Whether later runs can reuse its result.
-    cached: bool
+    cached: bool | CacheKey
     outputs: tuple[str, ...]
 
     def __init__(
