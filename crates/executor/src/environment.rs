@@ -9,7 +9,7 @@ use meson_artifacts::Digest;
 use meson_core::definition::ProcessOptions;
 use meson_core::run::LaunchSpec;
 use meson_protocol::report::MAIN;
-use meson_protocol::task::THREADS;
+use meson_protocol::task::{THREADS, TaskPayload};
 use serde_json::{Value, json};
 
 use crate::failure::TaskFailure;
@@ -72,6 +72,18 @@ pub fn limit_threads(spec: &LaunchSpec, env: &mut BTreeMap<String, String>) {
         env.entry(name.to_owned())
             .or_insert_with(|| threads.clone());
     }
+}
+
+/// Returns the variables with which the Python client finds the cluster of its step. They contain no token.
+pub fn of_cluster(payload: &TaskPayload) -> [(String, String); 2] {
+    [
+        ("MESON_CLUSTER_URL", payload.coordinators.join(",")),
+        (
+            "MESON_CLUSTER_CA",
+            payload.authority.clone().unwrap_or_default(),
+        ),
+    ]
+    .map(|(name, value)| (name.to_owned(), value))
 }
 
 /// Converts a name to a part of a variable's name: `train-set` becomes `TRAIN_SET`.

@@ -68,6 +68,9 @@ pub(super) async fn run(
         plan = plan(context, spec, artifacts, attempt.layout, &attempt.logs.stderr) => plan?,
         _ = stop.requested() => return Ok(RunResult::not_started()),
     };
+    plan.program
+        .env
+        .extend(environment::of_cluster(attempt.payload));
     plan.program.secrets.clone_from(secrets.variables());
     if Python::of(spec).is_some() {
         plan.program.env.insert(START.to_owned(), name.to_owned());
@@ -87,7 +90,8 @@ async fn in_container(
     stop: &mut StopSignal,
 ) -> Result<RunResult, TaskFailure> {
     let spec = &attempt.payload.spec;
-    let env = environment::for_step(spec, artifacts, &attempt.layout.in_container())?;
+    let mut env = environment::for_step(spec, artifacts, &attempt.layout.in_container())?;
+    env.extend(environment::of_cluster(attempt.payload));
     let settings = &attempt.context.settings;
     let mut container =
         docker::Container::for_step(spec, env, secrets, artifacts, attempt.layout, settings)?;

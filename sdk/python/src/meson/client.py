@@ -1,6 +1,7 @@
 """Client of the HTTP API: docs/reference/http-api.md.
 
 It finds the cluster in the same places as `mesonctl`: MESON_URL, MESON_CONTEXT, the current context, this machine.
+In a step, the cluster of that step comes before the current context.
 """
 
 from __future__ import annotations
@@ -50,9 +51,15 @@ class Client:
     """Sends requests to the first coordinator that answers."""
 
     def __init__(self) -> None:
-        context, urls, ca, token = _target()
+        own = _cluster_of_step()
+        # Without a token, the cluster of a step may refuse what a context on its agent allows.
+        self._may_use_context = bool(own and not os.environ.get("MESON_TOKEN"))
+        self._connect(*(own or _target()))
+        self._is_default = self._is_default and not own
+
+    def _connect(self, context: str | None, urls: list[str], ca: str | None, token: str | None) -> None:
         self._urls = [url.strip().rstrip("/") for url in urls]
-        self._is_default = self._urls == [_local_url()]
+        self._is_default: bool = self._urls == [_local_url()]
         self._members = Members(_config_file(f"{context}.members"), urls) if context else None
         if self._members:
             self._urls = self._members.urls()
@@ -136,6 +143,10 @@ class Client:
                     return response
                 except HTTPError as error:
                     failures[url] = _api_error(error)
+                    if error.code == 401 and self._may_use_context and _contexts().get("current"):
+                        self._may_use_context = False
+                        self._connect(*_target())
+                        return self.open(method, path, None, body)
                     if error.code not in _TEMPORARY:
                         raise failures[url] from None
                 except (OSError, HTTPException) as error:
@@ -179,6 +190,14 @@ def _api_error(error: HTTPError) -> ApiError:
 def path(*parts: str) -> str:
     """Returns a path of the API. Ids can contain any character."""
     return "/v1/" + "/".join(quote(part, safe="") for part in parts)
+
+
+def _cluster_of_step() -> tuple[None, list[str], str | None, str | None] | None:
+    """Returns the same as `_target` in a step that names no other cluster."""
+    urls = os.environ.get("MESON_CLUSTER_URL")
+    if not urls or os.environ.get("MESON_URL") or os.environ.get("MESON_CONTEXT"):
+        return None
+    return None, urls.split(","), os.environ.get("MESON_CLUSTER_CA") or None, os.environ.get("MESON_TOKEN")
 
 
 def _target() -> tuple[str | None, list[str], str | None, str | None]:
