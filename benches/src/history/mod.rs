@@ -171,6 +171,7 @@ fn definition(number: usize) -> Definition {
         name: "n".to_owned(),
         kind: ParamType::Int,
         default: Some(json!(0)),
+        optional: None,
         doc: String::new(),
     }];
     definition

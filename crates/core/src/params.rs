@@ -69,6 +69,7 @@ pub fn bind(
         let value = match (given.remove(&param.name), &param.default) {
             (Some(value), _) => convert(param, value)?,
             (None, Some(default)) => default.clone(),
+            (None, None) if param.optional.is_some() => Value::Null,
             (None, None) => {
                 return Err(ParamError::Missing {
                     workflow: definition.name.clone(),
@@ -87,11 +88,12 @@ pub fn bind(
 }
 
 fn convert(param: &Param, value: Value) -> Result<Value, ParamError> {
-    if param.kind.holds(&value) {
+    let kind = param.optional.unwrap_or(param.kind);
+    if kind.holds(&value) {
         return Ok(value);
     }
     let read = match &value {
-        Value::String(text) => match param.kind {
+        Value::String(text) => match kind {
             ParamType::Bool if text.eq_ignore_ascii_case("true") => Some(Value::Bool(true)),
             ParamType::Bool if text.eq_ignore_ascii_case("false") => Some(Value::Bool(false)),
             // Converted to a number, so that `1e-3` and `0.001` give the same value.
@@ -109,7 +111,8 @@ fn convert(param: &Param, value: Value) -> Result<Value, ParamError> {
         },
         _ => None,
     };
-    read.filter(|read| param.kind.holds(read))
+    read.filter(|read| kind.holds(read))
+        .or_else(|| param.optional.map(|_| value.clone()))
         .ok_or_else(|| ParamError::Type {
             name: param.name.clone(),
             wanted: match param.kind {
@@ -131,6 +134,20 @@ fn separated(param: &Param, text: &str) -> Value {
     let numbers: Option<Value> = items.iter().map(number).collect();
     let numbers = numbers.filter(|_| !first.is_some_and(Value::is_string));
     numbers.unwrap_or_else(|| items.into())
+}
+
+impl Param {
+    /// Returns whether each run needs a value from its caller.
+    pub fn is_required(&self) -> bool {
+        self.default.is_none() && self.optional.is_none()
+    }
+}
+
+impl Definition {
+    /// Returns whether a parameter has the default null. That needs cluster version 4.
+    pub fn has_optional_params(&self) -> bool {
+        self.params.iter().any(|it| it.optional.is_some())
+    }
 }
 
 impl ParamType {
@@ -171,6 +188,7 @@ mod tests {
             name: (*name).to_owned(),
             kind: *kind,
             default: default.clone(),
+            optional: None,
             doc: String::new(),
         });
         Definition {
@@ -214,6 +232,20 @@ mod tests {
             ("regions", "", json!([])),
         ] {
             assert_eq!(bind(&w, given(name, json!(text))).unwrap()[name], value);
+        }
+    }
+
+    #[test]
+    fn optional_parameter_is_null_or_gets_its_type() {
+        let mut w = workflow(&[("n", ParamType::Any, None)]);
+        w.params[0].optional = Some(ParamType::Int);
+        assert_eq!(bind(&w, BTreeMap::new()).unwrap()["n"], Value::Null);
+        for (passed, value) in [
+            (json!("3"), json!(3)),
+            (json!("all"), json!("all")),
+            (Value::Null, Value::Null),
+        ] {
+            assert_eq!(bind(&w, given("n", passed)).unwrap()["n"], value);
         }
     }
 

@@ -170,6 +170,7 @@ impl Lowering<'_, '_> {
                 name: name.clone(),
                 kind: *kind,
                 default: default.clone(),
+                optional: None,
                 doc: doc.clone(),
             });
         }

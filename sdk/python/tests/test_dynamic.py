@@ -174,6 +174,23 @@ def test_mistakes_cannot_be_caught(result, body, message):
         result(text)
 
 
+def test_endless_calls_end_at_the_limit(result, monkeypatch):
+    # Restores the limit after `local()`.
+    monkeypatch.setattr("meson._dynamic.caller.MAX_CALLS", 3)
+    text = """
+        @workflow(dynamic=True)
+        def flow():
+            meson._dynamic.caller.MAX_CALLS = 3
+            while True:
+                try:
+                    same(1)
+                except Exception:
+                    pass
+    """
+    with pytest.raises(meson.MesonError, match=r"same\(1\).*limit of 3 calls"):
+        result(text)
+
+
 def test_endless_recursion_is_a_recursion_error(result):
     text = """
         import inspect, sys

@@ -147,6 +147,9 @@ pub struct Param {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(with = "crate::json")]
     pub default: Option<Value>,
+    /// Set if the default is null, which `default` cannot express. A string that can be read as this type is converted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub optional: Option<ParamType>,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub doc: String,
 }
@@ -365,6 +368,9 @@ impl Step {
             }
             _ if self.options.dynamic || self.max_silence.is_some() => ClusterVersion::V4,
             _ if self.in_image().is_some() => ClusterVersion::V4,
+            StepKind::Workflow {
+                bundle: Some(_), ..
+            } => ClusterVersion::V4,
             _ if self.cleanup || Batching::of(self).is_some() => ClusterVersion::V3,
             _ if self.priority != 0 || self.search.is_some() => ClusterVersion::V3,
             StepKind::Builtin(_) => ClusterVersion::V3,
@@ -528,6 +534,9 @@ pub enum StepKind {
         #[schema(no_recursion)]
         definition: Box<Definition>,
         params: BTreeMap<String, Template>,
+        /// The files of a registered workflow. `None`: it has those of its caller.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        bundle: Option<String>,
     },
     /// Waits for a signal. The values of the signal become the outputs of the step.
     Signal {
@@ -674,7 +683,8 @@ impl Definition {
             NodeKind::Repeat { carry, .. } if !carry.is_empty() => ClusterVersion::V3,
             _ => ClusterVersion::V1,
         };
-        let own = (!self.residency.is_anywhere()).then_some(ClusterVersion::V4);
+        let own = (!self.residency.is_anywhere() || self.has_optional_params())
+            .then_some(ClusterVersion::V4);
         let all = self.nodes.iter().map(needs).chain(own);
         all.max().unwrap_or(ClusterVersion::V1)
     }

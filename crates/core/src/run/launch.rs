@@ -431,7 +431,9 @@ impl Resolver<'_> {
                     .transpose()?,
                 conf: self.texts(conf)?,
             },
-            StepKind::Workflow { definition, params } => {
+            StepKind::Workflow {
+                definition, params, ..
+            } => {
                 let params = params::bind(definition, self.values(params)?)
                     .map_err(|error| EvalError::State(error.to_string()))?;
                 LaunchKind::Workflow {

@@ -213,7 +213,7 @@ fn check_schedule(problems: &mut Problems<'_>) {
     if let Err(error) = Timetable::new(&schedule.times) {
         problems.add(None, "schedule", "bad_schedule", error.to_string(), "");
     }
-    for param in definition.params.iter().filter(|it| it.default.is_none()) {
+    for param in definition.params.iter().filter(|it| it.is_required()) {
         let message = format!(
             "the schedule cannot start a run, because the parameter {:?} has no default",
             param.name

@@ -289,7 +289,9 @@ impl Checker<'_, '_> {
             StepKind::Spark { app, .. } if blank(app) => {
                 self.add("app", "empty", "the application is missing", "");
             }
-            StepKind::Workflow { definition, params } => {
+            StepKind::Workflow {
+                definition, params, ..
+            } => {
                 let last = definition.last_step().map(|(_, last)| last);
                 let has = |name: &String| last.is_some_and(|it| it.outputs.contains(name));
                 if !step.produces.is_empty() || !step.outputs.iter().all(has) {
@@ -345,7 +347,7 @@ impl Checker<'_, '_> {
             }
         }
         for param in &definition.params {
-            if param.default.is_none() && !given.contains(param.name.as_str()) {
+            if param.is_required() && !given.contains(param.name.as_str()) {
                 let message = format!("workflow {workflow} needs the parameter {:?}", param.name);
                 let remedy = "pass it with params = {…}";
                 self.add("params", "missing_param", message, remedy);

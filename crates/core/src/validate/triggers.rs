@@ -49,7 +49,7 @@ pub(super) fn check(problems: &mut Problems<'_>) {
                 "give one of them another name",
             );
         }
-        let needed = definition.params.iter().filter(|it| it.default.is_none());
+        let needed = definition.params.iter().filter(|it| it.is_required());
         for param in needed.filter(|param| !trigger.sets(&param.name)) {
             let message = format!(
                 "the trigger `{trigger}` cannot start a run, because the parameter {:?} has no default",

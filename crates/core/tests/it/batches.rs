@@ -107,6 +107,7 @@ fn dividing(rows: Value, body: Flow) -> Definition {
         name: name.to_owned(),
         kind: ParamType::Any,
         default: Some(value),
+        optional: None,
         doc: String::new(),
     });
     definition.params = params.into();

@@ -170,6 +170,7 @@ impl Flow {
             name: name.to_owned(),
             kind,
             default: Some(default),
+            optional: None,
             doc: String::new(),
         };
         Definition {

@@ -62,6 +62,7 @@ fn parameters_match_the_examples() {
             name: "x".to_owned(),
             kind: read(&it["type"]),
             default: it.get("default").cloned(),
+            optional: None,
             doc: String::new(),
         }];
         let bound = params::bind(&definition, [("x".to_owned(), it["given"].clone())].into());

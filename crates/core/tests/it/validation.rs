@@ -133,6 +133,7 @@ fn limits_need_valid_names_and_slots() {
             step.outputs.clear();
             step.kind = StepKind::Workflow {
                 definition: Box::new(inner),
+                bundle: None,
                 params: Default::default(),
             };
         })
@@ -405,6 +406,7 @@ fn nested_workflow_is_checked_with_its_parameters() {
             s.outputs.clear();
             s.kind = StepKind::Workflow {
                 definition: Box::new(inner),
+                bundle: None,
                 params,
             };
         })

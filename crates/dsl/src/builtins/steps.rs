@@ -212,6 +212,7 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
             args,
             StepKind::Workflow {
                 definition: Box::new(definition),
+                bundle: None,
                 params,
             },
             eval,

@@ -456,7 +456,9 @@ fn run_workflow_accepts_a_file_or_a_workflow() {
         compiled.files
     );
     match &compiled.definition.step_named("sub").unwrap().1.kind {
-        StepKind::Workflow { definition, params } => {
+        StepKind::Workflow {
+            definition, params, ..
+        } => {
             assert_eq!(
                 (definition.name.as_str(), params["month"].0.as_str()),
                 ("child", "${{ a.m }}")

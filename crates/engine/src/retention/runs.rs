@@ -14,6 +14,7 @@ use super::sweep::Sweep;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::{Command, Deleted, Deletion, Reader, Response};
+use crate::runs::control::ReadParent;
 use crate::runs::control::ReadSummary;
 use crate::runs::{Leader, Node, ShardCall, shard_call};
 
@@ -85,22 +86,6 @@ impl ShardCall for Delete {
             Response::Deleted(results) => Ok(results),
             other => Err(other.unexpected(Self::ACTION)),
         }
-    }
-}
-
-shard_call! {
-    /// Reads the attempt that runs this workflow as its step. `None`: a user submitted the run.
-    pub(crate) struct ReadParent as Parent {
-        run: RunId,
-    } -> Option<String>;
-}
-
-impl ShardCall for ReadParent {
-    const ACTION: &'static str = "delete the run";
-
-    async fn serve(self, leader: Leader) -> Result<Option<String>, EngineError> {
-        let header = leader.read().await?.existing_header(&self.run)?;
-        Ok(header.parent)
     }
 }
 

@@ -143,6 +143,22 @@ where
 }
 
 shard_call! {
+    /// Reads the attempt that runs this workflow as its step. `None`: a user submitted the run.
+    pub(crate) struct ReadParent as Parent {
+        pub(crate) run: RunId,
+    } -> Option<String>;
+}
+
+impl ShardCall for ReadParent {
+    const ACTION: &'static str = "find the caller of the run";
+
+    async fn serve(self, leader: Leader) -> Result<Option<String>, EngineError> {
+        let header = leader.read().await?.existing_header(&self.run)?;
+        Ok(header.parent)
+    }
+}
+
+shard_call! {
     /// Resumes a stuck run. Does nothing if the run is not stuck.
     pub(crate) struct ResumeRun as Resume {
         pub(crate) run: RunId,

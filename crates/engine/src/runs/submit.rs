@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use meson_core::automation::schedules::BY_SCHEDULE;
-use meson_core::definition::{Automation, Definition, StepKind};
+use meson_core::definition::{Automation, Definition, NodeKind, StepKind};
 use meson_core::ids::{NodeId, RunId, TaskId};
 use meson_core::owner::Owner;
 use meson_core::params::{ParamError, bind};
@@ -261,11 +261,48 @@ pub(crate) async fn check_bundle(node: &Node, digest: Option<&str>) -> Result<()
     }
 }
 
+/// Fails if a client has chosen the bundle of a called workflow. With a digest, it could read the files of a private owner.
+pub(crate) fn refuse_bundles(nodes: &[meson_core::definition::Node]) -> Result<(), EngineError> {
+    for node in nodes {
+        if let NodeKind::Step(step) = &node.kind
+            && let StepKind::Workflow {
+                definition, bundle, ..
+            } = &step.kind
+        {
+            if bundle.is_some() {
+                return Err(EngineError::Rejected {
+                    workflow: definition.name.clone(),
+                    problems: vec![format!(
+                        "step {}: only a coordinator can set `bundle`; remove it",
+                        step.name
+                    )],
+                });
+            }
+            refuse_bundles(&definition.nodes)?;
+        }
+    }
+    Ok(())
+}
+
 /// Checks a definition, and returns it as [`validate`] does. Below cluster version 3, it replaces its graphs.
 pub(crate) async fn accept(
     node: &Node,
-    definition: Definition,
+    mut definition: Definition,
 ) -> Result<(Bytes, String, Arc<Plan>), EngineError> {
+    refuse_bundles(&definition.nodes)?;
+    if definition.has_optional_params()
+        && let Some(shard) = node.shard_at(&ShardKey::cluster())
+    {
+        match require(&shard, ClusterVersion::V4).await {
+            // These parameters are then required, as in release 0.3.
+            Err(EngineError::ClusterVersion { .. }) => {
+                for param in &mut definition.params {
+                    param.optional = None;
+                }
+            }
+            other => other?,
+        }
+    }
     let (bytes, digest, plan) = validate(node, definition)?;
     let definition = plan.definition();
     let problems = node.misplaced_steps(definition);

@@ -44,6 +44,7 @@ mod health;
 mod iterations;
 mod lists;
 mod membership;
+mod named_calls;
 mod owners;
 mod pause;
 mod pools;

@@ -6,6 +6,7 @@ use meson_broker::messages::Signal;
 use meson_core::ids::TaskId;
 use meson_core::residency::Residency;
 use meson_core::run::SavedFolder;
+use meson_core::run::journal::Request;
 use meson_core::search::{Logged, Score};
 use meson_core::units::Timestamp;
 use meson_core::version::ClusterVersion;
@@ -112,8 +113,11 @@ impl Engine {
         &self,
         task: TaskId,
         entered_at: Option<Timestamp>,
-        exchange: Exchange,
+        mut exchange: Exchange,
     ) -> Result<Option<Answer>, EngineError> {
+        if let Some(Request::Define { callee, .. }) = &mut exchange.request {
+            Box::pin(self.resolve_names(&task.run, callee)).await?;
+        }
         let call = CallSteps {
             task: task.clone(),
             entered_at,

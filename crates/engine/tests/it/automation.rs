@@ -410,6 +410,7 @@ async fn shared_artifact_starts_a_run_with_the_file_of_its_owner() {
         name: "model".to_owned(),
         kind: ParamType::Any,
         default: Some("none".into()),
+        optional: None,
         doc: String::new(),
     }];
     let request = DeployWorkflow {

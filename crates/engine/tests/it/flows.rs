@@ -41,6 +41,7 @@ pub(crate) fn child(name: &str, definition: Definition) -> Step {
         name,
         StepKind::Workflow {
             definition,
+            bundle: None,
             params: BTreeMap::new(),
         },
     )

@@ -412,6 +412,7 @@ async fn signals_and_artifacts_set_parameters() {
         name: name.to_owned(),
         kind,
         default: Some(json!("")),
+        optional: None,
         doc: String::new(),
     };
     let mut serve = workflow("serve", noop("a"));

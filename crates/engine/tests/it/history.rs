@@ -25,6 +25,7 @@ fn report() -> Definition {
             name: "month".to_owned(),
             kind: ParamType::String,
             default: None,
+            optional: None,
             doc: String::new(),
         }],
         ..workflow("report", train)

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from typing_extensions import Unpack
 
     from . import options
+    from ._dynamic.caller import Caller
     from ._dynamic.futures import Future
     from ._graph.compiler import Compiled
     from .local import LocalRun
@@ -152,16 +153,21 @@ class Workflow:
             takeover.show_start(client, run.id)
         return run
 
-    def deploy(self, note: str = "") -> str:
-        """Registers the workflow, so that its schedule and its triggers can start it. Returns its version, like `train@3`."""
+    def deploy(self, note: str = "", *, params: dict[str, object] | None = None) -> str:
+        """Registers the workflow, so that its schedule and its triggers can start it. Returns its version, like `train@3`.
+
+        Args:
+            params: Other defaults for its parameters. So each name of a workflow can have its own schedule and values.
+        """
         import warnings
 
         from ._graph.checks.clocks import deploying
+        from ._graph.compiler import compile
         from .client import Client, path
 
         self._refuse_import_on_agent("deploy")
         with deploying():
-            compiled = self.compile()
+            compiled = compile(self, {}, defaults=params)
         client = Client()
         request = {"definition": compiled.definition, "note": note}
         compiled.upload(client, request)
@@ -219,14 +225,21 @@ class Workflow:
 
 
 def run_workflow(
-    workflow: Workflow, params: dict[str, object] | None = None, **given: Unpack[options.StepOptions]
+    workflow: Workflow | str, params: dict[str, object] | None = None, **given: Unpack[options.StepOptions]
 ) -> Any:
-    """Adds a step that runs another workflow. A call of that workflow does the same, but has no arguments of `@step`."""
+    """Adds a step that runs another workflow. A call of that workflow does the same, but has no arguments of `@step`.
+
+    A dynamic workflow can also pass the name of a registered workflow, like `"train"` or `"train@3"`.
+    """
     from ._graph.recording import add_workflow
 
     if running := caller():
-        return running.start_workflow(workflow, params or {}, dict(given)).result()
+        return _start_run(running, workflow, params, **given).result()
     return add_workflow(workflow, params or {}, dict(given))
+
+
+def _start_run(running: Caller, workflow: Workflow | str, params: dict[str, object] | None = None, **given: Any) -> Future[Any]:
+    return running.start_workflow(workflow, params or {}, given)
 
 
 def start(function: Callable[..., Any], /, *arguments: Any, **named: Any) -> Future[Any]:
@@ -238,6 +251,8 @@ def start(function: Callable[..., Any], /, *arguments: Any, **named: Any) -> Fut
     running, step = caller(), getattr(function, "__self__", None)
     if isinstance(function, (Step, Workflow)):
         return function.start(*arguments, **named)
+    if running and function is run_workflow:
+        return _start_run(running, *arguments, **named)
     is_loop = isinstance(step, (Step, Script)) and function in (step.map, step.search)
     if running and (is_loop or isinstance(function, Script) or hasattr(function, "adds_steps")):
         return running.start(function, arguments, named)

@@ -87,8 +87,8 @@ interface FieldProps {
   mistake?: string;
 }
 
-function Field({ param: { name, type, doc, default: preset }, value, mistake }: FieldProps) {
-  const isRequired = preset === undefined;
+function Field({ param: { name, type, doc, default: preset, optional }, value, mistake }: FieldProps) {
+  const isRequired = preset === undefined && !optional;
   const initial = value ?? preset;
   const text = initial === undefined ? "" : formatValue(initial);
   const shared = {

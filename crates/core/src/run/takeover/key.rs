@@ -122,6 +122,15 @@ impl Key {
     ) -> Option<&'h StepCode> {
         let name = match &step.kind {
             StepKind::Command(Command::Function(call)) => call.first()?.0.clone(),
+            StepKind::Workflow {
+                definition,
+                bundle: Some(bundle),
+                ..
+            } => {
+                self.code
+                    .insert("workflow".to_owned(), digest(&(&definition.nodes, bundle)));
+                return None;
+            }
             StepKind::Workflow { definition, .. } => {
                 self.code.insert(
                     "workflow".to_owned(),

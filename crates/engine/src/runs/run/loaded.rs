@@ -328,16 +328,17 @@ impl LoadedRun {
     pub(super) fn describe(&self, instance: &Instance, attempt: Attempt) -> Option<AttemptDetails> {
         let step = self.live(instance, attempt)?;
         let spec = launch_spec(&self.plan, &self.records, instance, attempt);
-        let is_call = matches!(
-            self.plan.step(instance.node).map(|it| &it.kind),
-            Some(StepKind::Workflow { .. })
-        );
+        // The digests of this run's code do not describe the files of a registered workflow.
+        let (shares_code, own_bundle) = match self.plan.step(instance.node).map(|it| &it.kind) {
+            Some(StepKind::Workflow { bundle, .. }) => (bundle.is_none(), bundle.as_ref()),
+            _ => (false, None),
+        };
         Some(AttemptDetails {
             from: match step.reuse.as_deref() {
                 Some(Reuse::Called(origin)) => Some(Box::new(origin.clone())),
                 _ => None,
             },
-            code: if is_call {
+            code: if shares_code {
                 self.header.code.clone()
             } else {
                 BTreeMap::new()
@@ -349,7 +350,7 @@ impl LoadedRun {
                 message: error.to_string(),
                 retryable: false,
             }),
-            bundle: self.header.bundle.clone(),
+            bundle: own_bundle.or(self.header.bundle.as_ref()).cloned(),
             force: self.header.force,
             lineage: Lineage {
                 depth: self.header.depth(),

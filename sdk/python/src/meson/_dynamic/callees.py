@@ -6,7 +6,7 @@ import json
 import os
 import pickle
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 from .. import MesonError, flow, lowering, pickles
 from .._graph import catalog
@@ -18,6 +18,12 @@ from .fragments import ARGUMENTS, Fragment
 
 if TYPE_CHECKING:
     from .._graph.compiler import Compiler
+
+
+class Registered(NamedTuple):
+    """A workflow like `train` or `train@3`, which crates/engine/src/service/named_calls.rs looks up."""
+
+    name: str
 
 
 class Callees:
@@ -88,4 +94,6 @@ class Callees:
         return found
 
     def definition(self, recorded: flow.Recorded) -> Any:
+        if isinstance(recorded.workflow, Registered):
+            return {"format": 1, "name": recorded.workflow.name, "nodes": [], "root": 0}
         return self.find(recorded.workflow)["kind"]["workflow"]["definition"]

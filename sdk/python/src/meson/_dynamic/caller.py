@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import inspect
 import os
+import re
 import threading
 from abc import ABC, abstractmethod
 from collections.abc import Callable
@@ -17,7 +18,7 @@ from .._values.forms import OBJECT, is_file
 from .._values.uploads import Uploads
 from ..flow import Call
 from ..placeholders import user_line
-from ..steps import Step
+from ..steps import RESULT, Step
 from .annotations import converted
 from .fragments import AFTER, Fragment
 from .futures import Future, Outputs, Pending, Reference, futures_in, replace_futures
@@ -29,6 +30,7 @@ if TYPE_CHECKING:
 MAX_CALLS = 100_000
 # The depth of the stack that a call needs.
 _FRAMES = 60
+_REGISTERED = r"[A-Za-z_][A-Za-z0-9_-]{0,63}(@[0-9]+)?"
 
 
 class Caller(ABC):
@@ -59,7 +61,7 @@ class Caller(ABC):
     def _decode(self, value: Any) -> Any: ...
 
     @abstractmethod
-    def _add_workflow(self, workflow: Workflow, params: dict[str, object], options: dict[str, Any]) -> Any: ...
+    def _add_workflow(self, workflow: Workflow | str, params: dict[str, object], options: dict[str, Any]) -> Any: ...
 
     def run(
         self, function: Callable[..., Any], positional: tuple[Any, ...], named: dict[str, Any], is_exact: bool
@@ -118,10 +120,18 @@ class Caller(ABC):
         finally:
             self._defaults = around
 
-    def start_workflow(self, workflow: Workflow, params: dict[str, object], options: dict[str, Any]) -> Future[Any]:
-        if not hasattr(workflow, "submit"):
-            self.refuse(f"cannot run {workflow!r} as a workflow{user_line()}; pass a function with @workflow")
-        return self.start(lambda: self._add_workflow(workflow, params, options), (), {}, not workflow.is_dynamic)
+    def start_workflow(
+        self, workflow: Workflow | str, params: dict[str, object], options: dict[str, Any]
+    ) -> Future[Any]:
+        if not (re.fullmatch(_REGISTERED, workflow) if isinstance(workflow, str) else hasattr(workflow, "submit")):
+            self.refuse(
+                f"cannot run {workflow!r} as a workflow{user_line()}; pass a function with @workflow, or a name like "
+                '"train" or "train@3"'
+            )
+        is_graph = isinstance(workflow, str) or not workflow.is_dynamic
+        future = self.start(lambda: self._add_workflow(workflow, params, options), (), {}, is_graph)
+        future._call.may_lack_result = isinstance(workflow, str) and not options.get("outputs")
+        return future[RESULT] if future._call.may_lack_result else future
 
     def start(
         self,
@@ -172,7 +182,7 @@ class Caller(ABC):
         call.is_read = True
         if call.error is not None:
             raise call.error
-        value: Any = call.outputs
+        value: Any = {RESULT: None, **call.outputs} if call.may_lack_result else call.outputs
         for key in future._keys:
             value = _as_list(value) if isinstance(key, int) else value
             if isinstance(value, dict) and (OBJECT in value or "$artifact" in value or is_file(value)):

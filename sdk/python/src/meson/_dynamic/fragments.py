@@ -5,6 +5,7 @@ Calls that differ only in their arguments give equal graphs. So a run stores eac
 
 from __future__ import annotations
 
+import json
 import os
 from collections.abc import Callable
 from typing import Any
@@ -41,6 +42,7 @@ class Fragment:
         self, function: Callable[..., Any], positional: tuple[Any, ...], named: dict[str, Any], is_graph: bool
     ) -> Any:
         """Returns what the function returns, usually a placeholder. `is_graph`: it calls a graph workflow."""
+        self._function = function
         self._is_program = function.__module__ in _PROGRAMS
         self.files.is_exact = not is_graph and function.__module__ not in _LOOSE
         # Only these look at their arguments, and know placeholders.
@@ -60,6 +62,18 @@ class Fragment:
             elif isinstance(part, Call):
                 self._separate(part)
         return returned
+
+    def shape(self) -> tuple[object, str] | None:
+        """Returns all that decides the nodes of a plain call of a step. `None`: it is another kind of call."""
+        if not isinstance(self._function, Step):
+            return None
+        call, step = self.calls[0], self.calls[0].step
+        settings = [call.name, call.fields, call.options, [*call.arguments], step.files, step.packages, step.cached]
+        try:
+            hash(step.__wrapped__)
+            return step.__wrapped__, json.dumps([*settings, step.returns_value])
+        except TypeError:
+            return None
 
     def result_of(self, returned: object) -> tuple[Call, tuple[Any, ...]]:
         """Returns the step with the result of the call, and the path of that result in its outputs."""

@@ -28,11 +28,15 @@ class Pending:
 
     def __init__(self, name: str, place: str) -> None:
         self.name, self.place = name, place
+        # Its number in the order of the program, on a cluster.
+        self.position = 0
         self.has_ended = False
         # Whether the function waits for it at once.
         self.is_awaited = False
         # As JSON, with references to files.
         self.outputs: dict[str, Any] = {}
+        # Only a coordinator knows whether a registered workflow returns a value.
+        self.may_lack_result = False
         self.error: BaseException | None = None
         # Whether the function or another call has asked for the result.
         self.is_read = False

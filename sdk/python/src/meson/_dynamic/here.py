@@ -90,7 +90,7 @@ class Here(Caller):
     def _decode(self, value: Any) -> Any:
         return decode(self._local._copied(value))
 
-    def _add_workflow(self, workflow: Workflow, params: dict[str, object], options: dict[str, Any]) -> Any:
+    def _add_workflow(self, workflow: Workflow | str, params: dict[str, object], options: dict[str, Any]) -> Any:
         return add_workflow(workflow, params, options)
 
 

@@ -16,26 +16,26 @@ import time
 from collections import deque
 from dataclasses import dataclass
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, NoReturn
+from typing import TYPE_CHECKING, Any, NoReturn, cast
 
 from .. import MesonError, flow
 from .._graph import catalog
-from .._graph.programs import add_step
+from .._graph.recording import add_run
 from .._runtime import failures
 from .._runtime.failures import Cancelled, StepFailed, StepOutOfMemory, StepTimeout
 from .._values import container
 from .._values.uploads import Uploads
 from ..call import NOT_RETRIED
-from ..placeholders import Placeholder
 from ..steps import RESULT
 from ..values import writer
 from . import fingerprints, guards
-from .callees import Callees
+from .callees import Callees, Registered
 from .caller import MAX_CALLS, Caller
 from .fragments import Fragment
 from .futures import Pending, futures_in
 from .journal import CallId, Journal
 from .link import Link, leave
+from .origins import Origins
 from .transfers import Transfers
 
 if TYPE_CHECKING:
@@ -75,6 +75,8 @@ class Remote(Caller):
         self._link, self._journal = Link(), Journal()
         self.transfers = Transfers(self._link, files)
         self._position = 0
+        self._origins = Origins()
+        self._keys: dict[object, str] = {}
         self._ids: dict[Pending, CallId] = {}
         self._active: dict[CallId, Pending] = {}
         # The calls that wait for a future, and those that can be committed now.
@@ -96,14 +98,15 @@ class Remote(Caller):
             raise MesonError(message)
         leave(NOT_RETRIED)
 
-    def _add_workflow(self, workflow: Workflow, params: dict[str, object], options: dict[str, Any]) -> Any:
+    def _add_workflow(self, workflow: Workflow | str, params: dict[str, object], options: dict[str, Any]) -> Any:
+        if isinstance(workflow, str):
+            return add_run(
+                flow.Recorded(cast("Workflow", Registered(workflow)), [], flow.Block(), None), params, [], options
+            )
         compiled = self._callees.find(workflow)
         # These parameters have the default None.
         inputs = {**dict.fromkeys(compiled["kind"]["workflow"]["params"]), **params}
-        own = {"name": re.sub(r"\W", "_", workflow.name), "retries": 0, "outputs": compiled.get("outputs", [])}
-        call = add_step("", "workflow", {**own, **options, "inputs": inputs})
-        call.workflow = flow.Recorded(workflow, [], flow.Block(), None)
-        return Placeholder(call)
+        return add_run(flow.Recorded(workflow, [], flow.Block(), None), inputs, compiled.get("outputs", []), options)
 
     def _submit(self, fragment: Fragment, result: flow.Call, pending: Pending) -> None:
         is_in_handler = sys.exc_info()[1] is not None
@@ -113,14 +116,15 @@ class Remote(Caller):
         if self._journal.cancelled_at == self._position and not self._is_cancelled:
             self._cancel()
         try:
-            nodes = self._callees.nodes(fragment, set())
-            self.transfers.refuse_own_paths([nodes, fragment.arguments])
+            key = self._key(fragment)
+            self.transfers.refuse_own_paths(fragment.arguments)
+            released = self._origins.of(fragment.arguments) if may_release else ()
             fields = {
                 "position": self._position,
                 "fingerprint": fingerprints.of_arguments(fragment.arguments),
                 "place": fragment.place,
                 "is_in_handler": is_in_handler,
-                "releases": self._sources(fragment) if may_release else [],
+                "releases": sorted(self._ids[it] for it in released if it in self._ids),
                 "is_guarded": guards.is_guarded(Caller.run.__code__),
             }
             # The function may change or delete the files before the call starts.
@@ -129,8 +133,9 @@ class Remote(Caller):
             self._files.clear()
         except MesonError as error:
             self.refuse(f"cannot call {pending.name}(){pending.place}: {error}")
+        pending.position = self._position
         self._position += 1
-        unsent = _Unsent(fragment, result, pending, fingerprints.of_json(nodes), fields)
+        unsent = _Unsent(fragment, result, pending, key, fields)
         for earlier in {it._call for it in futures_in(fragment.arguments) if not it._call.has_ended}:
             self._waiting.setdefault(earlier, []).append(unsent)
             unsent.missing += 1
@@ -141,21 +146,14 @@ class Remote(Caller):
             signal.signal(signal.SIGALRM, lambda *_: self._cancel())
             signal.alarm(_INTERRUPT)
 
-    def _sources(self, fragment: Fragment) -> list[CallId]:
-        """Returns the calls whose results are arguments of a call, as a whole or with one of their parts."""
-        found = {it._call for it in futures_in(fragment.arguments)}
-        values = [
-            it for it in fragment.arguments.values() if not isinstance(it, (bool, type(None))) and not [*futures_in(it)]
-        ]
-        for call in reversed(self._calls):
-            if not values:
-                break
-            result = call.outputs.get(RESULT, call.outputs)
-            parts = [result, *(result.values() if isinstance(result, dict) else ())]
-            if any(it in parts for it in values):
-                found.add(call)
-                values = [it for it in values if it not in parts]
-        return sorted(self._ids[it] for it in found if it in self._ids)
+    def _key(self, fragment: Fragment) -> str:
+        """Returns the digest of a call's nodes. Building them would take a third of the time of each call."""
+        shape = fragment.shape()
+        if shape is None or shape not in self._keys:
+            nodes = self._callees.nodes(fragment, set())
+            self.transfers.refuse_own_paths(nodes)
+            self._keys[shape] = fingerprints.of_json(nodes)
+        return self._keys[shape]
 
     def _send_ready(self) -> None:
         while self._ready:
@@ -235,6 +233,7 @@ class Remote(Caller):
             pending, result = self._active.pop(id), self._journal.results.pop(id)
             pending.outputs = result.get("outputs", {})
             pending.error = _exception(result["failure"]) if "failure" in result else None
+            self._origins.add(pending)
             self._end(pending)
 
     def _end(self, pending: Pending) -> None:

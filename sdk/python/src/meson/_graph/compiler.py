@@ -117,10 +117,20 @@ class Compiled(NamedTuple):
         return shell
 
 
-def compile(workflow: Workflow, given: dict[str, object], texts: dict[str, str] | None = None) -> Compiled:
-    """Compiles for a run with the `given` values, or with the `texts` of a command line."""
+def compile(
+    workflow: Workflow,
+    given: dict[str, object],
+    texts: dict[str, str] | None = None,
+    defaults: dict[str, object] | None = None,
+) -> Compiled:
+    """Compiles for a run with the `given` values, or with the `texts` of a command line.
+
+    `defaults` replace those of the function.
+    """
     uploads = Uploads()
-    declared, values = parameters.of(workflow, given, uploads)
+    declared, values = parameters.of(workflow, given, uploads, defaults)
+    if is_deploying() and texts is None:
+        parameters.mark_optional(workflow, declared)
     if is_deploying() and not workflow.is_dynamic:
         parameters.expect(workflow, declared, texts)
     params = parameters.shortened(declared, values, uploads)

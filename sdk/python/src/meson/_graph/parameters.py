@@ -25,7 +25,9 @@ _MAX_BYTES = 250 << 10
 _MAX_DEPTH = 100
 
 
-def of(workflow: Workflow, given: dict[str, object], uploads: Uploads) -> tuple[Parameters, dict[str, Any]]:
+def of(
+    workflow: Workflow, given: dict[str, object], uploads: Uploads, defaults: dict[str, object] | None = None
+) -> tuple[Parameters, dict[str, Any]]:
     """Returns the parameters with their fields in a definition, and the given values as JSON."""
     try:
         hints = hints_of(workflow.__wrapped__)
@@ -35,10 +37,11 @@ def of(workflow: Workflow, given: dict[str, object], uploads: Uploads) -> tuple[
         ) from None
     parameters, values = [], {}
     signature = inspect.signature(workflow.__wrapped__).parameters
+    _refuse_unknown(workflow.name, [*signature], defaults or {})
     for name, parameter in signature.items():
         if parameter.kind in (parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD):
             raise MesonError(f"cannot use {parameter} in the workflow {workflow.name}(); name each parameter")
-        default = parameter.default
+        default = (defaults or {}).get(name, parameter.default)
         kind, doc = _type(hints[name]) if name in hints else (_TYPES.get(type(default), "any"), "")
         fields: dict[str, Any] = {"name": name, "type": kind}
         # In a definition, null means that there is no default.
@@ -76,6 +79,14 @@ def expect(workflow: Workflow, parameters: Parameters, texts: dict[str, str] | N
             if holds(kind, value):
                 parameter.values = [value]
                 parameter.kind = fields["type"] = kind
+
+
+def mark_optional(workflow: Workflow, parameters: Parameters) -> None:
+    """Lets a coordinator supply the default None and convert texts, because a registered workflow has no client."""
+    hints = hints_of(workflow.__wrapped__)
+    for parameter, fields in parameters:
+        if parameter.is_null:
+            fields["optional"] = _type(_without_none(hints.get(parameter.name)))[0]
 
 
 def _without_none(hint: Any) -> Any:
@@ -149,14 +160,17 @@ def shortened(parameters: Parameters, values: dict[str, Any], uploads: Uploads) 
     return referred
 
 
-def bound(workflow: str, parameters: Parameters, given: dict[str, Any]) -> dict[Source, Any]:
-    """Returns the values of all parameters, as a coordinator does."""
-    known = [parameter.name for parameter, _ in parameters]
+def _refuse_unknown(workflow: str, known: list[str], given: dict[str, Any]) -> None:
     for name in given:
         if name not in known:
             raise MesonError(
                 f"workflow {workflow} has no parameter {name!r}; its parameters are: {', '.join(known) or 'none'}"
             )
+
+
+def bound(workflow: str, parameters: Parameters, given: dict[str, Any]) -> dict[Source, Any]:
+    """Returns the values of all parameters, as a coordinator does."""
+    _refuse_unknown(workflow, [parameter.name for parameter, _ in parameters], given)
     values: dict[Source, Any] = {}
     for parameter, fields in parameters:
         name = parameter.name

@@ -101,6 +101,12 @@ def _follow_regions(root: flow.Block) -> None:
 def add_workflow(workflow: Any, params: dict[str, object], options: dict[str, Any]) -> Placeholder:
     """Adds a step that runs another workflow."""
     around = flow.recording()
+    if isinstance(workflow, str):
+        remedy = "use submit()" if around.is_dynamic else "use @workflow(dynamic=True)"
+        raise MesonError(
+            f"cannot run {workflow!r} by its name{user_line()}: only a dynamic workflow on a cluster finds registered "
+            f"workflows; {remedy}, or pass a function with @workflow"
+        )
     if not hasattr(workflow, "submit"):
         raise MesonError(f"cannot run {workflow!r} as a workflow{user_line()}; pass a function with @workflow")
     if workflow.__wrapped__ in around.workflows:
@@ -115,7 +121,12 @@ def add_workflow(workflow: Any, params: dict[str, object], options: dict[str, An
         fields["type"] = "any"
     recorded = record(workflow, declared, around.uploads)
     inputs = {**{parameter.name: None for parameter, _ in declared if parameter.is_null}, **params}
-    own = {"name": re.sub(r"\W", "_", workflow.name), "retries": 0, "outputs": [NAME] if recorded.result else []}
+    return add_run(recorded, inputs, [NAME] if recorded.result else [], options)
+
+
+def add_run(recorded: Recorded, inputs: dict[str, object], outputs: list[str], options: dict[str, Any]) -> Placeholder:
+    """Adds the step for a called workflow whose parameters and outputs are known."""
+    own = {"name": re.sub(r"\W", "_", recorded.workflow.name), "retries": 0, "outputs": outputs}
     call = add_step("", "workflow", {**own, **options, "inputs": inputs})
     call.workflow = recorded
     return Placeholder(call)
