@@ -1,6 +1,6 @@
 """Helpers for a running training: checkpoints, notice before a stop, and metrics over time.
 
-On an agent they use the files that docs/guides/training.md describes. In `local()`, an `Attempt` takes their place.
+On an agent they use the files that docs/reference/training.md describes. In `local()`, an `Attempt` takes their place.
 """
 
 from __future__ import annotations
