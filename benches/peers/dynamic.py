@@ -10,6 +10,7 @@ import statistics
 import sys
 import tempfile
 import time
+import uuid
 from typing import Any
 
 import meson
@@ -60,12 +61,31 @@ def _seconds(work: Any) -> float:
     return time.perf_counter() - start
 
 
-def _with_prefect() -> Any:
-    """Returns the chain as a flow. Its tasks run in the process of the flow, and keep their results."""
-    import prefect
+def _with_prefect() -> tuple[float, float]:
+    """Returns the seconds until the flow returns, and until its server has recorded all tasks.
 
+    The tasks run in the process of the flow, and keep their results. The server learns of them in the background.
+    """
+    import prefect
+    from prefect.client.schemas.filters import FlowFilter
+
+    name = uuid.uuid4().hex
     task = prefect.task(persist_result=True)(add.__wrapped__)
-    return prefect.flow(name="chain")(lambda: _chain(task, CHAIN))
+    flow, own = prefect.flow(name=name)(lambda: _chain(task, CHAIN)), FlowFilter(name={"any_": [name]})
+    start = time.perf_counter()
+    returned = _seconds(flow)
+    with prefect.get_client(sync_client=True) as client:
+        while sum(it.state_name == "Completed" for it in client.read_task_runs(flow_filter=own)) < CHAIN:
+            if time.perf_counter() - start > returned + 60:
+                return returned, float("nan")
+            time.sleep(1)
+    return returned, time.perf_counter() - start
+
+
+def _medians(measure: Any) -> list[float]:
+    # The first round starts the servers and the workers.
+    rounds = [measure() for _ in range(ROUNDS + 1)][1:]
+    return [statistics.median(it) for it in zip(*rounds)]
 
 
 def chain() -> None:
@@ -74,11 +94,10 @@ def chain() -> None:
     atexit.register(shutil.rmtree, home)
     os.environ.update(PREFECT_HOME=home, PREFECT_SERVER_ANALYTICS_ENABLED="false", DO_NOT_TRACK="1")
     os.environ.update(PREFECT_LOGGING_LEVEL="ERROR", PREFECT_SERVER_EPHEMERAL_STARTUP_TIMEOUT_SECONDS="120")
-    sides = [lambda: dynamic.submit(calls=CHAIN).result, lambda: graph.submit().result, _with_prefect()]
-    # The first round starts the servers and the workers.
-    rounds = [[_seconds(it) for it in sides] for _ in range(ROUNDS + 1)][1:]
-    own, *others = map(statistics.median, zip(*rounds))
-    for name, other, goal in zip(("a graph", "Prefect"), others, ("1.3", "1")):
+    sides = [lambda: dynamic.submit(calls=CHAIN).result, lambda: graph.submit().result]
+    # Prefect comes last, because its server would slow down the next side.
+    own, *others = _medians(lambda: [_seconds(it) for it in sides]) + _medians(_with_prefect)
+    for name, other, goal in zip(("a graph", "Prefect", "Prefect, until recorded"), others, ("1.3", "1", "")):
         print(f"chain of {CHAIN} dynamic calls / {name}\t{own / other:.2f} ({own:.1f} s, {other:.1f} s)\t{goal}")
 
 
