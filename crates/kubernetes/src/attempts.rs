@@ -8,8 +8,8 @@ use k8s_openapi::api::core::v1::Pod;
 use meson_broker::manager::{LaunchTask, TaskFailure, TaskReport, TaskUpdate};
 use meson_core::ids::TaskId;
 use meson_core::resources::Resources;
-use meson_core::run::FailureClass;
 use meson_core::run::Seat;
+use meson_core::run::{Failure, FailureClass};
 use meson_core::units::{Duration, Timestamp};
 use meson_protocol::pod::PodResult;
 
@@ -219,9 +219,11 @@ impl Attempts {
     /// Handles the success of [`Action::Forbid`]: the attempt was never started, and never will be.
     pub(crate) fn forbidden(&self, task: &TaskId, actions: &mut Vec<Action>) {
         if !self.all.contains_key(task) {
-            let failure = TaskFailure::infrastructure(
-                "its Pod was never created, for example because it waited for a quota when the broker moved",
-            );
+            // A wait of days can outlast more sessions than a step has infrastructure failures.
+            let failure = TaskFailure::infrastructure(format!(
+                "{}a new session of the broker: its Pod was not created yet, for example because of a quota",
+                Failure::DISPLACED
+            ));
             actions.push(report(task, None, TaskReport::Failed(failure)));
         }
     }
