@@ -7,7 +7,6 @@ from conftest import Cluster
 from project import Project
 
 from meson import Run
-from meson.client import Client
 
 CALLS = 300
 FLOW = """
@@ -46,9 +45,14 @@ def cluster(tmp_path_factory):
         cluster.stop()
 
 
+@pytest.fixture(autouse=True)
+def url(cluster, monkeypatch):
+    monkeypatch.setenv("MESON_URL", cluster.url)
+
+
 def submit(project: Project, waits: int = -1, crashes: int = -1) -> Run:
     project.write({"flow.py": FLOW.replace("CALLS", str(CALLS)), "starts": ""})
-    return Run(project.run("python", "flow.py", str(waits), str(crashes)).split()[-1], Client(project.url))
+    return Run(project.run("python", "flow.py", str(waits), str(crashes)).split()[-1])
 
 
 def starts(project: Project, at_least: int = 0) -> list[str]:
