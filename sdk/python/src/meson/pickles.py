@@ -249,7 +249,7 @@ def load(tag: dict[str, Any]) -> object:
             raise
         except Exception as error:
             written = tag.get("versions", {})
-            own = _versions(written)
+            own = {it: str(getattr(sys.modules.get(it), "__version__", written[it])) for it in written}
             if others := [f"{it} {written[it]}, and this is {own[it]}" for it in own if own[it] != written[it]]:
                 raise MesonError(
                     f"cannot read a value of type {tag['class']}: {error}; its writer had {'; '.join(others)}; "
