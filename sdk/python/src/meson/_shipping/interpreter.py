@@ -5,11 +5,13 @@ A downloaded Python is the folder `python` of the artifact. Agents run the text 
 
 from __future__ import annotations
 
+import io
 import os
 import shutil
 import subprocess
 import sys
 import tempfile
+from contextlib import redirect_stderr
 from pathlib import Path
 
 # Runs before `START` of `environment.py`, which sets the variable for further processes.
@@ -40,7 +42,12 @@ def main(kind: str, source: str) -> None:
 
     wanted = Path(environment.beside(source, ".python-version")).read_text().strip()
     own = f"{sys.version_info[0]}.{sys.version_info[1]}"
-    if kind == "version" or wanted == own or _runs(f"python{wanted}") or not shutil.which("uv"):
+    if kind == "version":
+        # Its warning about a missing Python would come before the download.
+        with redirect_stderr(io.StringIO()):
+            environment.main(kind, source)
+        return
+    if wanted == own or _runs(f"python{wanted}") or not shutil.which("uv"):
         environment.main(kind, source)
         return
     artifact = Path(os.environ["MESON_ARTIFACT_ENVIRONMENT"])
