@@ -288,3 +288,33 @@ fn retry_does_not_clean_up_after_a_lost_race_again() {
     });
     assert_eq!(world.live_names(), ["report"]);
 }
+
+#[test]
+fn retry_after_a_forced_cancel_takes_no_released_result_from_the_cache() {
+    let up = step("up").with(|it| {
+        it.outputs = vec!["out".to_owned()];
+        it.cache = Some(Default::default());
+    });
+    let down = step("down").shell("echo ${{ up.out }}").cleanup();
+    let mut world = World::begin(seq([up, step("work").retries(0), down]).define());
+    let retry = || Input::Retry {
+        from: None,
+        after: None,
+    };
+    let instance = world.instance("up");
+    world.feed(Input::ArtifactsLookedUp {
+        instance: instance.clone(),
+        found: None,
+        reuse: None,
+    });
+    world.succeed("up");
+    world.fail("work", FailureClass::Step);
+    world.succeed("down");
+    world.feed(retry());
+    world.feed(Input::ForceCancel {
+        reason: String::new(),
+    });
+    world.end("up", Outcome::Killed);
+    world.feed(retry());
+    assert_eq!(world.step_record(&instance).unwrap().attempt, Attempt(3));
+}

@@ -61,10 +61,13 @@ impl Transition<'_> {
             let is_skipped = state
                 .step(&cleanup)
                 .is_some_and(|it| it.state == StepState::Skipped);
+            // A forced cancel has ended the renewal, so the cache still has the released result.
+            let is_unfinished = release.step == instance.node && !state.is_done(instance);
             ran.attempt.0 > 0
                 && !is_skipped
                 && step.state != StepState::Skipped
-                && (step.generation..state.generation()).contains(&ran.generation)
+                && ran.generation < state.generation()
+                && (step.generation <= ran.generation || is_unfinished)
                 && self.work_before(&cleanup).iter().any(is_repeated)
         };
         state.generation() > 0 && self.plan.releases(instance.node).iter().any(is_released)
