@@ -13,14 +13,14 @@ LEFT_OUT = re.compile(r"/(site-packages|test|idlelib|ensurepip|config-[^/]*)$|\.
 
 def build(name: str, files: list[str], *changes: str) -> None:
     command = ["docker", "import", *(f"--change={it}" for it in changes), "-", name]
-    with subprocess.Popen(command, stdin=subprocess.PIPE) as docker:
-        with tarfile.open(fileobj=docker.stdin, mode="w|", dereference=True) as archive:
-            for file in files:
-                archive.add(file, filter=lambda it: None if LEFT_OUT.search(it.name) else it)
-            temporary = tarfile.TarInfo("tmp")
-            temporary.type, temporary.mode = tarfile.DIRTYPE, 0o1777
-            archive.addfile(temporary)
-            archive.addfile(tarfile.TarInfo("app/only_here.py"), io.BytesIO())
+    docker = subprocess.Popen(command, stdin=subprocess.PIPE)
+    with docker, tarfile.open(fileobj=docker.stdin, mode="w|", dereference=True) as archive:
+        for file in files:
+            archive.add(file, filter=lambda it: None if LEFT_OUT.search(it.name) else it)
+        temporary = tarfile.TarInfo("tmp")
+        temporary.type, temporary.mode = tarfile.DIRTYPE, 0o1777
+        archive.addfile(temporary)
+        archive.addfile(tarfile.TarInfo("app/only_here.py"), io.BytesIO())
     assert docker.returncode == 0
 
 
