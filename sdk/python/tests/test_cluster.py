@@ -70,7 +70,7 @@ def test_errors_have_the_words_of_the_server() -> None:
         _ = Run("no-1").state
 
 
-def test_wrong_token_is_an_error(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_wrong_token_is_an_error(cluster: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "store").mkdir()
     (tmp_path / "node.toml").write_text(
         f"""
@@ -98,6 +98,14 @@ def test_wrong_token_is_an_error(tmp_path: Path, monkeypatch: pytest.MonkeyPatch
         with pytest.raises(ApiError) as error:
             pipeline.train.submit()
         assert error.value.status == 401
+        with monkeypatch.context() as in_step:
+            (tmp_path / "meson").mkdir()
+            (tmp_path / "meson/contexts.toml").write_text(f'current = "a"\n[context.a]\nurls = ["{cluster.url}"]\n')
+            in_step.setenv("XDG_CONFIG_HOME", str(tmp_path))
+            in_step.setenv("MESON_CLUSTER_URL", secured.url)
+            in_step.delenv("MESON_URL")
+            in_step.delenv("MESON_TOKEN")
+            assert pipeline.fail.submit().url.startswith(cluster.url)
     finally:
         secured.stop()
 
