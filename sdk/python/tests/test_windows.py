@@ -36,7 +36,7 @@ if __name__ == "__main__":
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
     """Has room for two workers."""
-    command = ("dev", "--http", "ADDRESS", "--data", "data", "--agents", "1", "--resources", "cpus:2.5;mem:4096")
+    command = ("dev", "--http", "ADDRESS", "--data", "data", "--agents", "1", "--resources", "cpus:1.2;mem:4096")
     cluster = Cluster(tmp_path_factory.mktemp("windows"), *command)
     try:
         cluster.wait()
