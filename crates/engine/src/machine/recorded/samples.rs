@@ -37,7 +37,7 @@ pub(super) fn samples() -> Vec<Command> {
             workflow: "recommend".to_owned(),
             definition: digest_of(b"{}"),
             bundle: Some(digest_of(b"hello world")),
-            params: BTreeMap::from([("date".to_owned(), json!({"day": 17, "rate": 0.5}))]),
+            params: BTreeMap::from([("date".to_owned(), json!({"day": 17, "rate": 0.5}))]).into(),
             owner: "ranking".into(),
             force: true,
             created_at: Timestamp(1_000),
