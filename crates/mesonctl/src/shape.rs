@@ -135,7 +135,7 @@ pub(crate) async fn apply(
         None if plan.moves.is_empty() => "the cluster has this shape already".to_owned(),
         None => format!("{}\nnothing was changed", plan.moves.join("\n")),
         Some(_) if waits => {
-            "the cluster has the new shape; stop the nodes that have left it".to_owned()
+            "the cluster has the new shape; if nodes have left it, stop them".to_owned()
         }
         Some(_) => "the change has begun; `mesonctl cluster status` shows its progress".to_owned(),
     })

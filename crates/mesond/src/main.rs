@@ -71,7 +71,7 @@ enum Command {
     Dev(dev::Options),
     /// Start a coordinator with a configuration file.
     Start(Configuration),
-    /// Try the store, the pools, the certificates and the rights of a configuration, and start nothing.
+    /// Try the store, the pools, the certificates and the permissions of a configuration, and start nothing.
     Check {
         #[command(flatten)]
         file: Configuration,
