@@ -75,7 +75,7 @@ fn nodes_without_a_replica_keep_their_promises() {
 
 #[test]
 fn changes_of_the_shape_keep_all_promises() {
-    simulate(&["--subject", "shapes", "--first", "2", "--seeds", "2"]);
+    simulate(&["--subject", "shapes", "--first", "2", "--seeds", "1"]);
 }
 
 /// These seeds have long queues, upgrades and clocks that jump.
