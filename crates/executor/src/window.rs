@@ -14,7 +14,7 @@ const SLOW: u64 = 100;
 /// It returns an attempt that has waited for this time. So a pause needs no message to the worker.
 const LEASE: u64 = 300;
 /// Pauses between two reports: during short attempts, after an error, and during a long attempt.
-const BUSY_PAUSE: u64 = 10;
+const BUSY_PAUSE: u64 = 20;
 const ERROR_PAUSE: u64 = 250;
 const QUIET_PAUSE: u64 = 5_000;
 /// The window closes if no coordinator answers for this time.

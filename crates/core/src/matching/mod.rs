@@ -80,6 +80,9 @@ pub struct Shape {
     /// Whether the attempt can run in the task of an earlier one, a worker.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub in_worker: bool,
+    /// Whether the step has earlier attempts, but none has failed: a pause has withdrawn them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub follows_pause: bool,
     #[serde(default, skip_serializing_if = "is_usual")]
     pub priority: i32,
 }

@@ -39,6 +39,11 @@ pub(super) struct QueuedRequest {
 }
 
 impl QueuedRequest {
+    /// Returns whether an earlier attempt of the step may have failed.
+    pub(super) fn is_repetition(&self, task: &TaskId) -> bool {
+        task.attempt.0 > 1 && !self.shape.follows_pause
+    }
+
     pub(super) fn is_gang(&self) -> bool {
         !self.shape.gang.is_single()
     }

@@ -2,7 +2,7 @@
 
 use meson_core::run::Allocation;
 use meson_protocol::task::TaskResult;
-use meson_protocol::worker::{WorkerAnswer, WorkerRequest};
+use meson_protocol::worker::{Success, WindowReport, WorkerAnswer, WorkerRequest};
 
 use super::*;
 
@@ -56,7 +56,7 @@ impl World {
                 pool: String::new(),
                 succeeded: task(n),
                 result: result((n != worker).then_some(n)),
-                micros: None,
+                micros: Some(1_000),
                 window: None,
             },
         })
@@ -103,6 +103,52 @@ impl World {
         world.request(task(2), "ada", 1);
         world.confirm([2]);
         world
+    }
+
+    /// Task 1 has attempts 13 to 15 in its window, and 16 to 20 wait. Task 0 runs beside it.
+    fn with_window() -> Self {
+        let mut world = Self::new();
+        for n in [0, 1] {
+            world.request(task(n), "ada", 1);
+        }
+        world.report("a", 2);
+        world.confirm([0, 1]);
+        for n in 1..12 {
+            let out = world.succeed(1, n);
+            world.commit(&out);
+            world.request(task(n + 1), "ada", 1);
+            world.confirm([n + 1]);
+        }
+        for n in 13..=20 {
+            world.request(task(n), "ada", 1);
+        }
+        let out = world.succeed(1, 12);
+        assert_eq!(placed(&out), [13, 14, 15].map(task));
+        world.commit(&out);
+        world.confirm(13..=15);
+        world
+    }
+
+    /// Reports these successes from the window of task 1, and a slow attempt.
+    fn report_window(&mut self, successes: &[u32], slow: Option<u32>) -> Vec<Output> {
+        let success = |n: &u32| Success {
+            ticket: u64::from(n - 12),
+            task: task(*n),
+            result: result(Some(*n)),
+            micros: 1_000,
+        };
+        let report = WindowReport {
+            received: 3,
+            successes: successes.iter().map(success).collect(),
+            current: slow.map(task),
+            is_slow: slow.is_some(),
+            ..WindowReport::default()
+        };
+        let request = WorkerRequest::of_window(String::new(), task(1), report);
+        self.input(Input::Work {
+            worker: task(1),
+            request,
+        })
     }
 
     fn adopt_in_worker(&mut self, n: u32) -> Vec<Output> {
@@ -321,4 +367,38 @@ fn attempt_with_the_id_of_a_living_worker_does_not_start() {
             .iter()
             .any(|it| matches!(it, WorkerAnswer::Run(_)))
     );
+}
+
+#[test]
+fn window_holds_the_resources_of_one_attempt() {
+    let mut world = World::with_window();
+    let out = world.report_window(&[13], Some(14));
+    assert_eq!(receivers(&out), [13, 15, 14].map(task));
+    assert_eq!(states(&out)[1], &AttemptState::Returned);
+    assert_eq!(world.broker.held["ada"], resources(2, 128));
+    assert_eq!(placed(&out), []);
+}
+
+#[test]
+fn another_owner_gets_its_share_after_the_turn() {
+    let mut world = World::with_window();
+    world.request(task(21), "bob", 1);
+    world.wait(400);
+    let out = world.report_window(&[13, 14, 15], None);
+    assert!(
+        matches!(&answers(&out)[..], [WorkerAnswer::Window(it)] if it.closes),
+        "{out:?}"
+    );
+}
+
+#[test]
+fn kill_of_a_waiting_attempt_spares_the_running_one() {
+    let mut world = World::with_window();
+    let mut out = world.input(Input::Kill {
+        task: task(15),
+        agent: Some(SEAT.into()),
+    });
+    out.extend(world.report_window(&[], Some(13)));
+    out.extend(world.wait(120_000));
+    assert_eq!(count(&out, is_kill), 0);
 }

@@ -37,7 +37,7 @@ impl Broker {
         agent: &str,
         resources: &Resources,
     ) -> Option<TaskId> {
-        if !request.shape.in_worker || task.attempt.0 > 1 {
+        if !request.shape.in_worker || request.is_repetition(task) {
             return None;
         }
         let has_same_terms =

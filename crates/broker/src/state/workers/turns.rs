@@ -114,7 +114,9 @@ impl Broker {
             .queue;
         let task = queue.next_like(&turn.task, &turn.request);
         // A repeated attempt gets a task of its own, so the window drains for it.
-        let task = task.filter(|it| it.attempt.0 == 1 && *it != id)?.clone();
+        let task = task
+            .filter(|it| !turn.request.is_repetition(it) && *it != id)?
+            .clone();
         let stage = Stage::Placed {
             request: Box::new(queue.remove(&task)?),
             revocable: Resources::ZERO,

@@ -360,6 +360,11 @@ impl LoadedRun {
             },
             is_forced: status(&self.records).is_some_and(|it| it.is_forced),
             date_of_children: self.header.date_of_children(),
+            follows_pause: attempt.0 > 1
+                && !instance.path.0.is_empty()
+                && step.failure.is_none()
+                && step.training.is_none()
+                && self.generation() == 0,
             kill: step.kill.is_some(),
         })
     }

@@ -72,6 +72,8 @@ pub(in crate::runs) struct AttemptDetails {
     pub(in crate::runs) code: meson_core::run::RunCode,
     /// A part of the id of the child run, if the step runs a workflow.
     pub(in crate::runs) date_of_children: Option<Timestamp>,
+    /// See [`Shape::follows_pause`](meson_core::matching::Shape::follows_pause).
+    pub(in crate::runs) follows_pause: bool,
     /// Whether the attempt has to stop.
     pub(in crate::runs) kill: bool,
 }

@@ -90,6 +90,7 @@ impl StepActor {
                 task: actor.state.task().clone(),
                 shape: Shape {
                     in_worker: actor.worker_terms(&spec).is_some(),
+                    follows_pause: details.follows_pause,
                     resources: spec.resources,
                     require: spec.require,
                     prefer: spec.prefer,
