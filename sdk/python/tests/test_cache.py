@@ -166,3 +166,23 @@ def test_own_key_has_its_version_and_counted_arguments(project, dynamic):
     for *values, expected in [(1, 2, "a", 1, "2"), (1, 3, "b", 1, "2"), (1, 3, "b", 2, "6"), (2, 4, "b", 2, "8")]:
         project.write({"flow.py": text.format(*values, dynamic=dynamic)})
         assert project.run("python", "flow.py") == expected
+
+
+def test_earlier_dynamic_calls_do_not_change_a_key(project):
+    code = """
+        import uuid, meson
+
+        @meson.step(cache=meson.cache_key(ignore=["verbose"]))
+        def draw(x, scale=1, verbose=False):
+            return uuid.uuid4().hex
+
+        @meson.workflow(dynamic=True)
+        def draws():
+            drawn = [draw(1, scale=2), draw(1), draw(1, verbose=True), draw(2)]
+            return [drawn.index(it) for it in drawn]
+
+        if __name__ == "__main__":
+            print(draws.submit().result)
+    """
+    project.write({"flow.py": code})
+    assert project.run("python", "flow.py") == "[0, 1, 1, 3]"

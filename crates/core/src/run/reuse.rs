@@ -25,7 +25,7 @@ use super::record::RunHeader;
 use super::records::Records;
 use super::result::{ResultKey, digest};
 use super::scope::Scope;
-use crate::definition::{Cache, Step};
+use crate::definition::{Cache, Command, Step, StepKind};
 use crate::expression::{ArtifactRef, EvalError};
 use crate::ids::Instance;
 
@@ -101,6 +101,18 @@ impl Resolver<'_> {
         }))
     }
 
+    /// Returns `fit` for the step `fit_2` of a dynamic call. Its number depends on the earlier calls of the run.
+    fn called_function<'s>(&self, step: &'s Step) -> Option<&'s str> {
+        let StepKind::Command(Command::Function(call)) = &step.kind else {
+            return None;
+        };
+        let outermost = self.plan.loops(self.scope.place().1.node).first()?;
+        let (name, number) = step.name.rsplit_once('_')?;
+        let is_numbered =
+            number.parse::<u32>().is_ok() && call.first()?.0.rsplit(':').next() == Some(name);
+        (is_numbered && self.plan.kind(*outermost).is_calls()).then_some(name)
+    }
+
     /// Returns the key from everything that the step can read. Its run, its attempt and its agent are
     /// left out.
     fn computed_key(
@@ -117,7 +129,7 @@ impl Resolver<'_> {
         let series = digest(&(
             step.owner_or(&header.owner),
             &header.workflow,
-            &step.name,
+            self.called_function(step).unwrap_or(&step.name),
             items,
             self.scope.rounds(),
         ));
