@@ -146,6 +146,11 @@ async fn print_with(
             }
         }
         if is_last {
+            if printed.is_empty() && (filter.attempt.is_some() || filter.iteration.is_some()) {
+                eprintln!(
+                    "note: run {run} has no such log; the attempt has printed nothing, or does not exist"
+                );
+            }
             return Ok(());
         }
         tokio::time::sleep(POLL_INTERVAL).await;

@@ -148,7 +148,7 @@ def test_an_exception_ends_with_its_place(step: Step) -> None:
         ("def f():\n  a = []\n  for _ in range(1000): a = [a]\n  return a", "steps.py:1: .* 200 levels deep"),
         ("import pathlib\ndef f(): return pathlib.Path('x')", "there is no file x"),
         ("import meson\ndef f(): return meson.pickle(lambda: 3)", "steps.py:2: f() returned .* pickle"),
-        ("def f():\n  import lightgbm", "steps.py:2: ModuleNotFoundError: .* add lightgbm to the `requirements`"),
+        ("def f():\n  import lightgbm", "steps.py:2: ModuleNotFoundError: .* add the package of lightgbm to the `requirements`"),
         ("def f(:", "steps.py:1: SyntaxError: invalid syntax"),
         ("import meson\ndef f():\n  meson.output(a=lambda: 1)", "steps.py:3: cannot store `a`: a value of type function"),
     ],

@@ -219,7 +219,7 @@ def _remedy(error: BaseException) -> str:
     package = error.name.partition(".")[0]
     if image := os.environ.get("MESON_IN_IMAGE"):
         return f"; install {package} in the image {image}, or add its file to `files` if it is your own module"
-    return f'; add {package} to the `requirements` of the step, or its file to `files` if it is your own module'
+    return f"; add the package of {package} to the `requirements` of the step, or your own module to `files`"
 
 
 def _stop(signal: int, frame: object) -> None:
