@@ -13,8 +13,6 @@ use crate::config::{Config, ConfigError};
 use crate::notifier::Targets;
 use crate::{pools, store, topology, trial};
 
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-
 /// Prints one line for each part. `trial` is the time for a step in each pool.
 ///
 /// # Errors
@@ -110,7 +108,7 @@ async fn store_problem(config: &Config, stores: &Stores, store: &Store) -> Optio
 
 /// Tries the features that some imitations of S3 lack.
 async fn store_features(blobs: &BlobStore) -> anyhow::Result<()> {
-    let http = client(blobs.authority())?;
+    let http = trial::client(blobs.authority())?;
     let get = async |url: String| http.get(url).send().await.map(|it| it.status());
     // Without an answer, this machine may only lack the store's `proxy_url`.
     if let Some(Ok(status)) = blobs.check_features(get).await? {
@@ -120,16 +118,6 @@ async fn store_features(blobs: &BlobStore) -> anyhow::Result<()> {
         );
     }
     Ok(())
-}
-
-/// Returns a client that trusts these CA certificates. `None`: those of the system.
-pub(crate) fn client(authority: Option<String>) -> reqwest::Result<reqwest::Client> {
-    let builder = meson_http::client_builder().timeout(REQUEST_TIMEOUT);
-    match authority {
-        Some(pem) => builder.tls_certs_only(reqwest::Certificate::from_pem_bundle(pem.as_bytes())?),
-        None => builder,
-    }
-    .build()
 }
 
 /// A start creates a missing folder. Here it counts as a problem, because it may be a share that is not mounted.

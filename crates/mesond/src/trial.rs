@@ -14,10 +14,10 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use crate::certificates::Certificates;
-use crate::check::client;
 use crate::config::Config;
 use crate::system;
 
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(250);
 /// Each request has its own token. It lasts long enough for clocks that differ.
 const TOKEN_SECONDS: u64 = 600;
@@ -62,6 +62,16 @@ fn workflow(pool: &str) -> Value {
         "root": 0,
     });
     json!({"definition": definition, "force": true})
+}
+
+/// Returns a client that trusts these CA certificates. `None`: those of the system.
+pub(crate) fn client(authority: Option<String>) -> reqwest::Result<reqwest::Client> {
+    let builder = meson_http::client_builder().timeout(REQUEST_TIMEOUT);
+    match authority {
+        Some(pem) => builder.tls_certs_only(reqwest::Certificate::from_pem_bundle(pem.as_bytes())?),
+        None => builder,
+    }
+    .build()
 }
 
 impl Trial {

@@ -94,6 +94,18 @@ impl ArtifactRef {
         Self::deserialize(object.get(Self::KEY)?).ok()
     }
 
+    /// Visits the artifacts at any depth of a value.
+    pub(crate) fn each_in(value: &Value, visit: &mut impl FnMut(Self)) {
+        if let Some(artifact) = Self::from_value(value) {
+            return visit(artifact);
+        }
+        match value {
+            Value::Array(items) => items.iter().for_each(|it| Self::each_in(it, visit)),
+            Value::Object(fields) => fields.values().for_each(|it| Self::each_in(it, visit)),
+            _ => {}
+        }
+    }
+
     pub fn to_value(&self) -> Value {
         serde_json::json!({ Self::KEY: self })
     }

@@ -2,8 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::Value;
-
 use super::{LaunchKind, LaunchSpec};
 use crate::expression::{ArtifactRef, Piece, ResolvedText};
 
@@ -34,7 +32,7 @@ impl LaunchSpec {
             .filter(|(name, _)| !left_out.contains(name));
         let values = self.inputs.values().chain(params.map(|(_, value)| value));
         for value in values.chain(self.items.values()) {
-            in_value(value, &mut add);
+            ArtifactRef::each_in(value, &mut add);
         }
         let texts = self.kind.texts().into_iter().chain(self.env.values());
         for piece in texts.flat_map(|text| &text.0) {
@@ -69,16 +67,5 @@ impl LaunchKind {
                 .collect(),
             Self::Workflow { .. } => Vec::new(),
         }
-    }
-}
-
-pub(super) fn in_value(value: &Value, add: &mut impl FnMut(ArtifactRef)) {
-    if let Some(artifact) = ArtifactRef::from_value(value) {
-        return add(artifact);
-    }
-    match value {
-        Value::Array(items) => items.iter().for_each(|item| in_value(item, add)),
-        Value::Object(fields) => fields.values().for_each(|field| in_value(field, add)),
-        _ => {}
     }
 }

@@ -8,8 +8,8 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
 
-use super::artifacts::in_value;
 use super::result::digest;
+use crate::expression::ArtifactRef;
 
 /// Shorter JSON is parsed each time.
 const REMEMBERED_FROM_BYTES: usize = 1 << 10;
@@ -37,7 +37,7 @@ impl Params {
         let plain = self.0.plain.get_or_init(|| {
             let plain = self.iter().filter(|(_, value)| {
                 let mut is_plain = true;
-                in_value(value, &mut |_| is_plain = false);
+                ArtifactRef::each_in(value, &mut |_| is_plain = false);
                 is_plain
             });
             plain

@@ -290,7 +290,7 @@ fn retry_does_not_clean_up_after_a_lost_race_again() {
 }
 
 #[test]
-fn retry_after_a_forced_cancel_takes_no_released_result_from_the_cache() {
+fn retry_after_a_forced_cancel_reuses_no_released_result() {
     let up = step("up").with(|it| {
         it.outputs = vec!["out".to_owned()];
         it.cache = Some(Default::default());
