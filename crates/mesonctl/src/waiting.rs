@@ -20,6 +20,8 @@ pub(crate) struct Waiting {
     since: BTreeMap<String, Instant>,
     /// Steps with the codes of the reasons that were returned. The texts have changing numbers.
     explained: BTreeSet<(String, String)>,
+    /// The number of successful iterations of each step in a loop.
+    succeeded: BTreeMap<String, u64>,
 }
 
 impl Waiting {
@@ -44,10 +46,11 @@ impl Waiting {
             run,
             since: BTreeMap::new(),
             explained: BTreeSet::new(),
+succeeded: BTreeMap::new(),
         }
     }
 
-    /// Returns a line for each new reason. A loop waits only if none of its iterations runs.
+    /// Returns a line for each new reason. A loop waits only if none of its iterations runs or succeeds.
     pub(crate) async fn reasons(&mut self, client: &Client, detail: &RunDetail) -> Vec<String> {
         let mut steps = BTreeSet::from_iter(detail.live.iter().map(|it| it.step.as_str()));
         steps.retain(|step| {
@@ -56,6 +59,11 @@ impl Waiting {
                 .iter()
                 .any(|it| it.step == *step && it.state == "running" && it.host.is_some())
         });
+for step in &detail.run.steps {
+    if let Some(now) = &step.iterations && let Some(before) = self.succeeded.insert(step.name.clone(), now.succeeded) && before != now.succeeded {
+        steps.remove(step.name.as_str());
+    }
+}
         steps.extend((detail.run.state == "queued").then_some(""));
         self.since.retain(|step, _| steps.contains(step.as_str()));
         steps.retain(|step| {

@@ -91,7 +91,7 @@ class Run:
     def _poll(self, timeout: float | None, show: Callable[[dict[str, Any]], None]) -> Run:
         start = time.monotonic()
         end = None if timeout is None else start + timeout
-        seen, view, answered = 0, self._view(), time.monotonic()
+        seen, events, view, answered = 0, [], self._view(), time.monotonic()
         while True:
             show(view)
             if view["finished_at"] or view["state"] == "stuck":
@@ -103,14 +103,15 @@ class Run:
                 )
             try:
                 # Many events can follow each other. The pause delays the end by at most a twentieth.
-                time.sleep(min(0.2, (time.monotonic() - start) / 20, left))
-                query = {"after": seen, "limit": 1000, "wait": _UPDATE}
+                time.sleep(min(0.2, len(events) / 100, (time.monotonic() - start) / 20, left))
+                query = {"after": seen, "limit": 100, "wait": _UPDATE}
                 events = self._client.get(path("runs", self.id, "events"), query)
                 seen = events[-1]["seq"] if events else seen
                 view, answered = self._view(), time.monotonic()
             except MesonError as error:
                 if isinstance(error, ApiError) and error.status < 502:
                     raise
+                time.sleep(0.2)
                 if time.monotonic() - answered > _OUTAGE:
                     raise MesonError(f"{error}; the run is kept, and meson.Run({self.id!r}) finds it") from None
         takeover.show(view)

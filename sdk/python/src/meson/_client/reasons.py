@@ -16,7 +16,7 @@ _PATIENCE = 3
 
 
 class Reasons:
-    """Reports each reason once. A loop waits only if none of its iterations runs."""
+    """Reports each reason once. A loop waits only if none of its iterations runs or succeeds."""
 
     def __init__(self, client: Client) -> None:
         self._client = client
@@ -24,11 +24,15 @@ class Reasons:
         self._since: dict[str, float] = {}
         # Steps with the codes of their reasons. The texts have changing numbers.
         self._explained: set[tuple[str, str]] = set()
+        self._succeeded: dict[str, int] = {}
 
     def read(self, view: dict[str, Any]) -> list[str]:
         """Returns a line for each new reason."""
         now, live = time.monotonic(), view.get("live", [])
         steps = {it["step"] for it in live} - {it["step"] for it in live if it["state"] == "running" and "host" in it}
+        succeeded = {it["name"]: it["iterations"]["succeeded"] for it in view["steps"] if it["iterations"]}
+        steps -= {step for step, count in succeeded.items() if count != self._succeeded.get(step, count)}
+        self._succeeded = succeeded
         if view["state"] in ("queued", "paused"):
             steps.add("")
         due = {step for step in steps if now - self._since.get(step, now) >= _PATIENCE}
