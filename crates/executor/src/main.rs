@@ -23,6 +23,9 @@ use meson_protocol::folder::{Claim, TaskFolder};
 use tokio_util::task::TaskTracker;
 use tracing_subscriber::EnvFilter;
 
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Runs the steps of Meson workflows. Mesos agents, Slurm jobs and Kubernetes Pods start this program.
 #[derive(Debug, Parser)]
 #[command(version)]
@@ -236,6 +239,7 @@ fn context(settings: Settings) -> anyhow::Result<Context> {
         storage: Storage::open(&settings)?,
         log_uploads: TaskTracker::new(),
         retention: Retention::default(),
+        inherited: Default::default(),
         host: Default::default(),
         ends_soon: Default::default(),
         settings,

@@ -87,8 +87,8 @@ impl Worker {
         let mut last = self.attempt(payload, Some(events)).await;
         while let Some(result) = last.success().filter(|_| self.may_stay()) {
             let answer = tokio::select! {
-            answer = self.broker.next(payload.spec.task.clone(), result, last.micros) => answer,
-            _ = self.stop.requested() => break,
+                answer = self.broker.next(payload.spec.task.clone(), result, last.micros) => answer,
+                _ = self.stop.requested() => break,
             };
             match answer {
                 Some(WorkerAnswer::Run(next)) => match TaskPayload::decode(&next) {
@@ -98,8 +98,8 @@ impl Worker {
                 Some(WorkerAnswer::Window(_)) => {
                     let (window, broker) = (SharedWindow::new(), self.broker.clone());
                     tokio::select! {
-                    () = Box::pin(self.run_window(&window, payload, &mut last)) => {}
-                    () = broker.send_reports(&window) => {}
+                        () = Box::pin(self.run_window(&window, payload, &mut last)) => {}
+                        () = broker.send_reports(&window) => {}
                     }
                     window.lock().conclude(last.result());
                     break;
@@ -130,10 +130,10 @@ impl Worker {
             let Some(next) = next else {
                 window.drained.notify_one();
                 tokio::select! {
-                biased;
-                _ = self.stop.requested() => window.lock().stop(),
-                () = window.answered.notified() => {}
-                () = sleep(LOOK_AGAIN) => {}
+                    biased;
+                    _ = self.stop.requested() => window.lock().stop(),
+                    () = window.answered.notified() => {}
+                    () = sleep(LOOK_AGAIN) => {}
                 }
                 continue;
             };

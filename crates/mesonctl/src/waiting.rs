@@ -46,7 +46,7 @@ impl Waiting {
             run,
             since: BTreeMap::new(),
             explained: BTreeSet::new(),
-succeeded: BTreeMap::new(),
+            succeeded: BTreeMap::new(),
         }
     }
 
@@ -59,11 +59,14 @@ succeeded: BTreeMap::new(),
                 .iter()
                 .any(|it| it.step == *step && it.state == "running" && it.host.is_some())
         });
-for step in &detail.run.steps {
-    if let Some(now) = &step.iterations && let Some(before) = self.succeeded.insert(step.name.clone(), now.succeeded) && before != now.succeeded {
-        steps.remove(step.name.as_str());
-    }
-}
+        for step in &detail.run.steps {
+            if let Some(now) = &step.iterations
+                && let Some(before) = self.succeeded.insert(step.name.clone(), now.succeeded)
+                && before != now.succeeded
+            {
+                steps.remove(step.name.as_str());
+            }
+        }
         steps.extend((detail.run.state == "queued").then_some(""));
         self.since.retain(|step, _| steps.contains(step.as_str()));
         steps.retain(|step| {

@@ -79,13 +79,25 @@ pub fn write(
 /// Returns the variables for the steps of a run, without those that only describe the process of the client.
 #[must_use]
 pub fn read(folder: &Path, run: &RunId) -> BTreeMap<String, String> {
+    parse(&content(folder, run))
+}
+
+/// Returns the file that [`read`] uses. It is empty if there is none.
+#[must_use]
+pub fn content(folder: &Path, run: &RunId) -> Vec<u8> {
     // The id of a run begins with the name of its workflow, and both parts can contain `-`.
     let ends = run.as_str().rmatch_indices('-');
     let workflows = ends.map(|(end, _)| format!("{}.json", &run.as_str()[..end]));
     let mut names = std::iter::once(format!("{RUNS}/{run}.json")).chain(workflows);
     let content = names.find_map(|name| fs::read(folder.join(name)).ok());
+    content.unwrap_or_default()
+}
+
+/// Returns the variables in a [`content`].
+#[must_use]
+pub fn parse(content: &[u8]) -> BTreeMap<String, String> {
     let mut variables: BTreeMap<String, String> =
-        serde_json::from_slice(&content.unwrap_or_default()).unwrap_or_default();
+        serde_json::from_slice(content).unwrap_or_default();
     variables.retain(|name, _| is_passed(name));
     variables
 }

@@ -4,8 +4,7 @@ use std::convert::Infallible;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 
-use serde::Deserialize;
-use serde_json::Value;
+use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, Interest};
 use tokio::net::UnixStream;
 use tokio::net::unix::pipe;
@@ -86,8 +85,13 @@ impl Channel {
     ///
     /// # Errors
     /// The process has ended.
-    pub async fn ask(&mut self, request: &Value, files: &[BorrowedFd<'_>]) -> io::Result<Answer> {
-        let line = format!("{request}\n").into_bytes();
+    pub async fn ask(
+        &mut self,
+        request: &impl Serialize,
+        files: &[BorrowedFd<'_>],
+    ) -> io::Result<Answer> {
+        let mut line = serde_json::to_vec(request)?;
+        line.push(b'\n');
         let socket = self.0.get_mut();
         let send = || sys::send_files(socket.as_fd(), &line, files);
         let sent = socket.async_io(Interest::WRITABLE, send).await?;

@@ -13,6 +13,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::SystemTime;
 
 use super::listing::{Listing, Version, remove};
+use crate::folder::Folder;
 use crate::layout::{Layout, STACKS};
 
 /// A larger bundle gets no seal, because the main thread checks it.
@@ -99,9 +100,10 @@ impl Files {
     fn is_sealed(&self) -> bool {
         let (seal, root) = (&self.state().seal, self.layout.root());
         !seal.is_empty()
-            && seal
-                .iter()
-                .all(|(name, known)| Version::at(&root.join(name)).is_ok_and(|it| it == *known))
+            && Folder::open(root).is_ok_and(|root| {
+                seal.iter()
+                    .all(|(name, known)| Version::below(&root, name).is_ok_and(|it| it == *known))
+            })
     }
 
     /// Checks the seal after the end of the step.

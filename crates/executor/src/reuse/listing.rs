@@ -3,11 +3,14 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
+use std::os::fd::AsFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use meson_artifacts::remove_folder;
+use nix::fcntl::{AT_FDCWD, AtFlags};
+use nix::sys::stat::{SFlag, fstatat};
 
 /// Differs after each change of a file, or of the names in a folder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -17,17 +20,28 @@ pub(super) struct Version {
     /// The mode, the user and the group.
     access: [u32; 3],
     /// The inode, the size, and the time of the last change, which a step cannot set.
-    content: (u64, u64, i64, i64),
+    content: (u64, i64, i64, i64),
 }
 
 impl Version {
     pub(super) fn at(path: &Path) -> io::Result<Self> {
-        let meta = fs::symlink_metadata(path)?;
+        Self::below(AT_FDCWD, path)
+    }
+
+    /// The kernel then need not follow the long path of a task folder.
+    pub(super) fn below(folder: impl AsFd, path: &Path) -> io::Result<Self> {
+        let stat = fstatat(folder, path, AtFlags::AT_SYMLINK_NOFOLLOW)?;
+        let seconds = Duration::from_secs(stat.st_mtime.unsigned_abs());
+        let second = if stat.st_mtime < 0 {
+            UNIX_EPOCH - seconds
+        } else {
+            UNIX_EPOCH + seconds
+        };
         Ok(Self {
-            is_folder: meta.is_dir(),
-            modified: meta.modified()?,
-            access: [meta.mode(), meta.uid(), meta.gid()],
-            content: (meta.ino(), meta.len(), meta.ctime(), meta.ctime_nsec()),
+            is_folder: stat.st_mode & SFlag::S_IFMT.bits() == SFlag::S_IFDIR.bits(),
+            modified: second + Duration::from_nanos(stat.st_mtime_nsec.unsigned_abs()),
+            access: [stat.st_mode, stat.st_uid, stat.st_gid],
+            content: (stat.st_ino, stat.st_size, stat.st_ctime, stat.st_ctime_nsec),
         })
     }
 

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -14,11 +14,11 @@ use meson_core::definition::PYTHON_ENVIRONMENT;
 use meson_core::resources::Resources;
 use meson_protocol::task::TaskPayload;
 use nix::unistd::Uid;
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use super::channel::Server;
 use super::files::{Files, Keeps};
-use super::{Key, Python, Reuse, idle, split_variables};
+use super::{Key, Python, Reuse, Variables, idle, split_variables};
 use crate::layout::Layout;
 use crate::process::Program;
 use crate::process::children::ChildProcesses;
@@ -111,18 +111,18 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Home {
-    /// Returns the process if it still runs and has the variables of `program`. Otherwise starts one.
+    /// Returns the process if it still runs and has the variables of `request`. Otherwise starts one.
     ///
     /// # Errors
     /// The process cannot be started.
-    pub fn take_process(
+    pub(crate) fn take_process(
         &self,
-        program: &Program,
+        request: &Request<'_>,
         task: &str,
         children: &ChildProcesses,
         memory: impl FnOnce() -> MemoryLimit,
     ) -> io::Result<WarmProcess> {
-        let environment = Key::of(&split_variables(program).1);
+        let environment = request.environment;
         let kept = lock(&self.process).take();
         let kept = kept.filter(|it| it.environment == environment && it.server.process.runs());
         if let Some(mut kept) = kept {
@@ -131,7 +131,7 @@ impl Home {
             kept.server.process.begin_attempt(kept.was_quiet);
             return Ok(kept);
         }
-        let mut program = program.clone();
+        let mut program = request.program.clone();
         "meson.warm".clone_into(&mut program.argv[2]);
         program.read_only.clear();
         Ok(WarmProcess {
@@ -150,15 +150,34 @@ impl Home {
     }
 }
 
-/// Returns the request that starts an attempt. `is_measured`: the executor knows the memory of the process.
-pub fn request(program: &Program, is_measured: bool) -> Value {
-    let protects = Uid::effective().is_root() && can_protect_folders();
-    json!({
-        "variables": split_variables(program).0,
-        "protects": protects,
-        "is_measured": is_measured,
-        "read_only": if protects { &program.read_only[..] } else { &[] },
-    })
+/// Starts an attempt.
+#[derive(Serialize)]
+pub(crate) struct Request<'a> {
+    variables: Variables<'a>,
+    protects: bool,
+    /// Whether the executor knows the memory of the process.
+    pub(crate) is_measured: bool,
+    read_only: &'a [PathBuf],
+    /// Of the variables that a running process cannot take over.
+    #[serde(skip)]
+    environment: Key,
+    #[serde(skip)]
+    program: &'a Program,
+}
+
+impl<'a> Request<'a> {
+    pub(crate) fn new(program: &'a Program) -> Self {
+        let protects = Uid::effective().is_root() && can_protect_folders();
+        let (variables, others) = split_variables(program);
+        Self {
+            variables,
+            protects,
+            is_measured: false,
+            read_only: if protects { &program.read_only } else { &[] },
+            environment: Key::of(&others),
+            program,
+        }
+    }
 }
 
 impl idle::Process for Home {

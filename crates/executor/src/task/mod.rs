@@ -68,6 +68,7 @@ use crate::secrets::Secrets;
 use crate::settings::Settings;
 use crate::storage::Storage;
 
+pub use program::Inherited;
 pub use retention::Retention;
 
 /// The state that all workers share.
@@ -77,6 +78,7 @@ pub struct Context {
     pub children: ChildProcesses,
     pub memory: MemoryLimiter,
     pub reuse: Reuse,
+    pub inherited: Inherited,
     pub http: Clients,
     pub storage: Storage,
     /// Uploads of logs, which may continue after the end of a task.
@@ -374,8 +376,8 @@ impl Attempt<'_> {
                     collect::outputs(self, secrets).await
                 };
                 let collected = tokio::select! {
-                                    collected = collect => collected,
-                                    () = training.ends_uploads(stop) => return killed(usage),
+                    collected = collect => collected,
+                    () = training.ends_uploads(stop) => return killed(usage),
                 };
                 match collected {
                     Ok(outputs) => Outcome::Completed(Box::new(TaskResult {

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use meson_core::definition::IN_IMAGE;
+use meson_core::ids::RunId;
 use meson_core::run::{LaunchKind, LaunchSpec};
 use meson_protocol::shell;
 
@@ -18,9 +19,41 @@ use crate::logs::capture::Log;
 use crate::process::{Program, which};
 use crate::python;
 use crate::render::{LocalArtifacts, Quoting, render};
+use crate::settings::Settings;
 use crate::spark::{self, find::Spark};
 
 type Env = BTreeMap<String, String>;
+
+/// The variables of the executor and of the user's shell, with the shell's file from which they were last computed.
+#[derive(Default)]
+pub struct Inherited(Mutex<Option<(Vec<u8>, Env)>>);
+
+impl Inherited {
+    fn of(&self, run: &RunId, settings: &Settings) -> Env {
+        let file = settings
+            .shells
+            .as_ref()
+            .map(|it| shell::content(it, run))
+            .unwrap_or_default();
+        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        last.take_if(|(known, _)| *known != file);
+        let (_, env) = last.get_or_insert_with(|| {
+            let mut env = environment::inherited(std::env::vars(), &settings.sandbox);
+            let mut shell = shell::parse(&file);
+            shell.retain(|name, _| !settings.is_job || !environment::is_of_machine(name));
+            environment::add_shell(shell, &mut env);
+            (file, env)
+        });
+        env.clone()
+    }
+}
+
+/// The variables can contain passwords.
+impl std::fmt::Debug for Inherited {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Inherited").finish_non_exhaustive()
+    }
+}
 
 pub(super) struct Plan {
     pub(super) program: Program,
@@ -36,12 +69,7 @@ pub(super) async fn plan(
     layout: &Layout,
     log: &Log,
 ) -> Result<Plan, TaskFailure> {
-    let mut env = environment::inherited(std::env::vars(), &context.settings.sandbox);
-    if let Some(shells) = &context.settings.shells {
-        let mut shell = shell::read(shells, &spec.task.run);
-        shell.retain(|name, _| !context.settings.is_job || !environment::is_of_machine(name));
-        environment::add_shell(shell, &mut env);
-    }
+    let mut env = context.inherited.of(&spec.task.run, &context.settings);
     env.extend(environment::for_step(spec, artifacts, layout)?);
     // Spark divides the cores among its own tasks.
     if !matches!(spec.kind, LaunchKind::Spark { .. }) {

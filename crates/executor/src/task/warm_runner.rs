@@ -9,7 +9,7 @@ use super::supervisor::Supervisor;
 use crate::failure::Exit;
 use crate::process::Program;
 use crate::reuse::channel::Answer;
-use crate::reuse::warm::{Home, WarmProcess, request};
+use crate::reuse::warm::{Home, Request, WarmProcess};
 use crate::runner::{EndCause, RunResult};
 
 /// Runs an attempt until its function has returned, or all its processes have ended.
@@ -31,15 +31,16 @@ pub(super) async fn run(
     } = attempt;
     let resources = &payload.spec.resources;
     let _reservation = context.reuse.reserve(resources);
-    let take = || {
+    let mut request = Request::new(program);
+    let take = |request: &Request<'_>| {
         let memory = || context.memory.limit(resources.mem.0);
-        home.take_process(program, events.task(), &context.children, memory)
+        home.take_process(request, events.task(), &context.children, memory)
     };
     let write = |index: usize, bytes: &[u8]| [&logs.stdout, &logs.stderr][index].append(bytes);
-    let mut warm = take()?;
+    let mut warm = take(&request)?;
     events.started(Started { url: None }).await;
     let ended = loop {
-        let request = request(program, warm.attempts > 0);
+        request.is_measured = warm.attempts > 0;
         let server = &mut warm.server;
         let answer = async {
             match server.channel.ask(&request, &[]).await {
@@ -56,7 +57,7 @@ pub(super) async fn run(
             break ended;
         }
         drop(warm);
-        warm = take()?;
+        warm = take(&request)?;
     };
     let cause = match ended {
         Ok(answer) => {
