@@ -55,11 +55,11 @@ class Client:
         # Without a token, the cluster of a step may refuse what a context on its agent allows.
         self._may_use_context = bool(own and not os.environ.get("MESON_TOKEN"))
         self._connect(*(own or _target()))
-        self._is_default = self._is_default and not own
+        self._is_default: bool = self._is_default and not own
 
     def _connect(self, context: str | None, urls: list[str], ca: str | None, token: str | None) -> None:
         self._urls = [url.strip().rstrip("/") for url in urls]
-        self._is_default: bool = self._urls == [_local_url()]
+        self._is_default = self._urls == [_local_url()]
         self._members = Members(_config_file(f"{context}.members"), urls) if context else None
         if self._members:
             self._urls = self._members.urls()
