@@ -49,8 +49,13 @@ pub(crate) async fn meet(
         }
         if Instant::now() > until {
             let minutes = WITHIN.as_secs() / 60;
+            let missing = settings.task_folder.as_ref().and_then(|folder| {
+                (0..spec.hosts.len() as u32).find(|rank| host_of(folder, *rank).is_none())
+            });
+            let missing =
+                missing.map_or_else(|| "some tasks".to_owned(), |rank| format!("rank {rank}"));
             let mut message =
-                format!("some tasks of the gang did not start within {minutes} minutes");
+                format!("{missing} of the gang did not start within {minutes} minutes");
             if others_are_queued {
                 // A full cluster must not use up the infrastructure failures of the step.
                 message = format!("{}other Pods: {message}", Failure::DISPLACED);

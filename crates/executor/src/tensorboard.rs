@@ -16,7 +16,7 @@ use prost::Message;
 use crate::curve_names::CurveNames;
 use crate::folder::Folder;
 
-/// A search looks at this many entries, down to this depth.
+/// A search looks at this many entries in their order, and divides as many among the folders. It goes down to this depth.
 const MAX_ENTRIES: usize = 5_000;
 const MAX_DEPTH: usize = 6;
 const MAX_FILES: usize = 64;
@@ -148,20 +148,30 @@ impl EventFiles {
     /// Opens the new event files below a folder.
     pub(crate) fn search(&mut self, root: &Path) {
         // A step may delete a folder at any time.
-        let _ = self.search_in(root, &Place::default(), MAX_DEPTH, &mut MAX_ENTRIES.clone());
+        let _ = self.search_in(
+            root,
+            &Place::default(),
+            MAX_DEPTH,
+            &mut MAX_ENTRIES.clone(),
+            MAX_ENTRIES,
+        );
     }
 
+    /// A folder may read its `share` even after a data set has used up the common `budget`.
     fn search_in(
         &mut self,
         path: &Path,
         place: &Place,
         depth: usize,
         budget: &mut usize,
+        mut share: usize,
     ) -> io::Result<()> {
         let folder = Folder::open(path)?;
         let (mut folders, mut has_events) = (Vec::new(), false);
-        for entry in folder.entries()?.take(*budget) {
-            *budget -= 1;
+        let half = share / 2;
+        for entry in folder.entries()?.take(half.max(*budget)) {
+            *budget = budget.saturating_sub(1);
+            share = share.saturating_sub(1).max(half);
             let entry = entry?;
             let name = entry.file_name().to_string_lossy().into_owned();
             if entry.file_type()?.is_dir() {
@@ -178,8 +188,15 @@ impl EventFiles {
                 });
             }
         }
+        let share = share / folders.len().max(1);
         for (name, path) in folders {
-            let _ = self.search_in(&path, &place.child(&name, has_events), depth - 1, budget);
+            let _ = self.search_in(
+                &path,
+                &place.child(&name, has_events),
+                depth - 1,
+                budget,
+                share,
+            );
         }
         Ok(())
     }
@@ -231,5 +248,30 @@ impl EventFile {
         self.file.read_exact_at(&mut record, start).ok()?;
         self.offset = end;
         Some(record)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn data_sets_hide_no_other_folder() {
+        let root = tempfile::tempdir().unwrap();
+        // Each has both, so the order of the folders does not matter.
+        for part in ["a", "b"].map(|it| root.path().join(it)) {
+            for folder in ["images", "runs"] {
+                fs::create_dir_all(part.join(folder)).unwrap();
+            }
+            for number in 0..=MAX_ENTRIES {
+                fs::write(part.join(format!("images/{number}")), "").unwrap();
+            }
+            fs::write(part.join("runs/events.out.tfevents.1"), "").unwrap();
+        }
+        let mut files = EventFiles::new(0.0, CurveNames::default());
+        files.search(root.path());
+        assert_eq!(files.files.len(), 2);
     }
 }
