@@ -119,6 +119,8 @@ pub(super) struct Mesos {
     pub(super) effects: Vec<Effect>,
     /// All processes, in the order of their starts.
     pub(super) executions: Vec<Execution>,
+    /// Milliseconds for which each task stays in `TASK_STAGING`, like a job in a queue.
+    pub(super) holds_for: u64,
 }
 
 impl Mesos {
@@ -137,6 +139,7 @@ impl Mesos {
             requests: Vec::new(),
             effects: Vec::new(),
             executions: Vec::new(),
+            holds_for: 0,
         };
         mesos.start_master();
         for _ in 0..agents {
@@ -763,7 +766,10 @@ impl Mesos {
         };
         let ended = machine::Input::Ended { task, outcome };
         for (after, input) in [(short, lasts), (wait, started), (wait + ms, ended)] {
-            self.later(after, Event::Task(number, id.clone(), Box::new(input)));
+            self.later(
+                self.holds_for + after,
+                Event::Task(number, id.clone(), Box::new(input)),
+            );
         }
     }
 
