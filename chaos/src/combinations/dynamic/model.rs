@@ -164,19 +164,25 @@ impl<'a> Model<'a> {
         });
     }
 
-    /// Keeps all results, except those of the last cleanups and of the calls that these have released.
+    /// Keeps all results but those of some cleanups, and what these have released: the last cleanups, and those that follow a
+    /// repeated call which may need the released result.
     fn retry(&mut self) {
         self.is_cancelled = false;
         self.ended.retain(|_, it| matches!(it, State::Returned(_)));
-        let cleanups = self
-            .trace
-            .calls
-            .iter()
-            .rev()
-            .take_while(|it| it.is_in_handler);
-        for cleanup in cleanups.filter(|it| matches!(it.state, State::Returned(_))) {
-            self.ended
-                .retain(|_, it| ![cleanup.state, State::Returned(cleanup.argument)].contains(it));
+        let calls = &self.trace.calls;
+        let mut released = Vec::new();
+        for (at, cleanup) in calls.iter().enumerate().filter(|(_, it)| it.is_in_handler) {
+            let lease = State::Returned(cleanup.argument);
+            let mut users = calls[..at]
+                .iter()
+                .skip_while(|it| it.state != lease)
+                .skip(1);
+            let is_needed = users.any(|it| !self.ended.contains_key(&arguments(it)));
+            let is_last = calls[at..].iter().all(|it| it.is_in_handler);
+            if matches!(cleanup.state, State::Returned(_)) && (is_last || is_needed) {
+                released.extend([cleanup.state, lease]);
+            }
         }
+        self.ended.retain(|_, it| !released.contains(it));
     }
 }

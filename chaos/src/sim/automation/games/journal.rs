@@ -57,20 +57,29 @@ impl Journal {
     }
 
     fn retry(&mut self, from: Option<String>) {
-        let mut calls = std::mem::take(&mut self.calls);
-        let mut released = Vec::new();
-        for call in calls.iter().rev().take_while(|it| it.is_in_handler) {
-            if matches!(self.states[&call.id], State::Returned(_)) {
-                released.push(call.id);
-                released.extend(&call.releases);
-            }
-        }
+        let current = std::mem::take(&mut self.calls);
+        let mut calls = current.clone();
         calls.append(&mut self.earlier);
         if let Some(step) = from {
             let first = calls
                 .iter()
                 .position(|it| self.callees[it.id.0 as usize] == step);
             calls.truncate(first.unwrap_or_default());
+        }
+        let (mut released, mut repeated) = (Vec::new(), 0);
+        for (at, call) in current.iter().enumerate() {
+            let has_succeeded = matches!(self.states[&call.id], State::Returned(_));
+            let is_last = current[at..].iter().all(|it| it.is_in_handler);
+            let is_needed = current[..repeated]
+                .iter()
+                .any(|it| call.releases.contains(&it.id));
+            if has_succeeded && (is_last || is_needed) {
+                released.push(call.id);
+                released.extend(&call.releases);
+            }
+            if at >= calls.len() || !has_succeeded {
+                repeated = at;
+            }
         }
         calls.retain(|it| !released.contains(&it.id));
         self.earlier = calls;
