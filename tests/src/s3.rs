@@ -1,7 +1,7 @@
 //! A real S3 server, SeaweedFS, on free ports of the loopback address and with a folder of its own.
 
 use std::collections::BTreeMap;
-use std::io::Write;
+use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -78,7 +78,10 @@ impl S3 {
         wait_for("SeaweedFS accepts requests", DEADLINE, || {
             let ended = server.process.try_wait().expect("it is our own process");
             assert!(ended.is_none(), "SeaweedFS ended: {ended:?}");
-            TcpStream::connect(("127.0.0.1", server.ports[0])).ok()
+            // A process that another thread starts can still have the socket that tried this port.
+            let mut stream = TcpStream::connect(("127.0.0.1", server.ports[0])).ok()?;
+            stream.write_all(b"GET / HTTP/1.0\r\n\r\n").ok()?;
+            stream.read_exact(&mut [0]).ok()
         });
         let mut shell = Command::new(programs.join("weed"))
             .arg("shell")
