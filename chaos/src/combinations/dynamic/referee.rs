@@ -157,7 +157,11 @@ impl<C: Cluster> Referee<'_, C> {
             self.puppets.len() == running,
             "extra process: a call starts during the pause"
         );
-        self.ask(RunRequest::Resume).await.map(drop)
+        match self.ask(RunRequest::Resume).await {
+            // A run without further calls ends during its pause.
+            Err(_) if self.model.end().is_some() => Ok(()),
+            resumed => resumed.map(drop),
+        }
     }
 
     /// Compares the new processes with the model.
