@@ -12,7 +12,7 @@ use super::model::Model;
 pub struct Means {
     /// Whether it has real executors and a store.
     pub is_real: bool,
-    /// One of this many games waits a minute for the retention. 0: none.
+    /// One of this many games waits for the retention. 0: none.
     pub expires_in: u32,
 }
 

@@ -21,7 +21,7 @@ use super::model::Model;
 use super::source::{self, Files};
 
 /// The retention of a game that expires, and the longest time between two deletions.
-const EXPIRY: Duration = Duration::from_secs(120);
+const EXPIRY: Duration = Duration::from_mins(1 + 10);
 
 /// Plays the moves of a game, and then lets its run end. `name` must be new in the cluster. Returns the number of processes.
 ///
