@@ -23,8 +23,14 @@ pub(crate) async fn print_run(
         true => Some(client.get(&path, &[]).await?),
         false => None,
     };
+    let causes = match &view {
+        Some(view) => failures::of_run(client, &view.run, verbose).await,
+        None => String::new(),
+    };
     let error = view.and_then(|view| view.run.error);
-    show::print(json, &explanation, |it| text(it, error.as_deref(), verbose))
+    show::print(json, &explanation, |it| {
+        text(it, error.as_deref(), verbose) + causes.strip_prefix('\n').unwrap_or_default()
+    })
 }
 
 pub(crate) async fn print_step(

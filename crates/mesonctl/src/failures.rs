@@ -15,12 +15,17 @@ const MAX_STEPS: usize = 5;
 /// Maximum number of causes of a step that are shown.
 const MAX_CAUSES: usize = 8;
 
-/// Returns the causes of the steps with several failed iterations, each step after an empty line.
+/// Returns the causes of failed iterations that the error of the run does not give, each step after an empty line.
 pub(crate) async fn of_run(client: &Client, run: &RunView, verbose: bool) -> String {
     let mut failures = String::new();
+    // The error has a cause only if the iteration that ended last has failed.
+    let lacks_cause = run
+        .error
+        .as_ref()
+        .is_some_and(|it| it.ends_with(" iterations failed"));
     let failed = run.steps.iter().filter(|step| {
         let iterations = step.iterations.as_ref();
-        iterations.is_some_and(|iterations| iterations.failed > 1)
+        iterations.is_some_and(|iterations| iterations.failed > u64::from(!lacks_cause))
     });
     for step in failed.take(MAX_STEPS) {
         let causes = of_step(client, &run.id, &step.name, verbose).await;

@@ -6,7 +6,7 @@ import pytest
 from conftest import Cluster
 from project import Project
 
-from meson import Run
+from meson import Run, RunFailed
 
 CALLS = 300
 FLOW = """
@@ -79,3 +79,34 @@ def test_no_attempt_runs_twice_after_a_restart(cluster, project):
     cluster.kill_and_restart()
     assert run.wait(timeout=180, show=False).result == list(range(1, CALLS + 1))
     assert len(starts(project)) == len(set(starts(project)))
+
+
+def test_failed_loop_names_its_cause_after_a_late_success(project):
+    code = """
+        import os, time, meson
+
+        @meson.step(warm=True, retries=0)
+        def call(x, gate):
+            print("item", x)
+            assert x != 3, "bad item"
+            while x == 11 and not os.path.exists(gate):
+                time.sleep(0.02)
+
+        @meson.workflow
+        def flow(gate: str):
+            call.partial(gate=gate).map(x=list(range(12)))
+
+        if __name__ == "__main__":
+            print(flow.submit(gate=os.path.abspath("gate")).id)
+    """
+    project.write({"flow.py": code})
+    run = Run(project.run("python", "flow.py").split()[-1])
+    deadline = time.monotonic() + 180
+    while not (run._step("call")["iterations"] or {}).get("failed"):
+        assert time.monotonic() < deadline
+        time.sleep(0.02)
+    (project.folder / "gate").touch()
+    with pytest.raises(RunFailed, match=r"call\[3\]: .*bad item"):
+        run.wait(timeout=180, show=False)
+    assert "bad item" in project.run("mesonctl", "explain", run.id)
+    assert [it for it in run.logs().splitlines() if it.startswith("item")] == [f"item {x}" for x in range(12)]

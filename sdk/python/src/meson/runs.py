@@ -6,7 +6,7 @@ import sys
 import time
 
 from . import MesonError
-from ._client import takeover
+from ._client import reasons, takeover
 from ._client.run_names import resolve
 from .client import ApiError, Client, path
 from .results import StepResult
@@ -118,7 +118,7 @@ class Run:
         if view["state"] != "succeeded":
             remedy = f'\nto continue with corrected code: .with_options(from_run="{self.id}").submit(...)'
             remedy = remedy if view["state"] == "failed" else ""
-            raise RunFailed(f"run {self.id} {view['state']}: {view['error'] or 'see its page'}{remedy}\n{self.url}")
+            raise RunFailed(f"run {self.id} {view['state']}: {reasons.of_end(self._client, view)}{remedy}\n{self.url}")
         return self
 
     def cancel(self, reason: str = "", *, force: bool = False) -> None:

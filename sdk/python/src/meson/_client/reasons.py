@@ -1,8 +1,9 @@
-"""Why the steps of a run wait."""
+"""Why the steps of a run wait, or have failed."""
 
 from __future__ import annotations
 
 import time
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from .. import MesonError
@@ -46,6 +47,17 @@ class Reasons:
         new = {key: line for key, line in found.items() if key[0] in due and key not in self._explained}
         self._explained.update(new)
         return list(new.values())
+
+
+def of_end(client: Client, view: dict[str, Any]) -> str:
+    """Returns the error of a run. That of a loop lacks a cause if the iteration that ended last has succeeded."""
+    lines = [view["error"] or "see its page"]
+    if lines[0].endswith(" iterations failed"):
+        with suppress(MesonError):
+            for step in [it["name"] for it in view["steps"] if it["iterations"] and it["iterations"]["failed"]]:
+                groups = client.get(path("runs", view["id"], "steps", step, "failures"))["groups"]
+                lines += [f"  {step}[{it['iteration']}]: {it['cause']}" for it in groups[:3]]
+    return "\n".join(lines)
 
 
 def _lines(run: dict[str, Any]) -> Iterator[tuple[tuple[str, str], str]]:
