@@ -371,6 +371,25 @@ fn some_steps_cannot_be_skipped() {
 }
 
 #[test]
+fn repeat_checks_its_condition_after_a_skip_and_a_retry() {
+    for (until, next) in [
+        ("round >= 1", "b"),
+        ("round >= 2", "a:1"),
+        ("a.out > 5", "a:1"),
+    ] {
+        let flow = seq([repeat(step("a").retries(0), until, 5), step("b")]);
+        let mut world = World::begin(flow.define());
+        world.fail("a:0", FailureClass::Step);
+        world.feed(skip(&world, "a", Some(&[0])));
+        world.feed(Input::Retry {
+            from: None,
+            after: None,
+        });
+        assert_eq!(world.live_names(), [next], "{until}");
+    }
+}
+
+#[test]
 fn error_of_an_expression_names_the_skipped_step() {
     let flow = seq([step("a"), when("a.out > 3", step("b"), None)]);
     let mut world = World::begin(flow.define());

@@ -97,7 +97,9 @@ impl Transition<'_> {
                     Err(error) => self.end(instance, Err(format!("when: {error}").into())),
                 }
             }
-            NodeKind::Repeat { body, .. } => self.enter_repeat(instance, *body, known),
+            NodeKind::Repeat { body, until, .. } => {
+                self.enter_repeat(instance, *body, until, known)
+            }
         }
     }
 

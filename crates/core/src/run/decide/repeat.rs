@@ -12,6 +12,7 @@ impl Transition<'_> {
         &mut self,
         instance: Instance,
         body: NodeId,
+        until: &Expression,
         known: Option<GroupProgress>,
     ) {
         let (round, base) = match known {
@@ -22,9 +23,10 @@ impl Transition<'_> {
             node: body,
             path: instance.path.child(round),
         };
-        // After a retry of the run: if the current round is done, the loop had reached its limit of
-        // rounds. It gets the full number of rounds again.
-        if self.state().is_done(&inside) {
+        // After a retry, the round is done if the loop had reached its limit, or if a user has skipped the rest of it.
+        // A loop that must go on gets the full number of rounds again.
+        let is_done = self.state().is_done(&inside);
+        if is_done && !matches!(self.holds(until, &inside), Ok(true)) {
             return self.next_round(
                 instance,
                 body,
@@ -33,9 +35,12 @@ impl Transition<'_> {
             );
         }
         self.emit(RunEvent::Entered {
-            instance,
+            instance: instance.clone(),
             group: GroupProgress::Repeat { round, base },
         });
+        if is_done {
+            return self.end(instance, Ok(()));
+        }
         self.queue.push_back(Task::Enter(inside));
     }
 
