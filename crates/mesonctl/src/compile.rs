@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use meson_artifacts::Digest;
 use meson_artifacts::bundle::{self, Packing};
 use meson_core::definition::{Definition, Step, StepKind};
+use meson_core::run::RunCode;
 use meson_core::version::ClusterVersion;
 use meson_dsl::{Compiled, History, Options, Warning, compile_path};
 use meson_protocol::api::ClusterView;
@@ -29,9 +30,14 @@ pub(crate) struct Workflow {
     pub(crate) warnings: Vec<Warning>,
     /// Values for parameters that the command line does not set.
     pub(crate) params: BTreeMap<String, Value>,
-    /// The digests that `--from` compares.
-    pub(crate) code: meson_core::run::RunCode,
     source: Source,
+}
+
+pub(crate) struct Uploaded {
+    /// The digest of the bundle, or `None` for a workflow without files.
+    pub(crate) bundle: Option<String>,
+    /// The digests that `--from` compares.
+    pub(crate) code: RunCode,
 }
 
 /// Where the files of a workflow are.
@@ -41,6 +47,7 @@ enum Source {
     Packed {
         bundle: PathBuf,
         uploads: Vec<PathBuf>,
+        code: RunCode,
         _folder: TempDir,
     },
 }
@@ -97,7 +104,6 @@ pub(crate) async fn compile(
         files: compiled.files,
         warnings: compiled.warnings,
         params: BTreeMap::new(),
-        code: BTreeMap::new(),
         source: Source::Folder(folder.to_owned()),
     })
 }
@@ -124,10 +130,10 @@ pub(crate) fn packed((answer, folder): (Answer, TempDir)) -> Workflow {
         files: answer.files,
         warnings: Vec::new(),
         params: answer.params,
-        code: answer.code,
         source: Source::Packed {
             bundle: answer.bundle,
             uploads: answer.uploads,
+            code: answer.code,
             _folder: folder,
         },
     }
@@ -215,8 +221,8 @@ impl Workflow {
         Err(Failure::input(error.to_string()))
     }
 
-    /// Uploads the files. Returns the digest of the bundle, or `None` for a workflow without files.
-    pub(crate) async fn upload(&self, client: &Client) -> Result<Option<String>, Failure> {
+    /// Uploads the files.
+    pub(crate) async fn upload(&self, client: &Client) -> Result<Uploaded, Failure> {
         // A coordinator of an earlier release would ignore the new fields, and store confined data anywhere.
         if self.definition.needs() >= ClusterVersion::V4 {
             let cluster: ClusterView = client.get("/v1/cluster", &[]).await?;
@@ -246,8 +252,16 @@ impl Workflow {
                     .to_vec()
             }
         };
+        let code = match &self.source {
+            Source::Packed { code, .. } => code.clone(),
+            Source::Folder(_) if self.files.is_empty() => RunCode::new(),
+            Source::Folder(_) => {
+                let files = bundle::digests(&bytes).map_err(|error| failed(error.to_string()))?;
+                crate::code::describe(&self.definition, &files)
+            }
+        };
         if self.files.is_empty() {
-            return Ok(None);
+            return Ok(Uploaded { bundle: None, code });
         }
         let digest = Digest::of(&bytes).to_string();
         client
@@ -257,6 +271,7 @@ impl Workflow {
                 bytes,
             )
             .await?;
-        Ok(Some(digest))
+        let bundle = Some(digest);
+        Ok(Uploaded { bundle, code })
     }
 }

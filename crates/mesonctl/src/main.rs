@@ -34,6 +34,7 @@ mod checkpoint;
 mod client;
 mod clock;
 mod cluster;
+mod code;
 #[cfg(test)]
 #[path = "../../../docs/reference/commands.rs"]
 mod commands;

@@ -41,7 +41,7 @@ pub(crate) async fn deploy(
     warn(&compiled.warnings);
     let path = workflow_path(&compiled.definition.name)?;
     Shell::of(client).await?.give_to_all(&compiled.definition)?;
-    let bundle = compiled.upload(client).await?;
+    let bundle = compiled.upload(client).await?.bundle;
     let request = DeployWorkflow {
         definition: crate::compile::readable(client, compiled.definition).await?,
         bundle,

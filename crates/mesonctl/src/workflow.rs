@@ -181,12 +181,12 @@ pub(crate) async fn send(
     if let Some(id) = &id {
         shell.give(Receiver::Run(id))?;
     }
-    let bundle = compiled.upload(client).await?;
+    let uploaded = compiled.upload(client).await?;
     arguments.upload(client, definition).await?;
     let mut request = SubmitRun {
         id,
         params: arguments.values,
-        bundle,
+        bundle: uploaded.bundle,
         force: options.force,
         tags: options.tags.clone(),
         key: options.key.clone(),
@@ -195,7 +195,7 @@ pub(crate) async fn send(
     };
     options
         .from
-        .add_to(client, &mut request, compiled.code)
+        .add_to(client, &mut request, uploaded.code)
         .await?;
     let accepted: RunAccepted = client.post("/v1/runs", &request).await?;
     if request.id.is_none() {

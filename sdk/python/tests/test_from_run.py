@@ -298,6 +298,28 @@ def test_corrected_command_continues_from_its_checkpoint(project):
     assert "train: continued from checkpoint 1" in done.stderr
 
 
+def test_checkpoint_without_python_survives_new_code_but_not_new_data(project):
+    script = """
+    : >"$MESON_CHECKPOINT/state"
+    : >"$MESON_SAVE"
+    while [ -e "$MESON_SAVE" ]; do sleep 0.02; done
+    """
+    flow = "command('sh train.sh', name = 'train', files = ['train.sh', 'data.txt'], retries = 0)"
+    project.write({"w.star": f"workflow(name = 'in-shell', flow = {flow})", "train.sh": f"{script}false"})
+    project.write({"data.txt": "1"})
+    project.run("mesonctl", "deploy", "w.star")
+
+    def train_from(run):
+        return project.start("mesonctl", "run", "w.star", "--from", run, "--wait").stdout
+
+    direct, deployed = (project.error("mesonctl", "run", it, "--wait").split()[0] for it in ("w.star", "in-shell"))
+    project.write({"train.sh": script})
+    assert "continued from checkpoint 1" in train_from(direct)
+    project.write({"data.txt": "2"})
+    assert "not reused: files changed" in train_from(direct)
+    assert "--keep-checkpoints" in train_from(deployed)
+
+
 def test_running_deleted_and_foreign_runs_are_refused(project):
     text = "workflow(name = {!r}, owner = {!r}, flow = wait_for('never', name = 'wait'))"
     files = {"own": ("waits", "ads"), "owner": ("waits", "search"), "name": ("other", "ads")}

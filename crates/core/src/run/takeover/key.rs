@@ -142,7 +142,8 @@ impl Key {
             _ => return None,
         };
         let Some(found) = header.code.get(&name).filter(|_| has_code) else {
-            self.code
+            // Any of them can be data.
+            self.inputs
                 .insert("files of the workflow".to_owned(), digest(&header.bundle));
             return None;
         };
