@@ -51,6 +51,8 @@ impl RealCluster {
             puppets: Puppets::listen(&home.path().join("puppet.sh")).await?,
             http: reqwest::Client::builder()
                 .no_proxy()
+                // The server closes an idle connection after five seconds, even if a request is on its way.
+                .pool_idle_timeout(Duration::from_secs(1))
                 .tls_certs_only([])
                 .build()?,
             programs: programs.to_owned(),
