@@ -2,18 +2,14 @@
 //! they start.
 //!
 //! ```text
-//!  adapter ═ inputs ═► Tasks ───────► Machine::decide ──► actions
-//!    ▲                  │   ▲                                │
-//!    └──── outputs ─────┘   └──── TaskEvent ───── attempts ◄─┘
-//!                                                 │
-//!                prepare (bundle, inputs) → run (process, container, Spark)
-//!                → outputs → uploads → terminal status update
+//!  adapter ── start, stop ──► Tasks ──► worker ──► attempt
+//!     ▲                                               │  prepare (bundle, inputs)
+//!     │                                               │  launch (cold, forked, warm, container)
+//!     └──── TaskEvent, at the end with an Outcome ────┘  collect (outputs, uploads)
 //! ```
 //!
-//! * `tasks`: the loop that runs all tasks. Its adapters are [`agent`] for a Mesos agent, and [`job`] for one task in a
-//!   Slurm job, or in a Kubernetes Pod ([`pod`]). [`gang`]: finds the other Pods of a gang.
-//! * [`machine`]: the life of each task as a pure state machine. It keeps the status updates that the agent has
-//!   not acknowledged.
+//! * [`adapters`]: for a Mesos agent, a Slurm job and a Kubernetes Pod. [`gang`]: finds the other Pods of a gang.
+//! * `tasks`: the loop that runs all tasks. [`outcome`]: their results. `messages`: their progress, over HTTP.
 //! * [`worker`]: runs further attempts in the same task. [`window`]: those that it gets ahead. `broker`: its requests.
 //!   `leftovers`: deletes their files in a Pod.
 //! * [`task`]: runs one attempt, from its folder to its result. It uses [`environment`] and [`outputs`].
@@ -22,21 +18,23 @@
 //! * [`storage`], [`downloads`], [`uploads`], [`logs`], [`report`], [`coordinators`]: bundles, artifacts, logs and reports, and the requests to
 //!   coordinators for them.
 //! * `metrics`, `tensorboard`: the curves of a training. `folder`: safe access to folders that a running step can change.
+//!   [`changes`]: waits for such a change.
 //! * [`library`]: the Python package and the functions for R that steps can use. [`python`]: the packages of Python steps.
 //!   `models`: the lasting folder for their downloads.
 //! * [`reuse`]: Python processes that serve several attempts. `stacks`: where the Python processes of a step are.
 //! * [`secrets`]: fetches the secrets of a step. [`masking`]: hides them in text.
 //! * [`settings`]: the configuration, from environment variables. `gpus`: chooses and measures the GPUs of an attempt.
 //!
-//! Imports point down this list: `job`, `agent`; `tasks`; `worker`; `broker`; `pod`, `leftovers`, `window`; `task`; `docker`, `spark`, `reuse`, `storage`; `downloads`, `uploads`; `metrics`, `stacks`; `logs`, `report`, `tensorboard`, `transfers`, `outputs`,
-//! `secrets`, `python`, `gang`, `gpus`; `models`; `environment`, `settings`, `coordinators`; `process`, `render`; `runner`, `layout`, `retry`; `machine`,
-//! `progress`; `failure`, `folder`, `library`, `masking`.
+//! Imports point down this list: `adapters`; `tasks`; `worker`; `broker`; `messages`, `leftovers`, `window`; `task`; `docker`, `spark`, `reuse`, `storage`; `downloads`, `uploads`; `metrics`, `stacks`; `logs`, `report`, `tensorboard`, `transfers`, `outputs`,
+//! `secrets`, `python`, `gang`, `gpus`; `models`; `environment`, `settings`, `coordinators`; `process`, `render`; `runner`, `layout`, `retry`; `outcome`,
+//! `progress`; `changes`, `failure`, `folder`, `library`, `masking`.
 //!
 //! All asynchronous code runs on the thread that `main` starts on. Processes must be started on this thread:
 //! the kernel kills them when the *thread* that started them ends.
 
-pub mod agent;
+pub mod adapters;
 mod broker;
+pub mod changes;
 pub mod coordinators;
 mod curve_names;
 pub mod docker;
@@ -48,18 +46,17 @@ mod fixtures;
 mod folder;
 mod gang;
 mod gpus;
-pub mod job;
 pub mod layout;
 mod leftovers;
 pub mod library;
 pub mod logs;
-pub mod machine;
 pub mod masking;
+mod messages;
 mod meter;
 mod metrics;
 mod models;
+pub mod outcome;
 pub mod outputs;
-pub mod pod;
 pub mod process;
 pub mod progress;
 pub mod python;

@@ -9,8 +9,9 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::Parser;
-use meson_executor::agent::{self, EndReason};
-use meson_executor::job::ClaimedTask;
+use meson_executor::adapters::job::ClaimedTask;
+use meson_executor::adapters::mesos::{self, EndReason};
+use meson_executor::adapters::{pod, slurm};
 use meson_executor::process::children::ChildProcesses;
 use meson_executor::process::guard;
 use meson_executor::process::memory::MemoryLimiter;
@@ -18,8 +19,9 @@ use meson_executor::reuse::Reuse;
 use meson_executor::settings::Settings;
 use meson_executor::storage::Storage;
 use meson_executor::task::{Context, Retention};
-use meson_executor::{coordinators, docker, library, pod};
+use meson_executor::{coordinators, docker, library};
 use meson_protocol::folder::{Claim, TaskFolder};
+use meson_protocol::pod::EndState;
 use tokio_util::task::TaskTracker;
 use tracing_subscriber::EnvFilter;
 
@@ -177,13 +179,16 @@ impl Job {
         };
         fork_guard(&instance)?;
         let runtime = runtime()?;
-        let succeeded = runtime.block_on(async {
-            let Some(task) = ClaimedTask::claim(self.folder.clone(), &claim)? else {
-                return Ok(true);
+        let state = runtime.block_on(async {
+            let Some(task) = ClaimedTask::claim(&self.folder, &claim)? else {
+                return Ok(EndState::Finished);
             };
             let context = Arc::new(context(settings)?);
             let _ = context.host.set(self.host);
-            task.run(context).await
+            match self.in_pod {
+                true => pod::run(task, context).await,
+                false => slurm::run(task, self.folder, context).await,
+            }
         });
         runtime.shutdown_timeout(Duration::from_millis(200));
         if self.scratch.is_some()
@@ -192,7 +197,7 @@ impl Job {
             tracing::debug!(folder = %work.display(), %error, "cannot delete the scratch folder");
         }
         // Slurm then shows the job as failed, too.
-        Ok(if succeeded? {
+        Ok(if state? == EndState::Finished {
             ExitCode::SUCCESS
         } else {
             ExitCode::FAILURE
@@ -221,7 +226,7 @@ async fn serve(settings: Settings) -> anyhow::Result<EndReason> {
         let settings = context.settings.clone();
         async move { docker::cleanup::remove_predecessors(&settings).await }
     });
-    let reason = agent::run(Arc::new(context)).await;
+    let reason = mesos::run(Arc::new(context)).await;
     cleanup.abort();
     reason
 }
@@ -240,6 +245,7 @@ fn context(settings: Settings) -> anyhow::Result<Context> {
         log_uploads: TaskTracker::new(),
         retention: Retention::default(),
         inherited: Default::default(),
+        changes: Default::default(),
         host: Default::default(),
         ends_soon: Default::default(),
         settings,

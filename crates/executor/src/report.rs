@@ -12,11 +12,12 @@ use meson_protocol::files::open_file;
 use meson_protocol::report::{MAIN, MAX_FILE_BYTES, MAX_FILES, media_type};
 use tokio::time::{sleep, timeout};
 
+use crate::changes::{Changes, WRITTEN};
 use crate::coordinators::{Coordinators, REQUEST_TIMEOUT, short_body};
 use crate::folder::Folder;
 use crate::masking::Masker;
 
-/// Pause between two searches for changed files.
+/// The shortest pause between two searches for changed files.
 const READ_EVERY: Duration = Duration::from_secs(2);
 /// After the end of the step, the last changes must be uploaded within this time.
 const FINISH_WITHIN: Duration = Duration::from_secs(10);
@@ -47,10 +48,12 @@ impl Report {
     }
 
     /// Uploads changed files until it is dropped.
-    pub async fn follow(&mut self) -> Infallible {
+    pub async fn follow(&mut self, changes: &Changes) -> Infallible {
+        sleep(READ_EVERY).await;
         loop {
-            sleep(READ_EVERY).await;
+            let change = changes.next(&self.folder, WRITTEN, 5 * READ_EVERY);
             self.upload().await;
+            tokio::join!(change, sleep(READ_EVERY));
         }
     }
 

@@ -1,30 +1,29 @@
 //! The interface between the worker of a task and the code that runs its process or container: stop requests
 //! go in, events and a result come out.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use meson_protocol::task::{Started, Usage};
+use meson_core::ids::TaskId;
+use meson_protocol::task::{ExecutorMessage, Started, Usage};
 use tokio::sync::{mpsc, watch};
-use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
-use crate::failure::Exit;
-use crate::machine::Outcome;
+use crate::failure::{Exit, TaskFailure};
+use crate::outcome::Outcome;
 use crate::progress::Progress;
 
-/// The pause between two events with the resource usage of an attempt.
-const USAGE_EVERY: Duration = Duration::from_secs(5);
+/// The time between SIGTERM and SIGKILL if neither the kill request nor the task sets it.
+pub const DEFAULT_GRACE: Duration = Duration::from_secs(5);
 
 /// An event of a task. The loop of the executor receives it with the id of the task.
 #[derive(Debug)]
 pub enum TaskEvent {
     /// The process or the container runs.
     Started(Started),
-    /// This event may be dropped: a newer one follows.
-    Progress(Progress),
-    /// The usage until now. This event may be dropped: a newer one follows.
-    Usage(Usage),
+    /// Progress or usage. This event may be dropped: a newer one follows.
+    Message(ExecutorMessage),
     /// The attempt has ended, and none of its processes is left.
     Ended(Outcome),
 }
@@ -33,6 +32,9 @@ pub enum TaskEvent {
 #[derive(Debug, Clone)]
 pub struct EventSender {
     task: String,
+    id: TaskId,
+    /// The number of the last message.
+    sequence: Arc<AtomicU64>,
     events: mpsc::Sender<(String, TaskEvent)>,
     /// The last progress that the step has written itself.
     step_progress: Arc<Mutex<Option<Progress>>>,
@@ -42,9 +44,11 @@ pub struct EventSender {
 }
 
 impl EventSender {
-    pub fn new(task: String, events: mpsc::Sender<(String, TaskEvent)>) -> Self {
+    pub fn new(task: &TaskId, events: mpsc::Sender<(String, TaskEvent)>) -> Self {
         Self {
-            task,
+            task: task.to_string(),
+            id: task.clone(),
+            sequence: Arc::default(),
             events,
             step_progress: Arc::default(),
             url: Arc::default(),
@@ -79,25 +83,30 @@ impl EventSender {
         self.send(TaskEvent::Ended(outcome)).await;
     }
 
-    /// Drops the event if the channel is full.
-    fn try_send(&self, event: TaskEvent) {
+    /// Drops the message if the channel is full.
+    fn try_send(&self, message: impl FnOnce(TaskId, u64) -> ExecutorMessage) {
+        let sequence = self.sequence.fetch_add(1, Ordering::Relaxed) + 1;
+        let event = TaskEvent::Message(message(self.id.clone(), sequence));
         let _ = self.events.try_send((self.task.clone(), event));
     }
 
     pub fn usage(&self, usage: Usage) {
-        self.try_send(TaskEvent::Usage(usage));
+        self.try_send(|task, sequence| ExecutorMessage::Usage {
+            task,
+            sequence,
+            usage,
+        });
     }
 
     /// Sends progress that the step has written to `MESON_PROGRESS`.
     pub fn step_progress(&self, mut progress: Progress) {
         progress.url.clone_from(&lock(&self.url));
         *lock(&self.step_progress) = Some(progress.clone());
-        self.try_send(TaskEvent::Progress(progress));
+        self.progress(progress);
     }
 
-    /// Sends the progress of a download or upload.
-    pub fn transfer_progress(&self, progress: Progress) {
-        self.try_send(TaskEvent::Progress(progress));
+    pub fn progress(&self, progress: Progress) {
+        self.try_send(|task, sequence| progress.into_message(task, sequence));
     }
 
     /// Sends progress of the Spark driver. If the step writes its own progress, only a new URL is sent.
@@ -117,7 +126,7 @@ impl EventSender {
                 ..step
             };
         }
-        self.try_send(TaskEvent::Progress(progress));
+        self.progress(progress);
     }
 }
 
@@ -164,6 +173,24 @@ pub enum EndCause {
     TimedOut,
     /// The executor stopped it because of its memory. Contains the message for the user.
     OutOfMemory(String),
+    /// The executor can no longer watch it.
+    Lost(TaskFailure),
+}
+
+/// The processes or the container of an attempt, as its supervisor sees them.
+pub(crate) trait Supervised {
+    /// Waits until it ends by itself. A cancelled call loses nothing.
+    async fn ended(&mut self) -> EndCause;
+    /// Sends SIGTERM, and SIGKILL after the grace period. A further stop request can shorten it.
+    async fn terminate(&mut self, grace: Duration, stop: &mut StopSignal);
+    /// Measures it now, in case it ends before a regular sample.
+    async fn sample(&mut self);
+    /// Returns whether [`Self::excess_memory`] must be called regularly.
+    fn is_watched(&self) -> bool;
+    /// Returns the memory of the step if it was above the limit for too long. Each call counts as a sample.
+    async fn excess_memory(&mut self) -> Option<u64>;
+    /// Returns the usage until now. `wall` is the time since the start.
+    fn usage(&self, wall: Duration) -> Usage;
 }
 
 /// The result of running a process or a container.
@@ -197,11 +224,4 @@ pub async fn wait_until(time: Option<Instant>) {
         Some(time) => sleep_until(time).await,
         None => std::future::pending().await,
     }
-}
-
-/// Returns the ticks at which a runner reports the usage of its attempt.
-pub fn usage_ticks() -> Interval {
-    let mut ticks = interval_at(Instant::now() + USAGE_EVERY, USAGE_EVERY);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    ticks
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use meson_protocol::task::{ExecutorMessage, TaskPayload, TaskResult};
+use meson_protocol::task::TaskPayload;
 use meson_protocol::worker::WorkerAnswer;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
@@ -16,8 +16,8 @@ use tokio::time::{Instant, sleep};
 use crate::broker::{Broker, SharedWindow};
 use crate::coordinators::Coordinators;
 use crate::leftovers::Leftovers;
-use crate::machine::Outcome;
-use crate::pod;
+use crate::messages;
+use crate::outcome::Outcome;
 use crate::runner::{EventSender, StopSignal, TaskEvent};
 use crate::task::{self, Context};
 
@@ -66,11 +66,6 @@ struct Ended {
 }
 
 impl Ended {
-    fn result(&mut self) -> &mut TaskResult {
-        let (Outcome::Completed(result) | Outcome::Killed(result)) = &mut self.outcome;
-        result
-    }
-
     /// Returns the result for the broker. `None`: it goes through the resource manager.
     fn success(&self) -> Option<Bytes> {
         let Outcome::Completed(result) = &self.outcome else {
@@ -101,12 +96,12 @@ impl Worker {
                         () = Box::pin(self.run_window(&window, payload, &mut last)) => {}
                         () = broker.send_reports(&window) => {}
                     }
-                    window.lock().conclude(last.result());
+                    window.lock().conclude(last.outcome.result());
                     break;
                 }
                 Some(WorkerAnswer::Leave { is_committed: true }) => {
                     // The attempt has no right to store them any more.
-                    last.result().outputs.clear();
+                    last.outcome.result().outputs.clear();
                     break;
                 }
                 _ => break,
@@ -160,7 +155,7 @@ impl Worker {
         }
         *payload = next;
         let mut ended = self.attempt(payload, None).await;
-        ended.result().attempt = Some(payload.spec.task.clone());
+        ended.outcome.result().attempt = Some(payload.spec.task.clone());
         ended
     }
 
@@ -185,14 +180,13 @@ async fn attempt(
     stop: &mut StopSignal,
     events: Option<&EventSender>,
 ) -> (Outcome, bool) {
-    let task = &payload.spec.task;
     let (sender, mut received) = mpsc::channel(EVENT_QUEUE);
     let (stop_attempt, signal) = StopSignal::new();
-    let sender = EventSender::new(task.to_string(), sender);
+    let sender = EventSender::new(&payload.spec.task, sender);
     let payload_of_run = Box::new(payload.clone());
     // It deletes the files of the attempt after its last event.
     tokio::spawn(task::run(context.clone(), payload_of_run, signal, sender));
-    let (mut messages, mut sequence) = (None, 0);
+    let mut messages = None;
     loop {
         let event = tokio::select! {
             event = received.recv() => event.map(|(_, event)| event),
@@ -201,33 +195,19 @@ async fn attempt(
                 continue;
             }
         };
-        sequence += 1;
-        let message = match (event, events) {
+        match (event, events) {
             (None, _) => return (Outcome::panicked(), true),
             (Some(TaskEvent::Ended(outcome)), _) => {
                 return (outcome, stop_attempt.borrow().is_some());
             }
-            (Some(event), Some(events)) => {
-                events.send(event).await;
-                continue;
+            (Some(event), Some(events)) => events.send(event).await,
+            (Some(TaskEvent::Started(_)), None) => {}
+            (Some(TaskEvent::Message(message)), None) => {
+                let connect = || messages::sender(&context.http, payload);
+                if let Some(to) = messages.get_or_insert_with(connect) {
+                    let _ = to.try_send(message);
+                }
             }
-            (Some(TaskEvent::Started(_)), None) => continue,
-            (Some(TaskEvent::Progress(progress)), None) => {
-                progress.into_message(task.clone(), sequence)
-            }
-            (Some(TaskEvent::Usage(usage)), None) => ExecutorMessage::Usage {
-                task: task.clone(),
-                sequence,
-                usage,
-            },
-        };
-        if messages.is_none() {
-            let coordinators = Coordinators::of(&context.http, payload, &task.to_string());
-            messages = coordinators.ok().map(pod::send_messages);
-        }
-        // Messages may get lost.
-        if let Some(to) = &messages {
-            let _ = to.try_send(message);
         }
     }
 }

@@ -1,7 +1,8 @@
 //! Processes that a story ends itself.
 
 use meson_core::ids::TaskId;
-use meson_executor::machine::{Input, Outcome};
+use meson_executor::adapters::mesos::machine::Input;
+use meson_executor::outcome::Outcome;
 use meson_protocol::task::TaskResult;
 
 use super::{DELAY, Event, Mesos};

@@ -1,6 +1,7 @@
 //! Drives the real [`Window`] of a simulated worker.
 
-use meson_executor::machine::{Input, Outcome};
+use meson_executor::adapters::mesos::machine::Input;
+use meson_executor::outcome::Outcome;
 use meson_executor::window::Window;
 use meson_mesos::types::TaskId as MesosTaskId;
 use meson_protocol::task::TaskResult;

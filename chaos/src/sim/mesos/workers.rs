@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use meson_core::ids::TaskId;
-use meson_executor::machine::{Input, Outcome};
+use meson_executor::adapters::mesos::machine::Input;
+use meson_executor::outcome::Outcome;
 use meson_mesos::types::{ContainerId, TaskId as MesosTaskId};
 use meson_protocol::{
     task::{TaskPayload, TaskResult},

@@ -38,7 +38,7 @@ use tokio::time::{Instant, sleep, timeout};
 use usage::UsageMeter;
 
 use crate::failure::Exit;
-use crate::runner::StopSignal;
+use crate::runner::{EndCause, StopSignal, Supervised};
 
 /// If processes do not end within this time after SIGKILL, the executor continues without them.
 const KILL_WITHIN: Duration = Duration::from_secs(10);
@@ -235,29 +235,6 @@ impl StepProcess {
         }
     }
 
-    /// Sends SIGTERM to all processes, and SIGKILL after the grace period. A further stop request can shorten it.
-    pub async fn terminate(&mut self, grace: Duration, stop: &mut StopSignal) {
-        let mut deadline = Instant::now() + grace;
-        let _ = killpg(Pid::from_raw(self.pid), Signal::SIGTERM);
-        for stat in self.members().await {
-            if stat.group != self.pid {
-                let _ = kill(Pid::from_raw(stat.pid), Signal::SIGTERM);
-            }
-            // A stopped process runs its handler only when it continues.
-            let _ = kill(Pid::from_raw(stat.pid), Signal::SIGCONT);
-        }
-        let mut pause = Duration::from_millis(5);
-        while !self.members().await.is_empty() && Instant::now() < deadline {
-            tokio::select! {
-                () = sleep(pause.min(deadline - Instant::now())) => {}
-                _ = self.child_ended.recv() => {}
-                grace = stop.requested() => deadline = deadline.min(Instant::now() + grace),
-            }
-            pause = (pause * 2).min(Duration::from_millis(100));
-        }
-        self.kill_all().await;
-    }
-
     /// Kills the remaining processes, and returns the usage of all. The first process must have ended.
     pub async fn finish(mut self) -> Finished {
         let left_behind = if self.children.may_have_orphans(Some(self.pid)) {
@@ -285,40 +262,10 @@ impl StepProcess {
         Finished { usage, left_behind }
     }
 
-    /// Samples the first process now. This measures processes that end before the next regular sample.
-    pub fn sample(&self) {
-        self.children.usage(self.pid, Stat::of(self.pid));
-    }
-
     /// Samples the first process and its descendants now. Returns their memory.
     pub fn sample_all(&self) -> u64 {
         self.children
             .sample_task(self.pid, &procfs::family(self.pid))
-    }
-
-    /// Returns the usage until now. `wall` is the time since the start.
-    pub fn usage(&self, wall: Duration) -> Usage {
-        self.children.usage(self.pid, None).usage(wall)
-    }
-
-    /// Returns whether [`Self::excess_memory`] must be called regularly.
-    pub fn is_watched(&self) -> bool {
-        self.memory.is_watched()
-    }
-
-    /// Returns the memory of the step if it was above the limit for too long. Each call counts as a sample.
-    pub async fn excess_memory(&mut self) -> Option<u64> {
-        let resident = self.children.usage(self.pid, None).resident_bytes();
-        if !self.memory.add_sample(resident) {
-            return None;
-        }
-        let members = self.members().await;
-        self.memory.exceeded_by(&members)
-    }
-
-    /// Returns the message for the user if the kernel killed the step because of its memory.
-    pub fn out_of_memory(&self, exit: Exit) -> Option<String> {
-        self.memory.kill_reason(exit)
     }
 
     /// Sends SIGKILL until all processes have ended. Returns how many there were at the beginning.
@@ -359,6 +306,60 @@ impl StepProcess {
         // A new process begins in the memory of the executor, so its peak is at least that of the executor.
         let own = peak_memory(nix::unistd::getpid().as_raw()).unwrap_or(0);
         peak.filter(|peak| *peak > own)
+    }
+}
+
+impl Supervised for StepProcess {
+    async fn ended(&mut self) -> EndCause {
+        let exit = self.exited().await;
+        let out_of_memory = self.memory.kill_reason(exit);
+        EndCause::Exited {
+            exit,
+            out_of_memory,
+        }
+    }
+
+    async fn terminate(&mut self, grace: Duration, stop: &mut StopSignal) {
+        let mut deadline = Instant::now() + grace;
+        let _ = killpg(Pid::from_raw(self.pid), Signal::SIGTERM);
+        for stat in self.members().await {
+            if stat.group != self.pid {
+                let _ = kill(Pid::from_raw(stat.pid), Signal::SIGTERM);
+            }
+            // A stopped process runs its handler only when it continues.
+            let _ = kill(Pid::from_raw(stat.pid), Signal::SIGCONT);
+        }
+        let mut pause = Duration::from_millis(5);
+        while !self.members().await.is_empty() && Instant::now() < deadline {
+            tokio::select! {
+                () = sleep(pause.min(deadline - Instant::now())) => {}
+                _ = self.child_ended.recv() => {}
+                grace = stop.requested() => deadline = deadline.min(Instant::now() + grace),
+            }
+            pause = (pause * 2).min(Duration::from_millis(100));
+        }
+        self.kill_all().await;
+    }
+
+    async fn sample(&mut self) {
+        self.children.usage(self.pid, Stat::of(self.pid));
+    }
+
+    fn usage(&self, wall: Duration) -> Usage {
+        self.children.usage(self.pid, None).usage(wall)
+    }
+
+    fn is_watched(&self) -> bool {
+        self.memory.is_watched()
+    }
+
+    async fn excess_memory(&mut self) -> Option<u64> {
+        let resident = self.children.usage(self.pid, None).resident_bytes();
+        if !self.memory.add_sample(resident) {
+            return None;
+        }
+        let members = self.members().await;
+        self.memory.exceeded_by(&members)
     }
 }
 

@@ -1,13 +1,11 @@
 //! The launcher: chooses how an attempt starts, and runs it until its processes have ended.
 
-use std::convert::Infallible;
 use std::fs::File;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::time::Duration;
 
 use meson_core::run::LaunchKind;
-use meson_core::units::Duration as CoreDuration;
 use meson_protocol::task::Started;
 use tokio::net::unix::pipe;
 use tokio::task::JoinHandle;
@@ -107,10 +105,14 @@ async fn in_container(
             "cannot give the container access to the task folder: {error}"
         ))
     })?;
-    let limit = spec.timeout.map(CoreDuration::to_std);
-    let logs = (attempt.logs.stdout.clone(), attempt.logs.stderr.clone());
     let _reservation = attempt.context.reuse.reserve(&spec.resources);
-    docker::run(container, logs, limit, stop, attempt.events).await
+    let Some(mut running) = docker::start(&container, attempt.logs, stop).await? else {
+        return Ok(RunResult::not_started());
+    };
+    let mut supervisor = Supervisor::new(attempt, stop);
+    attempt.events.started(Started::default()).await;
+    let cause = supervisor.until_end(&mut running).await;
+    Ok(running.finish(cause, supervisor.elapsed()).await)
 }
 
 fn open_to(attempt: &Attempt<'_>, container: &mut docker::Container) -> io::Result<()> {
@@ -185,8 +187,7 @@ async fn in_new_process(
     }
     let spark_progress = spark_port
         .map(|port| report_spark_progress(context, port, secrets.masker(), (*events).clone()));
-    let never = std::future::pending::<Infallible>();
-    let Err(cause) = supervisor.watch(&mut process, never).await;
+    let cause = supervisor.until_end(&mut process).await;
     drop(spark_progress);
     let finished = process.finish().await;
     for mut pipe in pipes.into_iter().flatten() {

@@ -1,7 +1,7 @@
 //! Task workers. One worker runs one attempt, from the creation of its folder to its result.
 //!
 //! 1. [`prepare`] creates the folder, and downloads the files of the workflow and the `inputs`.
-//! 2. `launch` starts its `program` under a `supervisor`: cold, forked, or with the `warm_runner`. Containers run in [`crate::docker`].
+//! 2. `launch` starts its `program` under a `supervisor`: cold, forked, with the `warm_runner`, or in a container.
 //!    Meanwhile, `training` commits its `checkpoints` and reads its metrics. `calls` serves a dynamic function.
 //!    The `watchdog` notices if the step hangs.
 //! 3. `collect` reads the outputs, and `results` stores their files. `workdir` keeps or names the other `written` files.
@@ -48,13 +48,14 @@ use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 use self::inputs::Provided;
 use self::training::{Interruption, Training};
 use self::workdir::Workdir;
+use crate::changes::{Changes, WRITTEN};
 use crate::coordinators::{Clients, Coordinators};
 use crate::failure::{MAYBE_OUT_OF_MEMORY, TaskFailure, from_exit};
 use crate::gang;
 use crate::gpus::Claim;
 use crate::layout::Layout;
 use crate::logs::Logs;
-use crate::machine::Outcome;
+use crate::outcome::Outcome;
 use crate::process::children::ChildProcesses;
 use crate::process::memory::MemoryLimiter;
 use crate::progress::{ProgressFile, READ_EVERY};
@@ -84,6 +85,7 @@ pub struct Context {
     /// Uploads of logs, which may continue after the end of a task.
     pub log_uploads: TaskTracker,
     pub retention: Retention,
+    pub changes: Changes,
     /// The name of this machine, for URLs that users open. Known after the first subscription.
     pub host: OnceLock<String>,
     /// Cancelled when Slurm has announced the end of the job.
@@ -304,7 +306,7 @@ impl Attempt<'_> {
         let step = self.gpus.measure(step);
         let ((result, gpu), interruption) = tokio::select! {
             served = Box::pin(training.serve(step, stop, |it| has_succeeded(&it.0))) => served,
-            never = report.follow() => match never {},
+            never = report.follow(&self.context.changes) => match never {},
         };
         drop(progress);
         self.workdir.has_checkpoint.store(
@@ -339,6 +341,7 @@ impl Attempt<'_> {
                 }))
             }
             EndCause::Stopped => killed(usage),
+            EndCause::Lost(failure) => failed(failure, usage),
             EndCause::OutOfMemory(reason) => failed(TaskFailure::out_of_memory(reason), usage),
             EndCause::TimedOut => {
                 let reason = format!("the step ran longer than its timeout of {limit}");
@@ -431,7 +434,7 @@ impl Attempt<'_> {
             loop {
                 sleep(READ_EVERY).await;
                 if let Some(progress) = meter.report() {
-                    events.transfer_progress(progress);
+                    events.progress(progress);
                 }
             }
         }))
@@ -440,14 +443,17 @@ impl Attempt<'_> {
     /// Reports the progress of the step until the handle is dropped. The last line may be missing, because the result
     /// follows.
     fn report_progress(&self, secrets: &Secrets) -> AbortOnDropHandle<()> {
-        let mut file = ProgressFile::new(self.layout.progress(), secrets.masker());
-        let events = self.events.clone();
+        let path = self.layout.progress();
+        let mut file = ProgressFile::new(path.clone(), secrets.masker());
+        let (context, events) = (self.context.clone(), self.events.clone());
         AbortOnDropHandle::new(tokio::spawn(async move {
+            sleep(READ_EVERY).await;
             loop {
-                sleep(READ_EVERY).await;
+                let change = context.changes.next(&path, WRITTEN, 10 * READ_EVERY);
                 if let Some(progress) = file.read_newest() {
                     events.step_progress(progress);
                 }
+                tokio::join!(change, sleep(READ_EVERY));
             }
         }))
     }

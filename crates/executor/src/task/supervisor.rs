@@ -1,15 +1,16 @@
-//! Watches the process of an attempt: its time, its memory, and requests to stop it.
+//! Watches the processes or the container of an attempt: its time, its memory, and requests to stop it.
 
+use std::convert::Infallible;
 use std::time::Duration;
 
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
 use super::Attempt;
-use crate::machine::DEFAULT_GRACE;
-use crate::process::StepProcess;
 use crate::process::usage::SAMPLE_EVERY;
-use crate::runner::{EndCause, StopSignal, usage_ticks, wait_for};
+use crate::runner::{DEFAULT_GRACE, EndCause, StopSignal, Supervised, wait_for};
 
+/// The pause between two events with the resource usage of an attempt.
+const USAGE_EVERY: Duration = Duration::from_secs(5);
 /// The times of the first two samples after the start. They measure processes that end before the regular samples.
 const EARLY_SAMPLES: [Duration; 2] = [Duration::from_millis(10), Duration::from_millis(60)];
 
@@ -48,15 +49,25 @@ impl<'a> Supervisor<'a> {
         }
     }
 
+    /// Waits until the first process has ended.
+    pub(super) async fn until_end(&mut self, process: &mut impl Supervised) -> EndCause {
+        let Err(cause) = self
+            .watch(process, std::future::pending::<Infallible>())
+            .await;
+        cause
+    }
+
     /// Waits for `done`. After an error, the first process has ended.
     pub(super) async fn watch<T>(
         &mut self,
-        process: &mut StepProcess,
+        process: &mut impl Supervised,
         done: impl Future<Output = T>,
     ) -> Result<T, EndCause> {
-        let mut report_usage = usage_ticks();
-        let mut check_memory = interval_at(Instant::now() + SAMPLE_EVERY, SAMPLE_EVERY);
-        check_memory.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let [mut report_usage, mut check_memory] = [USAGE_EVERY, SAMPLE_EVERY].map(|pause| {
+            let mut ticks = interval_at(Instant::now() + pause, pause);
+            ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            ticks
+        });
         let limit = wait_for(self.time_left());
         let mut early_samples = EARLY_SAMPLES.into_iter();
         let early_sample = wait_for(early_samples.next());
@@ -64,10 +75,7 @@ impl<'a> Supervisor<'a> {
         loop {
             tokio::select! {
                 result = &mut done => return Ok(result),
-                exit = process.exited() => {
-                    let out_of_memory = process.out_of_memory(exit);
-                    return Err(EndCause::Exited { exit, out_of_memory });
-                }
+                cause = process.ended() => return Err(cause),
                 grace = self.stop.requested() => {
                     self.terminate(process, grace).await;
                     return Err(EndCause::Stopped);
@@ -84,14 +92,14 @@ impl<'a> Supervisor<'a> {
                     }
                 }
                 () = &mut early_sample => {
-                    process.sample();
+                    process.sample().await;
                     early_sample.set(wait_for(early_samples.next()));
                 }
             }
         }
     }
 
-    async fn terminate(&mut self, process: &mut StepProcess, grace: Duration) {
+    async fn terminate(&mut self, process: &mut impl Supervised, grace: Duration) {
         let _ = std::fs::remove_file(self.attempt.layout.notice_follows());
         process.terminate(grace, self.stop).await;
     }

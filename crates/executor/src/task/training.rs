@@ -22,26 +22,23 @@ use tokio_util::sync::CancellationToken;
 use super::checkpoints::{Snapshot, tell};
 use super::watchdog::Watchdog;
 use super::{Attempt, notice};
+use crate::changes::CREATED;
 use crate::failure::TaskFailure;
 use crate::folder::Folder;
 use crate::layout::{NOTICE_FOLLOWS, SAVE};
-use crate::machine::DEFAULT_GRACE;
 use crate::masking::Masker;
 use crate::metrics::{Metrics, SavedCurves};
-use crate::runner::StopSignal;
+use crate::runner::{DEFAULT_GRACE, StopSignal};
 use crate::storage::{blocking, now};
 
 /// The time that a step gets for its last checkpoint.
 const NOTICE_TIME: Duration = Duration::from_secs(30);
 /// A step gets a notice unless a coordinator answers within this time that the run does not want it.
 const ASK_WITHIN: Duration = Duration::from_secs(2);
-/// The pause between two looks for a request is this part of the time since the last request. So a save delays an epoch
-/// little, and hundreds of long steps do not keep their executor busy.
-const LOOK_SHARE: f64 = 0.05;
-/// The same before the first checkpoint, and for reads before the first metric. Most steps have neither.
+/// Before the first metric, the pause between two reads is this part of the step's time. Most steps have none.
 const UNUSED_SHARE: f64 = 0.5;
-/// The shortest of these pauses. The longest is `READ_EVERY`.
-const LOOK_EVERY: Duration = Duration::from_millis(25);
+/// The executor looks for a request only after this time, so shorter calls need no watch.
+const LOOK_AFTER: Duration = Duration::from_millis(25);
 /// The pause between two reads of the metrics. It is longer by a second for each `SUMMARY_BYTES_PER_SECOND`.
 const READ_EVERY: Duration = Duration::from_secs(1);
 const SUMMARY_BYTES_PER_SECOND: f64 = 100_000.0;
@@ -418,21 +415,19 @@ impl<'a> Training<'a> {
 
     /// Returns the name of the next request. `None`: the step has ended.
     async fn next_request(&self) -> Option<&'static str> {
-        let since = Instant::now();
-        let share = match self.has_checkpoint.load(Ordering::Relaxed) {
-            true => LOOK_SHARE,
-            false => UNUSED_SHARE,
-        };
-        loop {
-            let pause = since.elapsed().mul_f64(share);
-            self.has_ended
-                .run_until_cancelled(sleep(pause.clamp(LOOK_EVERY, READ_EVERY)))
-                .await?;
-            let exists = |name: &&str| self.folder.entry(name).symlink_metadata().is_ok();
-            if let Some(request) = [SAVE, BACKGROUND].into_iter().find(exists) {
-                return Some(request);
+        let (changes, folder) = (&self.attempt.context.changes, self.folder.entry("."));
+        let exists = |name: &&str| self.folder.entry(name).symlink_metadata().is_ok();
+        let request = async {
+            sleep(LOOK_AFTER).await;
+            loop {
+                let change = changes.next(&folder, CREATED, READ_EVERY);
+                if let Some(request) = [SAVE, BACKGROUND].into_iter().find(exists) {
+                    return request;
+                }
+                change.await;
             }
-        }
+        };
+        self.has_ended.run_until_cancelled(request).await
     }
 
     /// Explains a long wait for a checkpoint of a gang. Returns if the step has ended by then: the other tasks may never save.

@@ -10,7 +10,7 @@ use crate::failure::Exit;
 use crate::process::Program;
 use crate::reuse::channel::Answer;
 use crate::reuse::warm::{Home, Request, WarmProcess};
-use crate::runner::{EndCause, RunResult};
+use crate::runner::{EndCause, RunResult, Supervised};
 
 /// Runs an attempt until its function has returned, or all its processes have ended.
 ///

@@ -1,5 +1,6 @@
 use meson_core::run::FailureClass;
 use meson_mesos::types::KillPolicy;
+use meson_protocol::task::TaskResult;
 use proptest::prelude::*;
 
 use super::*;

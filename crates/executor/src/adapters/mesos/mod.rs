@@ -3,6 +3,8 @@
 //! Status updates are sent one after the other, because their order matters. If the connection is lost, the
 //! machine keeps the unacknowledged updates, and the next subscription contains them.
 
+pub mod machine;
+
 use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,16 +13,17 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use meson_mesos::client::executor::{ExecutorClient, ExecutorError, ExecutorEvents};
 use meson_mesos::executor::{Call, Event, Message, Subscribed, Update};
-use meson_mesos::types::{CapabilityType, Data};
+use meson_mesos::types::{CapabilityType, Data, TaskId};
 use meson_protocol::task::ExecutorMessage;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 
+use self::machine::{Action, Input, Machine, SHORT};
+use super::wire::Stamp;
 use crate::logs::FINISH_WITHIN;
-use crate::machine::Input;
 use crate::retry::Retry;
-use crate::runner::wait_until;
+use crate::runner::{TaskEvent, wait_until};
 use crate::task::Context;
 use crate::tasks::{Output, Tasks};
 
@@ -63,6 +66,9 @@ struct Executor {
     client: ExecutorClient,
     context: Arc<Context>,
     tasks: Tasks,
+    machine: Machine,
+    /// Tasks that were launched a moment ago, and when they are no longer [`SHORT`].
+    launched: VecDeque<(Instant, TaskId)>,
     /// Status updates that the agent has not received yet, oldest first.
     outbox: VecDeque<Update>,
     /// The request with the first update of the outbox.
@@ -86,6 +92,8 @@ pub async fn run(context: Arc<Context>) -> anyhow::Result<EndReason> {
     let mut executor = Executor {
         client,
         tasks: Tasks::new(context.clone()),
+        machine: Machine::default(),
+        launched: VecDeque::new(),
         context,
         outbox: VecDeque::new(),
         sending: None,
@@ -137,11 +145,12 @@ impl Executor {
                     }
                 },
                 sent = sent(&mut self.sending) => self.on_update_sent(sent),
-                output = self.tasks.next() => match output {
-                    Output::Update(update) => self.outbox.push_back(*update),
-                    Output::Message(message) => self.send_message(&message),
-                    Output::Left(_) => self.idle_since = Instant::now(),
-                },
+                output = self.tasks.next() => self.on_output(output),
+                () = wait_until(self.launched.front().map(|(at, _)| *at)) => {
+                    if let Some((_, task)) = self.launched.pop_front() {
+                        self.decide(Input::Lasts(task));
+                    }
+                }
                 _ = heartbeat.tick(), if busy => self.send_heartbeat(),
                 // Both only start the next pass of this loop, in which `end_reason` decides.
                 () = sleep_until(idle_check), if !busy => {}
@@ -178,17 +187,43 @@ impl Executor {
         idle_until.max(Instant::now() + Duration::from_millis(50))
     }
 
+    fn decide(&mut self, input: Input) {
+        for action in self.machine.decide(input, &mut Stamp::now) {
+            match action {
+                Action::Run { task, payload } => {
+                    self.tasks.start(payload);
+                    self.launched.push_back((Instant::now() + SHORT, task));
+                }
+                Action::Stop { task, grace } => self.tasks.stop(&task.value, grace),
+                Action::Send(update) => self.outbox.push_back(*update),
+            }
+        }
+    }
+
+    fn on_output(&mut self, output: Output) {
+        self.idle_since = Instant::now();
+        let Output::Event(task, event) = output else {
+            return;
+        };
+        let task = TaskId::new(task);
+        match event {
+            TaskEvent::Started(started) => self.decide(Input::Started { task, started }),
+            TaskEvent::Message(message) => self.send_message(&message),
+            TaskEvent::Ended(outcome) => self.decide(Input::Ended { task, outcome }),
+        }
+    }
+
     fn on_agent_event(&mut self, event: Event) {
         match event {
             Event::Subscribed(subscribed) => self.on_subscribed(&subscribed),
-            Event::Launch(launch) => self.tasks.decide(Input::Launch(Box::new(launch.task))),
+            Event::Launch(launch) => self.decide(Input::Launch(Box::new(launch.task))),
             Event::LaunchGroup(group) => {
                 for task in group.task_group.tasks {
-                    self.tasks.decide(Input::Launch(Box::new(task)));
+                    self.decide(Input::Launch(Box::new(task)));
                 }
             }
-            Event::Kill(kill) => self.tasks.decide(Input::Kill(kill)),
-            Event::Acknowledged(ack) => self.tasks.decide(Input::Acknowledged {
+            Event::Kill(kill) => self.decide(Input::Kill(kill)),
+            Event::Acknowledged(ack) => self.decide(Input::Acknowledged {
                 task: ack.task_id,
                 uuid: ack.uuid,
             }),
@@ -210,7 +245,7 @@ impl Executor {
             .framework_info
             .can(&CapabilityType::TaskKillingState);
         tracing::info!(agent = %self.context.settings.mesos.agent_endpoint, "subscribed");
-        self.tasks.decide(Input::KillingState(killing_state));
+        self.decide(Input::KillingState(killing_state));
     }
 
     fn send_heartbeat(&mut self) {
@@ -282,7 +317,7 @@ impl Executor {
     }
 
     fn resubscribe(&self) -> Connection {
-        let known = self.tasks.machine.subscription();
+        let known = self.machine.subscription();
         let updates = known
             .unacknowledged_updates
             .iter()
@@ -298,8 +333,8 @@ impl Executor {
     }
 
     /// Returns the unacknowledged updates that were not part of the last subscription.
-    fn updates_without(&mut self, sent: &HashSet<Data>) -> VecDeque<Update> {
-        let mut updates = self.tasks.unacknowledged();
+    fn updates_without(&self, sent: &HashSet<Data>) -> VecDeque<Update> {
+        let mut updates = self.machine.subscription().unacknowledged_updates;
         updates.retain(|update| {
             update
                 .status
@@ -321,7 +356,7 @@ impl Executor {
             Some(_) => LAPTOP_GRACE,
             None => time * GRACE_PERCENT / 100,
         };
-        self.tasks.decide(Input::Shutdown { grace });
+        self.decide(Input::Shutdown { grace });
     }
 
     /// Waits for log uploads, and kills the remaining processes.

@@ -1,5 +1,5 @@
-//! The life of each task as a pure state machine. [`Machine::decide`] takes an input and returns the actions to
-//! execute. It uses no clock, socket or process.
+//! The life of each task on Mesos, as a pure state machine. [`Machine::decide`] takes an input and returns the
+//! actions to execute. It uses no clock, socket or process.
 //!
 //! ```text
 //!   Launch ──► Starting ──Started──► Running ──Ended──► terminal status update
@@ -16,17 +16,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use meson_core::run::{FailureClass, LaunchKind};
 use meson_mesos::executor::{Kill, Subscribe, Update};
-use meson_mesos::types::{
-    Data, StatusReason, StatusSource, TaskId, TaskInfo, TaskState, TaskStatus,
-};
-use meson_protocol::task::{Started, TaskPayload, TaskResult};
+use meson_mesos::types::{Data, TaskId, TaskInfo, TaskState, TaskStatus};
+use meson_protocol::task::{Started, TaskPayload};
 
+use crate::adapters::wire::{self, Stamp};
 use crate::failure::TaskFailure;
-
-/// The time between SIGTERM and SIGKILL if neither the kill request nor the task sets it.
-pub const DEFAULT_GRACE: Duration = Duration::from_secs(5);
+use crate::outcome::Outcome;
+use crate::runner::DEFAULT_GRACE;
 
 /// Tasks that take longer report that they start and run.
 pub const SHORT: Duration = Duration::from_millis(20);
@@ -62,32 +59,6 @@ pub enum Input {
     },
 }
 
-/// How an attempt ended.
-#[derive(Debug, Clone, PartialEq)]
-pub enum Outcome {
-    /// It ended by itself. The result contains the failure, if there is one.
-    Completed(Box<TaskResult>),
-    /// It was stopped by a request.
-    Killed(Box<TaskResult>),
-}
-
-impl Outcome {
-    /// Creates the outcome of an attempt during which the executor has panicked.
-    pub fn panicked() -> Self {
-        Self::failed(TaskFailure::infrastructure(
-            "the executor failed while it ran the task; see stderr in the executor's sandbox on the agent",
-        ))
-    }
-
-    /// Creates the outcome of a failed attempt that used no resources.
-    pub fn failed(failure: TaskFailure) -> Self {
-        Self::Completed(Box::new(TaskResult {
-            failure: Some(failure.into()),
-            ..TaskResult::default()
-        }))
-    }
-}
-
 #[derive(Debug, PartialEq)]
 pub enum Action {
     /// Start a worker for the task.
@@ -103,14 +74,6 @@ pub enum Action {
     },
     /// Send a status update to the agent.
     Send(Box<Update>),
-}
-
-/// The id and the time of a status update. The caller provides them, so that the machine stays pure.
-#[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Stamp {
-    pub uuid: [u8; 16],
-    /// Seconds since 1970.
-    pub seconds: f64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -184,7 +147,12 @@ impl Machine {
             tracing::warn!(task = %id, "ignored the second launch of a task");
             return Vec::new();
         }
-        let decoded = self.decode(&info);
+        let decoded = match self.shutting_down {
+            true => Err(TaskFailure::infrastructure(
+                "cannot start the task: the executor is shutting down",
+            )),
+            false => wire::payload(&info),
+        };
         let phase = if decoded.is_ok() {
             Phase::Starting
         } else {
@@ -202,37 +170,10 @@ impl Machine {
         );
         match decoded {
             Ok(payload) => vec![Action::Run { task: id, payload }],
-            Err(failure) => vec![self.terminal(&id, Outcome::failed(failure), stamp)],
+            Err(failure) => {
+                vec![self.update(wire::terminal(&id, &mut Outcome::failed(failure)), stamp)]
+            }
         }
-    }
-
-    fn decode(&self, info: &TaskInfo) -> Result<Box<TaskPayload>, TaskFailure> {
-        if self.shutting_down {
-            return Err(TaskFailure::infrastructure(
-                "cannot start the task: the executor is shutting down",
-            ));
-        }
-        // Another attempt would get the same description.
-        let invalid = |message: String| TaskFailure::infrastructure(message).retryable(false);
-        let data = info.data.as_deref().unwrap_or_default();
-        let payload = TaskPayload::decode(data).map_err(|error| {
-            invalid(format!(
-                "cannot read the task description: {error}; install the same release of meson-executor and mesond"
-            ))
-        })?;
-        if payload.spec.task.to_string() != info.task_id.value {
-            return Err(invalid(format!(
-                "cannot start task {}: its description is for task {}; this is a bug in Meson",
-                info.task_id, payload.spec.task
-            )));
-        }
-        if matches!(payload.spec.kind, LaunchKind::Workflow { .. }) {
-            return Err(invalid(
-                "cannot run a workflow on an agent: a coordinator must run it; this is a bug in Meson"
-                    .to_owned(),
-            ));
-        }
-        Ok(Box::new(payload))
     }
 
     fn kill(&mut self, kill: Kill, stamp: &mut dyn FnMut() -> Stamp) -> Vec<Action> {
@@ -292,7 +233,7 @@ impl Machine {
             }
             Phase::Running => {
                 let started = task.started.clone();
-                vec![self.running(id, &started, stamp)]
+                vec![self.update(wire::running(id, &started), stamp)]
             }
             Phase::Killing | Phase::Ended => Vec::new(),
         }
@@ -311,34 +252,23 @@ impl Machine {
         };
         task.phase = Phase::Running;
         if task.lasts {
-            return vec![self.running(id, &started, stamp)];
+            return vec![self.update(wire::running(id, &started), stamp)];
         }
         task.started = started;
         Vec::new()
     }
 
-    fn running(
-        &mut self,
-        id: &TaskId,
-        started: &Started,
-        stamp: &mut dyn FnMut() -> Stamp,
-    ) -> Action {
-        let mut status = TaskStatus::new(id.clone(), TaskState::Running);
-        status.data = encoded(started.encode());
-        self.update(status, stamp)
-    }
-
     fn ended(
         &mut self,
         id: &TaskId,
-        outcome: Outcome,
+        mut outcome: Outcome,
         stamp: &mut dyn FnMut() -> Stamp,
     ) -> Vec<Action> {
         match self.tasks.get_mut(id) {
             Some(task) if task.phase != Phase::Ended => task.phase = Phase::Ended,
             _ => return Vec::new(),
         }
-        vec![self.terminal(id, outcome, stamp)]
+        vec![self.update(wire::terminal(id, &mut outcome), stamp)]
     }
 
     fn shutdown(&mut self, grace: Duration) -> Vec<Action> {
@@ -356,62 +286,13 @@ impl Machine {
         actions
     }
 
-    /// Creates the terminal status update of a task.
-    fn terminal(
-        &mut self,
-        id: &TaskId,
-        outcome: Outcome,
-        stamp: &mut dyn FnMut() -> Stamp,
-    ) -> Action {
-        let (state, result) = match outcome {
-            Outcome::Killed(result) => (TaskState::Killed, result),
-            Outcome::Completed(result) if result.failure.is_none() => (TaskState::Finished, result),
-            Outcome::Completed(result) => (TaskState::Failed, result),
+    fn update(&mut self, status: TaskStatus, stamp: &mut dyn FnMut() -> Stamp) -> Action {
+        let update = Update {
+            status: stamp().on(status),
         };
-        let mut status = TaskStatus::new(id.clone(), state);
-        if let Some(failure) = &result.failure {
-            status.message = Some(failure.message.clone());
-            status.reason = match failure.class {
-                FailureClass::Timeout => Some(StatusReason::MaxCompletionTimeReached),
-                FailureClass::OutOfMemory => Some(StatusReason::ContainerLimitationMemory),
-                FailureClass::Step | FailureClass::Infrastructure => None,
-            };
-        }
-        status.data = match result.encode() {
-            Ok(bytes) => Some(bytes.into()),
-            // The outputs are too large for a status update. This cannot happen within the limits of outputs.
-            Err(error) => {
-                status.state = TaskState::Failed;
-                status.message = Some(error.to_string());
-                encoded(
-                    TaskResult {
-                        failure: Some(TaskFailure::infrastructure(error.to_string()).into()),
-                        usage: result.usage,
-                        ..TaskResult::default()
-                    }
-                    .encode(),
-                )
-            }
-        };
-        self.update(status, stamp)
-    }
-
-    fn update(&mut self, mut status: TaskStatus, stamp: &mut dyn FnMut() -> Stamp) -> Action {
-        let stamp = stamp();
-        status.uuid = Some(Data::from(&stamp.uuid[..]));
-        status.timestamp = Some(stamp.seconds);
-        status.source = Some(StatusSource::Executor);
-        let update = Update { status };
         self.updates.push(update.clone());
         Action::Send(Box::new(update))
     }
-}
-
-fn encoded<E: std::fmt::Display>(bytes: Result<Vec<u8>, E>) -> Option<Data> {
-    bytes
-        .map_err(|error| tracing::error!(%error, "sending a status update without its data"))
-        .ok()
-        .map(Data::from)
 }
 
 #[cfg(test)]
