@@ -48,6 +48,7 @@ mod apply;
 mod artifacts;
 mod batches;
 pub mod calls;
+mod cleanup_scope;
 pub mod codec;
 pub mod compare;
 mod decide;

@@ -19,7 +19,7 @@ impl Transition<'_> {
     /// Returns the result of the sequence before one of its cleanup steps.
     pub(super) fn result_before(&self, cleanup: &Instance) -> NodeResult {
         let state = self.state();
-        let mut work = self.work_before(cleanup).into_iter();
+        let mut work = self.plan.work_before(cleanup).into_iter();
         match work.find(|instance| !state.is_done(instance)) {
             Some(failed) => Err(self.error_of(&failed)),
             None => Ok(()),
@@ -40,9 +40,7 @@ impl Transition<'_> {
 
     /// Returns whether this is a cleanup step, and a retry has repeated work before it.
     pub(super) fn must_clean_up_again(&self, instance: &Instance) -> bool {
-        let state = self.state();
-        let is_repeated = |work: &Instance| state.is_current(work);
-        self.is_pending_cleanup(instance) && self.work_before(instance).iter().any(is_repeated)
+        self.is_pending_cleanup(instance) && self.state().is_outdated_cleanup(instance)
     }
 
     /// Returns whether a cleanup step has released a result in this node, and a retry repeats work that came before that cleanup.
@@ -68,7 +66,7 @@ impl Transition<'_> {
                 && step.state != StepState::Skipped
                 && ran.generation < state.generation()
                 && (step.generation <= ran.generation || is_unfinished)
-                && self.work_before(&cleanup).iter().any(is_repeated)
+                && self.plan.work_before(&cleanup).iter().any(is_repeated)
         };
         state.generation() > 0 && self.plan.releases(instance.node).iter().any(is_released)
     }
@@ -85,6 +83,7 @@ impl Transition<'_> {
                 self.clean_up_graph(&above, graph);
             }
             let next = self
+                .plan
                 .siblings(&below)
                 .skip(plan.position(below.node) + 1)
                 .find(|later| self.is_pending_cleanup(later));
@@ -125,7 +124,7 @@ impl Transition<'_> {
     pub(super) fn has_work_to_clean_up(&self, cleanup: &Instance) -> bool {
         let state = self.state();
         let has_started = |work: &Instance| state.is_current(work) || state.is_done(work);
-        self.work_before(cleanup).iter().any(has_started)
+        self.plan.work_before(cleanup).iter().any(has_started)
     }
 
     /// Starts the cleanup steps behind loops that wait for their next iterations, before the run ends. They have no step that would end.
@@ -165,32 +164,6 @@ impl Transition<'_> {
         self.plan.subtree(top.node).into_iter().any(|node| {
             let scan = Scan::below(Family::Live, node, top.path.clone());
             self.plan.step(node).is_some() && !self.records.scan(&scan, None, 1).is_empty()
-        })
-    }
-
-    /// Returns the earlier nodes of the sequence, without cleanup steps. In a graph: the children that the step waits for.
-    fn work_before(&self, cleanup: &Instance) -> Vec<Instance> {
-        if let Some(graph) = self.plan.graph_around(cleanup.node) {
-            let earlier = graph.waits_of(self.plan.position(cleanup.node));
-            return earlier.map(|node| cleanup.at(node)).collect();
-        }
-        let earlier = self
-            .siblings(cleanup)
-            .take(self.plan.position(cleanup.node));
-        let work = earlier.filter(|it| !self.plan.is_cleanup(it.node));
-        work.collect()
-    }
-
-    /// Returns all nodes of the sequence with this instance. Empty: its parent is not a sequence.
-    fn siblings<'s>(&'s self, instance: &'s Instance) -> impl Iterator<Item = Instance> + 's {
-        let parent = self.plan.definition().node(instance.node).parent;
-        let nodes: &[NodeId] = match parent.map(|parent| self.plan.kind(parent)) {
-            Some(NodeKind::Sequence(children)) => children,
-            _ => &[],
-        };
-        nodes.iter().map(|node| Instance {
-            node: *node,
-            path: instance.path.clone(),
         })
     }
 }

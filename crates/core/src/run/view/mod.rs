@@ -206,7 +206,8 @@ fn view_step(state: &State<'_>, node: NodeId) -> Option<StepView> {
         return Some(view);
     }
     let instance = Instance { node, path };
-    match state.step(&instance) {
+    let record = state.step(&instance);
+    match record.filter(|_| !state.is_outdated_cleanup(&instance)) {
         None => view.state = not_entered::state_of(state, &instance).name().to_owned(),
         Some(record) => {
             view.state = record.state.name().to_owned();
