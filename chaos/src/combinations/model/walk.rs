@@ -53,12 +53,27 @@ impl Model<'_> {
             ..Scope::default()
         };
         let state = self.walk(self.flow, &scope, &mut Values::new());
+        if !self.run.is_paused {
+            self.start_held_cleanups();
+        }
         if self.busy_steps().is_empty() {
             self.run.end = Some(match state {
                 _ if self.run.is_cancelled => "cancelled",
                 Done => "succeeded",
                 _ => "failed",
             });
+        }
+    }
+
+    /// A branch that has lost during a pause is in a node that has ended, so no walk reaches its cleanup step.
+    fn start_held_cleanups(&mut self) {
+        for key in Vec::from_iter(self.run.nodes.keys().cloned()) {
+            if self.state(&key) == Held
+                && self.flow.kind_of(key.0) == Kind::Process(Process::Cleanup)
+            {
+                self.execute(&key);
+                self.entry(&key).state = Active;
+            }
         }
     }
 
@@ -124,7 +139,10 @@ impl Model<'_> {
         let first = arguments.first().cloned().unwrap_or_default();
         let output = match node.kind {
             _ if let Some(cached) = cached.filter(|_| !is_renewed) => cached.clone(),
-            _ if self.is_paused(scope) => return Held,
+            _ if self.is_paused(scope) => {
+                self.entry(&key).arguments = arguments;
+                return Held;
+            }
             Kind::Process(_) | Kind::Approval => {
                 self.execute(&key);
                 let entry = self.entry(&key);
