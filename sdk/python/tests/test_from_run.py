@@ -318,6 +318,8 @@ def test_checkpoint_without_python_survives_new_code_but_not_new_data(project):
     project.write({"data.txt": "2"})
     assert "not reused: files changed" in train_from(direct)
     assert "--keep-checkpoints" in train_from(deployed)
+    project.write({"train.sh": "false"})
+    assert "exit status 1\n" in train_from(direct)
 
 
 def test_running_deleted_and_foreign_runs_are_refused(project):

@@ -266,6 +266,11 @@ impl Log {
         self.0.length.subscribe()
     }
 
+    /// Leaves the earlier text out of [`Self::tail`].
+    pub fn clear_tail(&self) {
+        self.state().tail.clear();
+    }
+
     /// Returns the last 4 KiB, for the message of a failure.
     pub fn tail(&self) -> String {
         let mut state = self.state();

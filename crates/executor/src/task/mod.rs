@@ -297,6 +297,8 @@ impl Attempt<'_> {
         {
             self.logs.stderr.note(warning);
         }
+        // No note from before the start is the reason of a failure.
+        self.logs.stderr.clear_tail();
         let training = Training::new(self, secrets.masker(), provided.curves.clone());
         let (training, mut stop_process) = match training {
             Ok(training) => training,
