@@ -21,12 +21,18 @@ def load(alias: str, owner: str | None) -> Any:
     client = Client()
     client.start_if_needed()
     name, _, label = alias.partition("@")
+    not_set = MesonError(f"cannot load {alias}: this alias is not set; `mesonctl alias` lists all")
     try:
         version = client.get(path("artifacts", name, f"@{label}"), {} if owner is None else {"owner": owner})
     except ApiError as error:
         if error.code != "artifact_not_found":
             raise
-        raise MesonError(f"cannot load {alias}: this alias is not set; `mesonctl alias` lists all") from None
+        raise not_set from None
+    # Without the alias, the route returns an artifact that has this id.
+    if version["id"] == f"@{label}" and not any(
+        (it["alias"], it["owner"]) == (alias, version["owner"]) for it in client.get("/v1/aliases")
+    ):
+        raise not_set
     if not version.get("file"):
         raise MesonError(f"cannot load {alias}: the coordinator is older than release 0.4; use the alias in a workflow")
     return read_output(client, {"$artifact": {**version, "name": version["file"]}})
