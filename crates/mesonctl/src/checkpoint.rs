@@ -107,6 +107,11 @@ async fn saved(
                 args.run, args.step
             ))
         })?;
+    if let Some(elsewhere) = show::called_run(&step) {
+        return Err(Failure::input(format!(
+            "cannot fetch the checkpoint: {elsewhere}"
+        )));
+    }
     let mut all = Vec::from_iter(step.training.map(|it| (String::new(), it)));
     if step.iterations.is_some() {
         let (path, mut after) = (

@@ -87,6 +87,7 @@ async fn print_with(
     let run_path = run_path(run)?;
     let mut printed: BTreeMap<String, Printed> = BTreeMap::new();
     let mut last_header = None;
+    let mut is_first = true;
     let mut polls_left = POLLS_AFTER_END;
     loop {
         let detail: RunDetail = client.get(&run_path, &[]).await?;
@@ -103,6 +104,13 @@ async fn print_with(
                 "run {run} has no step {step:?}; its steps are {}",
                 names.join(", ")
             )));
+        }
+        if std::mem::take(&mut is_first) {
+            let steps = detail.run.steps.iter();
+            let named = steps.filter(|it| filter.step.as_ref() == Some(&it.name));
+            named
+                .filter_map(show::called_run)
+                .for_each(|it| eprintln!("{it}"));
         }
         let logs: Vec<LogView> = client.get(&format!("{run_path}/logs"), &[]).await?;
         let chosen = filter.select(logs);

@@ -201,8 +201,15 @@ pub(crate) fn artifacts(list: &[ArtifactView]) -> String {
 }
 
 pub(crate) fn artifact(artifact: &ArtifactView) -> String {
+    let ArtifactView {
+        step, run, task, ..
+    } = artifact;
+    let origin = match step.is_empty() {
+        true => format!("created by run {run}"),
+        false => format!("created by step {step} of run {run} ({task})"),
+    };
     format!(
-        "{} {}\n  {} of {} bytes, {}\n  created by step {} of run {} ({}), {}",
+        "{} {}\n  {} of {} bytes, {}\n  {origin}, {}",
         artifact.name,
         artifact.id,
         if artifact.directory {
@@ -212,11 +219,15 @@ pub(crate) fn artifact(artifact: &ArtifactView) -> String {
         },
         artifact.bytes,
         artifact.digest,
-        artifact.step,
-        artifact.run,
-        artifact.task,
         artifact.created_at
     )
+}
+
+/// Says where the logs and checkpoints of a step are, if it calls a workflow.
+pub(crate) fn called_run(step: &StepView) -> Option<String> {
+    (step.kind == "workflow").then(|| {
+        format!("step {} calls a workflow, whose steps are in a run of its own; `mesonctl runs` lists it", step.name)
+    })
 }
 
 pub(crate) fn cluster(cluster: &ClusterView) -> String {

@@ -90,6 +90,12 @@ pub(crate) fn text(detail: &RunDetail, loops: &Loops, verbose: bool) -> String {
         ));
     }
     lines.extend(show::pause(run).map(|pause| format!("  {pause}")));
+    if run.cancelling {
+        lines.push(format!(
+            "  it is being cancelled; `mesonctl cancel {} --force` also stops cleanup steps",
+            run.id
+        ));
+    }
 
     let is_dynamic = run.steps.iter().any(show::is_function);
     let noun = if is_dynamic { "call" } else { "iteration" };

@@ -1,5 +1,6 @@
 """Features together with a retry, a pause or each other."""
 
+import json
 import math
 import os
 import subprocess
@@ -283,3 +284,63 @@ def test_script_that_is_stopped_in_a_checkpoint_cleans_up(tmp_path):
         until((tmp_path / "save").exists)
         script.terminate()
         assert script.stdout.read() == b"closed\n"
+
+
+def _status(project, run):
+    view = json.loads(project.start("mesonctl", "status", run, "--json").stdout)
+    return view["state"], {it["name"]: (it["state"], it["attempts"]) for it in view["steps"]}
+
+
+def test_cleanup_that_a_forced_cancel_has_prevented_is_still_due(project):
+    text = """
+    work = command("test $MESON_ATTEMPT != 1", retries = 0)
+    first = command("test $MESON_ATTEMPT != 2 || sleep 600", cleanup = True)
+    second = command("true", cleanup = True)
+    workflow(name = "forced", flow = work >> first >> second)
+    """
+    project.write({"w.star": text})
+    run = project.error("mesonctl", "run", "w.star", "--wait").split()[0]
+    project.run("mesonctl", "retry", run)
+    until(lambda: _status(project, run)[1]["first"] == ("running", 2))
+    project.run("mesonctl", "cancel", run)
+    advice = project.start("mesonctl", "status", run).stdout
+    project.run("mesonctl", "cancel", run, "--force")
+    until(lambda: _status(project, run)[0] == "cancelled")
+    shown, _ = _status(project, run)[1]["second"]
+    project.run("mesonctl", "retry", run)
+    until(lambda: _status(project, run)[0] == "succeeded")
+    assert (shown, _status(project, run)[1]["second"]) == ("waiting", ("succeeded", 2))
+    assert "--force" in advice
+
+
+def test_step_of_a_called_workflow_leads_to_its_run(project):
+    code = """
+    import meson
+    @meson.workflow
+    def inner():
+        meson.wait_for("never-sent")
+    @meson.workflow
+    def outer():
+        inner()
+    """
+    project.write({"flow.py": code})
+    run = project.run("mesonctl", "run", "flow.py:outer")
+
+    def explain(run):
+        return project.start("mesonctl", "explain", run).stdout
+
+    until(lambda: "`mesonctl explain " in explain(run))
+    child = explain(run).partition("`mesonctl explain ")[2].partition("`")[0]
+    until(lambda: "never-sent" in explain(child))
+    for command in ("logs", "checkpoint"):
+        assert "a run of its own" in project.start("mesonctl", command, run, "inner").stderr
+    project.run("mesonctl", "cancel", run)
+
+
+def test_python_takes_no_id_for_an_alias(project):
+    project.write({"file": "unapproved"})
+    project.run("mesonctl", "artifacts", "put", "lookalike", "@champion", "file")
+    load = "python", "-c", "import meson; meson.alias('lookalike@champion')"
+    assert "this alias is not set" in project.error(*load)
+    project.run("mesonctl", "alias", "set", "lookalike@champion", "@champion")
+    project.run(*load)

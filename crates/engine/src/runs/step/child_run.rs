@@ -296,6 +296,12 @@ async fn wait_for(seed: &StepSeed, run: &RunId, last_step: Option<NodeId>) -> Ou
         wait: seed.node.timing().long_poll,
         outputs_of: last_step.filter(|_| !wanted.is_empty()),
     };
+    let show = |message: String| {
+        let progress = seed.node.progress();
+        progress.update(&seed.task, |it| it.message = message);
+    };
+    let pointer = || format!("`mesonctl explain {run}` shows its steps");
+    show(pointer());
     loop {
         let RunEnd {
             state,
@@ -312,12 +318,10 @@ async fn wait_for(seed: &StepSeed, run: &RunId, last_step: Option<NodeId>) -> Ou
         };
         match state {
             RunState::Running => match stuck {
-                None => seed.node.progress().remove(&seed.task),
+                None => show(pointer()),
                 // The attempt waits until a person resumes or cancels the child run.
                 Some(reason) => {
-                    seed.node.progress().update(&seed.task, |progress| {
-                        progress.message = format!("run {run} is stuck: {reason}");
-                    });
+                    show(format!("run {run} is stuck: {reason}"));
                     tokio::time::sleep(CHECK_STUCK).await;
                 }
             },

@@ -147,17 +147,16 @@ pub(crate) fn step_status(
             _ => format!("{text}; {reuse}"),
         };
     }
-    let needs_pool =
-        record.phase == StepPhase::Attempt && record.attempt.0 > 0 && step.kind.has_task();
-    let pool = needs_pool.then(|| pool_of(step, &instance.path, &record));
+    let is_call = matches!(step.kind, StepKind::Workflow { .. });
+    let is_live = record.phase == StepPhase::Attempt && record.attempt.0 > 0;
+    let live = (is_live && (is_call || step.kind.has_task()))
+        .then(|| pool_of(step, &instance.path, &record));
+    let progress = live.as_ref().map(|it| it.progress.clone());
+    let pool = live.filter(|_| !is_call);
     if let Some(outage) = pool.as_ref().and_then(|pool| pool.outage.as_deref()) {
         text = format!("{text}; {outage}");
     }
-    if let Some(progress) = pool
-        .as_ref()
-        .map(|it| &it.progress)
-        .filter(|it| !it.is_empty())
-    {
+    if let Some(progress) = progress.filter(|it| !it.is_empty()) {
         text = format!("{text}; {progress}");
     }
     if explains_all
@@ -392,6 +391,9 @@ fn describe(record: &StepRecord, kind: &StepKind) -> String {
         }
         StepState::Requested => "waiting for resources in the broker's queue".to_owned(),
         StepState::Launching => format!("starting on {host}"),
+        StepState::Running if matches!(kind, StepKind::Workflow { .. }) => {
+            "waiting for its child run".to_owned()
+        }
         StepState::Running => match record.started_at {
             Some(at) => format!("running on {host} since {}", at.to_rfc3339()),
             None => format!("running on {host}"),
