@@ -139,6 +139,7 @@ impl Promise {
             Self::Limits => automation::limits::evidence(history),
             Self::Events => history.end.automation.due().len(),
             Self::Owners => history.end.automation.runs.len(),
+            Self::Kept if history.end.automation.is_unread() => 0,
             Self::Kept => history.end.automation.started.len(),
             Self::Checkpoints => training::evidence(history),
             Self::Available => seen(|what| matches!(what, What::Available { .. })),

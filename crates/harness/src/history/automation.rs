@@ -79,6 +79,12 @@ pub struct Due<'a> {
 }
 
 impl Automation {
+    /// Returns whether the owners gave up before they read their runs. Then a missing run proves nothing.
+    #[must_use]
+    pub fn is_unread(&self) -> bool {
+        self.problem.is_some() && self.read_at == 0
+    }
+
     /// Returns the events that must start a run: the signals, and the ends and artifacts of their runs.
     #[must_use]
     pub fn due(&self) -> Vec<Due<'_>> {

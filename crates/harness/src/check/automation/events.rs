@@ -14,6 +14,9 @@ pub(in crate::check) fn check(history: &History) -> Findings {
     if let Some(problem) = &automation.problem {
         findings.add("the work of the owners", problem);
     }
+    if automation.is_unread() {
+        return findings;
+    }
     let mut wanted: BTreeSet<&str> = automation.started.iter().map(|it| &*it.run).collect();
     for due in automation.due() {
         let runs = automation.caused(due.workflow, &due.cause);

@@ -14,6 +14,9 @@ use crate::{
 pub(in crate::check) fn check(history: &History) -> Findings {
     let mut findings = Findings::of(Promise::Kept);
     let automation = &history.end.automation;
+    if automation.is_unread() {
+        return findings;
+    }
     let existing: BTreeSet<&str> = automation.runs.iter().map(|run| &*run.id).collect();
     let mut owners = BTreeSet::new();
     for started in &automation.started {
@@ -41,6 +44,14 @@ mod tests {
     #[test]
     fn run_that_expires_too_early_is_reported() {
         broken(Promise::Kept, |it| it.read_at -= 1);
+    }
+
+    #[test]
+    fn runs_that_were_never_read_are_not_lost() {
+        broken(Promise::Events, |it| {
+            it.problem = Some("no node answers".to_owned());
+            (it.runs, it.read_at) = Default::default();
+        });
     }
 
     #[test]

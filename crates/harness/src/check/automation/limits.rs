@@ -45,6 +45,9 @@ pub(in crate::check) fn check(history: &History) -> Findings {
             }
         }
     }
+    if automation.is_unread() {
+        return findings;
+    }
     for started in automation.started.iter().filter(|it| it.workflow == QUEUE) {
         if starts(automation, &started.run) == 0 {
             findings.add(&started.run, "had no turn");
