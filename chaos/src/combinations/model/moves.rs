@@ -244,10 +244,7 @@ impl Model<'_> {
         if self.run.end.is_none() {
             self.advance();
         }
-        // A run that only waits for cleanup steps is not paused.
-        if self.is_ending() && std::mem::take(&mut self.run.is_paused) {
-            self.advance();
-        }
+        self.run.is_paused &= self.run.end.is_none();
     }
 
     fn succeed(&mut self, key: &Key) {
