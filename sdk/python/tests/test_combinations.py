@@ -344,3 +344,21 @@ def test_python_takes_no_id_for_an_alias(project):
     assert "this alias is not set" in project.error(*load)
     project.run("mesonctl", "alias", "set", "lookalike@champion", "@champion")
     project.run(*load)
+
+
+def test_only_the_last_retry_decides_about_the_cache(project):
+    text = """
+    before = noop()
+    cached = command("echo ${{ i }} >> LOG", cache = True)
+    fails = command("false", retries = 0)
+    workflow(name = "named-once", flow = for_each({"i": [0]}, before >> cached >> fails))
+    """
+    log = project.folder / "log"
+    project.write({"w.star": text.replace("LOG", str(log))})
+    run, attempts = project.run("mesonctl", "run", "w.star"), []
+    until(lambda: _status(project, run)[0] == "failed")
+    for flags in (["cached"], ["before", "--where", "i == 0"], ["cached", "--where", "i == 0"], ["before"]):
+        project.run("mesonctl", "retry", run, "--from", *flags)
+        until(lambda: _status(project, run)[0] == "failed")
+        attempts.append(len(log.read_text().split()))
+    assert attempts == [2, 2, 3, 3]

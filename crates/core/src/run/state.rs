@@ -222,11 +222,15 @@ impl<'a> State<'a> {
             (reset.fresh_below != generation || node >= step)
                 && (reset.reopen_below != generation || self.plan.child_with(node, step).is_some())
         };
-        let names = |retry: &PartialRetry| {
-            retry.fresh.first() == Some(&step) && retry.selection.contains(instance)
+        let discards = |retry: &&PartialRetry| {
+            retry.generation > generation
+                && retry.fresh.contains(&step)
+                && retry.selection.contains(instance)
         };
-        (generation > 0 && self.resets().iter().all(fits))
-            || self.partial_retries().iter().any(names)
+        match self.partial_retries().iter().rfind(discards) {
+            Some(last) => last.fresh.first() == Some(&step),
+            None => generation > 0 && self.resets().iter().all(fits),
+        }
     }
 
     pub(super) fn validity(&self, instance: &Instance, written: u32) -> RecordValidity {
