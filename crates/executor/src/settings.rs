@@ -41,7 +41,7 @@ pub struct Settings {
     pub instance: String,
     /// Whether this process runs only one attempt.
     pub is_job: bool,
-    /// Whether this process runs in a Kubernetes Pod of its own; see [`crate::pod`].
+    /// Whether this process runs in a Kubernetes Pod of its own; see [`crate::adapters::pod`].
     pub in_pod: bool,
     /// The folder that a Slurm job shares with the coordinator.
     pub task_folder: Option<TaskFolder>,
