@@ -73,6 +73,9 @@ impl Model<'_> {
             {
                 self.execute(&key);
                 self.entry(&key).state = Active;
+                if let [.., guarded, _] = self.flow.chain(key.0)[..] {
+                    self.entry(&Key(guarded.id, key.1)).is_released = true;
+                }
             }
         }
     }
@@ -249,8 +252,9 @@ impl Model<'_> {
             self.run.nodes.remove(&of_cleanup);
         }
         if repeats {
-            let has_run = std::mem::take(&mut self.entry(&key).is_released)
-                && self.state(&of_cleanup) != Skipped;
+            // A later retry can take back the skip, and then the earlier execution counts.
+            let has_run = self.state(&of_cleanup) != Skipped
+                && std::mem::take(&mut self.entry(&key).is_released);
             self.release(node, cleanup, scope, has_run);
         }
         let state = self.sequence(work, scope, values);
