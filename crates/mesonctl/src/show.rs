@@ -223,7 +223,7 @@ pub(crate) fn artifact(artifact: &ArtifactView) -> String {
     )
 }
 
-/// Says where the logs and checkpoints of a step are, if it calls a workflow.
+/// Says where the logs, metrics and checkpoints of a step are, if it calls a workflow.
 pub(crate) fn called_run(step: &StepView) -> Option<String> {
     (step.kind == "workflow").then(|| {
         format!("step {} calls a workflow, whose steps are in a run of its own; `mesonctl runs` lists it", step.name)

@@ -1,7 +1,7 @@
 //! `mesonctl metrics` and `mesonctl cost`.
 
 use meson_core::run::view::{RunCost, StepCost};
-use meson_protocol::api::{CurveView, RunCurves};
+use meson_protocol::api::{CurveView, RunCurves, RunDetail};
 
 use crate::client::Client;
 use crate::failure::Failure;
@@ -21,7 +21,12 @@ pub(crate) async fn metrics(
 ) -> Result<(), Failure> {
     let path = format!("/v1/runs/{}", segment(run)?);
     // The curves of an unknown run are empty.
-    let _: serde_json::Value = client.get(&path, &[]).await?;
+    let detail: RunDetail = client.get(&path, &[]).await?;
+    let steps = detail.run.steps.iter();
+    let chosen = steps.filter(|it| step.as_ref().is_none_or(|name| *name == it.name));
+    for elsewhere in chosen.filter_map(show::called_run) {
+        eprintln!("{elsewhere}");
+    }
     let query = Vec::from_iter(step.map(|step| ("step", step)));
     let found: RunCurves = client.get(&format!("{path}/curves"), &query).await?;
     if let Some(missing) = &found.missing {

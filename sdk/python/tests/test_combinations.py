@@ -334,6 +334,7 @@ def test_step_of_a_called_workflow_leads_to_its_run(project):
     until(lambda: "never-sent" in explain(child))
     for command in ("logs", "checkpoint"):
         assert "a run of its own" in project.start("mesonctl", command, run, "inner").stderr
+    assert "a run of its own" in project.start("mesonctl", "metrics", run).stderr
     project.run("mesonctl", "cancel", run)
 
 
@@ -362,3 +363,12 @@ def test_only_the_last_retry_decides_about_the_cache(project):
         until(lambda: _status(project, run)[0] == "failed")
         attempts.append(len(log.read_text().split()))
     assert attempts == [2, 2, 3, 3]
+
+
+def test_step_says_that_its_id_is_no_alias(project):
+    work = 'command("echo > $MESON_ARTIFACT_NOTED", name = "work", produces = artifact("noted", id = "@champion"))'
+    project.write({"w.star": f'workflow(name = "noted", flow = {work})'})
+    run = project.run("mesonctl", "run", "w.star")
+    until(lambda: _status(project, run)[0] == "succeeded")
+    logs = project.start("mesonctl", "logs", run)
+    assert "@champion is only an id of noted, and moves no alias" in logs.stdout + logs.stderr

@@ -67,6 +67,13 @@ pub fn launch_spec(
     {
         notes.push(reason.to_string());
     }
+    let produces = resolver.produced_artifacts(step)?;
+    let lookalikes = produces.iter().filter(|it| it.id.starts_with('@'));
+    notes.extend(lookalikes.map(|ResolvedArtifact { name, id }| {
+        format!(
+            "{id} is only an id of {name}, and moves no alias; choose another id, and use `promote`"
+        )
+    }));
     Ok(LaunchSpec {
         task: TaskId {
             run: header.id.clone(),
@@ -93,7 +100,7 @@ pub fn launch_spec(
         unused_params: unused_params(step, &header).unwrap_or_default(),
         items: resolver.scope.items()?.into_iter().collect(),
         outputs: step.outputs.clone(),
-        produces: resolver.produced_artifacts(step)?,
+        produces,
         files: step
             .cache
             .as_ref()
