@@ -6,10 +6,12 @@ use crate::definition::Definition;
 use crate::ids::NodeId;
 
 /// A step whose output a cleanup step uses, or a step between both that uses such an output.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Release {
     pub(super) step: NodeId,
     pub(super) cleanup: NodeId,
+    /// The other released steps whose outputs the step uses.
+    pub(super) sources: Vec<NodeId>,
 }
 
 /// Returns the releases of each step, and those of the steps in each node. A node and its cleanup step are in the same loops.
@@ -40,17 +42,17 @@ pub(super) fn by_node(definition: &Definition) -> BTreeMap<NodeId, Vec<Release>>
                 released.insert(*node);
             }
         }
-        for step in released
-            .into_iter()
-            .filter(|it| loop_around(*it) == loop_around(cleanup))
-        {
+        released.retain(|it| loop_around(*it) == loop_around(cleanup));
+        for &step in &released {
+            let release = Release {
+                step,
+                cleanup,
+                sources: sources[&step].intersection(&released).copied().collect(),
+            };
             // A finished node with the cleanup step inside stays finished, even if it has a branch that lost a race.
             let is_plain = |node: &NodeId| upwards(cleanup).all(|it| it != *node);
             for node in upwards(step).take_while(is_plain) {
-                found
-                    .entry(node)
-                    .or_default()
-                    .push(Release { step, cleanup });
+                found.entry(node).or_default().push(release.clone());
             }
         }
     }

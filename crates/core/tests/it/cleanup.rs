@@ -318,3 +318,33 @@ fn retry_after_a_forced_cancel_reuses_no_released_result() {
     world.feed(retry());
     assert_eq!(world.step_record(&instance).unwrap().attempt, Attempt(3));
 }
+
+#[test]
+fn skip_of_a_cleanup_keeps_no_result_of_a_replaced_step() {
+    let flow = seq([
+        step("up").with(|it| it.outputs = vec!["out".to_owned()]),
+        step("fill").shell("echo ${{ up.out }}"),
+        step("work"),
+        step("down").shell("echo ${{ up.out }}").cleanup(),
+    ]);
+    let retry = || Input::Retry {
+        from: None,
+        after: None,
+    };
+    let mut world = World::begin(flow.define());
+    world.succeed("up");
+    world.succeed("fill");
+    world.fail_with("work", "no rows");
+    world.succeed("down");
+    world.feed(retry());
+    world.fail_with("up", "sold out");
+    world.fail_with("down", "no machine");
+    world.feed(Input::Skip {
+        node: world.node("down"),
+        path: None,
+        by: String::new(),
+    });
+    world.feed(retry());
+    world.succeed("up");
+    assert_eq!(world.live_names(), ["fill"]);
+}

@@ -59,10 +59,15 @@ impl Transition<'_> {
             let is_skipped = state
                 .step(&cleanup)
                 .is_some_and(|it| it.state == StepState::Skipped);
+            // A skip does not stop a renewal that has begun, or the run would mix old and new results.
+            let is_renewed = |source: &NodeId| {
+                let source = state.step(&instance.at(*source));
+                source.is_some_and(|it| it.generation > step.generation)
+            };
             // A forced cancel has ended the renewal, so the cache still has the released result.
             let is_unfinished = release.step == instance.node && !state.is_done(instance);
             ran.attempt.0 > 0
-                && !is_skipped
+                && (!is_skipped || release.sources.iter().any(is_renewed))
                 && step.state != StepState::Skipped
                 && ran.generation < state.generation()
                 && (step.generation <= ran.generation || is_unfinished)
