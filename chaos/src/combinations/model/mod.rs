@@ -50,6 +50,8 @@ pub(super) struct Run {
     only: Option<(Id, u32)>,
     /// Steps that ignore the cache, in the iterations that begin with the path.
     renewed: BTreeSet<Key>,
+    /// Steps that have had an execution, also before a retry.
+    executed: BTreeSet<Key>,
 }
 
 #[derive(Clone, Default)]
@@ -154,6 +156,7 @@ impl<'a> Model<'a> {
 
     fn execute(&mut self, key: &Key) {
         self.executions += 1;
+        self.run.executed.insert(key.clone());
         self.entry(key).execution = self.executions;
     }
 

@@ -262,7 +262,8 @@ impl Model<'_> {
             return Active;
         }
         let is_cleaning = self.walk(cleanup, scope, values) == Active;
-        self.entry(&key).is_released |= self.state(&of_cleanup) == Active;
+        // One that has run before counts as soon as it is due again, even if a pause holds it back.
+        self.entry(&key).is_released |= is_cleaning && self.run.executed.contains(&of_cleanup);
         match () {
             () if is_cleaning => Active,
             () if scope.is_stopping => Failed,
