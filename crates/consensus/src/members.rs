@@ -62,6 +62,11 @@ pub enum MembershipError {
     /// An earlier change is still in progress.
     #[error("an earlier change of membership is in progress; try again when it is committed")]
     InProgress,
+    /// The node cannot take over a shard, because it lacks committed entries.
+    #[error(
+        "node {node} is down or has not caught up with the shard; try again later, or choose another node"
+    )]
+    Behind { node: NodeId },
     /// The change is invalid.
     #[error("{reason}")]
     Refused { reason: String },

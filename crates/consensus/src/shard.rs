@@ -14,7 +14,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use crate::{
     errors::{ProposeError, ReadError},
     failure::FailureReport,
-    ids::{NodeId, ShardId, Term},
+    ids::{LogIndex, NodeId, ShardId, Term},
     leadership::Leadership,
     members::{Member, Members, MembershipError},
     proposer::{Committed, Proposal},
@@ -28,6 +28,9 @@ use crate::{
 /// How long a joining node may take to acknowledge its first entry. It opens its data directory
 /// when it is first contacted.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// How long the next leader may take to acknowledge the entries that are already committed.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The guarantee of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -210,11 +213,10 @@ impl Shard {
     }
 
     /// Transfers leadership to another voter. Does not wait for it; see
-    /// [`leadership`](Self::leadership). A voter that is unreachable or far behind does not take
-    /// over. Does nothing if `to` is this node.
+    /// [`leadership`](Self::leadership). Does nothing if `to` is this node.
     ///
     /// # Errors
-    /// This node does not lead the shard, or the other one is not a voter.
+    /// This node does not lead the shard, or the other one is not a voter or is behind.
     pub async fn transfer(&self, to: NodeId) -> Result<(), MembershipError> {
         let leader = self.inner.leadership.borrow().leader;
         if leader != Some(self.inner.node) {
@@ -228,6 +230,12 @@ impl Shard {
             return Err(MembershipError::Refused {
                 reason: format!("node {to} is not a voter of shard {}", self.inner.id),
             });
+        }
+        // A voter that is behind loses the election. The shard would take no writes until the next one, and a snapshot
+        // on its way to that voter would begin again.
+        let committed = self.status().commit_index.map_or(0, LogIndex::get);
+        if !raft::acknowledges(&self.replica().raft, to, committed, CATCH_UP_TIMEOUT).await? {
+            return Err(MembershipError::Behind { node: to });
         }
         // Without a recent heartbeat, any voter that learns of the transfer would become a candidate at once.
         self.replica().rest.end_for_transfer().await;
@@ -292,7 +300,7 @@ impl Shard {
         // openraft regards a replica as up to date if the log is short, even before it has
         // answered. An unreachable voter would reduce the number of failures that the shard
         // tolerates.
-        if !raft::acknowledges(raft, node, JOIN_TIMEOUT).await? {
+        if !raft::acknowledges(raft, node, 0, JOIN_TIMEOUT).await? {
             // Also removes a learner that an earlier leader added.
             raft::change(raft, raft::Change::Remove(node)).await?;
             return Err(MembershipError::Refused {

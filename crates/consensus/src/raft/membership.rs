@@ -16,7 +16,7 @@ use super::{ReplicaProgress, SNAPSHOT_PART_TIMEOUT, ShardRaft};
 use crate::{
     ids::NodeId,
     members::{Member, Members, MembershipError},
-    raft_types::{ServerMetrics, ServerMetricsWatch, Types},
+    raft_types::{LogId, ServerMetrics, ServerMetricsWatch, Types},
 };
 
 /// A new replica is given up if it receives no data for this long. It may need this time to install
@@ -96,18 +96,20 @@ pub(crate) async fn add_learner(
     }
 }
 
-/// Waits until a replica has acknowledged an entry to this leader. Returns false if that takes
-/// longer than `within`.
+/// Waits until a replica has acknowledged the log up to `index` to this leader. Returns false if
+/// that takes longer than `within`.
 pub(crate) async fn acknowledges(
     raft: &ShardRaft,
     node: NodeId,
+    index: u64,
     within: Duration,
 ) -> Result<bool, MembershipError> {
     let mut metrics = raft.data_metrics();
+    let suffices = |matched: &Option<LogId>| matched.is_some_and(|it| it.index >= index);
     let acknowledged = async {
         loop {
             match &metrics.borrow_watched().replication {
-                Some(replication) if replication.get(&node.get()).is_some_and(Option::is_some) => {
+                Some(replication) if replication.get(&node.get()).is_some_and(suffices) => {
                     return Ok(true);
                 }
                 Some(_) => {}

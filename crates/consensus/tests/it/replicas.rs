@@ -321,11 +321,38 @@ async fn transfer_makes_the_selected_voter_the_leader() {
     let (first, _) = leader(&nodes, |_| true).await;
     for target in nodes.keys().copied() {
         let (now, _) = leader(&nodes, |_| true).await;
+        caught_up(&nodes[&target], &now).await;
         now.shards()[0].transfer(target).await.unwrap_or_default();
         leader(&nodes, |id| id == target).await;
     }
     let unknown = first.shards()[0].transfer(NodeId::new(9)).await;
     assert!(unknown.is_err(), "{unknown:?}");
+    for node in nodes.values() {
+        node.shutdown().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_transfer_to_a_voter_that_is_behind_costs_no_election() {
+    let dir = TempDir::new().unwrap();
+    let (network, nodes) = cluster(dir.path(), SnapshotPolicy::default()).await;
+    let (first, term) = leader(&nodes, |_| true).await;
+    let shard = &first.shards()[0];
+    let behind = *nodes.keys().find(|id| **id != first.node_id()).unwrap();
+    caught_up(&nodes[&behind], &first).await;
+    *network.cut_off.lock().unwrap() = [behind].into();
+    propose(shard, term, "set key 1").await;
+    // The status of a shard may be one entry late.
+    propose(shard, term, "set key 2").await;
+
+    let refusal = shard.transfer(behind).await.unwrap_err().to_string();
+    assert!(refusal.contains("has not caught up"), "{refusal}");
+    propose(shard, term, "set key 3").await;
+
+    network.cut_off.lock().unwrap().clear();
+    caught_up(&nodes[&behind], &first).await;
+    shard.transfer(behind).await.unwrap();
+    leader(&nodes, |id| id == behind).await;
     for node in nodes.values() {
         node.shutdown().await;
     }

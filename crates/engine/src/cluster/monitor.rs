@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use meson_consensus::{NodeId, Shard};
+use meson_consensus::{MembershipError, NodeId, Shard};
 use meson_core::units;
 use meson_core::version::ClusterVersion;
 use tokio::time::{Instant, MissedTickBehavior};
@@ -166,27 +166,33 @@ async fn balance_shard(cluster: &Cluster, shard: &Shard, drains: bool) {
     if cluster.peer_table().is_stalled() && !yields && !drains {
         return;
     }
-    let voters = voters(cluster, shard, drains, yields);
+    let mut voters = voters(cluster, shard, drains, yields);
     let drains = drains || yields;
     let own = cluster.consensus().node_id();
     let home = cluster.home_of(shard.id());
     let (number, home) = (shard.id().get(), home.as_deref());
     let planned = cluster.topology().leaders.get(&number).copied();
     let position = planned.and_then(|it| position_of(it, home, &voters));
-    let Some(next) = successor(position.unwrap_or(number), home, own, drains, &voters) else {
-        return;
-    };
-    // If the next leader is down, the shard has no leader until the next election. So check it
-    // first.
-    if fetch_state(cluster.peers(), next, CHECK_TIMEOUT)
-        .await
-        .is_err()
-    {
-        return;
-    }
-    tracing::info!(shard = %shard.id(), to = %next, drains, "transferring leadership");
-    if let Err(error) = shard.transfer(next).await {
+    while let Some(next) = successor(position.unwrap_or(number), home, own, drains, &voters) {
+        // If the next leader is down, the shard has no leader until the next election. So check it
+        // first.
+        if fetch_state(cluster.peers(), next, CHECK_TIMEOUT)
+            .await
+            .is_err()
+        {
+            return;
+        }
+        let Err(error) = shard.transfer(next).await else {
+            tracing::info!(shard = %shard.id(), to = %next, drains, "transferring leadership");
+            return;
+        };
         tracing::debug!(shard = %shard.id(), %error, "cannot transfer leadership");
+        if !matches!(error, MembershipError::Behind { .. }) {
+            return;
+        }
+        for voter in &mut voters {
+            voter.can_lead &= voter.node != next;
+        }
     }
 }
 

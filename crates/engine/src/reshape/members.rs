@@ -101,7 +101,10 @@ async fn prepare_removal(leader: &Leader, node: NodeId) -> Result<(), EngineErro
         );
         return Err(refusal(reason, "start them"));
     }
-    if let Some(next) = reachable.into_iter().find(|it| node == own && *it != own) {
+    let lags = leader.shard.status().lags;
+    let successors = reachable.into_iter().filter(|it| node == own && *it != own);
+    let lag = |voter: &NodeId| lags.iter().find(|(it, _)| it == voter).map(|(_, lag)| *lag);
+    if let Some(next) = successors.min_by_key(lag) {
         membership_result(leader.shard.transfer(next).await, CarryOut::ACTION)?;
         let mut leadership = leader.shard.leadership();
         let _ = tokio::time::timeout(
