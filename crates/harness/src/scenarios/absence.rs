@@ -55,7 +55,9 @@ pub(super) async fn long_absence(stage: &mut Stage) -> Result<()> {
     let begun = Instant::now();
     let start = reading(stage, node).await?;
     let kept = start.sum("meson_log_kept_entries", "");
-    let limit = Duration::from_millis(stage.settings.recover_ms);
+    // A snapshot also contains the events of all earlier rounds.
+    let rounds = stage.settings.snapshots.as_ref().map_or(1, |_| stage.round);
+    let limit = Duration::from_millis(stage.settings.recover_ms) * rounds;
     let mut caught_up = true;
     while !has_all(stage, node, &missed).await {
         if begun.elapsed() > limit {
