@@ -26,6 +26,15 @@ fn files_for_one_region_work() {
 }
 
 #[test]
+fn transfer_to_a_node_that_is_down_is_refused() {
+    let mut site = Site::start("three-nodes.toml");
+    site.stop_node(3, Signal::SIGKILL);
+    let refusal = site.run("! mesonctl cluster transfer 1 3");
+    assert!(refusal.contains("node 3 does not answer"), "{refusal}");
+    site.until("mesonctl cluster transfer 1 2", "");
+}
+
+#[test]
 fn file_for_five_nodes_works() {
     restart_between_runs(&mut Site::start("five-nodes.toml"), HELLO);
 }

@@ -7,6 +7,7 @@ use meson_core::version::ClusterVersion;
 use meson_protocol::api::{ClusterView, NodeView, ShardView};
 
 use super::Engine;
+use crate::cluster::monitor::reachable_among;
 use crate::cluster::stall::{DiskState, STALLED};
 use crate::cluster::{upgrade, wire};
 use crate::foundation::error::EngineError;
@@ -133,10 +134,16 @@ impl Engine {
     /// Transfers leadership of a shard to one of its voters, and waits until this is done.
     ///
     /// # Errors
-    /// The shard does not exist, the node is not a voter, or the transfer failed.
+    /// The shard does not exist, the node is down or not a voter, or the transfer failed.
     pub async fn transfer(&self, shard: u16, to: NodeId) -> Result<(), EngineError> {
         let action = TransferLeadership::ACTION;
         let shard = self.shard(shard, action)?;
+        // On an idle shard, a voter that is down has the whole log. The leader would step down for it in vain.
+        let is_member = self.node.consensus().members().borrow().contains_key(&to);
+        if is_member && !reachable_among(&self.node, vec![to]).await.contains(&to) {
+            let reason = format!("node {to} does not answer; start it, or choose another node");
+            return Err(EngineError::Unavailable { action, reason });
+        }
         let call = TransferLeadership { to };
         self.node.call_shard(&shard, call).await?;
         let transferred = self.node.leaders().wait_for(&shard, |it| it == to);
