@@ -36,6 +36,18 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 const LIMIT: Duration = Duration::from_secs(900);
 
 pub(super) async fn long_absence(stage: &mut Stage) -> Result<()> {
+    let limit = Duration::from_millis(stage.settings.recover_ms);
+    absence(stage, limit).await
+}
+
+pub(super) async fn purged_absence(stage: &mut Stage) -> Result<()> {
+    // A snapshot also contains the events of all earlier rounds.
+    let limit = Duration::from_millis(stage.settings.recover_ms) * stage.round;
+    absence(stage, limit).await
+}
+
+/// The node must catch up within `limit`.
+async fn absence(stage: &mut Stage, limit: Duration) -> Result<()> {
     let leaders = stage.cluster.leaders().await;
     let nodes = stage.others(&[]);
     let follower = nodes.into_iter().min_by_key(|node| leaders.led_by(*node));
@@ -55,9 +67,6 @@ pub(super) async fn long_absence(stage: &mut Stage) -> Result<()> {
     let begun = Instant::now();
     let start = reading(stage, node).await?;
     let kept = start.sum("meson_log_kept_entries", "");
-    // A snapshot also contains the events of all earlier rounds.
-    let rounds = stage.settings.snapshots.as_ref().map_or(1, |_| stage.round);
-    let limit = Duration::from_millis(stage.settings.recover_ms) * rounds;
     let mut caught_up = true;
     while !has_all(stage, node, &missed).await {
         if begun.elapsed() > limit {
