@@ -5,10 +5,10 @@ use std::os::unix::net::{SocketAddr, UnixListener};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 
+use meson_harness::cluster::free_ports;
 use nix::sys::signal::{Signal, kill};
 
 use crate::needs::{as_root, from_conda, program};
-use crate::slurm::ports;
 use crate::{DEADLINE, available, binaries, processes, text, wait_for};
 
 /// The image for Pods. It contains busybox and the executor.
@@ -98,7 +98,10 @@ impl Kubernetes {
             .tempdir()
             .expect("a folder");
         create_image(folder.path());
-        let ports = ports(3).into_iter().map(|port| port.to_string());
+        let ports = free_ports(3)
+            .expect("free ports")
+            .into_iter()
+            .map(|port| port.to_string());
         let (network, claim) = free_network();
         let log = std::fs::File::create(folder.path().join("script.log")).expect("our own folder");
         let script = Command::new("unshare")

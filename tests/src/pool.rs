@@ -7,6 +7,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::bail;
+use meson_harness::cluster::free_ports;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
@@ -42,19 +43,9 @@ pub struct Pool {
     running: BTreeMap<String, Child>,
 }
 
-/// Returns a TCP port that is not in use, and that this process has not got before. The system may offer a port again
-/// until its server has started.
+/// Returns a port that is not in use, and that no other test gets.
 pub fn free_port() -> u16 {
-    static GIVEN: std::sync::Mutex<Vec<u16>> = std::sync::Mutex::new(Vec::new());
-    let mut given = GIVEN.lock().expect("no thread has panicked");
-    loop {
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
-        let port = listener.local_addr().expect("an address").port();
-        if !given.contains(&port) {
-            given.push(port);
-            return port;
-        }
-    }
+    free_ports(1).expect("a free port")[0]
 }
 
 fn executor() -> PathBuf {

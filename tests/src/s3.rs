@@ -6,13 +6,13 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
+use meson_harness::cluster::free_ports;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use serde_json::json;
 
 use crate::needs::from_conda;
-use crate::slurm::ports;
 use crate::{DEADLINE, text, wait_for};
 
 const ACCESS_KEY: &str = "testkey";
@@ -47,7 +47,7 @@ impl S3 {
         std::fs::write(folder.path().join("s3.json"), users.to_string()).expect("a file");
         let log = std::fs::File::create(folder.path().join("log")).expect("a file");
         write_certificates(folder.path());
-        let ports = ports(2 * PARTS.len() + 1);
+        let ports = free_ports(2 * PARTS.len() + 1).expect("free ports");
         let mut weed = Command::new(programs.join("weed"));
         weed.args(["server", "-dir=.", "-filer", "-s3", "-s3.config=s3.json"])
             .args(["-ip=127.0.0.1", "-ip.bind=127.0.0.1"])

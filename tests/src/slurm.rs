@@ -2,12 +2,12 @@
 //! ports and a key of their own.
 
 use std::fmt::Write as _;
-use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 
+use meson_harness::cluster::free_ports;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
@@ -16,8 +16,6 @@ use crate::{available, pause, text, wait_for};
 const SOON: Duration = crate::DEADLINE;
 /// Debian's folder for daemons. The path of a normal user does not contain it.
 const DAEMONS: &str = "/usr/sbin";
-/// Ports below the range of outgoing connections, so that a restarted daemon finds its port free.
-const PORTS: std::ops::Range<u16> = 12_000..31_000;
 
 /// A node: name, number of processors (even, except for the first node) and memory in MiB.
 pub type NodeSize = (&'static str, u32, u32);
@@ -110,7 +108,7 @@ keep_gpus = false
         let host =
             std::fs::read_to_string("/proc/sys/kernel/hostname").expect("this machine has a name");
         let host = host.trim();
-        let ports = ports(nodes.len() + 1);
+        let ports = free_ports(nodes.len() + 1).expect("free ports");
         let mut text = format!(
             "\
 ClusterName=test
@@ -363,18 +361,4 @@ pub fn user() -> String {
     user.ok()
         .flatten()
         .map_or_else(|| "root".to_owned(), |user| user.name)
-}
-
-/// Returns free ports. Tests in other processes begin their search at other places.
-pub(crate) fn ports(count: usize) -> Vec<u16> {
-    let span = u32::from(PORTS.end - PORTS.start);
-    let first = uuid::Uuid::new_v4().as_u128() as u32 % span;
-    let candidates = (0..span).map(|step| {
-        let offset = u16::try_from((first + step) % span).unwrap_or(0);
-        PORTS.start + offset
-    });
-    let free = candidates.filter(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok());
-    let found: Vec<u16> = free.take(count).collect();
-    assert_eq!(found.len(), count, "too few free ports");
-    found
 }

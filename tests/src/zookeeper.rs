@@ -1,17 +1,16 @@
 //! A real ZooKeeper from Debian's package, on a free port and with a folder of its own.
 
 use std::io::{self, Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use crate::pool::free_port;
 use crate::wait_for;
 
 /// Path of the server in Debian's package `zookeeper`.
 const JAR: &str = "/usr/share/java/zookeeper.jar";
-/// Attempts to start. Another program may take the port in the meantime.
-const TRIES: usize = 5;
 const SOON: Duration = crate::DEADLINE;
 
 /// Returns whether ZooKeeper is installed. Panics if the test must not be skipped.
@@ -31,19 +30,13 @@ impl ZooKeeper {
     pub fn start(folder: &Path) -> Self {
         let mut server = Self {
             folder: folder.join("zookeeper"),
-            port: 0,
+            port: free_port(),
             process: None,
         };
         std::fs::create_dir_all(&server.folder).expect("a folder");
-        for _ in 0..TRIES {
-            let free = TcpListener::bind("127.0.0.1:0").expect("a port");
-            server.port = free.local_addr().expect("an address").port();
-            drop(free);
-            if server.restart() {
-                return server;
-            }
-        }
-        panic!("no ZooKeeper came up, see {:?}", server.folder.join("log"));
+        let log = server.folder.join("log");
+        assert!(server.restart(), "no ZooKeeper came up, see {log:?}");
+        server
     }
 
     /// Starts the server again with its data. Returns whether it serves.

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use meson_tests::pool::free_port;
 use meson_tests::{binaries, text, wait_for};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -14,8 +15,6 @@ const SOON: Duration = meson_tests::DEADLINE;
 /// A cluster of one member with certificates, in a folder of its own.
 struct Node {
     folder: tempfile::TempDir,
-    /// Holds the ports until the coordinator starts, so that no other test takes them.
-    ports: Option<(std::net::TcpListener, std::net::UdpSocket)>,
     http: u16,
     quic: u16,
 }
@@ -23,20 +22,9 @@ struct Node {
 impl Node {
     fn new() -> Self {
         let folder = tempfile::tempdir().expect("the test's own files and processes work");
-        let http = std::net::TcpListener::bind("127.0.0.1:0")
-            .expect("the test's own files and processes work");
-        let quic = std::net::UdpSocket::bind("127.0.0.1:0")
-            .expect("the test's own files and processes work");
         let node = Self {
-            http: http
-                .local_addr()
-                .expect("the test's own files and processes work")
-                .port(),
-            quic: quic
-                .local_addr()
-                .expect("the test's own files and processes work")
-                .port(),
-            ports: Some((http, quic)),
+            http: free_port(),
+            quic: free_port(),
             folder,
         };
         std::fs::write(node.path("secret"), "0123456789abcdef0123")
@@ -93,8 +81,7 @@ executor = {{ command = "/bin/false" }}
             .expect("the test's own files and processes work");
     }
 
-    fn start(&mut self) -> Child {
-        self.ports = None;
+    fn start(&self) -> Child {
         Command::new(binaries().join("mesond"))
             .args(["start", "--config"])
             .arg(self.path("node.toml"))
@@ -106,7 +93,7 @@ executor = {{ command = "/bin/false" }}
     }
 
     /// Starts the coordinator, waits until it serves, and stops it in an orderly way.
-    fn live_once(&mut self) {
+    fn live_once(&self) {
         let mut process = self.start();
         serves(&mut process);
         kill(Pid::from_raw(process.id().cast_signed()), Signal::SIGTERM)
@@ -120,7 +107,7 @@ executor = {{ command = "/bin/false" }}
     }
 
     /// Checks that the coordinator ends by itself with this exit code and an error that contains these words.
-    fn is_refused(&mut self, code: i32, words: &[&str]) {
+    fn is_refused(&self, code: i32, words: &[&str]) {
         let mut process = self.start();
         wait_for("it ends by itself", SOON, || {
             process
@@ -164,7 +151,7 @@ fn copy(from: &Path, to: &Path) {
 
 #[test]
 fn certificate_of_other_node_or_cluster_is_refused() {
-    let mut node = Node::new();
+    let node = Node::new();
     node.configure(|text| text.replace("certs/node-1", "certs/node-2"));
     node.is_refused(2, &["that of node 2", "not of node 1"]);
 
@@ -184,7 +171,7 @@ fn certificate_of_other_node_or_cluster_is_refused() {
 
 #[test]
 fn missing_cluster_secret_is_refused() {
-    let mut node = Node::new();
+    let node = Node::new();
     std::fs::remove_file(node.path("secret")).unwrap();
     node.is_refused(2, &["/secret is missing", "mesonctl certs init"]);
     assert!(!node.path("secret").exists() && !node.path("data").exists());
@@ -195,7 +182,7 @@ fn missing_cluster_secret_is_refused() {
 
 #[test]
 fn unusable_store_or_data_folder_gives_exit_code_2() {
-    let mut node = Node::new();
+    let node = Node::new();
     node.configure(|text| text.replace("file://", "floppy://"));
     node.is_refused(2, &["floppy://"]);
     // A file stands where the folder should be.
@@ -205,7 +192,7 @@ fn unusable_store_or_data_folder_gives_exit_code_2() {
 
 #[test]
 fn typo_in_configuration_is_named_with_exit_code_2() {
-    let mut node = Node::new();
+    let node = Node::new();
     node.configure(|text| text.replace("[cluster]\n", "[cluster]\nsertificates = \"x\"\n"));
     node.is_refused(2, &["sertificates", "node.toml"]);
     node.configure(|text| text.replace("id = 1\ncluster", "id = 7\ncluster"));
@@ -215,7 +202,7 @@ fn typo_in_configuration_is_named_with_exit_code_2() {
 
 #[test]
 fn data_of_another_cluster_or_node_is_refused() {
-    let mut node = Node::new();
+    let node = Node::new();
     node.live_once();
     let elsewhere = node.path("kept");
     copy(&node.path("data"), &elsewhere);
@@ -243,7 +230,7 @@ fn data_of_another_cluster_or_node_is_refused() {
 
 #[test]
 fn incomplete_data_is_refused_and_the_gap_named() {
-    let mut node = Node::new();
+    let node = Node::new();
     node.live_once();
     let whole = node.path("whole");
     copy(&node.path("data"), &whole);
@@ -276,7 +263,7 @@ fn incomplete_data_is_refused_and_the_gap_named() {
 
 #[test]
 fn second_process_on_the_same_data_is_refused() {
-    let mut node = Node::new();
+    let node = Node::new();
     let mut first = node.start();
     serves(&mut first);
     // With other ports, so that only the data is the same.
@@ -285,7 +272,6 @@ fn second_process_on_the_same_data_is_refused() {
         text.replace(&node.http.to_string(), &other.http.to_string())
             .replace(&node.quic.to_string(), &other.quic.to_string())
     });
-    drop(other);
     node.is_refused(1, &["in use by another process"]);
     assert!(first.try_wait().unwrap().is_none(), "the first goes on");
     kill(Pid::from_raw(first.id().cast_signed()), Signal::SIGTERM).unwrap();
@@ -319,7 +305,7 @@ fn node_waiting_for_others_reports_it_over_http() {
         ),
     ];
     for (configure, expected) in cases {
-        let mut node = Node::new();
+        let node = Node::new();
         node.configure(configure);
         let mut process = node.start();
         let url = format!("http://127.0.0.1:{}", node.http);
@@ -339,7 +325,7 @@ fn node_waiting_for_others_reports_it_over_http() {
 
 #[test]
 fn slurm_pool_without_slurm_commands_is_refused() {
-    let mut node = Node::new();
+    let node = Node::new();
     node.configure(|text| {
         format!(
             "{text}\n[[pool]]\nkind = \"slurm\"\nuser = {:?}\nname = \"hpc\"\npartition = \"main\"\nspool = \"spool\"\ncommands = \"nowhere\"\nexecutor = {{ command = \"/usr/bin/meson-executor\" }}\n",

@@ -85,7 +85,7 @@ async fn new_nodes_continue_from_the_backup_of_a_lost_cluster() {
     } = three;
     cluster.stop().await;
 
-    let ports = free_ports(6, 7).expect("free ports");
+    let ports = free_ports(6).expect("free ports");
     let config = config(&folder, &old.join("store"), &ports);
     std::fs::copy(old.join("secret"), folder.join("secret")).expect("the secret");
     let certs = folder.join("certs").display().to_string();

@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::hash::{BuildHasher, RandomState};
-use std::net::{TcpListener, UdpSocket};
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 
+use meson_tests::pool::free_port;
 use meson_tests::{DEADLINE, binaries, path, processes, root, slurm, text, wait_for};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -20,19 +19,6 @@ pub(super) struct Site {
     nodes: BTreeMap<u64, Child>,
     /// Masters and agents, like `agent-0`.
     mesos: BTreeMap<String, Child>,
-}
-
-/// Returns a port below those of outgoing connections, so that a restarted node finds it free.
-fn free_port(config: &str) -> u16 {
-    let ports =
-        std::iter::repeat_with(|| 12_000 + (RandomState::new().hash_one(()) % 19_000) as u16);
-    let is_free = |port: &u16| {
-        TcpListener::bind(("0.0.0.0", *port)).is_ok() && UdpSocket::bind(("0.0.0.0", *port)).is_ok()
-    };
-    ports
-        .filter(|port| !config.contains(&format!(":{port}")))
-        .find(is_free)
-        .unwrap()
 }
 
 impl Site {
@@ -53,7 +39,7 @@ impl Site {
             mesos: BTreeMap::new(),
         };
         for shipped in (5050..5053).chain(7070..7078).chain(7171..7178_u64) {
-            let (old, port) = (format!(":{shipped}\""), free_port(&site.config));
+            let (old, port) = (format!(":{shipped}\""), free_port());
             match shipped {
                 _ if !site.config.contains(&old) => {}
                 5050..5053 => site.start_pool(shipped - 5050, port),

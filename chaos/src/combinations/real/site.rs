@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use nix::unistd::{Uid, User};
 use tokio::process::{Child, Command};
 use tokio::time::sleep;
@@ -58,7 +58,7 @@ impl Site {
         let user = User::from_uid(Uid::effective())?
             .context("this user has no name")?
             .name;
-        let port = meson_harness::cluster::free_ports(1, rand::random())?[0];
+        let port = meson_harness::cluster::free_ports(1)?[0];
         let (secret, executor) = (home.join("secret"), programs.join("meson-executor"));
         let (config, store) = (
             site.folder.join("node.toml"),
@@ -113,8 +113,10 @@ impl Site {
         let (mut child, log) = self.spawn(name, command)?;
         loop {
             sleep(Duration::from_millis(50)).await;
-            let (has_ended, text) = (child.try_wait()?.is_some(), fs::read_to_string(&log)?);
-            ensure!(!has_ended, "cannot start {name}: {text}");
+            let (end, text) = (child.try_wait()?, fs::read_to_string(&log)?);
+            if let Some(status) = end {
+                bail!("cannot start {name} ({status}): {text}");
+            }
             if let Some(rest) = text.lines().find_map(|it| it.strip_prefix("ready")) {
                 self.processes.push(child);
                 return Ok(rest.trim().to_owned());

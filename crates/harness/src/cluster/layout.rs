@@ -42,10 +42,10 @@ pub(super) struct Addresses {
 }
 
 impl Addresses {
-    pub(super) fn choose(settings: &Settings, host: &str, seed: u64) -> Result<Self> {
+    pub(super) fn choose(settings: &Settings, host: &str) -> Result<Self> {
         let (nodes, pools) = (settings.nodes, settings.pools().len());
         let count = usize::try_from(nodes)?;
-        let mut ports = ports::free(2 * count + pools, seed)?.into_iter();
+        let mut ports = ports::free(2 * count + pools)?.into_iter();
         let masters = ports.by_ref().take(pools).collect();
         Ok(Self {
             host: host.to_owned(),
@@ -385,7 +385,7 @@ mod tests {
     async fn second(settings: &Settings) -> (toml::Table, Network) {
         let folder = tempfile::tempdir().unwrap();
         std::fs::write(folder.path().join("meson-executor"), "").unwrap();
-        let addresses = Addresses::choose(settings, "127.0.0.1", 1).unwrap();
+        let addresses = Addresses::choose(settings, "127.0.0.1").unwrap();
         let layout = Layout::new(folder.path(), folder.path(), addresses, settings).unwrap();
         let network = Network::open(&layout.mesh(), 1).await.unwrap();
         let text = layout.config_text(2, &network, None).unwrap();
@@ -445,7 +445,7 @@ mod tests {
     fn missing_program_is_named_in_the_error() {
         let folder = tempfile::tempdir().unwrap();
         let settings = Settings::default();
-        let addresses = Addresses::choose(&settings, "127.0.0.1", 1).unwrap();
+        let addresses = Addresses::choose(&settings, "127.0.0.1").unwrap();
         let layout = Layout::new(folder.path(), folder.path(), addresses, &settings).unwrap();
         let error = layout.program("mesond").unwrap_err().to_string();
         assert!(error.contains("mesond is missing"), "{error}");

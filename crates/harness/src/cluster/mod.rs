@@ -124,7 +124,7 @@ impl Cluster {
             .transpose()?;
         let host = kubernetes.as_ref().map(|it| it.host());
         let host = host.as_deref().unwrap_or("127.0.0.1");
-        let addresses = Addresses::choose(settings, host, seed)?;
+        let addresses = Addresses::choose(settings, host)?;
         let layout = Layout::new(bin, folder, addresses, settings)?;
         let network = Network::open(&layout.mesh(), seed).await?;
         for from in 1..=settings.nodes {

@@ -1,37 +1,51 @@
-//! Finds free ports.
+//! Reserves free ports.
 //!
 //! Ports that the system chooses for port 0 are unsuitable: while a node is down, an outgoing connection
 //! could take its port. Therefore these are below the range of outgoing connections.
+//!
+//! A port also looks free until its server has started. So a reservation keeps other harnesses and tests away from it.
+//! This is an abstract Unix socket with the number in its name, which ends with its process.
 
+use std::collections::VecDeque;
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::sync::{Mutex, PoisonError};
 
-use anyhow::{Result, bail};
-use rand::{RngExt, SeedableRng, rngs::StdRng};
+use anyhow::{Result, ensure};
 
 /// Below the range of outgoing connections (`net.ipv4.ip_local_port_range` begins at 32768).
 const RANGE: std::ops::Range<u16> = 12_000..31_000;
 
-/// Returns ports that are free for TCP and UDP.
+/// A process keeps only its newest reservations, because each is an open file.
+const KEPT: usize = 256;
+
+static RESERVATIONS: Mutex<VecDeque<UnixDatagram>> = Mutex::new(VecDeque::new());
+
+/// Reserves ports that are free for TCP and UDP.
 ///
 /// # Errors
 /// There are too few.
-pub fn free(count: usize, seed: u64) -> Result<Vec<u16>> {
-    // Harnesses that run at the same time with the same seed must try different ports.
-    let mut random = StdRng::seed_from_u64(seed ^ u64::from(std::process::id()) << 20);
-    let mut found: Vec<u16> = Vec::new();
-    for _ in 0..10_000 {
-        let port = random.random_range(RANGE);
-        let free = !found.contains(&port)
-            && TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok()
-            && UdpSocket::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
-        if free {
-            found.push(port);
-        }
-        if found.len() == count {
-            return Ok(found);
-        }
-    }
-    bail!("cannot find {count} free ports in {RANGE:?}")
+pub fn free(count: usize) -> Result<Vec<u16>> {
+    let candidates = RANGE.map(|_| rand::random_range(RANGE));
+    let found = Vec::from_iter(candidates.filter(|it| reserve(*it).is_ok()).take(count));
+    ensure!(
+        found.len() == count,
+        "cannot find {count} free ports in {RANGE:?}"
+    );
+    Ok(found)
+}
+
+fn reserve(port: u16) -> std::io::Result<()> {
+    let name = SocketAddr::from_abstract_name(format!("meson-port-{port}"))?;
+    // This comes first, because even a short trial of a reserved port could disturb the start of its server.
+    let reservation = UnixDatagram::bind_addr(&name)?;
+    TcpListener::bind((Ipv4Addr::LOCALHOST, port))?;
+    UdpSocket::bind((Ipv4Addr::LOCALHOST, port))?;
+    let mut kept = RESERVATIONS.lock().unwrap_or_else(PoisonError::into_inner);
+    kept.push_front(reservation);
+    kept.truncate(KEPT);
+    Ok(())
 }
 
 #[cfg(test)]
@@ -39,10 +53,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ports_are_free_and_distinct() {
-        let mut ports = free(20, 1).unwrap();
-        ports.sort_unstable();
-        ports.dedup();
-        assert_eq!(ports.len(), 20);
+    fn port_without_a_server_is_not_given_twice() {
+        for port in free(20).unwrap() {
+            assert!(reserve(port).is_err(), "{port}");
+        }
+    }
+
+    #[test]
+    fn port_of_another_program_is_not_given() {
+        let tcp = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        let udp = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        for address in [tcp.local_addr(), udp.local_addr()] {
+            assert!(reserve(address.unwrap().port()).is_err());
+        }
     }
 }
