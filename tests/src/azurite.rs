@@ -4,8 +4,7 @@ use std::net::TcpStream;
 use std::process::{Child, Command, Stdio};
 
 use crate::needs::available;
-use crate::pool::free_port;
-use crate::{DEADLINE, root, text, wait_for};
+use crate::{DEADLINE, free_port, root, text, wait_for};
 
 const ACCOUNT: &str = "mesontest";
 /// A made-up key, in base64.

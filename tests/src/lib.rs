@@ -16,6 +16,7 @@ use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
+use meson_harness::cluster::free_ports;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
@@ -27,6 +28,11 @@ pub const DEADLINE: Duration = Duration::from_secs(600);
 
 /// Pause between two checks of a condition.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Returns a port that is not in use, and that no other test gets.
+pub fn free_port() -> u16 {
+    free_ports(1).expect("a free port")[0]
+}
 
 /// Returns the folder of the programs that were built with this test, or the one in `MESON_BIN`.
 pub fn binaries() -> PathBuf {

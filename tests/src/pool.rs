@@ -7,13 +7,12 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::bail;
-use meson_harness::cluster::free_ports;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 
 use crate::zookeeper::ZooKeeper;
-use crate::{binaries, processes, text, wait_for};
+use crate::{binaries, free_port, processes, text, wait_for};
 
 const READY: Duration = crate::DEADLINE;
 
@@ -41,11 +40,6 @@ pub struct Pool {
     /// The coordinator uses HTTPS.
     secure: bool,
     running: BTreeMap<String, Child>,
-}
-
-/// Returns a port that is not in use, and that no other test gets.
-pub fn free_port() -> u16 {
-    free_ports(1).expect("a free port")[0]
 }
 
 fn executor() -> PathBuf {

@@ -6,8 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use crate::pool::free_port;
-use crate::wait_for;
+use crate::{free_port, wait_for};
 
 /// Path of the server in Debian's package `zookeeper`.
 const JAR: &str = "/usr/share/java/zookeeper.jar";

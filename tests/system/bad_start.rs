@@ -5,8 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use meson_tests::pool::free_port;
-use meson_tests::{binaries, text, wait_for};
+use meson_tests::{binaries, free_port, text, wait_for};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 

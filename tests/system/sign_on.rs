@@ -7,9 +7,9 @@ use std::process::{Child, Command, Stdio};
 
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
-use meson_tests::pool::{Pool, free_port};
+use meson_tests::pool::Pool;
 use meson_tests::provider::{CLIENT_SECRET, Provider, curl};
-use meson_tests::{DEADLINE, binaries, text, wait_for};
+use meson_tests::{DEADLINE, binaries, free_port, text, wait_for};
 use serde_json::{Value, json};
 
 use crate::interface::{SIGN_ON, has_browser, run_stories};

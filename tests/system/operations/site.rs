@@ -5,8 +5,7 @@ use std::fs::{self, File};
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 
-use meson_tests::pool::free_port;
-use meson_tests::{DEADLINE, binaries, path, processes, root, slurm, text, wait_for};
+use meson_tests::{DEADLINE, binaries, free_port, path, processes, root, slurm, text, wait_for};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;

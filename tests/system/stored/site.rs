@@ -7,8 +7,8 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 
-use meson_tests::pool::{Pool, free_port};
-use meson_tests::{DEADLINE, binaries, root, text, wait_for};
+use meson_tests::pool::Pool;
+use meson_tests::{DEADLINE, binaries, free_port, root, text, wait_for};
 use serde_json::Value;
 
 /// With this timing, a busy machine causes no elections.

@@ -417,7 +417,7 @@ impl Registry {
             .output()
             .ok()?;
         std::fs::write(folder.path().join("users"), users.stdout).unwrap();
-        let address = format!("127.0.0.1:{}", meson_tests::pool::free_port());
+        let address = format!("127.0.0.1:{}", meson_tests::free_port());
         let config = format!(
             "{{version: 0.1, http: {{addr: '{address}'}}, storage: {{filesystem: {{rootdirectory: '{root}/images'}}}}, \
              auth: {{htpasswd: {{realm: test, path: '{root}/users'}}}}}}",
