@@ -53,6 +53,14 @@ mod tests {
     use super::*;
 
     #[test]
+    fn ports_are_free_and_distinct() {
+        let mut ports = free(20).unwrap();
+        ports.sort_unstable();
+        ports.dedup();
+        assert_eq!(ports.len(), 20);
+    }
+
+    #[test]
     fn port_without_a_server_is_not_given_twice() {
         for port in free(20).unwrap() {
             assert!(reserve(port).is_err(), "{port}");
