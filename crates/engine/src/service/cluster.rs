@@ -139,7 +139,7 @@ impl Engine {
         let action = TransferLeadership::ACTION;
         let shard = self.shard(shard, action)?;
         // On an idle shard, a voter that is down has the whole log. The leader would step down for it in vain.
-        let is_member = self.node.consensus().members().borrow().contains_key(&to);
+        let is_member = self.check_member(to, action).is_ok();
         if is_member && !reachable_among(&self.node, vec![to]).await.contains(&to) {
             let reason = format!("node {to} does not answer; start it, or choose another node");
             return Err(EngineError::Unavailable { action, reason });
