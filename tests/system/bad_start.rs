@@ -266,10 +266,9 @@ fn second_process_on_the_same_data_is_refused() {
     let mut first = node.start();
     serves(&mut first);
     // With other ports, so that only the data is the same.
-    let other = Node::new();
     node.configure(|text| {
-        text.replace(&node.http.to_string(), &other.http.to_string())
-            .replace(&node.quic.to_string(), &other.quic.to_string())
+        text.replace(&node.http.to_string(), &free_port().to_string())
+            .replace(&node.quic.to_string(), &free_port().to_string())
     });
     node.is_refused(1, &["in use by another process"]);
     assert!(first.try_wait().unwrap().is_none(), "the first goes on");
