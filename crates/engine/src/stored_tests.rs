@@ -22,10 +22,13 @@ use meson_core::sizing::Profile;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::foundation::topology::Topology;
 use crate::machine::recorded::{folder, releases, unpack};
 use crate::machine::{
-    ArtifactEntry, BundleMeta, Entry, Positional, ShardMachine, TokenRecord, keys, to_bytes,
+    ArtifactEntry, BundleMeta, Entry, Generation, Positional, ShardMachine, TokenRecord, keys,
+    to_bytes,
 };
+use crate::retention::backups::Kept;
 use crate::runs::aliases::AliasEntry;
 use crate::runs::results::StepResult;
 use crate::runs::secrets::{SealedEntry, SecretEntry};
@@ -50,7 +53,7 @@ fn table<E: Entry>() -> (&'static str, Rewrite) {
     (E::TABLE, after_number::<E>)
 }
 
-fn tables() -> [(&'static str, Rewrite); 23] {
+fn tables() -> [(&'static str, Rewrite); 28] {
     [
         table::<WorkflowEntry>(),
         table::<VersionEntry>(),
@@ -70,12 +73,17 @@ fn tables() -> [(&'static str, Rewrite); 23] {
         table::<Starts>(),
         table::<Cause>(),
         table::<TokenRecord>(),
+        table::<Kept>(),
+        ("cluster/topology", after_number::<Topology>),
+        ("cluster/generation", after_number::<Generation>),
         // The types of these tables are private. Each wraps one value, or is empty.
+        ("cluster/id", after_number::<String>),
         ("owner/", after_number::<OwnerSettings>),
         ("signal-of/", after_number::<u64>),
         ("signal-newest/", after_number::<u64>),
         ("artifact-owners/", <[u8]>::to_vec),
         ("result-use/", <[u8]>::to_vec),
+        ("result-index/", <[u8]>::to_vec),
     ]
 }
 
@@ -114,10 +122,43 @@ async fn read_state(unpacked: &Path) -> State {
 async fn read_short_lived(release: &Path) -> State {
     let unpacked = unpack(&release.join("node.tar.gz"));
     let options = Options::single(ClusterId::new("recorded"), NodeId::new(1), 1);
-    let tables = [Starts::TABLE, Cause::TABLE, TokenRecord::TABLE].map(keys::entry);
+    let tables = [
+        Starts::TABLE,
+        Cause::TABLE,
+        TokenRecord::TABLE,
+        Topology::TABLE,
+    ]
+    .map(keys::entry);
     let mut state = read_node(unpacked.path(), options).await;
     state.retain(|(_, key), _| tables.iter().any(|table| key.starts_with(table)));
     state
+}
+
+/// Returns the keys and values of all replicas in the cluster of a release, if it has recorded one. A single node has
+/// no majority, so this reads the databases directly.
+fn read_cluster(release: &Path) -> Vec<(Bytes, Bytes)> {
+    let mut pairs = Vec::new();
+    if !release.join("cluster.json").exists() {
+        return pairs;
+    }
+    let unpacked = unpack(&release.join("cluster.tar.gz"));
+    for node in 1..=3 {
+        let path = unpacked.path().join(format!("data-{node}/shards/node/db"));
+        let database = Database::builder(path).open().unwrap();
+        let state = database
+            .keyspace("state", KeyspaceCreateOptions::default)
+            .unwrap();
+        for record in state.iter() {
+            let (key, value) = record.into_inner().unwrap();
+            // The key follows the numbers of its shard and of its snapshot generation.
+            pairs.push((
+                Bytes::copy_from_slice(&key[6..]),
+                Bytes::copy_from_slice(&value),
+            ));
+        }
+    }
+    assert!(pairs.len() > 100, "{}", pairs.len());
+    pairs
 }
 
 async fn read_node(dir: &Path, options: Options) -> State {
@@ -142,9 +183,10 @@ async fn each_stored_value_is_written_again_unchanged() {
     let mut seen = BTreeSet::new();
     for release in releases() {
         let unpacked = unpack(&release.join("coordinator.tar.gz"));
-        let mut state = read_state(unpacked.path()).await;
-        state.extend(read_short_lived(&release).await);
-        for ((_, key), value) in state {
+        let state = read_state(unpacked.path()).await.into_iter();
+        let state = state.chain(read_short_lived(&release).await);
+        let pairs = state.map(|((_, key), value)| (key, value));
+        for (key, value) in pairs.chain(read_cluster(&release)) {
             let (name, rewrite) = type_of(&key);
             let place = format!("{} in {}", key.escape_ascii(), release.display());
             assert_eq!(Bytes::from(rewrite(&value)), value, "{place}");

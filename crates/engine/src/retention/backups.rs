@@ -16,7 +16,7 @@ const ENTRIES: usize = 64;
 
 /// Any digest in the state keeps its blob. The name of the entry begins with its time.
 #[derive(Serialize, Deserialize)]
-struct Kept {
+pub(crate) struct Kept {
     at: Timestamp,
     digests: Vec<String>,
 }

@@ -13,9 +13,12 @@ from pathlib import Path
 
 from artifacts import store_aliases, store_pieces
 from automation import store_automation
+from continued import store_commands, store_continued_runs
+from dynamic import store_dynamic_runs
 from owners import store_owners
-from regions import GROUPS, REGIONS, start_cluster, store_regional_runs
+from regions import CHANGED_GROUPS, REGIONS, STORES, change_shape, start_cluster, store_regional_runs
 from release import Release, free_port
+from residency import store_confined_runs
 from runs import store_runs
 from training import store_training
 
@@ -34,6 +37,8 @@ command = ["false"]
 def record_coordinator(release: Release, target: Path) -> None:
     address = f"127.0.0.1:{free_port()}"
     release.start_coordinators(CONFIG.format(address=address) + release.start_pool(), [f"http://{address}"])
+    for store in (store_dynamic_runs, store_continued_runs, store_commands):
+        store(release)
     for store in (store_pieces, store_aliases, store_owners, store_training, store_automation, store_runs):
         store(release)
     release.save_data(target / "coordinator.tar.gz")
@@ -43,8 +48,10 @@ def record_coordinator(release: Release, target: Path) -> None:
 def record_cluster(release: Release, target: Path) -> None:
     start_cluster(release)
     store_regional_runs(release)
+    change_shape(release)
+    store_confined_runs(release)
     release.save_data(target / "cluster.tar.gz")
-    release.save_answers(target / "cluster.json", regions=REGIONS, groups=GROUPS)
+    release.save_answers(target / "cluster.json", regions=REGIONS, groups=CHANGED_GROUPS, stores=STORES)
 
 
 def main() -> None:

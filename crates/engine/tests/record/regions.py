@@ -1,6 +1,6 @@
 """Records a cluster with groups of shards in two regions."""
 
-from release import SECRET, Release, free_port
+from release import SECRET, Release, free_port, wait_until
 from training import wait_for_hold
 
 # The region of each node.
@@ -25,6 +25,17 @@ home = "eu"
 replication = "global"
 shards = 1
 """
+
+# The last group loses a replica, and a new group takes the regional runs of `us`.
+CHANGED_GROUPS = f"""{GROUPS}replicas = 2
+[[cluster.group]]
+home = "us"
+replication = "regional"
+shards = 1
+"""
+
+# The folder of each region's store. That of `eu` is also the default store.
+STORES = {"eu": "store", "us": "store-us"}
 
 CONFIG = f"""
 [node]
@@ -62,6 +73,9 @@ def start_cluster(release: Release) -> None:
         config += MEMBER.format(node=node, port=free_port(), url=url, region=region)
     pool = release.start_pool()
     config += f'{pool}region = "eu"\n{pool}name = "us"\nregion = "us"\n'
+    for region, folder in STORES.items():
+        (release.folder / folder).mkdir(exist_ok=True)
+        config += f'[store.{region}]\nurl = "file://{release.folder / folder}"\n'
     release.start_coordinators(config, urls)
 
 
@@ -81,3 +95,14 @@ def store_regional_runs(release: Release) -> None:
             release.record("history", ended)
             release.record("logs", ended, "train")
             release.record("workflow", "versions", name)
+
+
+def change_shape(release: Release) -> None:
+    """Applies `CHANGED_GROUPS`. The nodes open the new shard when they restart."""
+    file = release.folder / "node.toml"
+    before, after = (groups.format(witness=len(REGIONS)) for groups in (GROUPS, CHANGED_GROUPS))
+    file.write_text(file.read_text().replace(before, after))
+    release.mesonctl("cluster", "apply", file.name, "--no-wait")
+    wait_until("the change needs a restart", lambda: "restart" in release.mesonctl("cluster", "status"))
+    release.restart_coordinators()
+    release.mesonctl("cluster", "apply", file.name)

@@ -46,7 +46,7 @@ class Release:
         self.programs, self.folder = programs, folder
         self.processes: list[subprocess.Popen[bytes]] = []
         self.coordinators: list[subprocess.Popen[bytes]] = []
-        self.env = dict(os.environ)
+        self.env = dict(os.environ, PYTHONDONTWRITEBYTECODE="1")
         self.runs: dict[str, str] = {}
         self.tokens: dict[str, str] = {}
         self.answers: list[dict[str, Any]] = []
@@ -71,10 +71,19 @@ class Release:
         """Starts one node for each URL, from number 1."""
         (self.folder / "node.toml").write_text(f'{config}\n[store]\nurl = "file://{self.folder}/store"\n')
         for node in range(1, len(urls) + 1):
-            self.coordinators.append(self.spawn("mesond", "start", "--config", "node.toml", "--node", str(node)))
+            self.coordinators.append(self.start_node(node))
         self.env["MESON_URL"] = ",".join(urls)
         wait_until("the nodes have data", lambda: len(list(self.folder.glob("*/shards/node"))) == len(urls))
         self.env["MESON_TOKEN"] = self.mesonctl("token", "create", "--role", "admin", "--secret", SECRET).strip()
+
+    def start_node(self, node: int) -> subprocess.Popen[bytes]:
+        return self.spawn("mesond", "start", "--config", "node.toml", "--node", str(node))
+
+    def restart_coordinators(self) -> None:
+        for index, process in enumerate(self.coordinators):
+            process.terminate()
+            process.wait()
+            self.coordinators[index] = self.start_node(index + 1)
 
     def spawn(self, program: str, *arguments: str) -> subprocess.Popen[bytes]:
         command = [str(self.programs / program), *arguments]
@@ -89,7 +98,7 @@ class Release:
         for process in self.coordinators:
             process.wait()
         with tarfile.open(target, "w:gz") as archive:
-            for pattern in ("coordinator", "data-*", "store", "backup"):
+            for pattern in ("coordinator", "data-*", "store*", "backup", "project"):
                 for part in sorted(self.folder.glob(pattern)):
                     archive.add(part, part.name)
 
@@ -103,19 +112,25 @@ class Release:
             process.send_signal(signal.SIGUSR1)
             process.wait()
 
-    def mesonctl(self, *arguments: str, text: str = "") -> str:
+    def mesonctl(self, *arguments: str, text: str = "", folder: str = ".") -> str:
         command = [str(self.programs / "mesonctl"), *arguments]
-        return subprocess.check_output(command, cwd=self.folder, env=self.env, input=text, text=True)
+        return subprocess.check_output(command, cwd=self.folder / folder, env=self.env, input=text, text=True)
 
     def json(self, *arguments: str) -> Any:
         return json.loads(self.mesonctl(*arguments, "--json"))
 
-    def run(self, label: str, *arguments: str) -> str:
-        self.runs[label] = self.mesonctl("run", *arguments).split()[0]
+    def run(self, label: str, *arguments: str, folder: str = ".") -> str:
+        self.runs[label] = self.mesonctl("run", *arguments, folder=folder).split()[0]
         return self.runs[label]
 
     def wait_for_run(self, run: str, state: str) -> None:
-        wait_until(f"{run} is {state}", lambda: self.json("status", run)["state"] == state)
+        def is_reached() -> bool:
+            status = self.json("status", run)
+            if status["finished_at"] and status["state"] != state:
+                sys.exit(f"cannot record the release: {run} should be {state}:\n{self.mesonctl('status', run)}")
+            return bool(status["state"] == state)
+
+        wait_until(f"{run} is {state}", is_reached)
 
     def wait_for_step(self, run: str, name: str, state: str) -> None:
         def is_reached() -> bool:

@@ -1,32 +1,36 @@
 //! The commands that a release records.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use meson_consensus::NodeId;
+use meson_consensus::{Member, NodeId};
 use meson_core::automation::news::{News, NewsEvent, Source};
 use meson_core::automation::outbox::{Occasion, Start, Starts};
 use meson_core::automation::triggers::Cause;
 use meson_core::expression::ArtifactRef;
 use meson_core::ids::{self, Attempt, Instance, IterPath};
 use meson_core::resources::MilliCpus;
+use meson_core::run::journal::{self, Call, CallId, Entry, StoredCallee, Suspension};
 use meson_core::run::record::{
     GroupProgress, ItemsList, KillReason, LoopProgress, PartialRetry, Todo, Work,
 };
 use meson_core::run::{
-    Failure, FailureClass, LateReport, Pause, Reuse, RunEvent, RunHeader, RunState, SavedFolder,
-    Selection, StepState, TaskPlacement,
+    Failure, FailureClass, LateReport, Origin, Pause, Reuse, RunEvent, RunHeader, RunState,
+    SavedFolder, Selection, StepCode, StepState, TaskPlacement, Training,
 };
-use meson_core::search::Score;
+use meson_core::search::{Course, Score};
 use meson_core::sizing::{GpuUsage, MeasuredEnd, SizedRequest, SizingReason, Usage, UsageSummary};
 use meson_core::trigger::Trigger;
 use meson_core::units::{self, Timestamp};
 use meson_core::version::ClusterVersion;
-use meson_protocol::api::{Identity, Role};
+use meson_protocol::api::{Identity, Role, ShapeProgress};
 use serde_json::json;
 
+use crate::foundation::layout::Layout;
+use crate::foundation::topology::{self, Topology};
 use crate::machine::{
-    ArtifactEntry, Change, Command, Deletion, OwnedArtifact, Stuck, TokenRecord, digest_of,
+    ArtifactEntry, Change, Command, Deletion, Generation, OwnedArtifact, Stuck, TokenRecord,
+    digest_of,
 };
 
 /// Returns at least one command of each type, and one event of each type, with all fields.
@@ -128,6 +132,16 @@ pub(super) fn samples() -> Vec<Command> {
         indexed: true,
         generation: None,
     };
+    let continued = |id: &str, generation: usize| Command::CreateRun {
+        header: Box::new(RunHeader {
+            from: Some(Box::new(origin())),
+            code: BTreeMap::from([("train.py:train".to_owned(), step_code())]),
+            ..*header(id)
+        }),
+        definition: Bytes::from_static(b"{}"),
+        indexed: true,
+        generation: Some(generation),
+    };
     let run_ended = [RunEvent::RunEnded {
         state: RunState::Succeeded,
         error: None,
@@ -179,10 +193,70 @@ pub(super) fn samples() -> Vec<Command> {
         append("recommend-4", 1, &run_ended),
         registered("recommend-5"),
         append("recommend-5", 1, &run_ended),
+        change_of_shape(),
+        continued("recommend-6", 1),
+        append("recommend-6", 1, &began),
+        append("recommend-6", first_end, &continuation()),
+        // The id of this run is from a former layout, so the run is not created.
+        continued("recommend-7", 0),
+        create("recommend-8"),
+        append("recommend-8", 1, &began),
+        append("recommend-8", first_end, &dynamic_calls()),
     ];
     commands.extend(upkeep());
     commands.push(short_lived_entries());
     commands
+}
+
+fn origin() -> Origin {
+    Origin {
+        run: "recommend-1".parse().unwrap(),
+        time: Timestamp(900),
+        keep_checkpoints: true,
+        changed: Some("parameter date".to_owned()),
+    }
+}
+
+fn step_code() -> StepCode {
+    StepCode {
+        code: BTreeMap::from([("code in train.py".to_owned(), "5f1c".to_owned())]),
+        inputs: BTreeMap::from([("rates.csv".to_owned(), "07be".to_owned())]),
+        parameters: Some(vec!["date".to_owned()]),
+    }
+}
+
+/// Writes a topology whose change is in progress. The recorded cluster has finished its change.
+fn change_of_shape() -> Command {
+    let [removed, leaving, new] = [2, 3, 4].map(NodeId::new);
+    let change = topology::Change {
+        members: BTreeMap::from([(new, Member::at("127.0.0.1:7171"))]),
+        leaving: BTreeSet::from([leaving]),
+        layout: Layout::single(1),
+        voters: vec![BTreeSet::from([new])],
+        leaders: BTreeMap::from([(0, new)]),
+        is_creating: true,
+        progress: ShapeProgress {
+            id: 5,
+            done: 1,
+            moves: 3,
+            current: "add node 4".to_owned(),
+            problem: Some("node 4 is down".to_owned()),
+        },
+    };
+    let topology = Topology {
+        revision: 6,
+        leaders: BTreeMap::from([(0, leaving)]),
+        removed: BTreeSet::from([removed]),
+        change: Some(change),
+        finished: 2,
+        ..Topology::of(Layout::single(1))
+    };
+    Command::Write {
+        changes: vec![
+            Change::put(Topology::NAME, 0, &topology).unwrap(),
+            Change::put(Generation::NAME, 0, &Generation(1)).unwrap(),
+        ],
+    }
 }
 
 fn token_record(name: &str) -> TokenRecord {
@@ -569,6 +643,132 @@ fn training() -> Vec<RunEvent> {
                 (ids::NodeId(8), 1, None),
                 (ids::NodeId(9), 2, Some(ids::NodeId(3))),
             ],
+        },
+    ]
+}
+
+/// Events of a continued run, of a worker and of a forced cancellation. They follow [`beginning`].
+fn continuation() -> Vec<RunEvent> {
+    let (first, second, now) = (at(3, &[0]), at(3, &[1]), Timestamp(2_500));
+    let course = Course {
+        epochs: 3,
+        step: Some(300),
+        rungs: BTreeMap::from([(0, 100)]),
+        logs_late: true,
+    };
+    vec![
+        RunEvent::ResultSearched {
+            instance: first.clone(),
+            reuse: Reuse::Called(origin()),
+        },
+        RunEvent::TrialAdvanced {
+            instance: first,
+            course: course.clone(),
+        },
+        RunEvent::ResultSearched {
+            instance: second.clone(),
+            reuse: Reuse::Checkpoint {
+                run: "recommend-1".to_owned(),
+                number: 3,
+            },
+        },
+        RunEvent::TrainingTakenOver {
+            instance: second.clone(),
+            training: Box::new(Training {
+                checkpoints: 3,
+                saved_at: Some(Timestamp(950)),
+                score: Some(Score(0.25)),
+                rungs: vec![Score(0.5)],
+                course: Some(course),
+                ..Training::default()
+            }),
+            folders: vec![SavedFolder {
+                hash: "3".repeat(64),
+                bytes: units::Bytes(2_048),
+            }],
+        },
+        RunEvent::AttemptStarted {
+            instance: second.clone(),
+            attempt: Attempt(2),
+            at: now,
+        },
+        RunEvent::AttemptLaunching {
+            instance: second.clone(),
+            attempt: Attempt(2),
+            pool: "us".to_owned(),
+            agent: "agent-1/recommend-6.train.0.1".into(),
+            host: "host-1".to_owned(),
+            mates: Vec::new(),
+            at: now,
+        },
+        RunEvent::AttemptReturned {
+            instance: second,
+            attempt: Attempt(2),
+            at: now,
+        },
+        RunEvent::CancelForced { at: now },
+    ]
+}
+
+/// Events of a dynamic function and of its calls. They follow [`beginning`].
+fn dynamic_calls() -> Vec<RunEvent> {
+    let (function, id, attempt) = (at(3, &[0]), CallId(0, 1), Attempt(1));
+    let changed = |instance: Instance, change: journal::Change| RunEvent::Dynamic {
+        instance,
+        change: Box::new(change),
+    };
+    let appended = |entry: Entry| changed(function.clone(), journal::Change::Appended(entry));
+    let raised = |iteration: u32, cause: journal::Cause| {
+        changed(
+            at(3, &[iteration]),
+            journal::Change::Raised { attempt, cause },
+        )
+    };
+    let added = journal::Change::CalleeAdded {
+        callee: StoredCallee {
+            nodes: "[]".to_owned(),
+            result: ids::NodeId(3),
+        },
+        digest: "5f1c".to_owned(),
+    };
+    let started = Entry::Started(Call {
+        id,
+        position: 2,
+        fingerprint: "07be".to_owned(),
+        place: "train.py:17".to_owned(),
+        is_in_handler: true,
+        releases: vec![CallId(0, 0)],
+        is_guarded: true,
+    });
+    let suspension = Suspension {
+        attempt,
+        until: Some(id),
+        is_over: false,
+    };
+    vec![
+        changed(function.clone(), added),
+        appended(Entry::Defined {
+            key: "c4d2".to_owned(),
+            steps: vec!["train".to_owned()],
+        }),
+        appended(started.clone()),
+        raised(1, journal::Cause::Exception("ValueError".to_owned())),
+        raised(2, journal::Cause::OutOfMemory),
+        raised(3, journal::Cause::Timeout),
+        appended(Entry::Ended {
+            id,
+            has_succeeded: false,
+        }),
+        appended(Entry::Retried {
+            from: Some("train".to_owned()),
+        }),
+        appended(started),
+        appended(Entry::Cancelled),
+        changed(function.clone(), journal::Change::Suspension(suspension)),
+        RunEvent::AttemptSuspended {
+            instance: function.clone(),
+            attempt,
+            at: Timestamp(2_500),
         },
     ]
 }
