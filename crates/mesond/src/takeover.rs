@@ -172,7 +172,7 @@ pub(crate) async fn move_lost_logs(
     {
         let shard = layout.shard_of(&ShardKey::run(&run));
         if shards.contains(&shard) {
-            match StoredState::new(replicas.view(shard)?).launched(&run) {
+            match StoredState::new(replicas.view(shard)?).attempts_with_logs(&run) {
                 Ok(known) => moved += logs.move_unknown(run.as_str(), &known, &folder).await?,
                 Err(error) => eprintln!("warning: cannot check the logs of {run}: {error}"),
             }

@@ -1,7 +1,7 @@
-//! Finds the launches of a run in its history.
+//! Finds the attempts of a run in its history.
 
-use meson_core::ids::{RunId, TaskId};
-use meson_core::run::RunEvent;
+use meson_core::ids::{Attempt, Instance, RunId, TaskId};
+use meson_core::run::{Reuse, RunEvent};
 
 use super::definitions::Definitions;
 use super::read::Reader;
@@ -17,28 +17,60 @@ impl Reader {
         run: &RunId,
         definitions: &Definitions,
     ) -> Result<Vec<(TaskId, String)>, EngineError> {
-        let (mut launches, mut seen) = (Vec::new(), 0);
+        self.find_attempts(run, definitions, |event| match event {
+            RunEvent::AttemptLaunching {
+                instance,
+                attempt,
+                pool,
+                ..
+            } => Some((instance, attempt, pool)),
+            _ => None,
+        })
+    }
+
+    /// Returns the first task of each attempt that can have logs. Attempt 0 has the metrics that a step has taken over.
+    pub(crate) fn attempts_with_logs(
+        &self,
+        run: &RunId,
+        definitions: &Definitions,
+    ) -> Result<Vec<TaskId>, EngineError> {
+        let found = self.find_attempts(run, definitions, |event| match event {
+            RunEvent::AttemptLaunching {
+                instance, attempt, ..
+            } => Some((instance, attempt, ())),
+            RunEvent::ResultSearched {
+                instance,
+                reuse: Reuse::From(_) | Reuse::Checkpoint { .. },
+            } => Some((instance, Attempt(0), ())),
+            _ => None,
+        })?;
+        Ok(found.into_iter().map(|(task, ())| task).collect())
+    }
+
+    /// Returns the first task of each attempt that `select` finds in an event, with its detail.
+    fn find_attempts<T>(
+        &self,
+        run: &RunId,
+        definitions: &Definitions,
+        select: impl Fn(RunEvent) -> Option<(Instance, Attempt, T)>,
+    ) -> Result<Vec<(TaskId, T)>, EngineError> {
+        let (mut found, mut seen) = (Vec::new(), 0);
         let Some(header) = self.header(run)? else {
-            return Ok(launches);
+            return Ok(found);
         };
         let plan = self.plan(&header, definitions)?;
         loop {
             let page = self.events(run, seen, EVENTS)?;
             let Some(last) = page.last() else {
-                return Ok(launches);
+                return Ok(found);
             };
             seen = last.seq;
             for entry in page {
-                if let RunEvent::AttemptLaunching {
-                    instance,
-                    attempt,
-                    pool,
-                    ..
-                } = entry.event
+                if let Some((instance, attempt, detail)) = select(entry.event)
                     && let Some(step) = plan.step(instance.node)
                 {
                     let (run, step, path) = (run.clone(), step.name.clone(), instance.path);
-                    launches.push((
+                    found.push((
                         TaskId {
                             run,
                             step,
@@ -46,7 +78,7 @@ impl Reader {
                             attempt,
                             rank: 0,
                         },
-                        pool,
+                        detail,
                     ));
                 }
             }

@@ -111,14 +111,18 @@ impl StoredState {
         Ok(Topology::stored(&self.0)?.map(|(_, topology)| topology))
     }
 
-    /// Returns step, iteration and number of each attempt that a run has launched. A missing run has none.
+    /// Returns step, iteration and number of each attempt of a run that can have logs. A missing run has none.
     ///
     /// # Errors
     /// The state cannot be read.
-    pub fn launched(&self, run: &RunId) -> Result<BTreeSet<(String, String, u32)>, EngineError> {
-        let launches = self.0.launches(run, &Definitions::new(1))?.into_iter();
-        Ok(launches
-            .map(|(it, _)| (it.step, it.path.to_string(), it.attempt.0))
+    pub fn attempts_with_logs(
+        &self,
+        run: &RunId,
+    ) -> Result<BTreeSet<(String, String, u32)>, EngineError> {
+        let tasks = self.0.attempts_with_logs(run, &Definitions::new(1))?;
+        Ok(tasks
+            .into_iter()
+            .map(|it| (it.step, it.path.to_string(), it.attempt.0))
             .collect())
     }
 }
