@@ -4,7 +4,7 @@ use meson_tests::{DEADLINE, find_step, root, wait_for};
 use serde_json::Value;
 
 use super::site::Site;
-use super::{artifacts, training};
+use super::{artifacts, continued, dynamic, training};
 
 /// Fields whose values are not stored: sentences for people, and the node that answers.
 const NOT_STORED: [&str; 3] = ["text", "why", "coordinator"];
@@ -22,6 +22,12 @@ pub(super) fn everything_is_there(site: &mut Site) {
         artifacts::pieces_are_complete(site);
         artifacts::alias_resolves_and_moves(site);
         artifacts::owner_stays_private(site);
+    }
+    if site.recorded["runs"]["continued"].is_string() {
+        continued::waiting_runs_take_over(site);
+        continued::commands_continue(site);
+        dynamic::journals_are_replayed(site);
+        dynamic::cached_results_are_reused(site);
     }
 }
 

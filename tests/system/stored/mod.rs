@@ -5,7 +5,10 @@
 
 mod artifacts;
 mod checks;
+mod continued;
+mod dynamic;
 mod regions;
+mod residency;
 mod site;
 mod training;
 

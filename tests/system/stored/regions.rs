@@ -1,6 +1,7 @@
 //! The present release continues with the data of a cluster that has groups of shards in two regions.
 
 use super::checks::answers_are_the_same;
+use super::residency::data_stays_confined;
 use super::site::{Site, releases_with_cluster};
 use super::training::resumes_from_checkpoint;
 
@@ -49,5 +50,8 @@ fn cluster_continues(site: &mut Site, nodes: &[u64]) {
         site.succeeds(run["id"].as_str().unwrap());
         let runs = site.json(&["runs", "--workflow", workflow]);
         assert_eq!(runs["items"].as_array().unwrap().len(), 3, "{runs:#}");
+    }
+    if site.recorded["runs"]["confined"].is_string() {
+        data_stays_confined(site);
     }
 }

@@ -47,7 +47,7 @@ pub(super) struct Site {
     /// The content of `answers.json` or `cluster.json`.
     pub(super) recorded: Value,
     running: Vec<Child>,
-    urls: Vec<String>,
+    pub(super) urls: Vec<String>,
     admin: OnceCell<String>,
     /// Only its master and its agent run.
     pool: Pool,
@@ -127,6 +127,10 @@ impl Site {
             config.push_str(&self.cluster_sections(members));
         }
         config.push_str(&self.pool_sections());
+        for (region, folder) in self.recorded["stores"].as_object().into_iter().flatten() {
+            let url = format!("file://{}", self.path(folder.as_str().unwrap()).display());
+            writeln!(config, "[store.{region}]\nurl = {url:?}").unwrap();
+        }
         fs::write(self.path("node.toml"), config).unwrap();
     }
 
@@ -218,7 +222,7 @@ impl Site {
         fs::read_to_string(self.path("log")).unwrap_or_default()
     }
 
-    fn admin(&self) -> &str {
+    pub(super) fn admin(&self) -> &str {
         self.admin.get_or_init(|| self.create_admin_token())
     }
 
@@ -235,17 +239,27 @@ impl Site {
         String::from_utf8(token).unwrap().trim().to_owned()
     }
 
-    pub(super) fn mesonctl_as(&self, token: &str, arguments: &[&str]) -> Output {
+    fn command(&self, token: &str, arguments: &[&str]) -> Command {
         let mut command = Command::new(binaries().join("mesonctl"));
         command.args(arguments).current_dir(&self.folder);
         command.env("MESON_URL", self.urls.join(","));
         command.env("MESON_TOKEN", token).stdin(Stdio::null());
-        command.output().unwrap()
+        command
+    }
+
+    pub(super) fn mesonctl_as(&self, token: &str, arguments: &[&str]) -> Output {
+        self.command(token, arguments).output().unwrap()
     }
 
     /// Runs a command that must succeed, and returns its standard output.
     pub(super) fn mesonctl(&self, arguments: &[&str]) -> String {
-        let output = self.mesonctl_as(self.admin(), arguments);
+        self.mesonctl_in(".", arguments)
+    }
+
+    /// Does the same in a folder of the recorded data.
+    pub(super) fn mesonctl_in(&self, folder: &str, arguments: &[&str]) -> String {
+        let mut command = self.command(self.admin(), arguments);
+        let output = command.current_dir(self.path(folder)).output().unwrap();
         assert!(output.status.success(), "{arguments:?}: {}", text(&output));
         String::from_utf8(output.stdout).unwrap()
     }
@@ -261,6 +275,30 @@ impl Site {
 
     pub(super) fn token(&self, name: &str) -> &str {
         self.recorded["tokens"][name].as_str().unwrap()
+    }
+
+    /// Approves the first call of the step `review`, as soon as a dynamic run has made it.
+    pub(super) fn approve(&self, run: &str) {
+        wait_for(&format!("{run} waits for an approval"), DEADLINE, || {
+            if self.mesonctl(&["approvals"]).contains(run) {
+                return Some(());
+            }
+            let status = self.json(&["status", run]);
+            assert!(status["finished_at"].is_null(), "{status:#}");
+            None
+        });
+        self.mesonctl(&["approve", run, "review", "--iteration", "0"]);
+    }
+
+    /// Fails unless all iterations of a step have the result of the recorded run with this label.
+    pub(super) fn assert_reused(&self, status: &Value, step: &str, label: &str) {
+        let history = self.json(&["history", status["id"].as_str().unwrap()]);
+        let events = history.as_array().unwrap().iter();
+        let searches = events.filter(|it| it["step"] == step && it["kind"] == "result_searched");
+        let found = Vec::from_iter(searches.map(|it| it["text"].as_str().unwrap()));
+        let reused = format!("reused from run {}", self.run(label));
+        let is_reused = !found.is_empty() && found.iter().all(|it| it.ends_with(&reused));
+        assert!(is_reused, "{step}: {found:?}");
     }
 
     /// Waits for the end of a run, which must succeed.

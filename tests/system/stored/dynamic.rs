@@ -1,0 +1,68 @@
+//! Checks that the present Python package replays recorded journals, and that cached results are reused.
+
+use std::collections::BTreeMap;
+
+use meson_tests::find_step;
+use serde_json::Value;
+
+use super::site::Site;
+
+const PLAIN: &str =
+    "[(3, 1), 'Model(shape=(3, 1))', [4, 9], 16, 'Model(shape=(17, 1))', 17, TooDeep(9)]";
+pub(super) const AWAITING: &str = "[4, 16, 10, TooDeep(9)]";
+
+/// Returns what the function of a step has returned.
+pub(super) fn result<'a>(run: &'a Value, step: &str) -> &'a Value {
+    &find_step(run, step).unwrap()["outputs"]["result"]
+}
+
+/// Returns the number of attempts of each called step, in all its iterations.
+fn attempts(run: &Value) -> BTreeMap<&str, u64> {
+    let steps = run["steps"].as_array().unwrap().iter();
+    steps
+        .map(|it| {
+            (
+                it["name"].as_str().unwrap(),
+                it["attempts"].as_u64().unwrap(),
+            )
+        })
+        .filter(|(name, _)| *name != "workflow")
+        .collect()
+}
+
+pub(super) fn journals_are_replayed(site: &Site) {
+    for (label, returned, new_attempts) in [
+        ("plain waiting", PLAIN, &["publish", "release"][..]),
+        ("awaiting waiting", AWAITING, &["publish"]),
+        // A retry repeats the failed calls, and gets a new lease.
+        (
+            "plain failed",
+            PLAIN,
+            &["refuse", "acquire", "publish", "release"],
+        ),
+        ("awaiting failed", AWAITING, &["refuse", "publish"]),
+    ] {
+        let run = site.run(label);
+        let before = site.json(&["status", run]);
+        if label.ends_with("failed") {
+            site.mesonctl(&["retry", run]);
+        } else {
+            site.approve(run);
+        }
+        let ended = site.succeeds(run);
+        assert_eq!(result(&ended, "workflow"), returned, "{ended:#}");
+        let mut expected = attempts(&before);
+        for step in new_attempts {
+            *expected.entry(step).or_default() += 1;
+        }
+        assert_eq!(attempts(&ended), expected, "{label}");
+    }
+}
+
+pub(super) fn cached_results_are_reused(site: &Site) {
+    for (workflow, last) in [("cached", "read"), ("cached_calls", "workflow")] {
+        let ended = site.succeeds(site.mesonctl(&["run", workflow]).trim());
+        site.assert_reused(&ended, "prepare", workflow);
+        assert_eq!(result(&ended, last), "Model(shape=(17, 1))", "{ended:#}");
+    }
+}
