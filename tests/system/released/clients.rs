@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use meson_tests::{Dev, available, binaries, path, root, text};
+use meson_tests::{Dev, amount, available, binaries, needs, path, root, text};
 use serde_json::Value;
 
 use super::records::{assert_kept, entries, lines, of_each_release, read, released, with_ending};
@@ -54,7 +54,6 @@ impl Client {
             .current_dir(folder)
             .env("PATH", std::env::join_paths(folders).unwrap())
             .env("PYTHONPATH", &self.python)
-            .env("PYTHONDONTWRITEBYTECODE", "1")
             .env("MESON_URL", dev.url())
             .env("XDG_CONFIG_HOME", folder)
             .env("no_proxy", "127.0.0.1")
@@ -139,18 +138,29 @@ fn python_programs_give_their_results() {
 
 #[test]
 fn examples_of_the_guides_pass_their_checks() {
-    let script = released().join("check_guides.py");
-    for guides in of_each_release("guides") {
+    // An example calls `table()`, which needs pandas.
+    if !needs::python_packages() {
+        return;
+    }
+    let (script, all) = (
+        released().join("check_guides.py"),
+        of_each_release("guides"),
+    );
+    for (index, guides) in all.iter().enumerate() {
+        let mut command = vec![script.as_path(), guides.as_path()];
+        command.extend(all[..index].iter().map(PathBuf::as_path));
         let (dev, folder) = (Dev::start(&AGENTS), tempfile::tempdir().unwrap());
-        let printed = Client::present().run(&dev, "python3", &[&script, &guides], folder.path());
+        let printed = Client::present().run(&dev, "python3", &command, folder.path());
         let checks = read(&guides.join("checks.jsonl")).lines().count();
-        assert_eq!(printed, lines(&format!("{checks} checks passed")));
+        let expected = format!("{checks} checks passed or are in an earlier record");
+        assert_eq!(printed, lines(&expected));
     }
 }
 
 #[test]
 fn released_clients_work_with_the_present_coordinator() {
-    for version in read(&released().join("clients.txt")).lines() {
+    let versions = read(&released().join("clients.txt"));
+    for version in versions.lines().rev().take(amount(1, usize::MAX)) {
         let Some(client) = Client::released(version) else {
             return;
         };
