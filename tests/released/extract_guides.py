@@ -22,6 +22,8 @@ BLOCK = re.compile(r"^( *`{3,})([\w-]*)[^\n]*\n(.*?)^\1$", re.M | re.S)
 COMMAND_WITH_OUTPUT = re.compile(r"^\$ (.*)\n((?:(?!\$ ).*\n)*)", re.M)
 WRITES_DATA = re.compile(r"(echo|printf) ('[^']*'|\w+) > \w+\.\w+")
 PYTHON_WORKFLOW = re.compile(r"^@(?:meson\.)?workflow\b.*?^def (\w+)", re.M | re.S)
+# A block without this import is a fragment, even if it has a workflow.
+IMPORTS_MESON = re.compile(r"^(?:import|from) meson\b", re.M)
 
 
 def extract(source: Path, to: Path) -> None:
@@ -96,7 +98,7 @@ def choose_checks(guides: Path, file: Path, shown: dict[str, str]) -> Iterator[C
         if output is not None and not packages:
             # The earlier lines show the progress, which can change.
             yield Check(file=name, check="run", result=output.strip().rpartition("\n")[2])
-        elif workflows:
+        elif workflows and IMPORTS_MESON.search(file.read_text()):
             yield from (Check(file=name, check="compile", workflow=it, stubs=packages) for it in workflows)
         else:
             yield Check(file=name, check="parse")

@@ -71,9 +71,10 @@ def flags(command: list[str], inherited: frozenset[str] = frozenset()) -> Iterat
 
     text = output(*command, "-h")
     usage = re.findall(r"^Usage: (.*)", text, re.M)[0]
-    positions = re.findall(r"^  [<\[]", text, re.M)
+    # The argument after `--` is left to the session, because it would take `--help` as a part of its command.
+    positions = len(re.findall(r"^  [<\[]", text, re.M)) - usage.count("-- <")
     shells = ["bash"] if "<SHELL>" in usage else []
-    yield accepted(*([sample] * len(positions) for sample in shells + SAMPLES))
+    yield accepted(*([sample] * positions for sample in shells + SAMPLES))
     own = set()
     for short, name, value, rest in re.findall(r"^  (?:(-\w), |    )(--[\w-]+)(\S* ?<)?(.*(?:\n {8}.*)*)", text, re.M):
         own.add(name)

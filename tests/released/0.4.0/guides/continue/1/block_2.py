@@ -1,0 +1,1 @@
+folder = meson.Run("last").checkpoint("train", to="saved")

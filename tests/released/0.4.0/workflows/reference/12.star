@@ -1,0 +1,2 @@
+ready = noop(title = "all data is ready")
+workflow(name = "example", flow = noop(name = "only"))
