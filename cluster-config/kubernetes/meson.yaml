@@ -60,7 +60,7 @@ data:
     kind = "kubernetes"
     namespace = "meson"
     image = "registry.example/python:3.13"
-    executor.image = "registry.example/meson:0.4"
+    executor.image = "registry.example/meson:0.5"
     pull_secrets = []
     pod_template = "pod.yaml"
     [pool.nodes.general]
@@ -125,7 +125,7 @@ spec:
     metadata:
       labels: { app: meson }
       # A new configuration replaces the Pods.
-      annotations: { checksum/config: "aa01364ebd0270782d584a7c9400e5ffd6fd15d5967ecc18d56349725bbc8725" }
+      annotations: { checksum/config: "34948fe13e34c13fd6d5d4352f9562ca87b046df263e01dc05375581ec1efd3d" }
     spec:
       serviceAccountName: meson
       terminationGracePeriodSeconds: 60
@@ -144,7 +144,7 @@ spec:
                 labelSelector: { matchLabels: { app: meson } }
       containers:
         - name: mesond
-          image: registry.example/meson:0.4
+          image: registry.example/meson:0.5
           securityContext:
             allowPrivilegeEscalation: false
             capabilities: { drop: [ALL] }

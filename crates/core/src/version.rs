@@ -19,9 +19,10 @@ impl ClusterVersion {
     pub const V2: Self = Self(2);
     pub const V3: Self = Self(3);
     pub const V4: Self = Self(4);
+    pub const V5: Self = Self(5);
 
     /// The newest version that this release knows. New clusters start with it.
-    pub const NEWEST: Self = Self::V4;
+    pub const NEWEST: Self = Self::V5;
 
     /// Returns the first release that knows this version. `None`: it is newer than this release.
     #[must_use]
@@ -31,6 +32,7 @@ impl ClusterVersion {
             2 => Some("0.2.0"),
             3 => Some("0.3.0"),
             4 => Some("0.4.0"),
+            5 => Some("0.5.0"),
             _ => None,
         }
     }

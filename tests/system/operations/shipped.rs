@@ -139,7 +139,7 @@ fn file_for_kubernetes_works() {
         "# kubeconfig = \"kubeconfig\"",
         &format!("kubeconfig = {:?}", kubernetes.kubeconfig("admin")),
     );
-    for image in ["python:3.13", "meson:0.4"] {
+    for image in ["python:3.13", "meson:0.5"] {
         site.replace(&format!("registry.example/{image}"), IMAGE);
     }
     start_secure(&mut site, &kubernetes.host());
