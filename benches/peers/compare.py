@@ -32,8 +32,9 @@ from worker import STEPS
 
 HERE = pathlib.Path(__file__).parent
 ROOT = HERE.parent.parent
+WORK = float(os.environ.get("MESON_BENCH_WORK", 1))
 # A workload is repeated with four times the size until it takes this long.
-LEAST_SECONDS = 2
+LEAST_SECONDS = 2 * WORK
 # An engine that has not continued a run by then does not continue it by itself.
 GIVE_UP_SECONDS = 30
 CRASH_STEPS = 400
@@ -322,6 +323,7 @@ ENGINES = {"meson": Meson, "meson3": MesonCluster, "restate": Restate, "dbos": D
 def measure(engine, workload):
     """Repeats a workload with a larger size until it takes long enough."""
     size, unit = WORKLOADS[workload]
+    size = max(1, round(size * WORK))
     while (seconds := engine.run(workload, size)) < LEAST_SECONDS:
         size *= 4
     steps = size * (STEPS if workload == "many" else 1)

@@ -8,6 +8,7 @@ with one thread for each core, and all cores for a single call. Meson has its de
 """
 
 import functools
+import importlib.metadata
 import logging
 import multiprocessing
 import os
@@ -26,13 +27,14 @@ import python_work
 import meson
 
 CORES = len(os.sched_getaffinity(0))
+WORK = float(os.environ.get("MESON_BENCH_WORK", 1))
 # Runs a function with its fixed arguments for the numbers below a count.
-Run = Callable[[Any, dict[str, str], int], list[Any]]
+Run = Callable[[Any, dict[str, Any], int], list[Any]]
 
 
 @contextmanager
 def plain() -> Iterator[Run]:
-    def run(function: Any, fixed: dict[str, str], count: int) -> list[Any]:
+    def run(function: Any, fixed: dict[str, Any], count: int) -> list[Any]:
         threads = {"OMP_NUM_THREADS": "1"} if count > 1 else {}
         with mock.patch.dict(os.environ, threads), multiprocessing.get_context("fork").Pool(CORES) as pool:
             return pool.map(functools.partial(function, **fixed), range(count), chunksize=1)
@@ -59,6 +61,19 @@ def forks() -> Iterator[Run]:
         yield lambda function, fixed, count: run(functools.partial(in_fork, function), fixed, count)
 
 
+def on_all_cores(function: Any) -> Any:
+    """Lifts the limit of one thread, which Ray and Dask set for the libraries in their workers."""
+
+    def call(number: int, **fixed: Any) -> Any:
+        import numpy  # noqa: F401 (threadpoolctl changes only loaded libraries)
+        from threadpoolctl import threadpool_limits  # type: ignore[import-not-found]
+
+        with threadpool_limits(CORES):
+            return function(number, **fixed)
+
+    return call
+
+
 @contextmanager
 def on_ray() -> Iterator[Run]:
     os.environ["RAY_USAGE_STATS_ENABLED"] = "0"
@@ -66,8 +81,8 @@ def on_ray() -> Iterator[Run]:
     os.environ["RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER"] = "0"
     import ray
 
-    def run(function: Any, fixed: dict[str, str], count: int) -> list[Any]:
-        remote = ray.remote(function)
+    def run(function: Any, fixed: dict[str, Any], count: int) -> list[Any]:
+        remote = ray.remote(function if count > 1 else on_all_cores(function))
         return list(ray.get([remote.remote(number, **fixed) for number in range(count)]))
 
     with tempfile.TemporaryDirectory() as home:
@@ -89,8 +104,9 @@ def on_dask() -> Iterator[Run]:
     options = {"host": "127.0.0.1", "dashboard_address": None, "silence_logs": logging.CRITICAL}
     with Client(n_workers=CORES, threads_per_worker=1, **options) as client:
 
-        def run(function: Any, fixed: dict[str, str], count: int) -> list[Any]:
-            return list(client.gather(client.map(function, range(count), pure=False, **fixed)))
+        def run(function: Any, fixed: dict[str, Any], count: int) -> list[Any]:
+            each = function if count > 1 else on_all_cores(function)
+            return list(client.gather(client.map(each, range(count), pure=False, **fixed)))
 
         run(python_work.add_one, {}, 10 * CORES)
         yield run
@@ -98,13 +114,23 @@ def on_dask() -> Iterator[Run]:
 
 @contextmanager
 def on_meson(warm: bool) -> Iterator[Run]:
-    def run(function: Any, fixed: dict[str, str], count: int) -> list[Any]:
+    def run(function: Any, fixed: dict[str, Any], count: int) -> list[Any]:
         each = meson.step(warm=warm)(function).partial(**fixed)
         flow = meson.workflow(name="bench")(lambda: each.map(list(range(count))) if count > 1 else [each(0)])
         return list(flow.submit().result)
 
     run(python_work.add_one, {}, 10 * CORES)
     yield run
+
+
+def with_version(engine: str) -> str:
+    if engine not in ("Ray", "Dask"):
+        return engine
+    return f"{engine} {importlib.metadata.version(engine).rpartition('.')[0]}"
+
+
+def scaled(amount: int) -> int:
+    return max(2, round(amount * WORK))
 
 
 def main() -> None:
@@ -120,28 +146,27 @@ def main() -> None:
         "Meson": functools.partial(on_meson, False),
         "Meson, warm": functools.partial(on_meson, True),
     }
-    usual = ["plain processes", "Meson", "Meson, warm"]
-    works: dict[str, tuple[Any, dict[str, str], int, list[str]]] = {
-        "1,000 functions": (python_work.add_one, {}, 1000, list(engines)),
-        "10,000 functions": (python_work.add_one, {}, 10_000, ["Ray", "Meson, warm"]),
-        "short and long calls": (python_work.spin, {}, 1004, ["Meson, warm"]),
-        "12 SVDs": (python_work.decompose, {}, 12, usual),
-        "one product": (python_work.multiply, {}, 1, usual[:2]),
-        "100 fits": (python_work.fit, {}, 100, usual),
-        "embeddings": (python_work.embed, {"folder": folder}, 20, usual),
+    works: dict[str, tuple[Any, dict[str, Any], int]] = {
+        "1,000 functions": (python_work.add_one, {}, scaled(1000)),
+        "10,000 functions": (python_work.add_one, {}, scaled(10_000)),
+        "short and long calls": (python_work.spin, {}, scaled(1004)),
+        "12 SVDs": (python_work.decompose, {}, scaled(12)),
+        "one product": (python_work.multiply, {"size": scaled(6000)}, 1),
+        "100 fits": (python_work.fit, {}, scaled(100)),
+        "embeddings": (python_work.embed, {"folder": folder}, scaled(20)),
     }
     print("short and long calls", "ideal", max(5, 21 / CORES), sep="\t")
     os.environ["ORT_DISABLE_TELEMETRY"] = "1"
-    expected: dict[str, list[Any]] = {"short and long calls": list(range(1004))}
+    expected: dict[str, list[Any]] = {"short and long calls": list(range(scaled(1004)))}
     for engine in [name for name in engines if name in sys.argv] or engines:
         # Ray and Dask set variables, which steps would inherit.
         with mock.patch.dict(os.environ), engines[engine]() as run:
             for work in [name for name in works if name in sys.argv] or works:
-                if engine not in works[work][3]:
+                if engine == "plain forks" and work != "1,000 functions":
                     continue
                 start = time.perf_counter()
-                results = run(*works[work][:3])
-                print(work, engine, f"{time.perf_counter() - start:.3f}", sep="\t", flush=True)
+                results = run(*works[work])
+                print(work, with_version(engine), f"{time.perf_counter() - start:.3f}", sep="\t", flush=True)
                 if results != expected.setdefault(work, results):
                     sys.exit(f"{engine} has other results for {work}")
 

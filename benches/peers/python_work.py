@@ -27,10 +27,10 @@ def decompose(number: int) -> float:
     return round(float(sum(numpy.linalg.svd(matrix)[1][0] for matrix in matrices)), 3)
 
 
-def multiply(number: int) -> float:
+def multiply(number: int, size: int) -> float:
     import numpy
 
-    matrix = numpy.random.default_rng(number).random((6000, 6000))
+    matrix = numpy.random.default_rng(number).random((size, size))
     return round(float((matrix @ matrix)[0, 0]), 3)
 
 

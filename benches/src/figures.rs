@@ -4,17 +4,23 @@ use std::fmt;
 use std::time::{Duration, Instant};
 
 use comfy_table::presets::UTF8_HORIZONTAL_ONLY;
+use meson_benches::table;
 
-/// The table that is printed at the end.
-pub(crate) struct Table(comfy_table::Table);
+/// The figures of a part. The console shows their goals, and the result file does not.
+pub(crate) struct Table {
+    console: comfy_table::Table,
+    /// Work, engine and figure.
+    compared: Vec<[String; 3]>,
+    others: Vec<Vec<String>>,
+}
 
 impl Table {
     pub(crate) fn new() -> Self {
-        let mut table = comfy_table::Table::new();
-        table
-            .load_style(UTF8_HORIZONTAL_ONLY)
-            .set_header(["figure", "measured", "goal"]);
-        Self(table)
+        Self {
+            console: console_table(&["figure", "measured", "goal"]),
+            compared: Vec::new(),
+            others: Vec::new(),
+        }
     }
 
     /// Adds a line and prints it at once, to show progress.
@@ -24,16 +30,44 @@ impl Table {
         measured: impl fmt::Display,
         goal: &str,
     ) {
+        let (figure, measured) = (figure.to_string(), measured.to_string());
+        self.show(&figure, &measured, goal);
+        self.others.push(vec![figure, measured]);
+    }
+
+    /// Does the same for work that all engines of the part must run.
+    pub(crate) fn compare(&mut self, work: &str, engine: &str, measured: &str, goal: &str) {
+        self.show(&format!("{work}: {engine}"), measured, goal);
+        self.compared
+            .push([work, engine, measured].map(str::to_owned));
+    }
+
+    fn show(&mut self, figure: &str, measured: &str, goal: &str) {
         println!("{figure}: {measured}");
-        self.0
-            .add_row([figure.to_string(), measured.to_string(), goal.to_owned()]);
+        self.console.add_row([figure, measured, goal]);
+    }
+
+    /// Prints all figures, and returns them for the result file.
+    pub(crate) fn finish(self) -> anyhow::Result<Vec<table::Table>> {
+        println!("{}", self.console);
+        let others = table::Table {
+            compares: false,
+            columns: vec!["figure".to_owned(), "measured".to_owned()],
+            rows: self.others,
+        };
+        let mut tables = vec![table::Table::comparison(&self.compared)?, others];
+        tables.retain(|it| !it.rows.is_empty());
+        anyhow::ensure!(!tables.is_empty(), "the part has reported no figure");
+        Ok(tables)
     }
 }
 
-impl fmt::Display for Table {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
+pub(crate) fn console_table(header: &[&str]) -> comfy_table::Table {
+    let mut table = comfy_table::Table::new();
+    table
+        .load_style(UTF8_HORIZONTAL_ONLY)
+        .set_header(header.to_vec());
+    table
 }
 
 /// Returns how long `work` takes.

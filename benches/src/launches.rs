@@ -43,6 +43,11 @@ pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
     drop(dev);
     table.add("a step that does nothing, on Mesos", ms(on_mesos), "");
     let Some(cluster) = Kubernetes::start() else {
+        table.add(
+            "the same on Kubernetes",
+            "not measured; it needs Kubernetes",
+            "",
+        );
         return Ok(());
     };
     let pool = cluster.pool("default", "default", "admin");

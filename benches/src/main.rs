@@ -1,4 +1,4 @@
-//! `cargo xtask bench`: measures Meson on this machine and prints one table.
+//! `cargo xtask bench`: measures Meson on this machine and writes the figures to the result file and the manual.
 //!
 //! * [`matching`]: requests against offers.
 //! * [`offers`]: broker and Mesos master in simulated time, under mixed load and with 10,000 agents.
@@ -6,6 +6,7 @@
 //! * [`launches`]: a step that does nothing, on Mesos and on Kubernetes.
 //! * [`python`]: Python functions beside plain processes, Ray and Dask.
 //! * [`workers`]: many short steps on Slurm and on Kubernetes.
+//! * [`slurm`]: the wait on a busy Slurm, beside submitit.
 //! * [`functions`]: Python steps as scripts and as functions.
 //! * [`graphs`]: graphs of steps beside their critical path.
 //! * [`data`]: large inputs and outputs.
@@ -29,27 +30,73 @@ mod launches;
 mod matching;
 mod offers;
 mod peers;
+mod previous;
 mod python;
 mod retention;
 mod scripts;
+mod slurm;
 mod torch;
 mod usage;
 mod workers;
 mod workflows;
 
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
+use anyhow::{Context, bail, ensure};
 use clap::Parser;
+use meson_benches::pages;
+use meson_benches::results::{Results, Run};
+use meson_benches::table::Table;
+use meson_tests::{binaries, root};
 
 /// The allocator of `mesond`, because some parts run a coordinator in this process.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Measures Meson.
+const PARTS: [&str; 25] = [
+    "matching",
+    "offers",
+    "scale",
+    "engine",
+    "launches",
+    "python",
+    "workers",
+    "slurm",
+    "functions",
+    "graphs",
+    "data",
+    "batches",
+    "training",
+    "dynamic",
+    "torch",
+    "history",
+    "retention",
+    "cluster",
+    "memory",
+    "regions",
+    "distance",
+    "capacity",
+    "failover",
+    "interface",
+    "peers",
+];
+
+/// These parts measure code that is linked into this program, so they cannot measure other programs.
+const LINKED: [&str; 6] = [
+    "matching",
+    "offers",
+    "scale",
+    "engine",
+    "history",
+    "retention",
+];
+
+/// Measures Meson. Each part replaces its figures in benches/results.json, docs/speed.md and README.md.
 #[derive(Parser)]
 struct Options {
     /// Measure only these parts.
-    #[arg(long, value_delimiter = ',', value_parser = ["matching", "offers", "scale", "engine", "launches", "python", "workers", "functions", "graphs", "data", "batches", "training", "dynamic", "torch", "history", "retention", "cluster", "capacity", "memory", "regions", "distance", "failover", "interface", "peers"])]
+    #[arg(long, value_delimiter = ',', value_parser = PARTS)]
     only: Vec<String>,
     /// Show how long each stage of a commit on three coordinators takes, and each stage of a launch. Measures nothing else.
     #[arg(long)]
@@ -57,13 +104,13 @@ struct Options {
     /// Folder for logs. Its disk decides how long an fsync takes.
     #[arg(long)]
     data: Option<PathBuf>,
-    /// How often clusters are started and measured. The table shows the median.
-    #[arg(long, default_value_t = 3)]
+    /// How often a measurement is repeated. The table shows the median.
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
     /// Sizes of the compared clusters.
     #[arg(long, value_delimiter = ',', default_values_t = [1, 3, 5])]
     nodes: Vec<u64>,
-    /// Amount of work for each cluster. Use less than 1 for a debug build.
+    /// Amount of work. Use less than 1 for a debug build. The figures are saved only with 1.
     #[arg(long, default_value_t = 1.0)]
     work: f64,
     /// Number of short runs in `history` and `retention`.
@@ -78,98 +125,168 @@ struct Options {
     /// Folder with mesond, mesonctl, minimesos and meson-executor [default: the folder of this program].
     #[arg(long, value_name = "DIR")]
     bin: Option<PathBuf>,
+    /// Measure the programs of an earlier release in turns, print the ratios, and save nothing. Without DIR, `cargo xtask bench`
+    /// builds the release in chaos/previous-release.
+    #[arg(long, value_name = "DIR", conflicts_with = "trace")]
+    previous: Option<PathBuf>,
+    /// Generate the tables of the manual from benches/results.json. Measures nothing.
+    #[arg(long, exclusive = true)]
+    pages: bool,
+    /// Measure this part in this process.
+    #[arg(long, hide = true, requires = "into")]
+    part: Option<String>,
+    /// The file for the tables of that part.
+    #[arg(long, hide = true)]
+    into: Option<PathBuf>,
 }
 
 fn main() -> anyhow::Result<()> {
     let options = Options::parse();
-    let wanted =
-        |part: &str| options.only.is_empty() || options.only.iter().any(|only| only == part);
-    let mut table = figures::Table::new();
-    let beside = std::env::current_exe()?;
-    let beside = beside.parent().map(Path::to_owned).unwrap_or_default();
-    let plan = cluster::Plan {
-        bin: options.bin.clone().unwrap_or(beside),
+    if let (Some(part), Some(file)) = (&options.part, &options.into) {
+        std::fs::write(file, serde_json::to_vec(&measure(part, &options)?)?)?;
+        return Ok(());
+    }
+    if options.pages {
+        return pages::publish(&root(), &Results::read(&root())?);
+    }
+    let bin = std::path::absolute(options.bin.clone().unwrap_or_else(binaries))?;
+    if options.trace {
+        return measure_programs("trace", &bin).map(drop);
+    }
+    let release = release(&bin)?;
+    let own = std::env::current_exe()?.parent() == Some(bin.as_path());
+    for part in selected(&options.only, own && options.previous.is_none())? {
+        if let Some(previous) = &options.previous {
+            let programs = [bin.as_path(), previous.as_path()];
+            previous::compare(programs, options.rounds, |it| measure_programs(part, it))?;
+            continue;
+        }
+        let run = Run {
+            release: release.clone(),
+            cores: std::thread::available_parallelism()?.get(),
+            command: command(part, &options),
+            copied: false,
+            tables: measure_programs(part, &bin)?,
+        };
+        if options.work != 1.0 || (own && cfg!(debug_assertions)) {
+            println!("{part} is not saved: the manual needs a release build and --work 1");
+            continue;
+        }
+        let mut results = Results::read(&root())?;
+        results.replace(part, run)?;
+        pages::publish(&root(), &results)?;
+        println!("{part} is saved in benches/results.json and the manual");
+    }
+    Ok(())
+}
+
+/// Returns the parts to measure. `own`: all measured programs are built with this one.
+fn selected(only: &[String], own: bool) -> anyhow::Result<Vec<&str>> {
+    let possible = |part: &str| own || !LINKED.contains(&part);
+    if only.is_empty() {
+        // `torch` runs only on request, because of its download.
+        return Ok(PARTS
+            .into_iter()
+            .filter(|it| *it != "torch" && possible(it))
+            .collect());
+    }
+    if let Some(part) = only.iter().find(|it| !possible(it)) {
+        bail!("cannot measure {part} with other programs: it runs inside `bench`; leave it out");
+    }
+    Ok(only.iter().map(String::as_str).collect())
+}
+
+/// Returns the version of the programs in a folder.
+fn release(bin: &Path) -> anyhow::Result<String> {
+    let mesond = bin.join("mesond");
+    let problem = || format!("cannot read the version of {}", mesond.display());
+    let output = Command::new(&mesond).arg("--version").output();
+    let printed = String::from_utf8(output.with_context(problem)?.stdout)?;
+    let version = printed.strip_prefix("mesond ").with_context(problem)?;
+    Ok(version.trim().to_owned())
+}
+
+/// Returns the command that repeats a part, without the folders of this machine.
+fn command(part: &str, options: &Options) -> String {
+    let arguments = |it: &Options| {
+        let nodes = Vec::from_iter(it.nodes.iter().map(u64::to_string));
+        let mut all = vec![
+            format!(" --rounds {}", it.rounds),
+            format!(" --nodes {}", nodes.join(",")),
+            format!(" --runs {}", it.runs),
+            format!(" --minutes {}", it.minutes),
+        ];
+        if it.graphs.is_some() {
+            all.push(" --graphs WfInstances/nextflow".to_owned());
+        }
+        all
+    };
+    let (mut given, defaults) = (
+        arguments(options),
+        arguments(&Options::parse_from(["bench"])),
+    );
+    given.retain(|it| !defaults.contains(it));
+    format!("cargo xtask bench --only {part}{}", given.concat())
+}
+
+/// Measures a part in a new process, because `meson_tests` takes the folder of the programs from the environment.
+fn measure_programs(part: &str, bin: &Path) -> anyhow::Result<Vec<Table>> {
+    let file = tempfile::NamedTempFile::new()?;
+    let status = Command::new(std::env::current_exe()?)
+        .args(["--part", part, "--into"])
+        .arg(file.path())
+        .args(std::env::args_os().skip(1))
+        .env("MESON_BIN", std::path::absolute(bin)?)
+        .status()?;
+    ensure!(status.success(), "cannot measure the part {part}: {status}");
+    Ok(serde_json::from_slice(&std::fs::read(file.path())?)?)
+}
+
+fn measure(part: &str, options: &Options) -> anyhow::Result<Vec<Table>> {
+    let plan = &cluster::Plan {
+        bin: binaries(),
         data: options.data.clone(),
-        rounds: options.rounds,
+        // Two releases take turns after each round.
+        rounds: if options.previous.is_some() {
+            1
+        } else {
+            options.rounds
+        },
         nodes: options.nodes.clone(),
         work: options.work,
     };
-    if options.trace {
-        cluster::trace(&mut table, &plan)?;
-        launches::trace(&mut table)?;
-        println!("{table}");
-        return Ok(());
+    let mut figures = figures::Table::new();
+    let (table, data) = (&mut figures, options.data.as_deref());
+    match part {
+        "matching" => matching::measure(table),
+        "offers" => offers::measure(table),
+        "scale" => offers::measure_scale(table),
+        "engine" => engine::measure(table, data)?,
+        "launches" => launches::measure(table)?,
+        "python" => python::measure(table, plan)?,
+        "workers" => workers::measure(table)?,
+        "slurm" => slurm::measure(table, plan)?,
+        "functions" => functions::measure(table)?,
+        "graphs" => graphs::measure(table, options.graphs.as_deref())?,
+        "data" => data::measure(table, plan)?,
+        "batches" => batches::measure(table, plan)?,
+        "training" | "dynamic" => scripts::measure(part, table)?,
+        "torch" => torch::measure(table)?,
+        "history" => history::measure(table, data, options.runs)?,
+        "retention" => retention::measure(table, data, options.runs)?,
+        "cluster" => cluster::measure_growth(table, plan)?,
+        "memory" => cluster::measure_memory(table, plan, options.minutes)?,
+        "regions" => cluster::measure_regions(table, plan)?,
+        "distance" => cluster::measure_distance(table, plan)?,
+        "capacity" => cluster::measure_capacity(table, plan)?,
+        "failover" => cluster::measure_failover(table, plan)?,
+        "interface" => cluster::measure_interface(table, plan, options.minutes)?,
+        "peers" => peers::measure(table, plan)?,
+        "trace" => {
+            cluster::trace(table, plan)?;
+            launches::trace(table)?;
+        }
+        _ => bail!("unknown part {part:?}"),
     }
-    if wanted("matching") {
-        matching::measure(&mut table);
-    }
-    if wanted("offers") {
-        offers::measure(&mut table);
-    }
-    if wanted("scale") {
-        offers::measure_scale(&mut table);
-    }
-    if wanted("engine") {
-        engine::measure(&mut table, options.data.as_deref())?;
-    }
-    if wanted("launches") {
-        launches::measure(&mut table)?;
-    }
-    if wanted("python") {
-        python::measure(&mut table, &plan)?;
-    }
-    if wanted("workers") {
-        workers::measure(&mut table)?;
-    }
-    if wanted("functions") {
-        functions::measure(&mut table)?;
-    }
-    if wanted("graphs") {
-        graphs::measure(&mut table, options.graphs.as_deref())?;
-    }
-    if wanted("data") {
-        data::measure(&mut table, &plan)?;
-    }
-    if wanted("batches") {
-        batches::measure(&mut table, &plan)?;
-    }
-    for part in ["training", "dynamic"].into_iter().filter(|it| wanted(it)) {
-        scripts::measure(part, &mut table)?;
-    }
-    // Only on request, because of its download.
-    if options.only.iter().any(|only| only == "torch") {
-        torch::measure(&mut table)?;
-    }
-    if wanted("history") {
-        history::measure(&mut table, options.data.as_deref(), options.runs)?;
-    }
-    if wanted("retention") {
-        retention::measure(&mut table, options.data.as_deref(), options.runs)?;
-    }
-    if wanted("cluster") {
-        cluster::measure_growth(&mut table, &plan)?;
-    }
-    if wanted("memory") {
-        cluster::measure_memory(&mut table, &plan, options.minutes)?;
-    }
-    if wanted("regions") {
-        cluster::measure_regions(&mut table, &plan)?;
-    }
-    if wanted("distance") {
-        cluster::measure_distance(&mut table, &plan)?;
-    }
-    if wanted("capacity") {
-        cluster::measure_capacity(&mut table, &plan)?;
-    }
-    if wanted("failover") {
-        cluster::measure_failover(&mut table, &plan)?;
-    }
-    if wanted("interface") {
-        cluster::measure_interface(&mut table, &plan, options.minutes)?;
-    }
-    if wanted("peers") {
-        peers::measure(&mut table, &plan.bin)?;
-    }
-    println!("{table}");
-    Ok(())
+    figures.finish()
 }

@@ -6,15 +6,17 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, ensure};
 
+use crate::cluster::Plan;
 use crate::figures::Table;
 
-/// Adds a line for each workload and engine. `bin` is the folder of Meson's programs.
-pub(crate) fn measure(table: &mut Table, bin: &Path) -> anyhow::Result<()> {
+/// Adds a line for each workload and engine.
+pub(crate) fn measure(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
     let python = std::env::var_os("MESON_PEERS")
         .context("cannot find the other engines: `cargo xtask bench --only peers` installs them")?;
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("peers/compare.py");
     let mut compared = Command::new(python)
-        .args([script.as_path(), bin])
+        .args([&script, &plan.bin])
+        .env("MESON_BENCH_WORK", plan.work.to_string())
         .stdout(Stdio::piped())
         .spawn()
         .context("cannot start Python")?;
@@ -27,10 +29,21 @@ pub(crate) fn measure(table: &mut Table, bin: &Path) -> anyhow::Result<()> {
     {
         let line = line?;
         if let [workload, engine, figure] = line.split('\t').collect::<Vec<_>>()[..] {
-            table.add(format!("{workload}: {engine}"), figure, "");
+            table.compare(describe(workload), engine, figure, "");
         }
     }
     let status = compared.wait()?;
     ensure!(status.success(), "cannot compare the engines: {status}");
     Ok(())
+}
+
+fn describe(workload: &str) -> &str {
+    match workload {
+        "chain" => "a step that does nothing, in a chain",
+        "process" => "a step that starts a process, in a chain",
+        "many" => "steps per second, many runs of ten steps",
+        "wide" => "steps per second, one wide run",
+        "crash" => "pause of a run after a crash",
+        other => other,
+    }
 }

@@ -8,12 +8,16 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use meson_tests::{Dev, root};
+use meson_benches::table::without_version;
+use meson_tests::{Dev, binaries, root};
 
 use crate::cluster::Plan;
 use crate::figures::{Table, quantile};
 
-/// The ratios of the table: the work, a way to run it on Meson, the other side, and the goal.
+/// These are limits for one kind of work, and not engines.
+const LIMITS: [&str; 2] = ["plain forks", "ideal"];
+
+/// The ratios that have a goal or a limit: the work, a way to run it on Meson, the other side, and the goal.
 const RATIOS: [(&str, &str, &str, &str); 9] = [
     ("12 SVDs", "Meson", "plain processes", "1.15"),
     ("100 fits", "Meson", "plain processes", "1.15"),
@@ -30,13 +34,18 @@ pub(crate) fn measure(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
     let mut times = BTreeMap::new();
     // Other load on the machine affects all engines, because each round has all of them.
     for _ in 0..plan.rounds {
-        round(&mut times)?;
+        round(&mut times, plan)?;
     }
     let mut medians = BTreeMap::new();
     for ((work, engine), times) in &mut times {
         let seconds = quantile(times, 0.5).as_secs_f64();
-        table.add(format!("{work}: {engine}"), format!("{seconds:.2} s"), "");
-        medians.insert((work.as_str(), engine.as_str()), seconds);
+        let measured = format!("{seconds:.2} s");
+        if LIMITS.contains(&engine.as_str()) {
+            table.add(format!("{work}: {engine}"), measured, "");
+        } else {
+            table.compare(describe(work), engine, &measured, "");
+        }
+        medians.insert((work.as_str(), without_version(engine)), seconds);
     }
     for (work, ours, other, goal) in RATIOS {
         let of = |engine| {
@@ -47,7 +56,8 @@ pub(crate) fn measure(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
         table.add(format!("{work}: {ours} / {other}"), ratio, goal);
     }
     for source in ["parameter", "result", "constant"] {
-        let (few, many) = (map_items(source, 500)?, map_items(source, 5_000)?);
+        let items = |count: f64| map_items(source, (count * plan.work).ceil() as u32);
+        let (few, many) = (items(500.0)?, items(5_000.0)?);
         for (index, figure) in ["time", "memory"].into_iter().enumerate() {
             let ratio = format!("{:.1}", many[index] / few[index]);
             table.add(
@@ -58,6 +68,19 @@ pub(crate) fn measure(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
         }
     }
     Ok(())
+}
+
+fn describe(work: &str) -> &str {
+    match work {
+        "1,000 functions" => "1,000 functions that add 1",
+        "10,000 functions" => "10,000 functions that add 1",
+        "100 fits" => "100 fits of `SVC` on 1,200 digits",
+        "12 SVDs" => "12 steps with six SVDs of 500 × 500",
+        "embeddings" => "embeddings with MiniLM, in 20 batches",
+        "one product" => "one product of two large matrices, on all cores",
+        "short and long calls" => "1,000 calls of a millisecond and four of five seconds",
+        other => other,
+    }
 }
 
 /// Returns the seconds and the peak memory of a `map` on a new coordinator.
@@ -81,20 +104,24 @@ pub(crate) fn script(name: impl AsRef<OsStr>, dev: &Dev) -> anyhow::Result<Comma
     let mut command = Command::new(programs.join("python"));
     let path = std::env::var_os("PATH").unwrap_or_default();
     let path = std::iter::once(programs).chain(std::env::split_paths(&path));
+    // The programs of an earlier release have its package beside them.
+    let package = Some(binaries().join("python")).filter(|it| it.is_dir());
+    let package = package.unwrap_or_else(|| root().join("sdk/python/src"));
     command
         .arg(name)
         .current_dir(root().join("benches/peers"))
         .env("PATH", std::env::join_paths(path)?)
         .env("MESON_URL", dev.url())
-        .env("PYTHONPATH", root().join("sdk/python/src"))
+        .env("PYTHONPATH", package)
         .env_remove("PYTHONDONTWRITEBYTECODE");
     Ok(command)
 }
 
 /// Adds a time for each work and engine. All engines are new, so each must import the libraries.
-fn round(times: &mut BTreeMap<(String, String), Vec<Duration>>) -> anyhow::Result<()> {
+fn round(times: &mut BTreeMap<(String, String), Vec<Duration>>, plan: &Plan) -> anyhow::Result<()> {
     let dev = Dev::start(&[]);
     let mut compared = script("python_engines.py", &dev)?
+        .env("MESON_BENCH_WORK", plan.work.to_string())
         .stdout(Stdio::piped())
         .spawn()
         .context("cannot start Python")?;

@@ -1,13 +1,14 @@
-//! `cargo xtask bench`: measures speed and prints a table.
+//! `cargo xtask bench`: builds the programs, installs the peers, and starts the benchmarks.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use clap::Args;
 
 use crate::setup::{self, Need};
 use crate::shell::{self, cache, cargo, program, root, target};
-use crate::web;
+use crate::tools::{Tool, Tools};
+use crate::{releases, web};
 
 /// One of the compared engines uses it.
 const POSTGRESQL: Need = Need {
@@ -16,7 +17,7 @@ const POSTGRESQL: Need = Need {
 };
 
 /// The other engines and the libraries of the parts in Python.
-const PYTHON_PEERS: [&str; 13] = [
+const PYTHON_PEERS: [&str; 14] = [
     "ray==2.61.0",
     "dask[distributed]==2026.11.0",
     "scikit-learn==1.9.1",
@@ -26,6 +27,7 @@ const PYTHON_PEERS: [&str; 13] = [
     "pyarrow==26.0.1",
     "optuna==5.1.0",
     "prefect==3.9.8",
+    "submitit==1.5.4",
     "mlflow-skinny==3.19.0",
     // MLflow needs these for SQLite.
     "sqlalchemy==2.1.10",
@@ -41,6 +43,10 @@ pub(crate) struct Options {
 }
 
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
+    if options.arguments == ["--pages"] {
+        shell::run(cargo().args(["build", "--quiet", "--workspace", "--bin", "bench"]))?;
+        return shell::run(program(target("debug").join("bench")).arg("--pages"));
+    }
     // One part measures the web interface in a browser.
     web::build()?;
     setup::debian(&[setup::BROWSER])?;
@@ -57,13 +63,18 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
         bench.env("MESON_KUBERNETES", programs);
     }
     if !selects
-        || ["python", "training", "dynamic", "batches"]
+        || ["python", "training", "dynamic", "batches", "slurm"]
             .into_iter()
             .any(names)
     {
         let python = cache()?.join("python-peers");
         setup::venv(&python, &PYTHON_PEERS)?;
         bench.env("MESON_PYTHON_PEERS", python.join("bin"));
+    }
+    if (!selects || ["slurm", "workers", "torch"].into_iter().any(names))
+        && let Some(slurm) = Tool::named("slurm")
+    {
+        Tools::new()?.install(slurm)?;
     }
     let _engine = names("torch").then(setup::docker).transpose()?;
     if names("torch") {
@@ -95,5 +106,32 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
             .env("MESON_TRANSFERS", peers)
             .env("PATH", path);
     }
-    shell::run(bench.args(&options.arguments))
+    let mut arguments = options.arguments.iter().peekable();
+    while let Some(argument) = arguments.next() {
+        bench.arg(argument);
+        if argument == "--previous" && arguments.peek().is_none_or(|it| it.starts_with('-')) {
+            bench.arg(previous()?);
+        }
+    }
+    shell::run(&mut bench)
+}
+
+/// Returns a folder with the optimized programs and the Python package of the previous release.
+fn previous() -> anyhow::Result<PathBuf> {
+    let text = std::fs::read_to_string(root().join("chaos/previous-release"))
+        .context("cannot read chaos/previous-release")?;
+    let (version, revision) = text
+        .trim()
+        .split_once(' ')
+        .context("chaos/previous-release must have a version and a revision")?;
+    let mut folder = PathBuf::new();
+    for name in ["mesond", "mesonctl", "meson-executor", "minimesos"] {
+        folder = releases::with_program(version, revision, name, true)?;
+    }
+    let archive = folder.join("python.tar");
+    let mut pack = program("git");
+    pack.args(["archive", "--prefix", "python/", "--output"]);
+    shell::run_quietly(pack.arg(&archive).arg(format!("{revision}:sdk/python/src")))?;
+    shell::run_quietly(program("tar").arg("-xf").arg(&archive).current_dir(&folder))?;
+    Ok(folder)
 }

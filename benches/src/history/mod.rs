@@ -139,11 +139,7 @@ async fn grow(
             bench.disk_mb()?,
             memory_mb("self", "VmRSS").context("cannot read the memory of this process")?
         );
-        if [0, 1, PARTS].contains(&part) {
-            table.add(figure, values, "same time");
-        } else {
-            println!("{figure}: {values}");
-        }
+        table.add(figure, values, "same time");
     }
     Ok(())
 }

@@ -1,0 +1,9 @@
+//! The results of the benchmarks. The program `bench` measures them.
+//!
+//! * [`table`]: figures and their ratios.
+//! * [`results`]: the committed file with the last run of each part.
+//! * [`pages`]: the tables of the manual, which are generated from that file.
+
+pub mod pages;
+pub mod results;
+pub mod table;
