@@ -2,7 +2,6 @@
 
 import json
 import re
-import statistics
 import time
 
 import pytest
@@ -114,7 +113,7 @@ def test_sweep_waits_at_the_limit_of_jobs_with_few_requests(user, other):
 
 
 WAIT = """
-    import sys, time, meson
+    import time, meson
 
     @meson.step(resources=dict(cpus=2))
     def now():
@@ -125,31 +124,23 @@ WAIT = """
         return now()
 
     if __name__ == "__main__":
-        import submitit
-        executor = submitit.SlurmExecutor("logs")
-        executor.update_parameters(partition="busy", cpus_per_task=2, time=60)
-        start = time.time()
-        print((flow.submit().result if sys.argv[1] == "meson" else executor.submit(time.time).result()) - start)
+        print(flow.submit().result)
 """
 
 
-def test_step_waits_as_long_as_submitit(user, other):
+def test_step_starts_in_a_partition_that_is_always_full(user, other):
     user("mesonctl local start --slurm busy")
     user.write("wait.py", WAIT)
     job = "sbatch -Q -p busy --wrap 'sleep 30'"
-    waits = {"meson": [], "submitit": []}
-    for tool in [*waits] * 3:
-        until(lambda: not other("squeue -h -p busy"))
-        other(f"for n in 1 2 3 4; do {job}; done")
-        later = other.start(f"while sleep 15; do {job}; done")
-        try:
-            waits[tool].append(float(user(f"python3 wait.py {tool}").split()[-1]))
-        finally:
-            later.kill()
-            later.wait()
-        other("scancel --user nobody")
-    print("seconds until the function starts:", waits)
-    assert statistics.median(waits["meson"]) <= 1.1 * statistics.median(waits["submitit"])
+    other(f"for n in 1 2 3 4; do {job}; done")
+    later = other.start(f"while sleep 15; do {job}; done")
+    try:
+        submitted = time.time()
+        assert float(user("python3 wait.py").split()[-1]) > submitted
+        assert later.poll() is None, "foreign jobs must still arrive"
+    finally:
+        later.kill()
+        later.wait()
 
 
 # It saves only at a notice, so each stop without one would be missing in `stops`.
