@@ -352,6 +352,8 @@ def main(programs, *names):
             engine = ENGINES[name](pathlib.Path(folder))
             try:
                 engine.start()
+                # The first run of an engine loads code, which is not the cost of a step.
+                engine.run("chain", 1)
                 for workload in WORKLOADS:
                     print(f"{workload}\t{engine.name}\t{measure(engine, workload)}", flush=True)
                 print(f"crash\t{engine.name}\t{crash(engine)}", flush=True)
