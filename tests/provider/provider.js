@@ -4,7 +4,7 @@
 //
 // * /interaction/ID asks for the name of an account, and accepts it without a password.
 // * /job-token?audience=A&seconds=N&claims=JSON returns an ID token, as a CI system gives it to a job.
-import { generateKeyPairSync, randomUUID } from "node:crypto";
+import { createPrivateKey, generateKeyPairSync, randomUUID } from "node:crypto";
 import { createServer } from "node:http";
 import Provider from "oidc-provider";
 
@@ -14,7 +14,13 @@ const GROUPS = { author: ["staff", "ml-team"], guest: [] };
 const FORM = `<!doctype html><title>Test provider</title>
 <form><label>Account <input name="account"></label><button>Continue</button></form>`;
 
-const { privateKey } = generateKeyPairSync("rsa", { modulusLength: 2048 });
+// Node.js 20 can deadlock when it exports a generated key object as JWK. A key that it reads from PEM is safe.
+const pair = generateKeyPairSync("rsa", {
+  modulusLength: 2048,
+  publicKeyEncoding: { type: "spki", format: "pem" },
+  privateKeyEncoding: { type: "pkcs8", format: "pem" },
+});
+const privateKey = createPrivateKey(pair.privateKey);
 const client = (id) => ({ client_id: id, client_secret: "secret of the test", redirect_uris: [redirect] });
 const provider = new Provider(issuer, {
   clients: ["meson", "meson-jobs", "other-service"].map(client),
