@@ -36,18 +36,6 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 const LIMIT: Duration = Duration::from_secs(900);
 
 pub(super) async fn long_absence(stage: &mut Stage) -> Result<()> {
-    let limit = Duration::from_millis(stage.settings.recover_ms);
-    absence(stage, limit).await
-}
-
-pub(super) async fn purged_absence(stage: &mut Stage) -> Result<()> {
-    // A snapshot also contains the events of all earlier rounds.
-    let limit = Duration::from_millis(stage.settings.recover_ms) * stage.round;
-    absence(stage, limit).await
-}
-
-/// The node must catch up within `limit`.
-async fn absence(stage: &mut Stage, limit: Duration) -> Result<()> {
     let leaders = stage.cluster.leaders().await;
     let nodes = stage.others(&[]);
     let follower = nodes.into_iter().min_by_key(|node| leaders.led_by(*node));
@@ -67,6 +55,7 @@ async fn absence(stage: &mut Stage, limit: Duration) -> Result<()> {
     let begun = Instant::now();
     let start = reading(stage, node).await?;
     let kept = start.sum("meson_log_kept_entries", "");
+    let limit = Duration::from_millis(stage.settings.recover_ms);
     let mut caught_up = true;
     while !has_all(stage, node, &missed).await {
         if begun.elapsed() > limit {

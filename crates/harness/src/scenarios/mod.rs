@@ -404,10 +404,7 @@ impl Scenario {
             settings.load.automation = false;
             settings.recover_ms = settings.recover_ms.max(120_000);
         }
-        if self == Self::Workers {
-            settings.workers = true;
-            settings.recover_ms = settings.recover_ms.max(120_000);
-        }
+        settings.workers |= self == Self::Workers;
         if self == Self::Replace && settings.spares == 0 {
             (settings.nodes, settings.spares) = (6, 3);
             // A new node learns the addresses of the members from their connections.

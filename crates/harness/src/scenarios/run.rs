@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::{
     Scenario,
-    absence::{long_absence, purged_absence},
+    absence::long_absence,
     disks::{disk_slow, disk_stall},
     freeing::Freeing,
     growth::growth,
@@ -263,8 +263,7 @@ async fn one_round(scenario: Scenario, stage: &mut Stage) -> Result<()> {
         Scenario::ExecutorKill => executor_kill(stage).await,
         Scenario::MasterRestart => master_restart(stage).await,
         Scenario::DiskFull => disk_full(stage).await,
-        Scenario::LongAbsence => long_absence(stage).await,
-        Scenario::PurgedAbsence => purged_absence(stage).await,
+        Scenario::LongAbsence | Scenario::PurgedAbsence => long_absence(stage).await,
         Scenario::Regions => regions(stage).await,
         Scenario::Upgrade => upgrade(stage).await,
         Scenario::Kubernetes => kubernetes(stage).await,
