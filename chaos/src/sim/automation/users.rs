@@ -232,7 +232,7 @@ impl Users {
         self.until_version(ClusterVersion::V3).await;
     }
 
-    async fn until_version(&self, needed: ClusterVersion) {
+    pub(super) async fn until_version(&self, needed: ClusterVersion) {
         let is_upgraded = async || {
             let read = async |engine: Engine, ()| Ok(engine.cluster().version);
             let version = self.request((), read).await.0;

@@ -104,14 +104,9 @@ impl Prober {
 
 impl Trial<'_> {
     fn pools(&self) -> impl Iterator<Item = &String> {
-        // Release 0.3 does not name the shard of a broker.
         let has_broker = |pool: &String| {
-            self.prober
-                .brokers
-                .get(pool)
-                .map_or(self.lost_shards.is_empty(), |it| {
-                    !self.lost_shards.contains(it)
-                })
+            let shard = self.prober.brokers.get(pool);
+            shard.is_none_or(|it| !self.lost_shards.contains(it))
         };
         self.prober
             .pools

@@ -13,6 +13,7 @@ use meson_core::expression::{ArtifactRef, Piece, ResolvedText};
 use meson_core::run::{Failure, FailureClass, LaunchKind, LaunchSpec, SavedFolder};
 use meson_core::search::{Logged, Score};
 use meson_core::units::Bytes;
+use meson_core::version::ClusterVersion;
 use meson_engine::Engine;
 use meson_protocol::task::TaskResult;
 use serde_json::{Value, json};
@@ -25,7 +26,7 @@ use crate::combinations::{dynamic, referee, source};
 use crate::sim::steps::is_puppet;
 
 pub(super) async fn story(users: Users) -> Result<String> {
-    users.until_upgraded().await;
+    users.until_version(ClusterVersion::V4).await;
     // A run that ends under a wrong clock expires hours too early or too late.
     let means = Means {
         is_real: false,
