@@ -1,5 +1,6 @@
 //! What the referee needs of a cluster.
 
+use std::fmt;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -56,6 +57,29 @@ pub enum RunRequest {
     Delete,
 }
 
+/// The error with which a coordinator has answered a request.
+#[derive(Debug)]
+pub struct Refusal {
+    /// The code in the HTTP API, such as `run_not_found`.
+    pub code: String,
+    pub text: String,
+}
+
+impl Refusal {
+    /// Returns whether the state of the run does not allow the request.
+    pub fn is_wrong_state(&self) -> bool {
+        self.code == "wrong_state"
+    }
+}
+
+impl fmt::Display for Refusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "refusal: {}", self.text)
+    }
+}
+
+impl std::error::Error for Refusal {}
+
 /// A process of a step, which waits for orders.
 #[derive(Clone, Debug)]
 pub struct Puppet {
@@ -94,7 +118,7 @@ pub trait Cluster {
     /// Returns the path of the script that the steps run.
     fn script(&self) -> String;
 
-    /// An error is a refusal.
+    /// If a coordinator refuses a [`RunRequest`], the error is a [`Refusal`].
     async fn request(&self, request: Request) -> Result<Value>;
 
     /// Returns the processes that have started since the last call.

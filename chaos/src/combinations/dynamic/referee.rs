@@ -10,7 +10,7 @@ use tokio::time::sleep;
 
 use super::model::{Game, Model, Move};
 use super::source::{self, FUNCTION, SCRIPT};
-use crate::combinations::cluster::{Cluster, Order, Puppet, Request, RunRequest, Wait};
+use crate::combinations::cluster::{Cluster, Order, Puppet, Refusal, Request, RunRequest, Wait};
 use crate::combinations::game::Key;
 use crate::combinations::histories::Histories;
 
@@ -159,7 +159,12 @@ impl<C: Cluster> Referee<'_, C> {
         );
         match self.ask(RunRequest::Resume).await {
             // A run without further calls ends during its pause.
-            Err(_) if self.model.end().is_some() => Ok(()),
+            Err(error)
+                if self.model.end().is_some()
+                    && error.downcast_ref().is_some_and(Refusal::is_wrong_state) =>
+            {
+                self.compare_end().await
+            }
             resumed => resumed.map(drop),
         }
     }

@@ -9,7 +9,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail};
+use meson_protocol::api::ErrorBody;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -18,7 +19,7 @@ use tokio::time::timeout;
 
 use self::puppets::Puppets;
 use self::site::{Site, output};
-use super::cluster::{Cluster, Order, Puppet, Request, RunRequest};
+use super::cluster::{Cluster, Order, Puppet, Refusal, Request, RunRequest};
 use super::dynamic::source::SCRIPT;
 use super::source::{Files, LIMIT, MAIN};
 
@@ -116,7 +117,13 @@ impl RealCluster {
         if method == Method::GET && status == StatusCode::NOT_FOUND {
             return Ok(String::new());
         }
-        ensure!(status.is_success(), "refusal: {method} {path} gives {text}");
+        if !status.is_success() {
+            let body = serde_json::from_str::<ErrorBody>(&text);
+            bail!(Refusal {
+                code: body.map(|it| it.error.code).unwrap_or_default(),
+                text: format!("{method} {path} gives {text}"),
+            });
+        }
         Ok(text)
     }
 

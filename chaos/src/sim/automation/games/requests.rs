@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use super::{content, function};
-use crate::combinations::cluster::{Request, RunRequest};
+use crate::combinations::cluster::{Refusal, Request, RunRequest};
 use crate::combinations::dynamic::source::SCRIPT;
 use crate::combinations::source::{Files, LIMIT, MAIN};
 use crate::sim::automation::users::{QUIET, Users};
@@ -121,6 +121,7 @@ async fn of_run(users: &Users, run: RunId, request: RunRequest) -> Result<Value>
         request,
         RunRequest::Read | RunRequest::Events(_) | RunRequest::Cost
     );
+    let resumes = matches!(request, RunRequest::Resume);
     let retries = match request {
         RunRequest::Retry { .. } => users.find(&run).await.map(|it| it.retries),
         _ => None,
@@ -130,17 +131,24 @@ async fn of_run(users: &Users, run: RunId, request: RunRequest) -> Result<Value>
             return Ok(Ok(Value::Null));
         }
         match Box::pin(call(&engine, &run, request)).await {
-            Err(error) if error.kind() == ErrorKind::Unavailable => Err(error),
+            Err(error) if matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Timeout) => {
+                Err(error)
+            }
             answer => Ok(answer),
         }
     };
     let (answer, is_first) = users.request((run, request, retries), send).await;
     await_late_copies(is_first || !changes).await;
+    let answer = answer.map_err(|error| Refusal {
+        code: error.code().to_owned(),
+        text: error.to_string(),
+    });
     match answer {
+        Err(refusal) if resumes && !refusal.is_wrong_state() => Err(refusal.into()),
         // An earlier copy may have had the effect. The referee notices if not.
         Err(_) if changes => Ok(Value::Null),
-        Err(error) if error.code() == "run_not_found" => Ok(Value::Null),
-        answer => answer.context("refusal"),
+        Err(refusal) if refusal.code == "run_not_found" => Ok(Value::Null),
+        answer => Ok(answer?),
     }
 }
 
