@@ -223,13 +223,12 @@ mod tests {
     use crate::load::Workload;
 
     fn late(workflow: &str, done: &[(&str, &[u32], u64)], start: (&str, &[u32], u64)) -> bool {
-        let workload = Workload::compile().unwrap();
         let mut points: BTreeMap<(&str, Path), Point> = done
             .iter()
             .map(|(step, path, at)| ((*step, path.to_vec()), Point { done: Some(*at) }))
             .collect();
         points.entry((start.0, start.1.to_vec())).or_default();
-        let definition = &workload.definitions()[workflow];
+        let definition = &Workload::only(workflow);
         let flow = Flow::new(definition, &points, false);
         !flow
             .violations(&[(start.0, start.1.to_vec(), start.2)])
@@ -251,7 +250,7 @@ mod tests {
 
     #[test]
     fn child_of_a_graph_waits_for_its_edges_only() {
-        assert!(Workload::compile().unwrap().definitions()["lanes"].has_graphs());
+        assert!(Workload::only("lanes").has_graphs());
         let done: &[(&str, &[u32], u64)] = &[("read", &[], 2), ("ask", &[], 8)];
         assert!(late("lanes", done, ("plot", &[], 1)));
         assert!(!late("lanes", done, ("plot", &[], 3)));

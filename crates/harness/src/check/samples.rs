@@ -98,7 +98,7 @@ pub(super) fn good() -> History {
             entry(1_400, leader(2, Some(2), 2)),
             entry(1_500, leader(1, None, 2)),
         ],
-        workflows: Workload::compile().unwrap().definitions().clone(),
+        workflows: BTreeMap::from([("pair".to_owned(), Workload::only("pair"))]),
         end: End {
             runs: BTreeMap::from([(RUN.to_owned(), run)]),
             effects: vec![

@@ -95,6 +95,12 @@ impl Workload {
         })
     }
 
+    /// Compiles one workflow, which is much faster.
+    #[cfg(test)]
+    pub(crate) fn only(name: &str) -> Definition {
+        compile_one(&format!("{name}.star"), &files()).unwrap()
+    }
+
     /// Adds workflows with a home in each of these regions.
     ///
     /// # Errors
