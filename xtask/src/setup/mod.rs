@@ -127,7 +127,43 @@ pub(crate) fn venv(folder: &Path, packages: &[&str]) -> anyhow::Result<()> {
     venv_of(Path::new("python3"), folder, packages)
 }
 
-/// Does the same with another Python.
+/// Does the same with the Python of conda-forge, if micromamba can install it. That one is built with profile-guided
+/// optimization, unlike that of pyenv, and the tests start Python thousands of times.
+pub(crate) fn fast_venv(folder: &Path, packages: &[&str]) -> anyhow::Result<()> {
+    match has("micromamba").then(|| python("3.11")) {
+        Some(Ok(Some(python))) => venv_of(&python, folder, packages),
+        _ => venv(folder, packages),
+    }
+}
+
+/// Installs a version of Python from conda-forge, and returns its program. Returns `None` if micromamba is missing.
+pub(crate) fn python(version: &str) -> anyhow::Result<Option<PathBuf>> {
+    let (name, package) = (format!("python-{version}"), format!("python={version}"));
+    let Some(programs) = conda(&name, &[&package], "python3")? else {
+        return Ok(None);
+    };
+    let python = programs.join("python3");
+    write_bytecode(
+        &python,
+        &conda_folder(&name).join(format!("lib/python{version}")),
+    )?;
+    Ok(Some(python))
+}
+
+/// Compiles the modules in a folder. Otherwise each process with `PYTHONDONTWRITEBYTECODE` would compile them again.
+pub(crate) fn write_bytecode(python: &Path, folder: &Path) -> anyhow::Result<()> {
+    let mut compile = program(python);
+    compile.args([
+        "-m",
+        "compileall",
+        "-q",
+        "-x",
+        "/(tests?|idlelib|site-packages)/",
+    ]);
+    run_quietly(compile.arg(folder))
+}
+
+/// Creates an environment for this Python, unless the folder has one with these packages.
 pub(crate) fn venv_of(python: &Path, folder: &Path, packages: &[&str]) -> anyhow::Result<()> {
     // Written last, so that an incomplete environment is created again.
     let mark = folder.join("packages");
@@ -141,7 +177,10 @@ pub(crate) fn venv_of(python: &Path, folder: &Path, packages: &[&str]) -> anyhow
         packages.join(" "),
         folder.display()
     ));
-    run_quietly(program(python).args(["-m", "venv"]).arg(folder))?;
+    // An existing environment keeps its Python.
+    if made.is_empty() {
+        run_quietly(program(python).args(["-m", "venv", "--clear"]).arg(folder))?;
+    }
     run_quietly(
         program(folder.join("bin/pip"))
             .args(["install", "--quiet", "--disable-pip-version-check"])

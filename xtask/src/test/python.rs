@@ -65,12 +65,8 @@ pub(super) fn front_end(version: Option<&str>) -> anyhow::Result<Command> {
     match version {
         None => setup::venv(&venv, FOR_FRONT_END)?,
         Some(version) => {
-            let programs = setup::conda(&name, &[&format!("python={version}")], "python3")?;
-            setup::venv_of(
-                &from_conda(&name, programs)?.join("python3"),
-                &venv,
-                FOR_FRONT_END,
-            )?;
+            let python = from_conda(&name, setup::python(version)?)?;
+            setup::venv_of(&python, &venv, FOR_FRONT_END)?;
         }
     }
     let mut pytest = pytest(&venv, PACKAGE)?;
@@ -105,7 +101,9 @@ pub(super) fn callbacks() -> anyhow::Result<Command> {
 }
 
 fn pytest(venv: &Path, folder: &str) -> anyhow::Result<Command> {
-    let mut pytest = program(venv.join("bin/python3"));
+    let python = venv.join("bin/python3");
+    setup::write_bytecode(&python, &root().join(PACKAGE).join("src"))?;
+    let mut pytest = program(python);
     pytest
         .arg(root().join("xtask/run_pytest.py"))
         .current_dir(root().join(folder))
