@@ -31,9 +31,6 @@ jobs:
           # The tests build the clients of earlier releases.
           fetch-depth: 0
           persist-credentials: false
-      - uses: dtolnay/rust-toolchain@1.95.0
+      - uses: ./.github/actions/xtask
         with:
-          components: clippy, rustfmt
-      - uses: mamba-org/setup-micromamba@v3
-      # Root installs packages, starts Kubernetes and switches users.
-      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" cargo xtask ${{ matrix.command }}
+          command: ${{ matrix.command }}
