@@ -27,8 +27,7 @@ pub(crate) fn quick_checks(phases: &Phases) -> anyhow::Result<()> {
     })?;
     phases.run("lints and types of Python", linters::python)?;
     phases.run("dependencies", || {
-        // Advisories are left out: they need a git repository that is not always reachable. Run
-        // `cargo deny check advisories` where it is.
+        // `.github/workflows/advisories.yml` checks advisories. They need access to GitHub, and change without a commit.
         let mut deny = program(cargo_tool("cargo-deny")?);
         deny.args(["--log-level", "error", "check"]);
         run(deny.args(["bans", "licenses", "sources"]))
