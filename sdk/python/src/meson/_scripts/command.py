@@ -7,6 +7,7 @@ import math
 import os
 import re
 import shlex
+from contextlib import suppress
 from typing import Any
 
 from .. import MesonError
@@ -14,7 +15,7 @@ from .._graph import sampling
 from .._graph.compiler import Compiled
 from .._graph.scripts import SEARCH, Script
 from .._graph.templates import literal
-from .._shipping.worktree import git, is_versioned
+from .._shipping.ignored import git, is_versioned
 from ..options import gang, secret
 from ..placeholders import Place, at_line
 from ..workflows import Workflow
@@ -53,9 +54,12 @@ def tags(command: list[str]) -> dict[str, str]:
     found = {"command": shlex.join(command)}
     if len(encoded := found["command"].encode()) > _MAX_TAG_BYTES:
         found["command"] = encoded[: _MAX_TAG_BYTES - 3].decode(errors="ignore") + "..."
-    if is_versioned(".") and (commit := git(".", "rev-parse", "--verify", "HEAD")):
-        changes = git(".", "--no-optional-locks", "status", "--porcelain", "--untracked-files=normal", ".")
-        found.update(git_commit=commit.strip(), git_dirty=json.dumps(changes != ""))
+    # A new repository has no commit.
+    with suppress(MesonError):
+        if is_versioned("."):
+            found.update(git_commit=git(".", "rev-parse", "--verify", "HEAD").strip(), git_dirty="true")
+            if not git(".", "--no-optional-locks", "status", "--porcelain", "--untracked-files=normal", "."):
+                found["git_dirty"] = "false"
     return found
 
 

@@ -12,7 +12,7 @@ from typing import Any
 
 from .. import environment
 from ..bundle import SAME_PACKAGES, Bundle
-from . import modules
+from . import ignored, modules
 from .project import argv_of, steps_of
 
 _BUILD_FILES = ("pyproject.toml", "setup.py", "setup.cfg", "MANIFEST.in")
@@ -44,7 +44,7 @@ def _files(kind: str, source: str, bundle: Bundle) -> set[str]:
         # Agents may have an absolute path too.
         if os.path.isabs(path) or not os.path.exists(full):
             continue
-        for file in _sources(full) if os.path.isdir(full) else [full]:
+        for file in _sources(full, bundle) if os.path.isdir(full) else [full]:
             files.update(bundle.add(file, f"the package {path} in {source}"))
     return files
 
@@ -72,7 +72,7 @@ def _in_requirements(source: str, bundle: Bundle) -> list[str]:
     return paths
 
 
-def _sources(folder: str) -> list[str]:
+def _sources(folder: str, bundle: Bundle) -> list[str]:
     """Returns the files from which a folder builds its package, without the data and the workflows beside them."""
     names = sorted(name for name in os.listdir(folder) if not name.startswith("."))
     paths = {name: os.path.join(folder, name) for name in names}
@@ -93,7 +93,10 @@ def _sources(folder: str) -> list[str]:
     for name in filter(is_package, names):
         files = [it for it in modules.package_files(paths[name]) if ".egg-info" not in it[0]]
         code = [file for file, _ in files if modules.is_code(file)]
-        found += [*code, *modules.small_data(files)] if code or name == "src" else []
+        if code or name == "src":
+            data = modules.small_data(files)
+            ignored.warn_about_data(bundle, paths[name], data)
+            found += [*code, *data]
     has_packages = bool(found)
     for name in names:
         stem, ending = os.path.splitext(name)

@@ -17,7 +17,7 @@ from typing import Any
 
 from ..bundle import Bundle
 from ..call import module_name
-from . import modules
+from . import ignored, modules
 from .keys import UNOBSERVED, Key, arguments_of
 from .modules import Finder, Module
 from .reach import Reach
@@ -92,6 +92,10 @@ class Project:
     def imports(self) -> set[str]:
         """Returns the modules that the code in the bundle may import."""
         return {it.loads for module, _ in self._modules.values() for line in module.statements for it in line.imports}
+
+    def sends(self, name: str) -> bool:
+        """Returns whether the bundle has a module."""
+        return any(module.name == name for module, _ in self._modules.values())
 
     def add_passed(self, module: Module, name: str) -> None:
         """Adds the class or function of a value that a step may get."""
@@ -179,6 +183,8 @@ class Project:
         data = modules.small_data(files)
         if self.bundle.path_of(package.file) in self.copied and package.name not in sys.modules:
             data = [file for file in data if self.bundle.path_of(file) in self.copied]
+        if not modules.is_library_folder(package.import_folder) or self._inside(package):
+            ignored.warn_about_data(self.bundle, folder, data)
         paths = {file: f"{place}/{os.path.relpath(file, folder).replace(os.sep, '/')}" for file, _ in files}
         for file in [*data, *filter(modules.is_code, paths)]:
             self.bundle.add_as(file, paths[file], f"the package {package.name}")

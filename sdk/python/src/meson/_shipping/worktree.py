@@ -3,18 +3,15 @@
 from __future__ import annotations
 
 import os
-import shutil
-import subprocess
-import tempfile
 import warnings
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
 from .. import MesonError
 from ..bundle import _MAX_FILES, _MAX_UNPACKED_BYTES, Bundle
+from .ignored import Rules
 
 _REMEDY = "add it to .gitignore; if the script reads it, name it in `data` (mesonctl run --data PATH)"
-_LIST = ("ls-files", "-z", "--cached", "--others", "--exclude-standard")
 
 
 class Worktree(str):
@@ -24,25 +21,11 @@ class Worktree(str):
     without: Sequence[str] = ()
 
 
-def git(folder: str, *arguments: str) -> str | None:
-    """Returns the output of git. `None`: it has failed, or is not installed."""
-    if not shutil.which("git"):
-        return None
-    done = subprocess.run(["git", *arguments], cwd=folder, capture_output=True, check=False)
-    return None if done.returncode else os.fsdecode(done.stdout)
-
-
-def is_versioned(folder: str) -> bool:
-    """Returns whether a folder is in a repository that does not ignore it."""
-    prefix = git(folder, "rev-parse", "--show-prefix")
-    return prefix is not None and (not prefix.strip() or git(folder, "check-ignore", "--quiet", ".") is None)
-
-
 def add(bundle: Bundle, without: Sequence[str]) -> list[str]:
     """Adds the project to a bundle, and returns the paths. Refuses a large one before it reads a file."""
     paths, total = [], 0
     sizes: Counter[str] = Counter()
-    for path in _files(bundle.root, "", tuple(f"{it}/" for it in without), ()):
+    for path in _files(Rules(bundle.root), bundle.root, "", tuple(f"{it}/" for it in without), ()):
         if path != path.encode(errors="replace").decode():
             raise MesonError(f"cannot send {path!r}: its name is not UTF-8; rename it, or add it to .gitignore")
         paths.append(path)
@@ -63,36 +46,31 @@ def add(bundle: Bundle, without: Sequence[str]) -> list[str]:
     return paths
 
 
-def _files(folder: str, prefix: str, without: tuple[str, ...], around: tuple[str, ...]) -> Iterator[str]:
+def _files(rules: Rules, folder: str, prefix: str, without: tuple[str, ...], around: tuple[str, ...]) -> Iterator[str]:
     """Follows submodules and links. `around` has the real paths of the folders that have led here."""
-    around = (*around, os.path.join(os.path.realpath(folder), ""))
-    names = _names(folder)
+    folder = os.path.realpath(folder)
+    around = (*around, os.path.join(folder, ""))
+    names = rules.names(folder)
     without += tuple(prefix + it.removesuffix("pyvenv.cfg") for it in names if it.endswith("/pyvenv.cfg"))
-    for name in names:
-        full, path, parts = os.path.join(folder, name), prefix + name, name.split("/")
-        if f"{path}/".startswith(without) or "__pycache__" in parts:
-            continue
-        if os.path.isdir(full):
-            is_circle = any(it.startswith(os.path.join(os.path.realpath(full), "")) for it in around)
-            if not is_circle and not os.path.exists(os.path.join(full, "pyvenv.cfg")):
-                yield from _files(full, f"{path}/", without, around)
-        elif parts[-1] == ".env" and not git(folder, "ls-files", "--", name):
+    names = [it for it in names if not f"{prefix}{it}/".startswith(without) and "__pycache__" not in it.split("/")]
+    places = {name: os.path.normpath(os.path.join(folder, name)) for name in names}
+    targets = {name: os.path.realpath(it) for name, it in places.items() if os.path.exists(it)}
+    targets = {name: it for name, it in targets.items() if not _is_circle_or_environment(it, around)}
+    ignored = rules.ignored([it for name, it in targets.items() if it != places[name]])
+    for name, real in targets.items():
+        path = prefix + name
+        if real in ignored:
+            message = f"{path} is not sent, because git ignores its target; if the script reads it, name it in `data`"
+            warnings.warn(message, stacklevel=1)
+        elif os.path.isdir(real):
+            yield from _files(rules, real, f"{path}/", without, around)
+        elif any(os.path.basename(it) == ".env" and not rules.is_tracked(it) for it in {places[name], real}):
             message = f"{path} is not sent, because it may have passwords; use secrets, or name it in `data`"
             warnings.warn(message, stacklevel=1)
-        elif os.path.isfile(full):
+        elif os.path.isfile(real):
             yield path
 
 
-def _names(folder: str) -> list[str]:
-    if not shutil.which("git") and not os.path.exists(os.path.join(folder, ".gitignore")):
-        return sorted(set(os.listdir(folder)) - {".git"})
-    if is_versioned(folder):
-        listed = git(folder, *_LIST)
-    else:
-        # An empty repository in another place lets git read the .gitignore files.
-        with tempfile.TemporaryDirectory() as empty:
-            git(empty, f"--git-dir={empty}", "init", "--bare", "--quiet")
-            listed = git(folder, f"--git-dir={empty}", "--work-tree=.", *_LIST)
-    if listed is None:
-        raise MesonError(f"cannot apply .gitignore in {folder}: `git ls-files` does not work there; install git")
-    return sorted({it.rstrip("/") for it in listed.split("\0") if it})
+def _is_circle_or_environment(real: str, around: tuple[str, ...]) -> bool:
+    inside = os.path.join(real, "")
+    return any(it.startswith(inside) for it in around) or os.path.exists(f"{inside}pyvenv.cfg")
