@@ -7,12 +7,12 @@ dependencies of its own platform.
 from __future__ import annotations
 
 import hashlib
-import re
 import sys
 from collections.abc import Iterable
 from typing import Any
 
 from ..bundle import SAME_PACKAGES, Bundle
+from . import distributions
 from .project import Project, argv_of, steps_of
 
 _FOLDER = SAME_PACKAGES.rpartition("/")[0]
@@ -31,7 +31,16 @@ def add(definition: dict[str, Any], project: Project, of_values: Iterable[str]) 
     imported = {name.partition(".")[0] for name in [*project.imports(), *of_values]}
     # Tables travel as Parquet.
     imported |= {"pyarrow"} if imported & {"pandas", "polars"} else set()
-    versions, needed = _distributions({name for name in imported - {"meson"} if not project.finder().find(name)})
+    missing = {name for name in imported - {"meson"} if not project.finder().find(name)}
+    found = distributions.installed()
+    needed = {name for name, it in found.items() if missing & distributions.modules_of(it)}
+    for name in sorted(distributions.with_dependencies(needed, found)):
+        # Modules from the bundle and from the executor come before those of the environment.
+        modules = {name.replace("-", "_"), *distributions.modules_of(found[name])}
+        if name in needed or not ("meson" in modules or any(map(project.sends, modules))):
+            distributions.check_origin(name, found[name])
+    # An index has no local versions, like 2.5.0+cpu.
+    versions = {name: it.version.partition("+")[0] for name, it in found.items()}
     files = {
         SAME_PACKAGES: "-c versions.txt\n" + "".join(f"{name}\n" for name in sorted(needed)),
         f"{_FOLDER}/versions.txt": "".join(f"{name}=={version}\n" for name, version in sorted(versions.items())),
@@ -43,20 +52,3 @@ def add(definition: dict[str, Any], project: Project, of_values: Iterable[str]) 
     for step in steps_of(definition):
         if argv_of(step)[4:] == ["requirements", SAME_PACKAGES]:
             step["produces"][0]["id"] += f"-{digest}"
-
-
-def _distributions(modules: set[str]) -> tuple[dict[str, str], set[str]]:
-    """Returns the versions of all installed distributions, and the names of those with these modules."""
-    from importlib.metadata import distributions
-
-    versions: dict[str, str] = {}
-    needed = set()
-    for found in distributions():
-        name = re.sub(r"[-_.]+", "-", found.metadata["Name"] or "").lower()
-        if name and name not in versions:
-            # An index has no local versions, like 2.5.0+cpu.
-            versions[name] = found.version.partition("+")[0]
-            files = f"{found.read_text('RECORD') or ''}\n{found.read_text('top_level.txt') or ''}"
-            if modules.intersection(re.findall(r"^(\w+)(?:[/.]|$)", files, re.MULTILINE)):
-                needed.add(name)
-    return versions, needed
