@@ -3,6 +3,7 @@
 //! The variables `HTTP_PROXY`, `HTTPS_PROXY`, `ALL_PROXY` and `NO_PROXY` apply as in reqwest, with one addition:
 //! a request to this machine never goes through a proxy. The proxy would send it to its own machine.
 
+pub mod listener;
 pub mod peer;
 
 use http::Uri;

@@ -151,8 +151,8 @@ impl Client {
         timeout: Duration,
     ) -> Option<T> {
         let url = format!("{}{path}", self.current_url()?);
-        let response = self.http.get(url).timeout(timeout).send().await.ok()?;
-        response.error_for_status().ok()?.json().await.ok()
+        let response = send_once(&self.target, self.http.get(url).timeout(timeout)).await;
+        response.ok()?.json().await.ok()
     }
 
     /// Sends a JSON body by `POST`. The request may be sent several times, so it must be idempotent.
@@ -277,7 +277,8 @@ impl Client {
                 let limit = time_for_one(left(), others);
                 let index = self.current.load(Ordering::Relaxed) % self.urls.len();
                 let url = format!("{}{path}", self.urls[index]);
-                let request = send_once(build(self.http.request(method.clone(), &url)));
+                let request =
+                    send_once(&self.target, build(self.http.request(method.clone(), &url)));
                 let reply = match timeout(limit, request).await {
                     Ok(Ok(response)) => {
                         if let Some(members) = &self.target.members {
@@ -329,7 +330,11 @@ fn time_for_one(left: Duration, others: usize) -> Duration {
     if others == 0 { left } else { left / 2 }
 }
 
-async fn send_once(request: RequestBuilder) -> Result<Response, SendError> {
+async fn send_once(target: &Target, request: RequestBuilder) -> Result<Response, SendError> {
+    // The port can change its user while a command waits for a run.
+    if let Some(error) = target.check_listener().map_err(SendError::Final)? {
+        return Err(SendError::TryNext(Reply::NoResponse(error.to_string())));
+    }
     let response = match request.send().await {
         Ok(response) if response.status().is_success() => return Ok(response),
         Ok(response) => response,

@@ -5,6 +5,7 @@ use std::fmt;
 use std::io;
 use std::time::Duration;
 
+use meson_http::listener::Listener;
 use reqwest::Certificate;
 use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderValue};
 use rustls::CertificateError;
@@ -30,6 +31,9 @@ pub(crate) struct Target {
     /// `None` without a context.
     #[serde(skip)]
     pub(crate) members: Option<Members>,
+    /// The user has named no cluster, so any user of this machine could listen at the URL.
+    #[serde(skip)]
+    pub(crate) is_default: bool,
 }
 
 /// Does not print the token.
@@ -40,6 +44,26 @@ impl fmt::Debug for Target {
             .field("ca", &self.ca.is_some())
             .field("token", &self.token.is_some())
             .finish()
+    }
+}
+
+impl Target {
+    /// Refuses the default URL if another user may listen there. Returns the error of a connection if no program does.
+    pub(crate) fn check_listener(&self) -> Result<Option<io::Error>, Failure> {
+        let Some(url) = self.urls.first().filter(|_| self.is_default) else {
+            return Ok(None);
+        };
+        let problem = match Listener::at(url) {
+            Listener::Trusted => return Ok(None),
+            Listener::Absent(error) => return Ok(Some(error)),
+            Listener::OfOtherUser(user) => format!(
+                "it belongs to the user {user}; start your own coordinator with `mesonctl local start`"
+            ),
+            Listener::Unknown => "the kernel does not report which user listens there".to_owned(),
+        };
+        Err(Failure::unreachable(format!(
+            "cannot use {url}: {problem}; if you trust this address, set MESON_URL={url}"
+        )))
     }
 }
 
@@ -177,7 +201,7 @@ mod tests {
                 urls: Vec::new(),
                 ca: ca.map(str::to_owned),
                 token: token.map(str::to_owned),
-                members: None,
+                ..Target::default()
             };
             match http(&target, CONNECT) {
                 Err(Failure::Input(text)) => assert!(text.contains(word), "{text}"),

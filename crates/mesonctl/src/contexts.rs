@@ -52,6 +52,7 @@ pub(crate) fn run(
     match command {
         ContextCommand::Add { name, secret } => {
             let mut target = target()?;
+            target.check_listener()?;
             if let Some(file) = secret {
                 target.token = Some(crate::tokens::from_secret(&file, OFFLINE_LIFETIME)?.token);
             }
@@ -219,7 +220,7 @@ mod tests {
             urls: vec![url.to_owned()],
             ca: Some("-----BEGIN CERTIFICATE-----\n".to_owned()),
             token: Some("hush".to_owned()),
-            members: None,
+            ..Target::default()
         }
     }
 

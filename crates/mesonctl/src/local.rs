@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use meson_http::listener::Listener;
 use reqwest::StatusCode;
-use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep};
 
 use crate::args::LocalCommand;
@@ -36,7 +36,7 @@ pub(crate) async fn run(command: LocalCommand, timeout: Duration) -> Result<(), 
             if !local.start(slurm.as_deref(), timeout).await? {
                 if slurm.is_some() && slurm != local.partition() {
                     return Err(Failure::input(
-                        "cannot use this partition: a coordinator is running without it; run `mesonctl local stop` first",
+                        "cannot use this partition: a coordinator is running without it; run `mesonctl local stop` first, or end the `mesond` that you have started yourself",
                     ));
                 }
                 println!("{} is already running", local.url());
@@ -53,10 +53,12 @@ pub(crate) async fn run(command: LocalCommand, timeout: Duration) -> Result<(), 
     }
 }
 
-/// Starts the coordinator on this machine if `target` is its address and no program listens there.
+/// Starts the coordinator on this machine if `target` is its address and no program listens there. If the user has named
+/// no cluster, the program of another user does not count.
 pub(crate) async fn start_if_needed(target: &Target, timeout: Duration) -> Result<(), Failure> {
     let local = Local::new(|name| std::env::var(name).ok());
-    if target.urls == [local.url()] && target.token.is_none() {
+    let is_free = || matches!(Listener::at(&local.url()), Listener::Absent(_));
+    if target.urls == [local.url()] && target.token.is_none() && (target.is_default || is_free()) {
         local.start(None, timeout).await?;
     }
     Ok(())
@@ -71,7 +73,7 @@ pub(crate) fn url(get: impl Fn(&str) -> Option<String>) -> String {
 enum Port {
     Free,
     Used,
-    /// A coordinator refuses this user.
+    /// Another user listens there, or the coordinator of root refuses this user.
     OfOtherUser,
 }
 
@@ -106,12 +108,15 @@ impl Local {
     }
 
     async fn port(&self, http: &reqwest::Client) -> Port {
-        if TcpStream::connect(self.address()).await.is_err() {
-            return Port::Free;
-        }
-        match self.ask(http, "/v1/cluster").await {
-            Some(StatusCode::FORBIDDEN) => Port::OfOtherUser,
-            _ => Port::Used,
+        match Listener::at(&self.url()) {
+            Listener::Absent(_) => Port::Free,
+            Listener::OfOtherUser(_) => Port::OfOtherUser,
+            // It may be the user's own, whose data cannot serve a second one. Requests to it are refused.
+            Listener::Unknown => Port::Used,
+            Listener::Trusted => match self.ask(http, "/v1/cluster").await {
+                Some(StatusCode::FORBIDDEN) => Port::OfOtherUser,
+                _ => Port::Used,
+            },
         }
     }
 
@@ -137,7 +142,13 @@ impl Local {
         match self.port(&http).await {
             Port::Free => {}
             Port::Used => return Ok(false),
-            Port::OfOtherUser => self.choose_port()?,
+            Port::OfOtherUser => {
+                let url = self.url();
+                eprintln!(
+                    "{url} belongs to another user; to use that coordinator, set MESON_URL={url}"
+                );
+                self.choose_port()?;
+            }
         }
         let partition = slurm.map(str::to_owned).or_else(|| self.partition());
         let mut mesond = self.spawn(partition.as_deref())?;
@@ -241,7 +252,10 @@ impl Local {
     ) -> Result<(), Failure> {
         let deadline = Instant::now() + timeout;
         loop {
-            if self.ask(http, "/readyz").await == Some(StatusCode::OK) {
+            // Another user may have taken the port first.
+            if self.ask(http, "/readyz").await == Some(StatusCode::OK)
+                && self.port(http).await == Port::Used
+            {
                 return Ok(());
             }
             let problem = match mesond.try_wait() {

@@ -46,7 +46,11 @@ pub(crate) fn find_named(
         Some(urls) => (None, from_environment(urls, &get)?),
         None => match Contexts::read(contexts)?.find(context.or_else(|| get("MESON_CONTEXT")))? {
             Some((name, context)) => (Some(name), context),
-            None => (None, from_environment(vec![local::url(get)], &get)?),
+            None => {
+                let mut target = from_environment(vec![local::url(get)], &get)?;
+                target.is_default = true;
+                (None, target)
+            }
         },
     };
     if let Some(ca) = &flags.ca {
@@ -66,7 +70,7 @@ fn from_environment(
         urls,
         ca: ca.as_deref().map(read_ca).transpose()?,
         token: get("MESON_TOKEN"),
-        members: None,
+        ..Target::default()
     })
 }
 
@@ -114,7 +118,7 @@ mod tests {
                 urls: vec![format!("https://{name}")],
                 ca: None,
                 token: Some(format!("token of {name}")),
-                members: None,
+                ..Target::default()
             };
             contexts.add(name, target).unwrap();
         }

@@ -18,6 +18,7 @@ from urllib.parse import quote, urlencode
 from urllib.request import HTTPSHandler, Request, build_opener
 
 from . import MesonError
+from ._client import listener
 from ._client.members import HEADER, Members
 from ._client.proxy import RemoteProxyHandler
 
@@ -56,6 +57,8 @@ class Client:
         self._may_use_context = bool(own and not os.environ.get("MESON_TOKEN"))
         self._connect(*(own or _target()))
         self._is_default: bool = self._is_default and not own
+        # If the user has named no cluster, any user of this machine could listen at the URL.
+        self._checks_listener = not (own or self._members or os.environ.get("MESON_URL"))
 
     def _connect(self, context: str | None, urls: list[str], ca: str | None, token: str | None) -> None:
         self._urls = [url.strip().rstrip("/") for url in urls]
@@ -71,7 +74,7 @@ class Client:
         import subprocess
 
         mesonctl = _mesonctl()
-        if mesonctl and self._is_default and not self._headers:
+        if mesonctl and self._is_default and not self._headers and (self._checks_listener or listener.is_free(self._urls[0])):
             # It prints its own errors. The next request fails then.
             subprocess.run([mesonctl, "local", "start"], stdout=subprocess.DEVNULL, check=False)
             self._urls = [_local_url()]
@@ -132,6 +135,8 @@ class Client:
                     headers["Content-Length"] = str(body.seek(0, os.SEEK_END))
                     body.seek(0)
                 try:
+                    if self._checks_listener:
+                        listener.check(url)
                     response: HTTPResponse = self._opener.open(
                         Request(url + path, body, headers, method=method), timeout=_TIMEOUT
                     )
