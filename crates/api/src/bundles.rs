@@ -10,11 +10,11 @@ use actix_web::web::{Data, Path, Payload, Query};
 use bytes::Bytes;
 use meson_artifacts::Digest;
 use meson_core::ids::RunId;
-use meson_core::owner::Owner;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use crate::access::{Access, Caller, Place, Sight};
+use crate::access::{Access, Caller, Sight};
+use crate::destination::Destination;
 use crate::error::Refusal;
 use crate::limits::{self, MAX_BUNDLE_BYTES};
 use crate::options::ApiOptions;
@@ -28,36 +28,17 @@ pub(crate) struct BundleQuery {
     run: Option<String>,
 }
 
-#[derive(Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
-pub(crate) struct WorkflowQuery {
-    /// The owner of the workflow. Default: the first owner of the token.
-    #[param(value_type = Option<String>)]
-    owner: Option<Owner>,
-    /// The home region of the workflow.
-    #[serde(default)]
-    region: String,
-    /// The regions in which the files must stay, like `eu,eu-west`. Those of the owner apply too.
-    #[serde(default)]
-    residency: String,
-}
-
 /// Stores a bundle in the shards, or a confined one in the store of its region.
 pub(crate) async fn put(
     state: Data<ApiOptions>,
     caller: Caller,
     sight: Sight,
     digest: Path<String>,
-    query: Query<WorkflowQuery>,
+    destination: Query<Destination>,
     body: Payload,
 ) -> Result<HttpResponse, Refusal> {
     let bytes = read(body, MAX_BUNDLE_BYTES, "a bundle").await?;
-    let owner = caller.chosen_owner(query.owner.as_ref())?;
-    let place =
-        state
-            .engine
-            .upload_place(&owner, &query.region, &query.residency.as_str().into())?;
-    let place = Place::open(&state, place)?;
+    let (owner, place) = destination.resolve(&state, &caller, &sight).await?;
     if place.residency.is_anywhere() {
         state.engine.put_bundle(&digest, bytes).await?;
     } else if Digest::of(&bytes).to_string() == *digest {

@@ -14,6 +14,7 @@
 //!   [`inputs`], [`uploads`], [`content`] (stored files), [`tasks`] (progress, gangs), [`secrets`], [`owners`],
 //!   [`slots`] (limits of steps), [`stream`] (changes as they happen), [`pools`], [`cluster`] (nodes, health,
 //!   metrics), [`tokens`], [`sign_in`] (cookies), [`sign_on`] (OpenID Connect).
+//! * [`destination`]: the owner and the place of an upload.
 //! * [`headers`]: headers for browsers, compression. [`interface`]: files of the web interface.
 //! * [`openapi`]: describes all routes in the OpenAPI format.
 //! * [`access`]: tokens, permissions, private owners, audit log. [`requests`]: metrics of requests. [`extractors`]: errors of
@@ -27,6 +28,7 @@ mod artifacts;
 mod bundles;
 mod cluster;
 mod content;
+mod destination;
 mod error;
 mod extractors;
 mod gates;

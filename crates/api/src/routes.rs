@@ -21,6 +21,7 @@ use utoipa::openapi::path::ParameterIn;
 use utoipa::{IntoParams, ToSchema};
 
 use crate::access::{Permission, Reads, URLS_ROUTE, WORKER_ROUTE, authorize};
+use crate::destination::Destination;
 use crate::error::Refusal;
 use crate::openapi::{BYTES, Body, JSON, Shape};
 use crate::{
@@ -133,7 +134,7 @@ pub(crate) fn table() -> Vec<Endpoint> {
         put("/v1/limits/{limit}", OPERATOR, NO_OWNER, "Create a limit, or change its number of slots", to(slots::set)).takes::<SetLimit>().returns::<Empty>(),
         delete("/v1/limits/{limit}", OPERATOR, NO_OWNER, "Delete a limit; steps that need it wait", to(slots::remove)).returns::<Empty>(),
         get("/v1/bundles/{digest}", TASK_OR_VIEWER, FILTERED, "Read the packed files of a workflow", to(bundles::get)).query::<bundles::BundleQuery>().returns_media(BYTES),
-        put("/v1/bundles/{digest}", AUTHOR, FILTERED, "Store the packed files of a workflow", to(bundles::put)).query::<bundles::WorkflowQuery>().takes_media(BYTES).returns_nothing(204),
+        put("/v1/bundles/{digest}", AUTHOR, FILTERED, "Store the packed files of a workflow", to(bundles::put)).query::<Destination>().takes_media(BYTES).returns_nothing(204),
         get("/v1/artifacts", VIEWER, FILTERED, "List artifacts", to(artifacts::list)).query::<artifacts::ListQuery>().returns::<Page<ArtifactView>>(),
         get("/v1/artifacts/{name}/{id}", VIEWER, FILTERED, "Show an artifact; the id can be an alias like `@champion`", to(artifacts::show)).query::<whose::OwnerQuery>().returns::<ArtifactView>(),
         put("/v1/artifacts/{name}/{id}", AUTHOR, FILTERED, "Register a stored file as an artifact", to(artifacts::register)).takes::<RegisterArtifact>().returns::<ArtifactView>(),
@@ -143,9 +144,9 @@ pub(crate) fn table() -> Vec<Endpoint> {
         put("/v1/aliases/{alias}", AUTHOR, NO_OWNER, "Let an alias like `model@champion` name a version of its artifact", to(aliases::set)).query::<aliases::DigestQuery>().takes::<SetAlias>().returns::<Empty>(),
         delete("/v1/aliases/{alias}", AUTHOR, NO_OWNER, "Delete an alias with its history", to(aliases::delete)).query::<whose::OwnerQuery>().returns::<Empty>(),
         get("/v1/files/{digest}", VIEWER, FILTERED, "Download a file that an output of a step refers to", to(artifacts::file)).returns_media(BYTES).also(&[409, 410]),
-        post("/v1/files/{digest}", AUTHOR, FILTERED, "Ask whether a piece of a file needs an upload", to(uploads::argument_target)).query::<uploads::ArgumentQuery>().returns::<UploadPlace>(),
-        streamed(put("/v1/files/{digest}", AUTHOR, FILTERED, "Store a file, or the tar archive of a folder, for a parameter", to(uploads::argument))).query::<uploads::ArgumentQuery>().takes_media(BYTES).returns_nothing(204).also(&[422]),
-        streamed(put("/v1/files/{digest}/pieces", AUTHOR, FILTERED, "Store the list of pieces of a file", to(uploads::argument_list))).query::<uploads::ArgumentQuery>().takes_media(BYTES).returns_nothing(204).also(&[409, 422]),
+        post("/v1/files/{digest}", AUTHOR, FILTERED, "Ask whether a piece of a file needs an upload", to(uploads::argument_target)).query::<uploads::ArgumentQuery>().query::<Destination>().returns::<UploadPlace>(),
+        streamed(put("/v1/files/{digest}", AUTHOR, FILTERED, "Store a file, or the tar archive of a folder, for a parameter", to(uploads::argument))).query::<uploads::ArgumentQuery>().query::<Destination>().takes_media(BYTES).returns_nothing(204).also(&[422]),
+        streamed(put("/v1/files/{digest}/pieces", AUTHOR, FILTERED, "Store the list of pieces of a file", to(uploads::argument_list))).query::<uploads::ArgumentQuery>().query::<Destination>().takes_media(BYTES).returns_nothing(204).also(&[409, 422]),
         get("/v1/store", OPERATOR, NO_OWNER, "Show what uses the stores", to(store::usage)).returns::<StoreUsage>(),
         post("/v1/store/free", OPERATOR, NO_OWNER, "Delete unused data in the stores now", to(store::free)).takes::<FreeStore>().returns::<StoreFreed>(),
         get("/v1/pools", VIEWER, NO_OWNER, "List pools with their state", to(pools::list)).lists::<PoolView>(),
@@ -254,7 +255,9 @@ fn endpoint(
 impl Endpoint {
     /// States the parameters after `?`.
     fn query<T: IntoParams>(mut self) -> Self {
-        self.shape.query = || T::into_params(|| Some(ParameterIn::Query));
+        self.shape
+            .query
+            .push(|| T::into_params(|| Some(ParameterIn::Query)));
         self
     }
 

@@ -19,6 +19,7 @@ use utoipa::IntoParams;
 
 use crate::access::{Caller, Place, Sight};
 use crate::bundles;
+use crate::destination::Destination;
 use crate::error::Refusal;
 use crate::options::ApiOptions;
 
@@ -88,15 +89,6 @@ pub(crate) struct OutputQuery {
 pub(crate) struct ArgumentQuery {
     /// The size of the file.
     bytes: u64,
-    /// The owner of the file. Default: the first owner of the token.
-    #[param(value_type = Option<String>)]
-    owner: Option<Owner>,
-    /// The region whose store gets the file. Default: the default store.
-    #[serde(default)]
-    region: String,
-    /// The regions in which the file must stay, like `eu,eu-west`. Those of the owner apply too.
-    #[serde(default)]
-    residency: String,
 }
 
 pub(crate) fn digest(text: &str) -> Result<Digest, Refusal> {
@@ -109,22 +101,6 @@ pub(crate) fn owner_of(caller: Caller) -> Owner {
     match caller {
         Caller::Task(Some(attempt)) => attempt.owner,
         Caller::Task(None) | Caller::Token(_) | Caller::Anyone => Owner::default(),
-    }
-}
-
-impl ArgumentQuery {
-    async fn area(
-        &self,
-        state: &ApiOptions,
-        caller: &Caller,
-        sight: &Sight,
-    ) -> Result<BlobStore, Refusal> {
-        let owner = caller.chosen_owner(self.owner.as_ref())?;
-        let place =
-            sight
-                .engine
-                .upload_place(&owner, &self.region, &self.residency.as_str().into())?;
-        Place::open(state, place)?.files(state, &owner).await
     }
 }
 
@@ -208,9 +184,9 @@ pub(crate) async fn argument_target(
     caller: Caller,
     sight: Sight,
     path: Path<String>,
-    query: Query<ArgumentQuery>,
+    (query, destination): (Query<ArgumentQuery>, Query<Destination>),
 ) -> Result<HttpResponse, Refusal> {
-    let store = query.area(&state, &caller, &sight).await?;
+    let store = destination.area(&state, &caller, &sight).await?;
     let place = place_of_piece(&sight, &store, &digest(&path)?, query.bytes).await?;
     Ok(HttpResponse::Ok().json(place))
 }
@@ -237,10 +213,10 @@ pub(crate) async fn argument_list(
     sight: Sight,
     uploads: Data<Uploads>,
     path: Path<String>,
-    query: Query<ArgumentQuery>,
+    (_, destination): (Query<ArgumentQuery>, Query<Destination>),
     body: Payload,
 ) -> Result<HttpResponse, Refusal> {
-    let store = query.area(&state, &caller, &sight).await?;
+    let store = destination.area(&state, &caller, &sight).await?;
     receive_list(&sight, &store, &uploads, &path, body).await
 }
 
@@ -305,11 +281,11 @@ pub(crate) async fn argument(
     sight: Sight,
     uploads: Data<Uploads>,
     path: Path<String>,
-    query: Query<ArgumentQuery>,
+    (query, destination): (Query<ArgumentQuery>, Query<Destination>),
     body: Payload,
 ) -> Result<HttpResponse, Refusal> {
     let digest = digest(&path)?;
-    let store = query.area(&state, &caller, &sight).await?;
+    let store = destination.area(&state, &caller, &sight).await?;
     receive(&store, &uploads, &digest, query.bytes, body).await
 }
 

@@ -39,15 +39,7 @@ pub(crate) async fn deploy(
             "use the name of the definition in the path",
         ));
     }
-    let checked = async {
-        sight.check_workflow(&workflow).await?;
-        check_owner(&state, &caller, &workflow).await
-    };
-    match checked.await {
-        // A new workflow has no owner yet.
-        Err(refusal) if refusal.code() != "workflow_not_found" => return Err(refusal),
-        _ => {}
-    }
+    sight.check_deployment(&caller, &workflow).await?;
     let submitter = caller.submitter(&request.definition)?;
     if let Some(bundle) = &request.bundle {
         bundles::check(&state, &caller, &sight, bundle, Some(&workflow)).await?;

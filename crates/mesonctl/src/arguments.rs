@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::client::Client;
 use crate::failure::Failure;
-use crate::transfers::upload_known;
+use crate::transfers::{place_of, upload_known};
 
 #[derive(Default)]
 pub(crate) struct Arguments {
@@ -99,7 +99,7 @@ impl Arguments {
         definition: &Definition,
     ) -> Result<(), Failure> {
         for file in &self.files {
-            upload_known(client, file, definition).await?;
+            upload_known(client, file, &place_of(definition)).await?;
         }
         Ok(())
     }

@@ -221,8 +221,12 @@ impl Workflow {
         Err(Failure::input(error.to_string()))
     }
 
-    /// Uploads the files.
-    pub(crate) async fn upload(&self, client: &Client) -> Result<Uploaded, Failure> {
+    /// Uploads the files. `place` is the query that selects their store.
+    pub(crate) async fn upload(
+        &self,
+        client: &Client,
+        place: &[(&'static str, String)],
+    ) -> Result<Uploaded, Failure> {
         // A coordinator of an earlier release would ignore the new fields, and store confined data anywhere.
         if self.definition.needs() >= ClusterVersion::V4 {
             let cluster: ClusterView = client.get("/v1/cluster", &[]).await?;
@@ -240,7 +244,7 @@ impl Workflow {
             } => {
                 for file in uploads {
                     let content = arguments::read(file).await?;
-                    crate::transfers::upload_known(client, &content, &self.definition).await?;
+                    crate::transfers::upload_known(client, &content, place).await?;
                 }
                 std::fs::read(bundle).map_err(|error| failed(error.to_string()))?
             }
@@ -265,11 +269,7 @@ impl Workflow {
         }
         let digest = Digest::of(&bytes).to_string();
         client
-            .put(
-                &format!("/v1/bundles/{digest}"),
-                &crate::transfers::place_of(&self.definition),
-                bytes,
-            )
+            .put(&format!("/v1/bundles/{digest}"), place, bytes)
             .await?;
         let bundle = Some(digest);
         Ok(Uploaded { bundle, code })

@@ -20,6 +20,7 @@ use crate::paths::{segment, workflow_path};
 use crate::shell::Shell;
 use crate::show;
 use crate::table::Cell;
+use crate::transfers::place_of;
 
 /// Workflows per request.
 const PAGE: usize = 200;
@@ -41,7 +42,9 @@ pub(crate) async fn deploy(
     warn(&compiled.warnings);
     let path = workflow_path(&compiled.definition.name)?;
     Shell::of(client).await?.give_to_all(&compiled.definition)?;
-    let bundle = compiled.upload(client).await?.bundle;
+    let mut place = place_of(&compiled.definition);
+    place.push(("workflow", compiled.definition.name.clone()));
+    let bundle = compiled.upload(client, &place).await?.bundle;
     let request = DeployWorkflow {
         definition: crate::compile::readable(client, compiled.definition).await?,
         bundle,

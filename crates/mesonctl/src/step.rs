@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use meson_core::alone;
+use meson_core::definition::Definition;
 use meson_core::run::view::{IterationPage, IterationView};
 use meson_protocol::api::RunDetail;
 use serde_json::Value;
@@ -39,6 +40,7 @@ pub(crate) async fn run(client: &Client, args: StepArgs, json: bool) -> Result<(
     if let Some(run) = from {
         let run = crate::run_names::resolve(client, &run).await?;
         let detail: RunDetail = client.get(&run_path(&run)?, &[]).await?;
+        confine_like(client, &run, &mut compiled.definition).await?;
         for name in needs {
             if !values.contains_key(&name)
                 && let Some(value) = output(client, &detail, &name, &set).await?
@@ -76,6 +78,26 @@ pub(crate) async fn run(client: &Client, args: StepArgs, json: bool) -> Result<(
             None => format!("run {id} {state}"),
         })),
     }
+}
+
+/// Keeps a definition that gets the outputs of `run` in the regions of that run.
+async fn confine_like(
+    client: &Client,
+    run: &str,
+    definition: &mut Definition,
+) -> Result<(), Failure> {
+    let earlier: Definition = client
+        .get(&format!("{}/definition", run_path(run)?), &[])
+        .await?;
+    definition.residency = definition.residency.and(&earlier.residency).ok_or_else(|| {
+        Failure::input(format!(
+            "cannot use the outputs of run {run}: they are confined to {}; change `residency` of the workflow", earlier.residency
+        ))
+    })?;
+    if definition.region.is_empty() && !earlier.residency.is_anywhere() {
+        definition.region = earlier.region;
+    }
+    Ok(())
 }
 
 /// Returns the outputs of the step, or why it has failed.

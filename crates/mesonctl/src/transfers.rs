@@ -1,5 +1,6 @@
 //! Uploads and downloads of large files, with a progress bar. Both continue after an interruption.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, Seek, Write};
 use std::path::Path;
@@ -76,9 +77,9 @@ async fn send(
 pub(crate) async fn upload_known(
     client: &Client,
     content: &PendingUpload,
-    definition: &Definition,
+    place: &[(&'static str, String)],
 ) -> Result<(), Failure> {
-    let stored = send(client, content.path(), place_of(definition)).await?;
+    let stored = send(client, content.path(), place.to_vec()).await?;
     match stored == content.blob() {
         true => Ok(()),
         false => Err(Failure::input(content.changed().to_string())),
@@ -91,6 +92,10 @@ pub(crate) fn place_of(definition: &Definition) -> Vec<(&'static str, String)> {
         ("owner", definition.owner.to_string()),
         ("region", definition.region.clone()),
         ("residency", residency_of_files(definition).to_string()),
+        (
+            "step_owners",
+            Vec::from_iter(step_owners(definition)).join(","),
+        ),
     ];
     place.retain(|(_, value)| !value.is_empty());
     place
@@ -299,6 +304,20 @@ fn residency_of_files(definition: &Definition) -> Residency {
         }
     }
     residency
+}
+
+/// Returns the owners of all steps and called workflows. Only the cluster knows their regions.
+fn step_owners(definition: &Definition) -> BTreeSet<&str> {
+    let mut owners = BTreeSet::new();
+    for (_, step) in definition.steps() {
+        owners.insert(step.owner.as_str());
+        if let StepKind::Workflow { definition, .. } = &step.kind {
+            owners.insert(definition.owner.as_str());
+            owners.extend(step_owners(definition));
+        }
+    }
+    owners.remove("");
+    owners
 }
 
 #[cfg(test)]

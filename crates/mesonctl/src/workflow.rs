@@ -17,6 +17,7 @@ use crate::failure::Failure;
 use crate::paths::workflow_path;
 use crate::shell::Shell;
 use crate::takeover::FromArgs;
+use crate::transfers::place_of;
 use crate::{registry, show, terminal, watch};
 
 #[derive(Default)]
@@ -181,7 +182,7 @@ pub(crate) async fn send(
     if let Some(id) = &id {
         shell.give(Receiver::Run(id))?;
     }
-    let uploaded = compiled.upload(client).await?;
+    let uploaded = compiled.upload(client, &place_of(definition)).await?;
     arguments.upload(client, definition).await?;
     let mut request = SubmitRun {
         id,

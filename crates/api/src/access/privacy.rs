@@ -151,6 +151,22 @@ impl Sight {
         }
     }
 
+    /// Refuses a caller that may not deploy a workflow with this name.
+    pub(crate) async fn check_deployment(
+        &self,
+        caller: &Caller,
+        workflow: &str,
+    ) -> Result<(), Refusal> {
+        if caller.manages_all_owners() {
+            return Ok(());
+        }
+        match self.engine.owner_if_registered(workflow).await? {
+            Some(owner) if self.engine.shows(&owner) => caller.check_owner(&owner),
+            Some(_) => Err(private(&format!("workflow {workflow}"))),
+            None => Ok(()),
+        }
+    }
+
     /// Finds a file that an owner has stored which is not hidden. The search starts at `place`, in the area of `likely`. It prefers a
     /// copy that may be in the store of `place`.
     pub(crate) async fn locate(

@@ -63,7 +63,7 @@ pub(crate) type Schemas = Vec<(String, RefOr<Schema>)>;
 
 /// The types of a route.
 pub(crate) struct Shape {
-    pub(crate) query: fn() -> Vec<Parameter>,
+    pub(crate) query: Vec<fn() -> Vec<Parameter>>,
     pub(crate) takes: Body,
     /// `None`: the route table does not state it yet.
     pub(crate) returns: Option<Body>,
@@ -85,7 +85,7 @@ pub(crate) enum Body {
 impl Default for Shape {
     fn default() -> Self {
         Self {
-            query: Vec::new,
+            query: Vec::new(),
             takes: Body::Nothing,
             returns: None,
             status: 200,
@@ -165,7 +165,7 @@ impl Builder {
             .tag(tag(path))
             .summary(Some(summary))
             .securities(Some(security(permission)));
-        let query = (shape.query)();
+        let query = shape.query.iter().flat_map(|part| part());
         for parameter in names(path).map(path_parameter).chain(query) {
             operation = operation.parameter(parameter);
         }
@@ -261,7 +261,7 @@ fn statuses(method: &Method, path: &str, permission: Permission, shape: &Shape) 
     if path.contains('{') {
         all.extend([400, 404]);
     }
-    if !(shape.query)().is_empty() {
+    if !shape.query.is_empty() {
         all.insert(400);
     }
     if !method.is_safe() {

@@ -59,7 +59,7 @@ pub(crate) async fn exists(node: &Node, digest: &str) -> Result<bool, EngineErro
     Ok(is_in_shard(node, digest).await? || confined(node, digest).await?.is_some())
 }
 
-async fn is_in_shard(node: &Node, digest: &str) -> Result<bool, EngineError> {
+pub(crate) async fn is_in_shard(node: &Node, digest: &str) -> Result<bool, EngineError> {
     let call = HasBundle {
         digest: digest.to_owned(),
     };

@@ -13,7 +13,7 @@ use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::require;
 use crate::runs::residency::{self, ConfineOwner};
-use crate::runs::{ShardCall, ids};
+use crate::runs::{ShardCall, bundles, ids};
 
 const POLL: Duration = Duration::from_millis(100);
 
@@ -109,6 +109,26 @@ impl Engine {
             definition.replication,
         )?;
         residency::check(&self.node, &definition, &run)
+    }
+
+    /// Returns a warning if all regions have the bundle of a confined workflow.
+    pub(super) async fn unconfined_bundle(
+        &self,
+        definition: &Definition,
+        owner: &Owner,
+        bundle: &str,
+    ) -> Result<Option<String>, EngineError> {
+        let place = self.upload_place(owner, &definition.region, &definition.residency);
+        let Some(place) = place.ok().filter(|it| !it.residency.is_anywhere()) else {
+            return Ok(None);
+        };
+        Ok(bundles::is_in_shard(&self.node, bundle).await?.then(|| {
+            format!(
+                "the workflow is confined to {}, but all regions have its files from an upload without this residency; \
+                 before you change the files, set `owner` in the workflow or upgrade your client",
+                place.residency
+            )
+        }))
     }
 
     /// Returns the place for a file that a user sends for a workflow with this region and residency. All coordinators select the

@@ -61,14 +61,9 @@ impl Engine {
         if let Some(shard) = self.node.shard_at(&ShardKey::cluster()) {
             require(&shard, definition.automation.needs()).await?;
         }
-        // Only the file can give a registered workflow another owner.
-        let owner = match definition.owner.as_str() {
-            "" => self
-                .owner_if_registered(&workflow)
-                .await?
-                .or(submitter.owner),
-            named => Some(named.into()),
-        };
+        let owner = self
+            .owner_of_deployment(&workflow, &definition.owner, submitter.owner)
+            .await?;
         secrets::check(&self.node, definition, &owner.clone().unwrap_or_default()).await?;
         self.check_residency(definition, &owner.clone().unwrap_or_default())
             .await?;
@@ -80,6 +75,10 @@ impl Engine {
                 .await?,
         );
         warnings.extend(homed);
+        if let Some(bundle) = &bundle {
+            let owner = owner.clone().unwrap_or_default();
+            warnings.extend(self.unconfined_bundle(definition, &owner, bundle).await?);
+        }
         let call = Deploy {
             definition: String::from_utf8(bytes.into()).map_err(crate::machine::codec)?,
             bundle,
@@ -94,6 +93,23 @@ impl Engine {
             is_new: deployed.is_new,
             next_run: next_times(schedule, self.node.now(), 1).pop(),
             warnings,
+        })
+    }
+
+    /// Returns the owner of a deployment and of its uploads. Only the one that is `named` in the file can give a registered
+    /// workflow another owner.
+    ///
+    /// # Errors
+    /// The shard is unavailable.
+    pub async fn owner_of_deployment(
+        &self,
+        workflow: &str,
+        named: &Owner,
+        of_token: Option<Owner>,
+    ) -> Result<Option<Owner>, EngineError> {
+        Ok(match named.is_default() {
+            true => self.owner_if_registered(workflow).await?.or(of_token),
+            false => Some(named.clone()),
         })
     }
 
@@ -377,10 +393,10 @@ impl Engine {
     }
 
     /// Returns the owner of a workflow. `None`: it is not registered.
-    pub(super) async fn owner_if_registered(
-        &self,
-        workflow: &str,
-    ) -> Result<Option<Owner>, EngineError> {
+    ///
+    /// # Errors
+    /// The shard is unavailable.
+    pub async fn owner_if_registered(&self, workflow: &str) -> Result<Option<Owner>, EngineError> {
         match self.workflow_owner(workflow).await {
             Err(error) if error.code() == "workflow_not_found" => Ok(None),
             found => found.map(Some),

@@ -170,7 +170,7 @@ class Workflow:
             compiled = compile(self, {}, defaults=params)
         client = Client()
         request = {"definition": compiled.definition, "note": note}
-        compiled.upload(client, request)
+        compiled.upload(client, request, deploys=True)
         deployed = client.put(path("workflows", self.name), request)
         for warning in deployed.get("warnings", []):
             warnings.warn(warning, stacklevel=2)

@@ -54,7 +54,7 @@ def create(obj, tags=(), user_namespace=None, max_workers=None, only_json=False,
         return
     name = definition["name"]
     obj.echo("Deploying *%s* to Meson..." % name, bold=True)
-    bundle = upload(package)
+    bundle = upload(package, name)
     url, digest = obj.flow_datastore.save_data([package.blob], len_hint=1)[0]
     set_variables(
         definition,

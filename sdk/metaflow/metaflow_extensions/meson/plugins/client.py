@@ -40,11 +40,11 @@ class MesonClient(Client):
     def delete(self, path):
         self.open("DELETE", path)
 
-    def upload(self, archive):
-        """Stores the files of a workflow. Returns their digest."""
+    def upload(self, archive, workflow=None):
+        """Stores the files of a workflow. Returns their digest. `workflow` is the name of a deployment."""
         digest = "sha256:" + hashlib.sha256(archive).hexdigest()
         self.get("/v1/cluster")
-        self.put("/v1/bundles/" + digest, bytes(archive))
+        self.open("PUT", "/v1/bundles/" + digest, workflow and {"workflow": workflow}, bytes(archive))
         return digest
 
     def read_log(self, task, stream, offset):

@@ -6,7 +6,7 @@ from .client import MesonClient, MesonException
 LARGEST = 16 << 20
 
 
-def upload(package):
+def upload(package, workflow=None):
     """Uploads a Metaflow package. Returns its digest."""
     archive = package.blob
     if len(archive) > LARGEST:
@@ -15,4 +15,4 @@ def upload(package):
             "out of the folder of the flow, or choose files with --package-suffixes"
             % (len(archive) >> 20, LARGEST >> 20)
         )
-    return MesonClient().upload(archive)
+    return MesonClient().upload(archive, workflow)

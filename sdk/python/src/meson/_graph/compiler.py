@@ -54,7 +54,7 @@ class Compiled(NamedTuple):
     # The steps that rely on the packages of the agents, with their code.
     bare: list[tuple[dict[str, Any], Reach]]
 
-    def upload(self, client: Client, request: dict[str, Any]) -> Shell:
+    def upload(self, client: Client, request: dict[str, Any], deploys: bool = False) -> Shell:
         """Uploads the files of a request, and adds its bundle."""
         digest, content = self.bundle.pack()
         cluster = client.get("/v1/cluster")
@@ -102,6 +102,10 @@ class Compiled(NamedTuple):
                 )
         owner, region = self.definition.get("owner", ""), self.definition.get("region", "")
         place = {"owner": owner, "region": region, "residency": ",".join(sorted(_residency(self.definition)))}
+        steps = list(steps_of(self.definition))
+        inner = [step["kind"]["workflow"]["definition"] for step in steps if "workflow" in step["kind"]]
+        place["step_owners"] = ",".join(sorted({it["owner"] for it in [*steps, *inner] if it.get("owner")}))
+        place["workflow"] = self.definition["name"] if deploys else ""
         place = {name: value for name, value in place.items() if value}
         for file_digest, file in files.items():
             client.put_file(file_digest, file, **place)
@@ -111,8 +115,7 @@ class Compiled(NamedTuple):
         shell = Shell(cluster.get("shells"))
         if not shell.is_shared:
             missing.warn(self.bare)
-        inner = [step["kind"]["workflow"] for step in steps_of(self.definition) if "workflow" in step["kind"]]
-        for definition in [self.definition, *(it["definition"] for it in inner)]:
+        for definition in [self.definition, *inner]:
             shell.give_to_workflow(definition["name"])
         return shell
 
