@@ -115,6 +115,7 @@ pub(crate) async fn delete(
 ) -> Result<HttpResponse, Refusal> {
     let (name, id) = path.into_inner();
     let found = find(&sight, &caller, (name.clone(), id.clone()), &query).await?;
+    query.check_change(&caller, &format!("artifact {name} {id}"), &found.owner)?;
     sight.engine.delete_artifact(name, id, &found.owner).await?;
     crate::runs::empty()
 }

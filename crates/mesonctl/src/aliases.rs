@@ -9,7 +9,7 @@ use crate::args::AliasCommand;
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::paths::segment;
-use crate::show;
+use crate::{show, whose};
 
 /// Runs `command`, by default `list`.
 pub(crate) async fn run(
@@ -26,7 +26,7 @@ pub(crate) async fn run(
             set(client, &alias, SetAlias { id, owner }, "", json).await
         }
         AliasCommand::Back { alias, owner } => {
-            let found = find(client, &alias, owner).await?;
+            let found = find_to_change(client, &alias, owner).await?;
             let previous = found.history.into_iter().nth(1);
             let previous = previous
                 .ok_or_else(|| Failure::input(format!("{alias} has had no other version")))?;
@@ -41,7 +41,7 @@ pub(crate) async fn run(
             .await
         }
         AliasCommand::Delete { alias, owner } => {
-            let owner = find(client, &alias, owner).await?.owner;
+            let owner = find_to_change(client, &alias, owner).await?.owner;
             let path = format!(
                 "{}?owner={}",
                 path(&alias)?,
@@ -70,6 +70,15 @@ async fn all(client: &Client) -> Result<Vec<AliasView>, Failure> {
 async fn find(client: &Client, alias: &str, owner: Option<Owner>) -> Result<AliasView, Failure> {
     let mut found = all(client).await?;
     found.retain(|it| it.alias == alias && owner.as_ref().is_none_or(|owner| it.owner == *owner));
+    if found.len() > 1 {
+        let own = whose::session(client).await?.owners;
+        if let Some(first) = own
+            .iter()
+            .find(|own| found.iter().any(|it| it.owner == **own))
+        {
+            found.retain(|it| it.owner == *first);
+        }
+    }
     match (found.pop(), found.is_empty()) {
         (Some(found), true) => Ok(found),
         (Some(_), false) => Err(Failure::input(format!(
@@ -77,6 +86,23 @@ async fn find(client: &Client, alias: &str, owner: Option<Owner>) -> Result<Alia
         ))),
         (None, _) => Err(Failure::input(format!(
             "there is no alias {alias}; `mesonctl alias` lists them"
+        ))),
+    }
+}
+
+/// A token with owners changes the alias of another owner only if the command names that owner.
+async fn find_to_change(
+    client: &Client,
+    alias: &str,
+    owner: Option<Owner>,
+) -> Result<AliasView, Failure> {
+    let found = find(client, alias, owner.clone()).await?;
+    let own = whose::session(client).await?.owners;
+    match owner.is_some() || own.is_empty() || own.contains(&found.owner) {
+        true => Ok(found),
+        false => Err(Failure::input(format!(
+            "cannot change {alias}: only another owner has this alias; if you mean that one, add --owner {:?}",
+            found.owner
         ))),
     }
 }

@@ -12,7 +12,7 @@ use crate::args::ArtifactCommand;
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::paths::{owner_query, valid_name};
-use crate::{show, transfers};
+use crate::{show, transfers, whose};
 
 /// Artifacts per request.
 const PAGE: usize = 1_000;
@@ -129,6 +129,12 @@ async fn fetch(
 ) -> Result<(), Failure> {
     let query = owner_query(owner);
     let artifact: ArtifactView = client.get(&path(name, id)?, &query).await?;
+    if query.is_empty() && !whose::is_own(client, &artifact.owner).await? {
+        eprintln!(
+            "warning: {name} {id} belongs to another owner; if you mean that one, add --owner {:?}",
+            artifact.owner
+        );
+    }
     let blob = BlobRef::from_parts(&artifact.digest, artifact.bytes, artifact.directory);
     let blob = blob.map_err(|error| {
         Failure::unreachable(format!(

@@ -18,6 +18,7 @@
 //!   [`contexts`]: saved clusters.
 //! * [`show`]: output as tables or JSON. [`usage`]: resource usage as text. [`values`]: outputs as text. [`errors`]: errors of
 //!   steps in one line. [`table`], [`terminal`]: the layout for the width of the terminal.
+//! * [`whose`]: the owners of the token.
 //! * [`client`]: HTTP requests with retries on other coordinators. [`connection`]: TLS and connection errors.
 //!   [`replies`]: one error message from the replies of several coordinators. [`paths`]: URL paths.
 //! * [`args`]: command-line definitions. [`confirm`]: questions to the user. [`clock`]. [`failure`]: errors and exit codes.
@@ -92,6 +93,7 @@ mod usage;
 mod values;
 mod waiting;
 mod watch;
+mod whose;
 mod workflow;
 
 use std::io::IsTerminal;

@@ -1,12 +1,12 @@
 //! Finds the run that a short id or `last` names. `_client/run_names.py` has the same rules.
 
-use meson_protocol::api::SessionView;
 use serde_json::{Value, json};
 
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::paths::run_path;
 use crate::runs::{RunFilter, list};
+use crate::whose;
 
 /// A generated id has at least this many characters after the name of its workflow.
 const GENERATED: usize = 12;
@@ -15,17 +15,20 @@ const SHORTEST: usize = 4;
 /// Runs that the error about an ambiguous id names.
 const NAMED: usize = 5;
 
-/// Returns the full id. A run with exactly this id comes first.
+/// Returns the full id. A run with exactly this id comes first, unless it has another owner: users can choose ids.
 pub(crate) async fn resolve(client: &Client, name: &str) -> Result<String, Failure> {
     let (path, end) = (run_path(name)?, name.rsplit('-').next().unwrap_or(name));
     let has_workflow = end != name;
     if end.len() < SHORTEST || name.contains('.') || (has_workflow && end.len() >= GENERATED) {
         return Ok(name.to_owned());
     }
-    match client.get::<Value>(&path, &[]).await {
-        Err(Failure::Input(_)) => {}
-        found => return found.map(|_| name.to_owned()),
-    }
+    let foreign = match client.get::<Value>(&path, &[]).await {
+        Err(Failure::Input(_)) => None,
+        found => match whose::is_own(client, found?["owner"].as_str().unwrap_or_default()).await? {
+            true => return Ok(name.to_owned()),
+            false => Some(name.to_owned()),
+        },
+    };
     if name == "last" {
         return last(client).await;
     }
@@ -34,7 +37,9 @@ pub(crate) async fn resolve(client: &Client, name: &str) -> Result<String, Failu
         GENERATED.saturating_sub(end.len()),
     );
     let condition = format!("id.contains('{name}') && id.matches('{start}{name}[^-]{{{rest},}}$')");
-    match &ids(client, condition, NAMED).await?[..] {
+    let mut found = ids(client, condition, NAMED).await?;
+    found.extend(foreign);
+    match &found[..] {
         // The command reports the missing run.
         [] => Ok(name.to_owned()),
         [only] => Ok(only.clone()),
@@ -46,7 +51,7 @@ pub(crate) async fn resolve(client: &Client, name: &str) -> Result<String, Failu
 }
 
 async fn last(client: &Client) -> Result<String, Failure> {
-    let session: SessionView = client.get("/v1/session", &[]).await?;
+    let session = whose::session(client).await?;
     let token = json!(Some(session.name).filter(|it| !it.is_empty()));
     let found = ids(client, format!("started_by == {token} && !called"), 1)
         .await?

@@ -14,6 +14,7 @@ from .._values.uploads import Uploads
 from ..client import ApiError, Client, path
 from ..files import _downloaded, _unpack, read_output
 from ..returned import NAME, NOTHING_TO_PROMOTE, check_alias, whole
+from .whose import is_own
 
 
 def load(alias: str, owner: str | None) -> Any:
@@ -28,6 +29,12 @@ def load(alias: str, owner: str | None) -> Any:
         if error.code != "artifact_not_found":
             raise
         raise not_set from None
+    # The route also shows the aliases of other owners.
+    if owner is None and not is_own(client, version["owner"]):
+        raise MesonError(
+            f"cannot load {alias}: only another owner has this alias, and loading it can run their code; if you trust "
+            f"them, pass owner={version['owner']!r}"
+        )
     # Without the alias, the route returns an artifact that has this id.
     if version["id"] == f"@{label}" and not any(
         (it["alias"], it["owner"]) == (alias, version["owner"]) for it in client.get("/v1/aliases")

@@ -7,6 +7,7 @@ import re
 
 from .. import MesonError
 from ..client import ApiError, Client, path
+from .whose import is_own
 
 # A generated id has at least this many characters after the name of its workflow.
 _GENERATED = 12
@@ -17,19 +18,22 @@ _NAMED = 5
 
 
 def resolve(client: Client, name: str) -> str:
-    """Returns the full id. A run with exactly this id comes first."""
+    """Returns the full id. A run with exactly this id comes first, unless it has another owner: users choose ids."""
     workflow, _, end = name.rpartition("-")
     if len(end) < _SHORTEST or (workflow and len(end) >= _GENERATED) or not re.fullmatch("[A-Za-z0-9_-]+", name):
         return name
+    foreign = []
     try:
-        return str(client.get(path("runs", name))["id"])
+        if is_own(client, client.get(path("runs", name))["owner"]):
+            return name
+        foreign.append(name)
     except ApiError as error:
         if error.status != 404:
             raise
     if name == "last":
         return _last(client)
     pattern = f"{'^' if workflow else '-'}{name}[^-]{{{max(0, _GENERATED - len(end))},}}$"
-    found = _ids(client, f"id.contains('{name}') && id.matches('{pattern}')", _NAMED)
+    found = _ids(client, f"id.contains('{name}') && id.matches('{pattern}')", _NAMED) + foreign
     if len(found) > 1:
         raise MesonError(f"cannot choose a run: {name} is short for {', '.join(found)}; use more characters")
     # The next request reports a missing run.

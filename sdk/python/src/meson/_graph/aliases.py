@@ -22,7 +22,7 @@ def alias(alias: str, *, name: str | None = None, title: str | None = None, owne
     """Returns the version that an alias like `model@champion` names in this run, or None if it is not set.
 
     Outside of workflows, it loads the version, and raises `MesonError` if the alias is not set. Only there can `owner`
-    select one of several owners.
+    select another owner than those of the token.
     """
     check_alias("alias", alias, user_line())
     if not flow.is_open():
