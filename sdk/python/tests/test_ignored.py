@@ -57,6 +57,7 @@ def test_project_is_refused_if_git_cannot_apply_its_rules(monkeypatch, script, v
 @pytest.mark.parametrize(
     ("script", "more"),
     [
+        ("touch private; printf 'work/*\\n!work/run.sh\\n' >>../.gitignore", []),
         ("ln -s ../vault link", []),
         ("ln -s ../vault/password link", []),
         ("ln -s a.key link; ln -s link second", []),

@@ -44,8 +44,10 @@ def git(folder: str, *arguments: str, paths: Sequence[str] = ()) -> str:
 
 def is_versioned(folder: str) -> bool:
     """Returns whether a folder is in a repository that does not ignore it."""
-    top = _repository(Path(folder).resolve())
-    return top is not None and (top == Path(folder).resolve() or not git(folder, "check-ignore", "."))
+    real = Path(folder).resolve()
+    top = _repository(real)
+    # Inside of the folder, `.` would also match a rule for its content, like `folder/*`.
+    return top is not None and (top == real or not git(str(real.parent), "check-ignore", f"./{real.name}"))
 
 
 class Rules:
