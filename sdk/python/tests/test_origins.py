@@ -6,6 +6,8 @@ import zipfile
 import pytest
 from project import Project
 
+OF_EMPTY_FILE = "47DEQpj8HBSa-_TImW-5JCeuQeRkm5NMpJWZG3hSuFU"
+
 FLOW = """
     import meson
 
@@ -31,6 +33,7 @@ def project(tmp_path_factory):
         "indirect-1": "Requires-Dist: optional[fast]",
         "patched-1+ours": "",
         "plain-1+cu121": "",
+        "edited-1": "",
     }
     for full, fields in packages.items():
         name, version = full.split("-")
@@ -38,14 +41,17 @@ def project(tmp_path_factory):
             f"{name}.py": "",
             f"{full}.dist-info/METADATA": f"Metadata-Version: 2.1\nName: {name}\nVersion: {version}\n{fields}\n",
             f"{full}.dist-info/WHEEL": "Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n",
-            f"{full}.dist-info/RECORD": f"{name}.py,,\n",
+            f"{full}.dist-info/RECORD": f"{name}.py,sha256={OF_EMPTY_FILE},0\n",
         }
         with zipfile.ZipFile(project.folder / f"{full}-py3-none-any.whl", "w") as wheel:
             for path, text in files.items():
                 wheel.writestr(path, text)
     project.run("uv", "venv", "--python", sys.executable, "venv")
-    names = "./my_fork-1-py3-none-any.whl", "indirect", "patched", "plain"
+    names = "./my_fork-1-py3-none-any.whl", "indirect", "patched", "plain", "edited"
     project.run("uv", "pip", "install", "--python=venv", "--no-cache", "--no-index", "--find-links=.", *names)
+    [installed] = project.folder.glob("venv/lib/*/site-packages")
+    (installed / "edited.py").write_text("FIXED = True")
+    (installed / "plain.py").touch()
     return project
 
 
@@ -55,6 +61,7 @@ def project(tmp_path_factory):
         ("my_fork", 1, "you have installed my-fork from a file"),
         ("indirect", 1, "you have installed my-fork from a file"),
         ("patched", 0, "not your build +ours"),
+        ("edited", 0, "without your change of edited.py"),
         ("optional, plain", 0, ""),
     ],
 )

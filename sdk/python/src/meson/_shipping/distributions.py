@@ -2,9 +2,14 @@
 
 from __future__ import annotations
 
+import base64
+import csv
+import hashlib
+import os
 import re
 import warnings
 from collections.abc import Iterable
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from .. import MesonError
@@ -18,7 +23,7 @@ _REQUIREMENT = re.compile(r"\s*([\w.-]+)\s*(?:\[([^\]]*)\])?[^;]*;?(.*)")
 _EXTRA = re.compile(r"""\bextra\s*==\s*["']([^"']*)""")
 # Local versions that only name the hardware of a build.
 _HARDWARE = re.compile(r"(cpu|xpu|cu|cuda|rocm)[\d.]*")
-_REMEDY = "name its source in a file for `requirements` or `lock`"
+_REMEDY = "replace `same_packages` by `requirements` or `lock`, and name its source in that file"
 
 
 def installed() -> dict[str, Distribution]:
@@ -69,6 +74,35 @@ def check_origin(name: str, distribution: Distribution) -> None:
     if local and not _HARDWARE.fullmatch(local):
         message = f"steps get {name} {public} from the index, and not your build +{local}; to use yours, {_REMEDY}"
         warnings.warn(message, stacklevel=1)
+    # This is no error, because another distribution may have overwritten the file.
+    elif not is_conda and (edited := _edited_module(distribution)):
+        message = f"steps get {name} from the index, without your change of {edited}; to use yours, {_REMEDY}"
+        warnings.warn(message, stacklevel=1)
+
+
+def _edited_module(distribution: Distribution) -> str | None:
+    """Returns a module that differs from its digest in RECORD. Reads only newer files, and those with another size.
+
+    https://packaging.python.org/en/latest/specifications/recording-installed-packages/#the-record-file
+    """
+    root = str(distribution.locate_file(""))
+    rows = [it for it in csv.reader((distribution.read_text("RECORD") or "").splitlines()) if len(it) == 3]
+    installed_at = 0.0
+    with suppress(OSError, StopIteration):
+        record = next(path for path, _, _ in rows if path.partition("/")[2] == "RECORD")
+        installed_at = os.path.getmtime(os.path.join(root, record))
+    for path, digest, size in rows:
+        if not path.endswith(".py") or path.startswith("..") or not digest.startswith("sha256="):
+            continue
+        # Images often lack the tests of a package.
+        with suppress(OSError):
+            status = os.stat(full := os.path.join(root, path))
+            if status.st_mtime > installed_at or str(status.st_size) != size:
+                with open(full, "rb") as file:
+                    found = base64.urlsafe_b64encode(hashlib.sha256(file.read()).digest()).decode()
+                if digest.rstrip("=") != f"sha256={found.rstrip('=')}":
+                    return path
+    return None
 
 
 def _normalized(name: str) -> str:
