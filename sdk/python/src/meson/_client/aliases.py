@@ -26,6 +26,9 @@ def load(alias: str, owner: str | None) -> Any:
     try:
         version = client.get(path("artifacts", name, f"@{label}"), {} if owner is None else {"owner": owner})
     except ApiError as error:
+        if error.code == "several_owners":
+            hint = "in Python, pass `owner=` with one that you trust, because loading can run their code"
+            raise ApiError(error.status, error.code, f"{error}; {hint}") from None
         if error.code != "artifact_not_found":
             raise
         raise not_set from None
