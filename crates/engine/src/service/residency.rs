@@ -125,7 +125,7 @@ impl Engine {
         Ok(bundles::is_in_shard(&self.node, bundle).await?.then(|| {
             format!(
                 "the workflow is confined to {}, but all regions have its files from an upload without this residency; \
-                 before you change the files, set `owner` in the workflow or upgrade your client",
+                 those copies stay, and changed files are confined; with a client of release 0.4, first set `owner` in the workflow",
                 place.residency
             )
         }))
