@@ -27,6 +27,7 @@ def build(name: str, files: list[str], *changes: str) -> None:
 if __name__ == "__main__":
     python, library = f"{sys.base_prefix}/bin/python3", os.path.dirname(os.__file__)
     linked = subprocess.check_output(["ldd", python, *Path(library).glob("lib-dynload/*.so")], text=True)
-    needed = [python, library, *sorted(set(re.findall(r"(/\S+) \(0x", linked)))]
+    # The Python of conda finds one library by several relative paths.
+    needed = [python, library, *sorted({os.path.normpath(it) for it in re.findall(r"(/\S+) \(0x", linked)})]
     build(f"{sys.argv[1]}:python", needed, f"ENV PATH={sys.base_prefix}/bin PYTHONPATH=/app", "WORKDIR /app")
     build(f"{sys.argv[1]}:empty", [])
