@@ -13,6 +13,7 @@ mod adoption;
 mod backup;
 mod cluster;
 mod combinations;
+mod known_games;
 mod kubernetes;
 mod lost_data;
 mod regions;

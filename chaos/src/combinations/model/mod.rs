@@ -42,16 +42,39 @@ pub(super) struct Run {
     pub(super) end: Option<&'static str>,
     /// Whether it has `--force`.
     ignores_cache: bool,
-    is_retried: bool,
+    retries: u32,
     is_paused: bool,
     is_cancelled: bool,
     is_forced: bool,
     /// The loop and the iteration of the last `retry --where`.
     only: Option<(Id, u32)>,
-    /// Steps that ignore the cache, in the iterations that begin with the path.
-    renewed: BTreeSet<Key>,
+    /// The retries that have discarded results, the oldest first.
+    discards: Vec<Discard>,
     /// Steps that have had an execution, also before a retry.
     executed: BTreeSet<Key>,
+}
+
+/// What a retry from a step has discarded.
+#[derive(Clone)]
+struct Discard {
+    from: Id,
+    /// That step, and all nodes that wait for it.
+    nodes: BTreeSet<Id>,
+    /// The loop and the iteration of `--where`.
+    only: Option<(Id, u32)>,
+}
+
+impl Discard {
+    fn selects(&self, flow: &Node, key: &Key) -> bool {
+        self.only.is_none_or(|(each, index)| {
+            key.1.first().is_none_or(|it| *it == index)
+                || flow.chain(key.0).iter().all(|it| it.id != each)
+        })
+    }
+
+    fn covers(&self, flow: &Node, key: &Key) -> bool {
+        self.nodes.contains(&key.0) && self.selects(flow, key)
+    }
 }
 
 #[derive(Clone, Default)]
@@ -70,7 +93,11 @@ pub(super) struct Entry {
     choice: Option<Value>,
     /// The current round, or the next iteration.
     position: u32,
-    /// Of a sequence: its cleanup step has started. Of a step: that cleanup has made its result useless.
+    /// The number of retries of the run when this node last changed its state.
+    changed_in: u32,
+    /// Of a sequence: the number of retries when its cleanup step last started.
+    cleaned_in: Option<u32>,
+    /// Of a step: a cleanup has made its result useless.
     is_released: bool,
 }
 

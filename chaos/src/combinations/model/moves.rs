@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::State::{Active, Done, Failed, Held, Open, Skipped};
-use super::{Model, Run};
+use super::{Discard, Model, Run};
 use crate::combinations::game::{Id, Key, Kind, Move, Node, Process, Reaction, Removal};
 
 impl Model<'_> {
@@ -143,7 +143,7 @@ impl Model<'_> {
             Open => {
                 is_going
                     && !is_in_loop
-                    && !(self.run.is_retried
+                    && !(self.run.retries > 0
                         && self.flow.encloses(step.id, |it| it == Kind::Guarded))
             }
             Held => is_going,
@@ -266,7 +266,7 @@ impl Model<'_> {
 
     fn retry(&mut self, only: Option<(Id, u32)>) {
         let run = &mut self.run;
-        run.is_retried = true;
+        run.retries += 1;
         (run.end, run.is_cancelled, run.is_forced, run.only) = (None, false, false, only);
         for entry in run.nodes.values_mut().filter(|it| !it.state.is_success()) {
             entry.state = Open;
@@ -289,22 +289,20 @@ impl Model<'_> {
                 _ => later.extend(&children[position + 1..]),
             }
         }
-        let is_selected = |key: &Key| {
-            only.is_none_or(|(each, index)| {
-                key.1.first().is_none_or(|it| *it == index)
-                    || self.flow.chain(key.0).iter().all(|it| it.id != each)
-            })
+        let nodes = later.into_iter().flat_map(Node::all).map(|it| it.id);
+        let discard = Discard {
+            from: id,
+            nodes: nodes.collect(),
+            only,
         };
-        let stays = |key: &Key| !(is_selected(key) && later.iter().any(|it| it.contains(key.0)));
-        self.run.nodes.retain(|key, _| stays(key));
-        self.run.renewed.retain(stays);
         self.run
-            .renewed
-            .insert(Key(id, Vec::from_iter(only.map(|it| it.1))));
+            .nodes
+            .retain(|key, _| !discard.covers(self.flow, key));
         for (key, entry) in &mut self.run.nodes {
-            if is_selected(key) && chain.iter().any(|it| it.id == key.0) {
+            if discard.selects(self.flow, key) && chain.iter().any(|it| it.id == key.0) {
                 entry.state = Open;
             }
         }
+        self.run.discards.push(discard);
     }
 }

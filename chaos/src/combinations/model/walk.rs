@@ -74,7 +74,7 @@ impl Model<'_> {
                 self.execute(&key);
                 self.entry(&key).state = Active;
                 if let [.., guarded, _] = self.flow.chain(key.0)[..] {
-                    self.entry(&Key(guarded.id, key.1)).is_released = true;
+                    self.entry(&Key(guarded.id, key.1)).cleaned_in = Some(self.run.retries);
                 }
             }
         }
@@ -97,8 +97,11 @@ impl Model<'_> {
                 state
             }
         };
+        let retries = self.run.retries;
         let entry = self.entry(&key);
-        entry.state = state;
+        if entry.state != state {
+            (entry.state, entry.changed_in) = (state, retries);
+        }
         values.extend(entry.outputs.clone());
         match state {
             Held | Active => Active,
@@ -132,11 +135,13 @@ impl Model<'_> {
             Kind::Process(Process::Producer) => String::new(),
             _ => format!("{arguments:?} {:?}", scope.parameter),
         };
-        let is_named = self
+        // The step ignores the cache if the last retry that has discarded it names it.
+        let last = self
             .run
-            .renewed
+            .discards
             .iter()
-            .any(|it| it.0 == key.0 && key.1.starts_with(&it.1));
+            .rfind(|it| it.covers(self.flow, &key));
+        let is_named = last.is_some_and(|it| it.from == key.0);
         let is_renewed = self.entry(&key).is_released || is_named || self.run.ignores_cache;
         let cached = self.shared.cache.get(&(key.clone(), cache_key.clone()));
         let first = arguments.first().cloned().unwrap_or_default();
@@ -253,9 +258,9 @@ impl Model<'_> {
         }
         if repeats {
             // A later retry can take back the skip, and then the earlier execution counts.
-            let has_run = self.state(&of_cleanup) != Skipped
-                && std::mem::take(&mut self.entry(&key).is_released);
-            self.release(node, cleanup, scope, has_run);
+            let counts = self.state(&of_cleanup) != Skipped;
+            let cleaned_in = self.entry(&key).cleaned_in.take_if(|_| counts);
+            self.release(node, cleanup, scope, cleaned_in);
         }
         let state = self.sequence(work, scope, values);
         if state == Active || (scope.is_stopping && self.is_busy(work, scope)) {
@@ -263,7 +268,9 @@ impl Model<'_> {
         }
         let is_cleaning = self.walk(cleanup, scope, values) == Active;
         // One that has run before counts as soon as it is due again, even if a pause holds it back.
-        self.entry(&key).is_released |= is_cleaning && self.run.executed.contains(&of_cleanup);
+        if is_cleaning && self.run.executed.contains(&of_cleanup) {
+            self.entry(&key).cleaned_in = Some(self.run.retries);
+        }
         match () {
             () if is_cleaning => Active,
             () if scope.is_stopping => Failed,
@@ -273,8 +280,8 @@ impl Model<'_> {
 
     /// Discards the steps whose outputs a cleanup step has used, and the steps that use those. Loops stay.
     /// If the cleanup has not run, only unfinished called workflows start anew.
-    fn release(&mut self, guarded: &Node, cleanup: &Node, scope: &Scope, has_run: bool) {
-        let mut released = cleanup.uses.clone();
+    fn release(&mut self, guarded: &Node, cleanup: &Node, scope: &Scope, cleaned_in: Option<u32>) {
+        let (mut released, mut discarded) = (cleanup.uses.clone(), Vec::new());
         for step in guarded.all() {
             let is_work = (step.children.is_empty() || step.kind.is_call())
                 && step.kind != Kind::Process(Process::Cleanup);
@@ -286,13 +293,19 @@ impl Model<'_> {
             }
             released.push(step.id);
             let key = scope.key(step);
-            let stays = !(has_run || (step.kind.is_call() && self.state(&key) != Done));
+            // The cleanup cannot have undone a later result.
+            let is_later = self.state(&key) == Done
+                && Some(self.entry(&key).changed_in) > cleaned_in
+                && !step.uses.iter().any(|it| discarded.contains(it));
+            let is_undone = cleaned_in.is_some() && !is_later;
+            let stays = !(is_undone || (step.kind.is_call() && self.state(&key) != Done));
             if stays || guarded.encloses(step.id, Kind::is_loop) || self.state(&key) == Skipped {
                 continue;
             }
             let Some(old) = self.run.nodes.remove(&key) else {
                 continue;
             };
+            discarded.push(step.id);
             self.run
                 .nodes
                 .retain(|it, _| !(step.contains(it.0) && it.1.starts_with(&scope.path)));
