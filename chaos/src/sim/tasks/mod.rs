@@ -7,7 +7,7 @@
 //!
 //! All messages have random delays. Calls to the master get lost, or their answers do. Calls and status updates arrive
 //! twice. Brokers and step actors are killed, and continue from the committed state. With odd seeds, tasks become workers.
-//! Some of those seeds (13, 215, 417, …) also have loops of short steps, which fill the windows of the workers.
+//! A quarter of those seeds also have loops of short steps, which fill the windows of the workers.
 //! With half of the seeds, urgent steps displace preemptible ones.
 //! With the seeds 4, 204, 404, …, tasks wait for hours in the `queue` of their manager.
 //!
@@ -41,8 +41,6 @@ use crate::sim::{Report, Timeline};
 
 const AGENTS: usize = 3;
 const ITERATIONS: u32 = 200;
-/// A seed with loops takes seconds, not milliseconds.
-const LOOPS_EVERY: u64 = 202;
 /// Milliseconds until the end of the last fault.
 const FAULTS: u64 = 90_000;
 /// Milliseconds that all attempts have to end after that. Reconciliation waits up to 15 minutes.
@@ -184,7 +182,7 @@ impl Simulation {
             ends: BTreeSet::new(),
             has_workers: seed % 2 == 1,
             has_priorities: seed % 4 >= 2,
-            has_loops: seed % LOOPS_EVERY == 13,
+            has_loops: matches!(seed % 16, 13 | 15),
             in_windows: 0,
             returned: 0,
             requested: 0,
