@@ -1,6 +1,6 @@
 //! `cargo xtask bench`: builds the programs, installs the peers, and starts the benchmarks.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::Context;
 use clap::Args;
@@ -110,28 +110,9 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     while let Some(argument) = arguments.next() {
         bench.arg(argument);
         if argument == "--previous" && arguments.peek().is_none_or(|it| it.starts_with('-')) {
-            bench.arg(previous()?);
+            let programs = [&releases::PROGRAMS[..], &["minimesos"]].concat();
+            bench.arg(releases::previous(&programs, true)?);
         }
     }
     shell::run(&mut bench)
-}
-
-/// Returns a folder with the optimized programs and the Python package of the previous release.
-fn previous() -> anyhow::Result<PathBuf> {
-    let text = std::fs::read_to_string(root().join("chaos/previous-release"))
-        .context("cannot read chaos/previous-release")?;
-    let (version, revision) = text
-        .trim()
-        .split_once(' ')
-        .context("chaos/previous-release must have a version and a revision")?;
-    let mut folder = PathBuf::new();
-    for name in ["mesond", "mesonctl", "meson-executor", "minimesos"] {
-        folder = releases::with_program(version, revision, name, true)?;
-    }
-    let archive = folder.join("python.tar");
-    let mut pack = program("git");
-    pack.args(["archive", "--prefix", "python/", "--output"]);
-    shell::run_quietly(pack.arg(&archive).arg(format!("{revision}:sdk/python/src")))?;
-    shell::run_quietly(program("tar").arg("-xf").arg(&archive).current_dir(&folder))?;
-    Ok(folder)
 }

@@ -1,8 +1,5 @@
 //! `cargo xtask chaos` and `combinations`: build all programs, and start the harness with that name.
 
-use std::path::PathBuf;
-
-use anyhow::Context;
 use clap::Args;
 
 use crate::releases;
@@ -49,7 +46,9 @@ pub(crate) fn run(name: &str, options: &Options) -> anyhow::Result<()> {
         words.any(|word| word == scenario || word == "all")
     };
     if wanted("upgrade") || wanted("growth") {
-        chaos.arg("--previous").arg(previous(release)?);
+        chaos
+            .arg("--previous")
+            .arg(releases::previous(&["mesond"], release)?);
     }
     let mut tools = Tools::new()?;
     for (scenario, need) in [
@@ -67,15 +66,4 @@ pub(crate) fn run(name: &str, options: &Options) -> anyhow::Result<()> {
     chaos.envs(tools.variables());
     shell::run(&mut build)?;
     shell::run(&mut chaos)
-}
-
-/// Returns the folder with `mesond` of the previous release, which is built once and kept.
-fn previous(release: bool) -> anyhow::Result<PathBuf> {
-    let text = std::fs::read_to_string(shell::root().join("chaos/previous-release"))
-        .context("cannot read chaos/previous-release")?;
-    let (version, revision) = text
-        .trim()
-        .split_once(' ')
-        .context("chaos/previous-release must have a version and a revision")?;
-    releases::with_program(version, revision, "mesond", release)
 }

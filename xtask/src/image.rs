@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, ensure};
 use clap::Args;
 
+use crate::releases::PROGRAMS;
 use crate::shell::{self, cache, cargo, program, root, say, target};
 use crate::{releases, setup, web};
 
-const PROGRAMS: [&str; 3] = ["mesond", "mesonctl", "meson-executor"];
 const AUTHORITIES: &str = "/etc/ssl/certs/ca-certificates.crt";
 /// The same version as in `sdk/python/pyproject.toml`.
 const UV: &str = "uv==0.13.15";

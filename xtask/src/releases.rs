@@ -7,40 +7,57 @@ use anyhow::Context;
 use crate::revision;
 use crate::shell::{self, program, root};
 
-/// Returns the folder of a release, after it has built the program `name` into it.
-pub(crate) fn with_program(
+/// The programs in the wheel and in the image.
+pub(crate) const PROGRAMS: [&str; 3] = ["mesond", "mesonctl", "meson-executor"];
+
+/// Returns a folder with these programs of a release, and with its Python package in `python`.
+fn provide(
     version: &str,
     revision: &str,
-    name: &str,
+    names: &[&str],
     optimized: bool,
 ) -> anyhow::Result<PathBuf> {
     let profile = if optimized { "release" } else { "debug" };
     let folder = shell::cache()?.join(format!("releases/{version}-{revision}-{profile}"));
-    if folder.join(name).is_file() {
-        return Ok(folder);
-    }
-    shell::say(format!("building {name} of release {version}, once"));
     std::fs::create_dir_all(&folder)
         .with_context(|| format!("cannot make {}", folder.display()))?;
-    revision::build(revision, &[], name, optimized, &folder.join(name)).with_context(|| {
-        format!("cannot build {name} of release {version}; it needs a clone with the whole history")
-    })?;
+    for name in names.iter().filter(|name| !folder.join(name).is_file()) {
+        shell::say(format!("building {name} of release {version}, once"));
+        revision::build(revision, &[], name, optimized, &folder.join(name)).with_context(|| {
+            format!(
+                "cannot build {name} of release {version}; it needs a clone with the whole history"
+            )
+        })?;
+    }
+    let archive = folder.join("python.tar");
+    let mut pack = program("git");
+    pack.args(["archive", "--prefix", "python/", "--output"]);
+    shell::run_quietly(pack.arg(&archive).arg(format!("{revision}:sdk/python/src")))?;
+    shell::run_quietly(program("tar").arg("-xf").arg(&archive).current_dir(&folder))?;
     Ok(folder)
 }
 
-/// Provides `mesonctl` and the Python package of each release in `tests/released/clients.txt`.
+/// Does the same for the release in `chaos/previous-release`.
+pub(crate) fn previous(names: &[&str], optimized: bool) -> anyhow::Result<PathBuf> {
+    let text = read(&root().join("chaos/previous-release"))?;
+    let (version, revision) = text
+        .trim()
+        .split_once(' ')
+        .context("chaos/previous-release must have a version and a revision")?;
+    provide(version, revision, names, optimized)
+}
+
+/// Provides `mesonctl` and the Python package of the newest releases in `tests/released/clients.txt`, at most `count`.
 /// `tests/system/released` uses them.
-pub(crate) fn clients() -> anyhow::Result<()> {
+pub(crate) fn clients(count: usize) -> anyhow::Result<()> {
     let released = root().join("tests/released");
-    for version in read(&released.join("clients.txt"))?.lines() {
+    for version in read(&released.join("clients.txt"))?
+        .lines()
+        .rev()
+        .take(count)
+    {
         let revision = read(&released.join(version).join("revision"))?;
-        let revision = revision.trim();
-        let folder = with_program(version, revision, "mesonctl", false)?;
-        let archive = folder.join("python.tar");
-        let mut pack = program("git");
-        pack.args(["archive", "--prefix", "python/", "--output"]);
-        shell::run_quietly(pack.arg(&archive).arg(format!("{revision}:sdk/python/src")))?;
-        shell::run_quietly(program("tar").arg("-xf").arg(&archive).current_dir(&folder))?;
+        provide(version, revision.trim(), &["mesonctl"], false)?;
     }
     Ok(())
 }

@@ -50,7 +50,7 @@ pub(crate) const FOR_DEMO: &[Tool] = &[
             installed: || has("java"),
             packages: &["openjdk-17-jre-headless", "openjdk-21-jre-headless"],
         }],
-        install: |tools| setup::venv(&tools.venv, PYTHON_FOR_DEMO),
+        install: |tools| setup::fast_venv(&tools.venv, PYTHON_FOR_DEMO),
     },
     Tool::debian(
         &["Rscript"],
@@ -91,7 +91,7 @@ pub(crate) const FOR_TESTS: &[Tool] = &[
         debian: &[],
         install: |tools| {
             let metaflow = root().join("sdk/metaflow").display().to_string();
-            setup::venv(
+            setup::fast_venv(
                 &tools.venv,
                 &[PYTHON_FOR_TESTS, &["--editable", &metaflow]].concat(),
             )
@@ -186,7 +186,7 @@ pub(crate) const FOR_TESTS: &[Tool] = &[
 const CLIENTS: Tool = Tool {
     names: &["released clients"],
     debian: &[],
-    install: |_| releases::clients(),
+    install: |_| releases::clients(usize::MAX),
 };
 
 /// Packages from PyPI for the steps of the demo. `pyspark.ml` needs numpy but does not declare it.

@@ -1,7 +1,7 @@
 //! `cargo xtask test`: the checks and the tests, with the real Spark, R, Docker, Kubernetes and S3.
 //!
 //! ```text
-//! web interface ─ build, with clippy and rustdoc ─┬─ released clients ─┬─ tests of Rust ────────────────────┬─ times
+//! web interface ─ build, with clippy and rustdoc ─┬─ released client ──┬─ tests of Rust ────────────────────┬─ times
 //!               └ other checks ───────────────────┤                    ├─ tests of Python ─ of TypeScript ──┤
 //! installation ───────────────────────────────────┘                    └─ at low priority: simulations ─────┘
 //! ```
@@ -34,8 +34,8 @@ pub(crate) struct Options {
     /// Run only the short tests that need neither root nor a server, without the checks.
     #[arg(long)]
     quick: bool,
-    /// Run only the long tests, which a full run leaves out. The filter `callbacks` selects those with PyTorch, and
-    /// `clusters` those on a busy Slurm and Kubernetes.
+    /// Run only the long tests, which a full run leaves out. The filter `callbacks` selects those with PyTorch,
+    /// `clusters` those on a busy Slurm and Kubernetes, and `differential` generated Python workflows.
     #[arg(long, conflicts_with = "quick")]
     long: bool,
     /// Skip the checks of `cargo xtask verify`.
@@ -121,7 +121,7 @@ impl TestRun {
                 })
             })
         })?;
-        self.phase("build of released clients", releases::clients)?;
+        self.phase("build of the released client", || releases::clients(1))?;
         Ok((tools, rust))
     }
 
@@ -150,11 +150,23 @@ impl TestRun {
                 clusters::command,
             )
         };
+        let differential = || {
+            self.build()?;
+            let mut tools = Tools::new()?;
+            Tool::named("Python packages").map_or(Ok(()), |it| tools.install(it))?;
+            self.quiet_suite("generated Python workflows", &tools, python::differential)
+        };
         match filter {
+            Some("differential") => differential(),
             Some("clusters") => clusters(),
             Some("callbacks") => callbacks(),
             Some(filter) => self.filtered("long", filter),
-            None => all_passed(vec![self.filtered("long", "::"), callbacks(), clusters()]),
+            None => all_passed(vec![
+                self.filtered("long", "_"),
+                differential(),
+                callbacks(),
+                clusters(),
+            ]),
         }
     }
 

@@ -58,6 +58,15 @@ pub(super) fn all(folder: &str) -> anyhow::Result<Command> {
     pytest(&cache()?.join("venv"), folder)
 }
 
+/// Returns the command that compares `local()` with a coordinator on more examples.
+pub(super) fn differential() -> anyhow::Result<Command> {
+    let mut pytest = all(PACKAGE)?;
+    pytest
+        .arg("tests/test_differential.py")
+        .env("MESON_EXAMPLES", "3");
+    Ok(pytest)
+}
+
 /// Installs a Python, and returns the command for the tests of the front end. `None`: the Python of this machine.
 pub(super) fn front_end(version: Option<&str>) -> anyhow::Result<Command> {
     let name = format!("python-{}", version.unwrap_or("quick"));
