@@ -26,12 +26,21 @@ pub use crate::needs::available;
 /// How long a test waits for a state. Tests that pass need far less, even on a slow machine.
 pub const DEADLINE: Duration = Duration::from_secs(600);
 
-/// Pause between two checks of a condition.
+/// The shortest and the longest pause between two checks of a condition.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+const LONGEST_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Returns a port that is not in use, and that no other test gets.
 pub fn free_port() -> u16 {
     free_ports(1).expect("a free port")[0]
+}
+
+/// Returns the number of repetitions or the size for a test. It is `long` in the profile of that name, which must select the test.
+pub fn amount<T>(usual: T, long: T) -> T {
+    match std::env::var("NEXTEST_PROFILE").as_deref() {
+        Ok("long") => long,
+        _ => usual,
+    }
 }
 
 /// Returns the folder of the programs that were built with this test, or the one in `MESON_BIN`.
@@ -60,7 +69,7 @@ pub fn root() -> PathBuf {
     here.parent().unwrap_or(here).to_owned()
 }
 
-/// Calls `look` until it returns a value.
+/// Calls `look` until it returns a value. The pauses grow, because many checks start a process.
 #[expect(clippy::disallowed_methods, reason = "waits for other processes")]
 pub fn wait_for<T>(what: &str, limit: Duration, mut look: impl FnMut() -> Option<T>) -> T {
     let started = Instant::now();
@@ -72,7 +81,7 @@ pub fn wait_for<T>(what: &str, limit: Duration, mut look: impl FnMut() -> Option
             started.elapsed() < limit,
             "not reached within {limit:?}: {what}"
         );
-        pause();
+        std::thread::sleep((started.elapsed() / 4).clamp(CHECK_INTERVAL, LONGEST_INTERVAL));
     }
 }
 

@@ -81,13 +81,16 @@ fn recommendations_reuse_the_model_and_agree_in_both_forms() {
         );
     }
 
-    let in_python = dev.submit(&file.with_extension("py"), &[&ratings]);
-    let in_python = dev.ended(&in_python, DEADLINE);
-    assert_eq!(in_python["state"], "succeeded", "{in_python:#}");
-    for output in ["winner", "scores"] {
-        let of = |run| find_step(run, "select").unwrap()["outputs"][output].clone();
-        assert!(!of(&run).is_null());
-        assert_eq!(of(&in_python), of(&run));
+    // The form in Python repeats all the work of Spark.
+    if let Some(form) = meson_tests::amount(None, Some("py")) {
+        let in_python = dev.submit(&file.with_extension(form), &[&ratings]);
+        let in_python = dev.ended(&in_python, DEADLINE);
+        assert_eq!(in_python["state"], "succeeded", "{in_python:#}");
+        for output in ["winner", "scores"] {
+            let of = |run| find_step(run, "select").unwrap()["outputs"][output].clone();
+            assert!(!of(&run).is_null());
+            assert_eq!(of(&in_python), of(&run));
+        }
     }
 }
 

@@ -5,13 +5,16 @@
 use std::process::Command;
 
 use meson_tests::pool::Pool;
-use meson_tests::{Dev, available, path, root, text};
+use meson_tests::{Dev, amount, available, path, root, text};
 
 const PLAYWRIGHT: &str = "node_modules/.bin/playwright";
 /// The stories that need a cluster with tokens.
 const SIGN_IN: &str = "sign-in.story.ts";
 /// The stories that need a provider of OpenID Connect.
 pub(crate) const SIGN_ON: &str = "sign-on.story.ts";
+
+/// Selects the stories that need very large runs and logs.
+const LARGE: &str = "iteration of 30,000|log of 100 MB";
 
 /// Returns whether this machine has a browser and the built interface.
 pub(crate) fn has_browser() -> bool {
@@ -31,6 +34,7 @@ pub(crate) fn run_stories(names: impl IntoIterator<Item = String>, variables: &[
         .current_dir(web)
         .args(["test", "--config", "stories"])
         .args(names)
+        .args(amount(Some(format!("--grep-invert={LARGE}")), None))
         .env("PATH", path())
         .env("NO_COLOR", "1")
         .envs(variables.iter().copied())

@@ -1,4 +1,4 @@
-//! 500 tasks run while each coordinator is killed in turn. The next leader adopts all of them.
+//! Many tasks run while each coordinator is killed in turn. The next leader adopts all of them.
 
 use std::{collections::BTreeSet, os::unix::fs::OpenOptionsExt, path::Path};
 
@@ -12,8 +12,6 @@ use crate::{
     upkeep::{DEADLINE, Three, json},
 };
 
-const TASKS: usize = 500;
-
 fn lines(path: &Path) -> Vec<String> {
     let text = std::fs::read_to_string(path).unwrap_or_default();
     text.lines().map(str::to_owned).collect()
@@ -24,12 +22,13 @@ async fn pool(three: &Three) -> Value {
 }
 
 /// Returns whether the broker has a session and knows that all tasks run.
-fn has_all(pool: &Value) -> bool {
-    pool["connected"] == true && pool["live"] == TASKS && pool["starting"] == 0
+fn has_all(pool: &Value, tasks: usize) -> bool {
+    pool["connected"] == true && pool["live"] == tasks && pool["starting"] == 0
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn new_leaders_adopt_all_of_500_tasks() {
+async fn new_leaders_adopt_all_tasks() {
+    let tasks = meson_tests::amount(50, 500);
     let _alone = alone();
     let mut three = Three::start_with(&Settings {
         agents: 5,
@@ -44,7 +43,7 @@ async fn new_leaders_adopt_all_of_500_tasks() {
     // Each task writes a line when it starts, and waits until the gate file exists.
     let file = three.workflow(&format!(
         "hold = command(run = \"echo $MESON_TASK >> {}; exec cat {}\", resources = {{\"cpus\": 0.1, \"mem\": \"32m\"}})\n\
-         workflow(name = \"hold\", flow = for_each(over = {{\"n\": range({TASKS})}}, do = hold))\n",
+         workflow(name = \"hold\", flow = for_each(over = {{\"n\": range({tasks})}}, do = hold))\n",
         starts.display(),
         gate.display()
     ));
@@ -53,11 +52,11 @@ async fn new_leaders_adopt_all_of_500_tasks() {
     until("all run", async || {
         let (begun, pool) = (lines(&starts), pool(&three).await);
         assert!(
-            begun.len() <= TASKS,
+            begun.len() <= tasks,
             "a task started twice: {begun:?}\n{pool:#}"
         );
         framework = pool["framework"].clone();
-        begun.len() == TASKS && has_all(&pool)
+        begun.len() == tasks && has_all(&pool, tasks)
     })
     .await;
 
@@ -68,7 +67,7 @@ async fn new_leaders_adopt_all_of_500_tasks() {
             "the other coordinators have adopted all tasks",
             async || {
                 let status = json(&three.urls, &["status", &run]).await;
-                status["coordinator"] != node && has_all(&pool(&three).await)
+                status["coordinator"] != node && has_all(&pool(&three).await, tasks)
             },
         )
         .await;
@@ -93,6 +92,6 @@ async fn new_leaders_adopt_all_of_500_tasks() {
     assert_eq!(status["state"], "succeeded", "{status:#}");
     let begun = lines(&starts);
     let distinct: BTreeSet<&String> = begun.iter().collect();
-    assert_eq!((begun.len(), distinct.len()), (TASKS, TASKS));
+    assert_eq!((begun.len(), distinct.len()), (tasks, tasks));
     three.cluster.stop().await;
 }

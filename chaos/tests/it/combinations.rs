@@ -36,7 +36,9 @@ fn games() -> impl Iterator<Item = Game> {
 fn games_pass_on_real_coordinators() {
     let mut referee = Command::new(env!("CARGO_BIN_EXE_combinations"));
     let output = referee
-        .args(["--games", "20", "--jobs", "3", "--patience", "180"])
+        // Seed 7 is dynamic, and seed 11 has an edit.
+        .args(["--games", meson_tests::amount("11", "20")])
+        .args(["--jobs", "3", "--patience", "180"])
         .output()
         .unwrap();
     assert!(output.status.success(), "{}", crate::upkeep::text(&output));

@@ -7,6 +7,7 @@
 //! * `lost_data`: nodes that have lost data.
 //! * `kubernetes`: the recommendation pipeline on Kubernetes.
 //! * `backup`: a new cluster from a backup.
+//! * `combinations`, `known_games`: the referee for combinations.
 //! * `simulation`: simulated clusters.
 
 mod adoption;
@@ -35,15 +36,16 @@ fn plan(rounds: u32, seed: u64, power_loss: Option<PowerLoss>) -> Plan {
 }
 
 #[tokio::test]
-async fn two_hundred_kills_lose_no_acknowledged_command() {
-    let report = run(&plan(200, 1, None)).await.unwrap();
-    assert_eq!(report.rounds, 200);
+async fn kills_lose_no_acknowledged_command() {
+    let rounds = meson_tests::amount(60, 200);
+    let report = run(&plan(rounds, 1, None)).await.unwrap();
+    assert_eq!(report.rounds, rounds);
     assert!(
-        report.acknowledged > 5_000,
+        report.acknowledged > 25 * u64::from(rounds),
         "the load is too small: {report:?}"
     );
     assert!(
-        report.killed_while_opening > 10,
+        report.killed_while_opening > rounds / 20,
         "too few kills hit a start: {report:?}"
     );
 }

@@ -196,7 +196,9 @@ async fn global_runs_continue_and_regional_runs_wait() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lost_region_breaks_no_promise() {
-    let outcome = rounds(Scenario::Regions, 2, 4, Settings::default()).await;
+    let mut settings = Settings::default();
+    settings.load.runs_per_second *= meson_tests::amount(0.25, 1.0);
+    let outcome = rounds(Scenario::Regions, 2, 4, settings).await;
     for promise in [
         Promise::Durable,
         Promise::OneCompletion,

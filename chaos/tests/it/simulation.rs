@@ -2,6 +2,8 @@
 
 use std::process::Command;
 
+use meson_tests::amount;
+
 /// Runs the simulation, and returns what it prints.
 fn simulate(arguments: &[&str]) -> String {
     let mut simulation = Command::new(env!("CARGO_BIN_EXE_sim"));
@@ -17,7 +19,8 @@ fn simulate(arguments: &[&str]) -> String {
 
 #[test]
 fn seed_repeats_a_simulation_exactly() {
-    for subject in ["tasks", "consensus", "cluster", "automation"] {
+    let subjects = ["tasks", "consensus", "cluster", "automation"];
+    for subject in subjects.into_iter().take(amount(3, 4)) {
         let one = ["--subject", subject, "--seed", "7", "--reports", "1"];
         assert_eq!(simulate(&one), simulate(&one), "{subject}");
     }
@@ -52,25 +55,34 @@ fn seeds_of_known_defects_have_no_violation() {
     }
 }
 
+/// Any 16 seeds in a row have workers, priorities and full windows.
 #[test]
 fn attempts_run_once_with_fresh_seeds() {
-    simulate(&["--subject", "tasks", "--seeds", "200"]);
+    simulate(&["--subject", "tasks", "--seeds", amount("16", "200")]);
+}
+
+#[test]
+fn tasks_keep_their_place_in_a_queue_for_hours() {
+    simulate(&["--subject", "tasks", "--seed", "4"]);
 }
 
 #[test]
 fn consensus_keeps_commands_with_fresh_seeds() {
-    simulate(&["--subject", "consensus", "--seeds", "6"]);
+    let seeds = amount("2", "6");
+    simulate(&["--subject", "consensus", "--seeds", seeds]);
 }
 
 #[test]
 fn clusters_keep_their_promises_with_fresh_seeds() {
-    simulate(&["--subject", "cluster", "--seeds", "4"]);
+    let seeds = amount("1", "4");
+    simulate(&["--subject", "cluster", "--seeds", seeds]);
 }
 
-/// These seeds have drains, a rolling restart, bad disks and a restore.
+/// The three seeds have drains, a rolling restart, bad disks and a restore.
 #[test]
 fn nodes_without_a_replica_keep_their_promises() {
-    simulate(&["--subject", "regions", "--first", "1", "--seeds", "3"]);
+    let seeds = amount("1", "3");
+    simulate(&["--subject", "regions", "--first", "1", "--seeds", seeds]);
 }
 
 #[test]
@@ -78,18 +90,28 @@ fn changes_of_the_shape_keep_all_promises() {
     simulate(&["--subject", "shapes", "--first", "2", "--seeds", "1"]);
 }
 
-/// These seeds have long queues, upgrades and clocks that jump.
+/// The eight seeds have long queues, upgrades and clocks that jump.
 #[test]
 fn automation_keeps_its_promises() {
-    simulate(&["--subject", "automation", "--first", "1", "--seeds", "8"]);
+    let seeds = amount("3", "8");
+    simulate(&["--subject", "automation", "--first", "1", "--seeds", seeds]);
 }
 
 #[test]
 fn trainings_keep_their_checkpoints_and_scores() {
-    simulate(&["--subject", "training", "--first", "1", "--seeds", "3"]);
+    let seeds = amount("1", "3");
+    simulate(&["--subject", "training", "--first", "1", "--seeds", seeds]);
 }
 
 #[test]
 fn games_pass_during_faults() {
-    simulate(&["--subject", "combinations", "--first", "1", "--seeds", "4"]);
+    let seeds = amount("2", "4");
+    simulate(&[
+        "--subject",
+        "combinations",
+        "--first",
+        "1",
+        "--seeds",
+        seeds,
+    ]);
 }

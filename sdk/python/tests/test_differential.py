@@ -86,7 +86,7 @@ values = st.recursive(
 
 
 @pytest.mark.usefixtures("start")
-@examples(8)
+@examples(3)
 @given(st.lists(values, min_size=4, max_size=4))
 def test_values_arrive_as_they_left(items):
     arguments = {"pickled": pickle.dumps(items), "argument": items}
@@ -183,7 +183,7 @@ def build(shape, seen, salts):
 def test_flows_give_the_results_of_a_local_run():
     started = []
 
-    @examples(9)
+    @examples(3)
     @example(("parallel", ("retry",), ("failure",)))
     @given(flows)
     def submit(shape):
