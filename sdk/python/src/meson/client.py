@@ -74,7 +74,12 @@ class Client:
         import subprocess
 
         mesonctl = _mesonctl()
-        if mesonctl and self._is_default and not self._headers and (self._checks_listener or listener.is_free(self._urls[0])):
+        if (
+            mesonctl
+            and self._is_default
+            and not self._headers
+            and (self._checks_listener or listener.is_free(self._urls[0]))
+        ):
             # It prints its own errors. The next request fails then.
             subprocess.run([mesonctl, "local", "start"], stdout=subprocess.DEVNULL, check=False)
             self._urls = [_local_url()]
