@@ -29,7 +29,8 @@ fn seed_repeats_a_simulation_exactly() {
 #[test]
 fn seed_repeats_the_trace() {
     let trace = || {
-        let text = simulate(&["--seed", "8", "--trace"]);
+        let subjects = amount(&["--subject", "cluster"][..], &[]);
+        let text = simulate(&[subjects, &["--seed", "8", "--trace"]].concat());
         // Each simulation has a folder with a random name.
         let words = text
             .split_whitespace()
