@@ -16,8 +16,7 @@ jobs:
         include:
           - { name: wheels, command: wheel, files: target/wheels }
           - { name: image, command: image --save target/meson-image.tar, files: target/meson-image.tar }
-    # A wheel needs at most the glibc of the system that builds it, so this is an old one.
-    runs-on: ubuntu-22.04
+    runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v5

@@ -1,26 +1,85 @@
 //! `cargo xtask wheel`: builds two Python wheels, one with all programs for Linux and one without them for all systems.
 //!
-//! `sdk/python/hatch_build.py` compiles the programs, as it does for `pip install`.
+//! `sdk/python/hatch_build.py` adds the programs, and derives the tag of the wheel from them.
 
-use crate::shell::{self, cache, program, root, say, target};
-use crate::{releases, setup, web};
+use std::env::consts::ARCH;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, ensure};
+
+use crate::releases::{self, PROGRAMS};
+use crate::shell::{self, cache, cargo, program, root, say, target};
+use crate::tools::path_with;
+use crate::{setup, web};
+
+/// The oldest glibc for the programs. Many login nodes of Slurm have RHEL 8, which has this one.
+const GLIBC: &str = "2.28";
+
+const PACKAGES: &[&str] = &[
+    "build==1.6.1",
+    "auditwheel==6.8.2",
+    "cargo-zigbuild==0.24.1",
+    "ziglang==0.15.2",
+];
 
 pub(crate) fn build() -> anyhow::Result<()> {
     releases::check_tag()?;
     web::build()?;
     let venv = cache()?.join("wheel");
-    setup::venv(&venv, &["build==1.6.1"])?;
-    // An empty value makes the hook compile the programs.
-    for (wheel, programs) in [("without programs", "none"), ("with all programs", "")] {
-        say(format!("building the wheel {wheel}"));
-        let mut build = program(venv.join("bin/python"));
-        build
-            .args(["-m", "build", "--wheel", "--outdir"])
-            .arg(target("wheels"))
-            .arg(root().join("sdk/python"))
-            .env("MESON_PROFILE", "release")
-            .env("MESON_PROGRAMS", programs);
-        shell::run(&mut build)?;
+    setup::venv(&venv, PACKAGES)?;
+    let folder = compile(&venv)?;
+    let tag = format!("manylinux_{}_{ARCH}", GLIBC.replace('.', "_"));
+    pack(&venv, Path::new("none"), "any")?;
+    audit(&venv, &pack(&venv, &folder, &tag)?, &tag)
+}
+
+/// Compiles the programs, and returns their folder. Zig can link for an older glibc than that of this machine:
+/// <https://github.com/rust-cross/cargo-zigbuild#specify-glibc-version>
+fn compile(venv: &Path) -> anyhow::Result<PathBuf> {
+    let triple = format!("{ARCH}-unknown-linux-gnu");
+    let mut build = cargo();
+    build
+        .args(["zigbuild", "--release", "--locked"])
+        .arg(format!("--target={triple}.{GLIBC}"))
+        .args(PROGRAMS.map(|name| format!("--bin={name}")))
+        .env("PATH", path_with(venv)?);
+    shell::run(&mut build)?;
+    Ok(root().join(target(&triple)).join("release"))
+}
+
+/// Builds a wheel with this value of `MESON_PROGRAMS`, and returns its file. Fails if it gets another tag.
+fn pack(venv: &Path, programs: &Path, tag: &str) -> anyhow::Result<PathBuf> {
+    let version = env!("CARGO_PKG_VERSION");
+    let name = format!("meson_workflows-{version}-py3-none-{tag}.whl");
+    say(format!("building {name}"));
+    let wheel = target("wheels").join(&name);
+    if wheel.exists() {
+        std::fs::remove_file(&wheel).with_context(|| format!("cannot replace {name}"))?;
     }
+    let mut build = program(venv.join("bin/python"));
+    build
+        .args(["-m", "build", "--wheel", "--outdir"])
+        .arg(target("wheels"))
+        .arg(root().join("sdk/python"))
+        .env("MESON_PROGRAMS", programs);
+    shell::run(&mut build)?;
+    ensure!(
+        wheel.exists(),
+        "cannot build {name}: the programs need other libraries; list them with `auditwheel show` for the wheel above"
+    );
+    Ok(wheel)
+}
+
+/// Checks the tag independently of the code that has chosen it.
+fn audit(venv: &Path, wheel: &Path, tag: &str) -> anyhow::Result<()> {
+    let mut show = program(venv.join("bin/auditwheel"));
+    let report = shell::prints(show.args(["show", "--json"]).arg(wheel));
+    let found: serde_json::Value = report.parse().unwrap_or_default();
+    ensure!(
+        found["overall_tag"] == tag,
+        "cannot confirm the tag {tag}: auditwheel reports {report:?}; run `auditwheel show {}`",
+        wheel.display()
+    );
+    say(format!("auditwheel confirms the tag {tag}"));
     Ok(())
 }
