@@ -91,10 +91,10 @@ fn changes_of_the_shape_keep_all_promises() {
     simulate(&["--subject", "shapes", "--first", "2", "--seeds", "1"]);
 }
 
-/// The eight seeds have long queues, upgrades and clocks that jump.
+/// The first four seeds have long queues, upgrades and clocks that jump.
 #[test]
 fn automation_keeps_its_promises() {
-    let seeds = amount("3", "8");
+    let seeds = amount("4", "8");
     simulate(&["--subject", "automation", "--first", "1", "--seeds", seeds]);
 }
 
@@ -104,15 +104,8 @@ fn trainings_keep_their_checkpoints_and_scores() {
     simulate(&["--subject", "training", "--first", "1", "--seeds", seeds]);
 }
 
+/// Seed 4 has an upgrade.
 #[test]
 fn games_pass_during_faults() {
-    let seeds = amount("2", "4");
-    simulate(&[
-        "--subject",
-        "combinations",
-        "--first",
-        "1",
-        "--seeds",
-        seeds,
-    ]);
+    simulate(&["--subject", "combinations", "--first", "1", "--seeds", "4"]);
 }
