@@ -22,18 +22,22 @@
 //!
 //! Each folder's `mod.rs` explains its parts and how data passes through them.
 
-mod automation;
+mod actors;
+mod admission;
+mod catalog;
 mod cluster;
 mod foundation;
+mod jobs;
 pub mod machine;
 mod pools;
-mod reshape;
-mod retention;
+mod routing;
 mod runs;
 mod service;
 #[cfg(test)]
 mod stored_tests;
 
+pub use actors::calls::attempts::AttemptAccess;
+pub use catalog::owners::OwnerChange;
 pub use cluster::recovery::{Remedy, Survey};
 pub use cluster::shape::{check_groups, check_members};
 pub use cluster::time::cluster_clock;
@@ -46,20 +50,18 @@ pub use foundation::options::{EngineLimits, EngineOptions, EngineTiming, Retenti
 pub use foundation::shape_error::ShapeError;
 pub use foundation::topology::Topology;
 pub use foundation::{clock, error, metrics, options};
+pub use jobs::retention::ownership::StoredState;
 pub use machine::ShardMachine;
-pub use retention::ownership::StoredState;
-pub use runs::attempts::AttemptAccess;
-pub use runs::owners::OwnerChange;
 /// The pure state machine of an attempt, for simulations.
 pub mod step {
-    pub use crate::runs::step::{Action, Event, StepState};
+    pub use crate::actors::step::{Action, Event, StepState};
 }
 pub use service::{
     Coverage, Engine, EventBatch, Health, IterationFilter, MatrixRequest, RunFilter, StreamEvent,
     Submitter, TokenError, Watched,
 };
 
-// Tests in `runs` need the same helpers as the integration tests, and messages that are private.
+// Tests in `actors` need the same helpers as the integration tests, and messages that are private.
 #[cfg(test)]
 extern crate self as meson_engine;
 #[cfg(test)]

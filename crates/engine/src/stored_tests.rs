@@ -22,16 +22,16 @@ use meson_core::sizing::Profile;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::catalog::aliases::AliasEntry;
+use crate::catalog::results::StepResult;
+use crate::catalog::secrets::{SealedEntry, SecretEntry};
 use crate::foundation::topology::Topology;
+use crate::jobs::retention::backups::Kept;
 use crate::machine::recorded::{folder, releases, unpack};
 use crate::machine::{
     ArtifactEntry, BundleMeta, Entry, Generation, Positional, ShardMachine, TokenRecord, keys,
     to_bytes,
 };
-use crate::retention::backups::Kept;
-use crate::runs::aliases::AliasEntry;
-use crate::runs::results::StepResult;
-use crate::runs::secrets::{SealedEntry, SecretEntry};
 
 /// The values of all shards, by shard and key.
 type State = BTreeMap<(u16, Bytes), Bytes>;

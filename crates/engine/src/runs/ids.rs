@@ -11,12 +11,11 @@ use meson_core::units::{Duration, Timestamp};
 use meson_core::version::ClusterVersion;
 use sha2::{Digest, Sha256};
 
-use super::call::{Leader, ShardCall, shard_call};
-use super::control;
-use super::node::Node;
+use crate::actors::control;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::{ID_ALPHABET, Layout, ShardKey, TAG_BYTES};
 use crate::machine::{Change, Generation, version_of};
+use crate::routing::{Leader, Node, ShardCall, shard_call};
 
 /// Characters after the name of the workflow in an id that is derived from a hash.
 const HASHED: usize = 26;

@@ -7,12 +7,12 @@ use meson_core::version::ClusterVersion;
 use meson_protocol::api::{AliasVersion, AliasView, ArtifactView};
 
 use super::Engine;
+use crate::catalog::aliases::{AliasEntry, MoveAlias, ReadAliases, Version, history};
+use crate::catalog::artifacts::FindArtifact;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::require;
-use crate::runs::ShardCall;
-use crate::runs::aliases::{AliasEntry, MoveAlias, ReadAliases, Version, history};
-use crate::runs::artifacts::FindArtifact;
+use crate::routing::ShardCall;
 
 impl Engine {
     /// Returns the aliases of all visible owners.

@@ -11,8 +11,7 @@ use crate::foundation::error::EngineError;
 use crate::foundation::topology::Topology;
 use crate::pools::broker_connection;
 use crate::pools::messages::Opening;
-use crate::runs::Leader;
-use crate::runs::call::{ReceivedCall, Serve, receive};
+use crate::routing::{Leader, ReceivedCall, Serve, receive};
 
 /// A call whose arguments are not decoded yet.
 type CallName = ReceivedCall<IgnoredAny>;

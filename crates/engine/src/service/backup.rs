@@ -17,10 +17,10 @@ use super::Engine;
 use crate::cluster::recovery::Survey;
 use crate::cluster::{other_nodes, wire};
 use crate::foundation::error::EngineError;
+use crate::jobs::retention::backups;
 use crate::machine::{Reader, codec, keys};
 use crate::pools::messages::Opening;
-use crate::retention::backups;
-use crate::runs::{Leader, ShardCall, shard_call};
+use crate::routing::{Leader, ShardCall, shard_call};
 
 type Chunks = BoxStream<'static, io::Result<Bytes>>;
 

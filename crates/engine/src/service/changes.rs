@@ -16,11 +16,11 @@ use serde::{Deserialize, Serialize};
 use super::Engine;
 use super::lists::Coverage;
 use super::workflows::recent_run;
+use crate::catalog::bundles::ReadBundle;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::Reader;
-use crate::runs::bundles::ReadBundle;
-use crate::runs::{Leader, ShardCall, shard_call};
+use crate::routing::{Leader, ShardCall, shard_call};
 
 /// Maximum number of failed steps that are compared. Each can have 4 MiB of inputs, and a message
 /// between coordinators can have 20 MiB.

@@ -12,9 +12,9 @@ use crate::cluster::stall::{DiskState, STALLED};
 use crate::cluster::{upgrade, wire};
 use crate::foundation::error::EngineError;
 use crate::foundation::options::DRILL;
+use crate::jobs::reshape::members::membership_result;
 use crate::machine::Command;
-use crate::reshape::members::membership_result;
-use crate::runs::{Leader, ShardCall, shard_call};
+use crate::routing::{Leader, ShardCall, shard_call};
 
 /// Time limit for a transfer of leadership.
 pub(super) const TRANSFER_TIMEOUT: Duration = Duration::from_secs(5);

@@ -9,8 +9,8 @@ use meson_core::run::view::{Ledger, RunCost};
 use super::Engine;
 use crate::foundation::error::{EngineError, ErrorKind};
 use crate::foundation::layout::ShardKey;
+use crate::routing::{Leader, Node, ShardCall, shard_call};
 use crate::runs::ids::child_run_id;
-use crate::runs::{Leader, Node, ShardCall, shard_call};
 
 /// Events read at a time.
 const EVENTS: usize = 1_000;

@@ -5,8 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::TryStreamExt;
 use meson_core::expression::ArtifactRef;
-use meson_core::ids::TaskId;
-use meson_core::ids::is_name;
+use meson_core::ids::{TaskId, is_name};
 use meson_core::owner::Owner;
 use meson_core::run::ARTIFACT_ID_BYTES;
 use meson_core::version::ClusterVersion;
@@ -14,13 +13,13 @@ use meson_protocol::api::ArtifactView;
 use tokio::time::timeout;
 
 use super::Engine;
+use crate::catalog::artifacts::{FindArtifact, FindArtifacts, PutArtifact};
+use crate::catalog::bundles::{self, ReadBundle};
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
+use crate::jobs::retention::IsIdle;
 use crate::machine::{ArtifactEntry, codec, require};
-use crate::retention::IsIdle;
-use crate::runs::ShardCall;
-use crate::runs::artifacts::{FindArtifact, FindArtifacts, PutArtifact};
-use crate::runs::bundles::{self, ReadBundle};
+use crate::routing::ShardCall;
 
 impl Engine {
     /// Returns the artifact of each owner with this name and id, the newest first.

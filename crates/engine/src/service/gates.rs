@@ -20,12 +20,12 @@ use meson_protocol::api::{
 use super::Engine;
 use super::iterations::parse_iteration;
 use super::lists::Coverage;
+use crate::actors::control::ChangeRun;
+use crate::catalog::signals::SendSignal;
 use crate::foundation::error::{EngineError, check_name};
 use crate::foundation::layout::ShardKey;
 use crate::machine::Reader;
-use crate::runs::control::ChangeRun;
-use crate::runs::signals::SendSignal;
-use crate::runs::{Leader, ShardCall, shard_call};
+use crate::routing::{Leader, ShardCall, shard_call};
 
 /// Maximum size of the values of a signal as JSON, in bytes.
 const MAX_SIGNAL_BYTES: usize = 64 << 10;

@@ -9,11 +9,11 @@ use meson_core::version::ClusterVersion;
 use meson_protocol::api::RunSummary;
 
 use super::Engine;
+use crate::actors::calls::retry::RetryIterations;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::{self, codec};
-use crate::runs::retry::RetryIterations;
-use crate::runs::{Json, Leader, ShardCall, shard_call};
+use crate::routing::{Json, Leader, ShardCall, shard_call};
 
 impl Engine {
     /// Returns the states of a step's iterations, with one byte for each. See [`view::states`].

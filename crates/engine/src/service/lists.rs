@@ -17,11 +17,12 @@ use super::Engine;
 use super::data::artifact_view;
 use super::events::{cursor, read_cursor};
 use super::run_filter::{ParsedFilter, RunFilter};
+use crate::actors::control::RunInfo;
+use crate::actors::stuck;
+use crate::catalog::artifacts::ListArtifacts;
 use crate::foundation::error::{EngineError, ErrorKind};
 use crate::machine::{self, Reader};
-use crate::runs::artifacts::ListArtifacts;
-use crate::runs::control::RunInfo;
-use crate::runs::{Leader, ShardCall, shard_call, stuck};
+use crate::routing::{Leader, ShardCall, shard_call};
 
 /// Time limit for each shard with [`Coverage::Reachable`]. An election within a region is shorter.
 const REACHABLE_TIMEOUT: Duration = Duration::from_secs(3);

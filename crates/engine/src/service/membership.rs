@@ -7,14 +7,15 @@ use meson_core::residency::Residency;
 
 use super::cluster::TRANSFER_TIMEOUT;
 use super::{Coverage, Engine};
-use crate::cluster::{monitor, shape::is_eligible};
+use crate::cluster::monitor;
+use crate::cluster::shape::is_eligible;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
+use crate::jobs::reshape::members::{CATCH_UP_TIMEOUT, blocking_nodes, membership_result};
+use crate::jobs::reshape::requests::{Forget, in_progress};
+use crate::jobs::retention::ownership;
 use crate::machine::{Command, Response};
-use crate::reshape::members::{CATCH_UP_TIMEOUT, blocking_nodes, membership_result};
-use crate::reshape::requests::{Forget, in_progress};
-use crate::retention::ownership;
-use crate::runs::{Leader, ShardCall, shard_call};
+use crate::routing::{Leader, ShardCall, shard_call};
 
 impl Engine {
     /// Returns the URLs at which executors and clients reach the coordinators.

@@ -26,7 +26,7 @@
 //! * [`answer`]: serves requests of other coordinators.
 //!
 //! A read needs two places: a method of [`Engine`], and the implementation of its
-//! [`ShardCall`](crate::runs::ShardCall), which is usually in the same file.
+//! [`ShardCall`](crate::routing::ShardCall), which is usually in the same file.
 //!
 //! May import all other layers.
 
@@ -84,12 +84,14 @@ pub use self::runs::Submitter;
 pub use self::stream::{EventBatch, StreamEvent, Watched};
 pub use self::sweeps::{IterationFilter, MatrixRequest};
 pub use self::tokens::TokenError;
+use crate::actors::guardian;
+use crate::catalog::news;
 use crate::cluster::monitor;
 use crate::foundation::metrics::Metrics;
 use crate::foundation::options::EngineOptions;
+use crate::jobs::{retention, traces};
 use crate::pools::remote_broker;
-use crate::retention;
-use crate::runs::{Node, guardian, news, traces};
+use crate::routing::Node;
 
 /// A running engine. Cheap to clone.
 #[derive(Clone)]
@@ -132,11 +134,11 @@ impl Engine {
                 failing.fail(format!("the monitor of the cluster crashed: {error}").into());
             }
         });
-        crate::reshape::start(&node);
+        crate::jobs::reshape::start(&node);
         retention::start(&node);
         news::start(&node);
         traces::start(&node);
-        crate::automation::start(&node);
+        crate::jobs::automation::start(&node);
         Self {
             node,
             supervisors: Arc::new(Mutex::new(supervisors)),

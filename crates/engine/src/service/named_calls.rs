@@ -8,10 +8,10 @@ use meson_core::ids::{RunId, TaskId};
 use meson_protocol::api::VersionDetail;
 
 use super::Engine;
+use crate::actors::control::{self, ReadParent};
+use crate::actors::submit::refuse_bundles;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
-use crate::runs::control::{self, ReadParent};
-use crate::runs::submit::refuse_bundles;
 
 /// The kinds of steps whose output is the value that a workflow function returns.
 const RETURNING: [&str; 2] = ["return", "dynamic"];

@@ -4,11 +4,11 @@ use meson_core::owner::{Owner, Owners};
 use meson_core::version::ClusterVersion;
 
 use super::Engine;
+use crate::catalog::owners::{self, ChangeOwner, OwnerChange};
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::require;
-use crate::runs::ShardCall;
-use crate::runs::owners::{self, ChangeOwner, OwnerChange};
+use crate::routing::ShardCall;
 
 /// Maximum length of the name of an owner with settings, in bytes. Tokens have the same limit.
 const MAX_NAME_BYTES: usize = 256;

@@ -6,9 +6,9 @@ use meson_protocol::api::RunSummary;
 
 use super::Engine;
 use super::iterations::parse_iteration;
+use crate::actors::control::ChangeRun;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
-use crate::runs::control::ChangeRun;
 
 impl Engine {
     /// Pauses a run: running steps continue, and no others start. Does nothing if the run is already

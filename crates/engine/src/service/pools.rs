@@ -10,7 +10,7 @@ use meson_protocol::worker::{WorkerAnswer, WorkerRequest};
 
 use super::Engine;
 use crate::foundation::error::{EngineError, similar};
-use crate::runs::{Leader, ShardCall, shard_call};
+use crate::routing::{Leader, ShardCall, shard_call};
 
 /// Time limit for each pool when all pools are shown.
 const SHOW_TIMEOUT: Duration = Duration::from_secs(2);

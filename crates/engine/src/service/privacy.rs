@@ -12,10 +12,10 @@ use meson_core::version::ClusterVersion;
 use meson_protocol::api::Page;
 
 use super::Engine;
+use crate::catalog::owners;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::{Reader, stored_version};
-use crate::runs::owners;
 
 /// Pages that are read to fill one page with visible items.
 const MAX_ROUNDS: usize = 20;

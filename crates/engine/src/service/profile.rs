@@ -9,8 +9,8 @@ use meson_core::units::Bytes;
 use meson_protocol::api::{Amounts, MissingShard, Quantiles, StepProfile, WorkflowProfile};
 
 use super::Engine;
+use crate::catalog::profiles;
 use crate::foundation::error::EngineError;
-use crate::runs::profiles;
 
 impl Engine {
     /// Compares requested and used resources of each step, over the recent runs of a workflow. Returns one profile

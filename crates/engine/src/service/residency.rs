@@ -9,11 +9,13 @@ use meson_core::version::ClusterVersion;
 use meson_protocol::token::DataPlace;
 
 use super::Engine;
+use crate::admission::residency::{self, ConfineOwner};
+use crate::catalog::bundles;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::require;
-use crate::runs::residency::{self, ConfineOwner};
-use crate::runs::{ShardCall, bundles, ids};
+use crate::routing::ShardCall;
+use crate::runs::ids;
 
 const POLL: Duration = Duration::from_millis(100);
 

@@ -2,15 +2,15 @@
 
 use meson_core::automation::notifications::Delivery;
 use meson_core::ids::{Attempt, Instance, RunId, TaskId};
-use meson_core::run::view;
-use meson_core::run::{Family, Record, RecordKey, Records, Scan, gate, step_record};
+use meson_core::run::{Family, Record, RecordKey, Records, Scan, gate, step_record, view};
 use meson_core::units::Timestamp;
 use meson_protocol::api::{LiveAttempt, RunDetail, UndeliveredNotification};
 
+use crate::actors::progress::Progress;
+use crate::actors::stuck;
 use crate::foundation::error::EngineError;
 use crate::machine::{Reader, Stuck};
-use crate::runs::progress::Progress;
-use crate::runs::{Node, stuck};
+use crate::routing::Node;
 
 /// Live attempts that are returned with a run. Further ones are in the lists of iterations.
 const MAX_LIVE: usize = 100;

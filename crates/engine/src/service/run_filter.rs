@@ -6,9 +6,9 @@ use meson_core::units::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
+use crate::actors::control::RunInfo;
+use crate::actors::stuck;
 use crate::foundation::error::EngineError;
-use crate::runs::control::RunInfo;
-use crate::runs::stuck;
 
 /// The variables of [`RunFilter::condition`].
 const VARIABLES: [&str; 16] = [

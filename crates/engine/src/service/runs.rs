@@ -8,9 +8,8 @@ use futures::future::BoxFuture;
 use meson_core::definition::{Definition, Replication};
 use meson_core::ids::{IterPath, NodeId, RunId};
 use meson_core::owner::Owner;
-use meson_core::run::MAX_TAG_BYTES;
 use meson_core::run::view::{self, IterationPage};
-use meson_core::run::{Input, Origin, RunState, RunStatus};
+use meson_core::run::{Input, MAX_TAG_BYTES, Origin, RunState, RunStatus};
 use meson_protocol::api::{EventView, RunAccepted, RunDetail, RunSummary, SubmitRun};
 use tokio::time::Instant;
 
@@ -18,13 +17,14 @@ use super::Engine;
 use super::events::event_view;
 use super::iterations::{parse_iteration, read_step};
 use super::run_detail::run_detail;
+use crate::actors::control::{self, ChangeRun, ReadSummary, ResumeRun};
+use crate::actors::stuck;
+use crate::actors::submit::{self, CreateRun, Submission};
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
-use crate::retention::{self, DeleteRun};
-use crate::runs::control::{self, ChangeRun, ReadSummary, ResumeRun};
+use crate::jobs::retention::{self, DeleteRun};
+use crate::routing::{Json, Leader, Node, ShardCall, shard_call};
 use crate::runs::ids;
-use crate::runs::submit::{self, CreateRun, Submission};
-use crate::runs::{Json, Leader, Node, ShardCall, shard_call, stuck};
 
 /// The caller of a request that starts runs.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -11,8 +11,8 @@ use super::Engine;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::foundation::topology::Topology;
-use crate::reshape::requests::{CancelReshape, ReadShape, Reshape, to_shape};
-use crate::runs::ShardCall;
+use crate::jobs::reshape::requests::{CancelReshape, ReadShape, Reshape, to_shape};
+use crate::routing::ShardCall;
 
 const POLL: Duration = Duration::from_millis(200);
 const ASK_WITHIN: Duration = Duration::from_secs(3);

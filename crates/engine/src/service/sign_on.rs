@@ -13,7 +13,7 @@ use super::Engine;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::{Change, Entry, Reader, Stored, TokenRecord, require};
-use crate::runs::{Leader, ShardCall, shard_call};
+use crate::routing::{Leader, ShardCall, shard_call};
 
 /// An expired token is kept for this time, so that its user gets an error with the cause.
 const KEEP_EXPIRED: Duration = Duration::from_secs(24 * 3_600);

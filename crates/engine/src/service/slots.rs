@@ -6,10 +6,10 @@ use meson_protocol::api::{LimitView, Page, SlotHolder};
 
 use super::Engine;
 use super::lists::Coverage;
+use crate::catalog::limits::{ChangeLimit, Holder, ReadLimit};
 use crate::foundation::error::{EngineError, check_name};
 use crate::foundation::layout::ShardKey;
-use crate::runs::limits::{ChangeLimit, Holder, ReadLimit};
-use crate::runs::{Leader, ShardCall, shard_call};
+use crate::routing::{Leader, ShardCall, shard_call};
 
 impl Engine {
     /// Lists limits by name.

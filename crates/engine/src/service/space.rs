@@ -7,12 +7,12 @@ use meson_core::version::ClusterVersion;
 use meson_protocol::api::{StoreFreed, StoreUsage};
 
 use super::Engine;
+use crate::catalog::artifacts::FindArtifacts;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
+use crate::jobs::retention::Delete;
+use crate::jobs::retention::freeing::{self, Scope};
 use crate::machine::{Deletion, codec, require};
-use crate::retention::Delete;
-use crate::retention::freeing::{self, Scope};
-use crate::runs::artifacts::FindArtifacts;
 
 impl Engine {
     /// Reads all shards and lists all stores.

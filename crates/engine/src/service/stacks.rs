@@ -6,11 +6,11 @@ use meson_protocol::heartbeat::{Heartbeat, Instruction, RequestStacks, RunStacks
 
 use super::Engine;
 use super::iterations::parse_iteration;
+use crate::actors::calls::stacks::{ReadStacks, SendHeartbeat};
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::require;
-use crate::runs::ShardCall;
-use crate::runs::stacks::{ReadStacks, SendHeartbeat};
+use crate::routing::ShardCall;
 
 impl Engine {
     /// Records the heartbeat of a task.

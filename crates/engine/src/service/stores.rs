@@ -7,10 +7,10 @@ use meson_core::ids::{RunId, TaskId};
 use meson_protocol::api::StoreView;
 
 use super::Engine;
+use crate::admission::residency::members;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
-use crate::runs::residency::members;
-use crate::runs::{Leader, ShardCall, shard_call};
+use crate::routing::{Leader, ShardCall, shard_call};
 
 const RETIRE: &str = "retire the region";
 

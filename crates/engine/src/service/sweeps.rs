@@ -15,7 +15,7 @@ use super::Engine;
 use super::iterations::{outside, parse_iteration, read_step};
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
-use crate::runs::{Json, Leader, ShardCall, shard_call};
+use crate::routing::{Json, Leader, ShardCall, shard_call};
 
 /// A request for the progress waits at most this long for the reason why iterations wait.
 const WAIT: Duration = Duration::from_millis(500);

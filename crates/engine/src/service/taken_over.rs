@@ -6,7 +6,7 @@ use meson_core::run::{Family, Record, RecordKey, Records, Reuse, Scan};
 
 use crate::foundation::error::EngineError;
 use crate::machine::Reader;
-use crate::runs::Node;
+use crate::routing::Node;
 use crate::runs::ids::child_run_id;
 
 /// Each costs a request to its shard.

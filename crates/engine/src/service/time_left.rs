@@ -14,8 +14,8 @@ use tokio::time::{Instant, timeout};
 
 use super::Engine;
 use super::lists::Coverage;
+use crate::catalog::profiles;
 use crate::foundation::error::EngineError;
-use crate::runs::profiles;
 
 /// Number of successful runs for an estimate.
 const RUNS: usize = 10;

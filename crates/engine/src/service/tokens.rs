@@ -5,14 +5,13 @@ use std::time::Duration;
 use meson_core::ids::TaskId;
 use meson_core::units::Timestamp;
 use meson_protocol::api::{CreateToken, Role, TokenView};
-use meson_protocol::token::DataPlace;
-use meson_protocol::token::{NamedToken, check_name, is_sign_on, offline_expiry};
+use meson_protocol::token::{DataPlace, NamedToken, check_name, is_sign_on, offline_expiry};
 
 use super::{Engine, sign_on};
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::{Command, Reader, Response, TokenRecord};
-use crate::runs::{Leader, ShardCall, shard_call};
+use crate::routing::{Leader, ShardCall, shard_call};
 
 /// Time limit for the check of a token on the shard's leader.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(3);

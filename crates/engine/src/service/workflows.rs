@@ -19,14 +19,15 @@ use meson_protocol::api::{
 use super::Engine;
 use super::lists::Coverage;
 use super::runs::{Submitter, check_tags};
-use crate::automation::workflows::{ChangeWorkflow, Deploy, RemoveWorkflow, read_version};
+use crate::actors::control::summary;
+use crate::actors::submit::{self, Submission};
+use crate::catalog::secrets;
 use crate::foundation::error::{EngineError, similar};
 use crate::foundation::layout::ShardKey;
+use crate::jobs::automation::workflows::{ChangeWorkflow, Deploy, RemoveWorkflow, read_version};
 use crate::machine::{Reader, Stored, require};
-use crate::runs::control::summary;
+use crate::routing::{Json, Leader, ShardCall, shard_call};
 use crate::runs::ids;
-use crate::runs::submit::{self, Submission};
-use crate::runs::{Json, Leader, ShardCall, secrets, shard_call};
 
 /// Number of runs that a list of workflows shows for each.
 const RECENT: usize = 10;

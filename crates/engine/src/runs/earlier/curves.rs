@@ -13,14 +13,10 @@ const CHUNK_BYTES: usize = 1 << 20;
 
 /// The attempts with metrics in their order, by run, step and iteration.
 #[derive(Default)]
-pub(in crate::runs) struct Curves(BTreeMap<[String; 3], Vec<(LogKey, Store)>>);
+pub(crate) struct Curves(BTreeMap<[String; 3], Vec<(LogKey, Store)>>);
 
 impl Curves {
-    pub(in crate::runs) async fn add_run(
-        &mut self,
-        stores: &Stores,
-        run: &RunId,
-    ) -> Result<(), Error> {
+    pub(crate) async fn add_run(&mut self, stores: &Stores, run: &RunId) -> Result<(), Error> {
         for (mut key, store) in stores.summaries(run.as_str(), None).await? {
             METRICS.clone_into(&mut key.stream);
             let name = [&key.run, &key.step, &key.iteration].map(String::clone);
@@ -29,7 +25,7 @@ impl Curves {
         Ok(())
     }
 
-    pub(in crate::runs) async fn copy(
+    pub(crate) async fn copy(
         &self,
         from: &TaskId,
         run: &RunId,

@@ -1,6 +1,6 @@
 //! Reads the runs whose work a new run [takes over](meson_core::run::takeover). They can be in any shard.
 
-pub(super) mod curves;
+pub(crate) mod curves;
 
 use std::sync::Arc;
 
@@ -15,13 +15,12 @@ use meson_core::run::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::call::{Leader, ShardCall, shard_call};
-use super::control;
 use super::ids::child_run_id;
-use super::node::Node;
+use crate::actors::control;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::{digest_of, to_bytes};
+use crate::routing::{Leader, Node, ShardCall, shard_call};
 
 const ACTION: &str = "continue the earlier run";
 /// A run may fail before it reaches a step. So a step searches this many runs, each the origin of the one before.
@@ -38,15 +37,15 @@ fn refusal(reason: String, remedy: impl Into<String>) -> EngineError {
 
 shard_call! {
     /// Returns an ended run, if a run of this owner and residency may continue it. Needs cluster version 4.
-    pub(super) struct OpenEarlier {
-        pub(super) run: RunId,
-        pub(super) owner: Owner,
-        pub(super) residency: Residency,
+    pub(crate) struct OpenEarlier {
+        pub(crate) run: RunId,
+        pub(crate) owner: Owner,
+        pub(crate) residency: Residency,
     } -> Box<Opened>;
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct Opened {
+pub(crate) struct Opened {
     header: RunHeader,
     status: RunStatus,
     /// As JSON, with the callees of a dynamic workflow.
@@ -119,7 +118,7 @@ impl OpenEarlier {
     }
 
     /// Returns this run, and the runs that it has continued without success.
-    pub(super) async fn load(mut self, node: &Node) -> Result<Vec<Earlier>, EngineError> {
+    pub(crate) async fn load(mut self, node: &Node) -> Result<Vec<Earlier>, EngineError> {
         let mut all = Vec::new();
         while all.len() < MAX_RUNS {
             let opened = match self.clone().send(node).await {
@@ -181,7 +180,7 @@ async fn read_records(node: &Node, run: &RunId) -> Result<MemoryRecords, EngineE
 }
 
 /// Checks that a new run may continue the run that a user has named, and sets [`Origin::time`].
-pub(super) async fn admit(
+pub(crate) async fn admit(
     node: &Node,
     origin: &mut Origin,
     definition: &Definition,
@@ -210,7 +209,7 @@ pub(super) async fn admit(
 }
 
 /// Returns whether a run still keeps the files that were found in it.
-pub(super) async fn is_unchanged(node: &Node, found: &Found) -> Result<bool, EngineError> {
+pub(crate) async fn is_unchanged(node: &Node, found: &Found) -> Result<bool, EngineError> {
     let now = control::find(node, &found.task.run).await?;
     Ok(now.is_some_and(|it| {
         it.retries == found.retries && it.created_at == found.header.created_at.to_rfc3339()
@@ -218,7 +217,7 @@ pub(super) async fn is_unchanged(node: &Node, found: &Found) -> Result<bool, Eng
 }
 
 /// Returns the origin for the run of a called workflow: the last run that its step has started.
-pub(super) async fn child(
+pub(crate) async fn child(
     node: &Node,
     found: &Found,
     mut open: OpenEarlier,

@@ -11,7 +11,7 @@ use meson_core::units::Timestamp;
 use meson_protocol::api::Reason;
 
 use super::Engine;
-use crate::runs::limits::{Claim, Holder};
+use crate::catalog::limits::{Claim, Holder};
 
 /// Holders that an explanation names.
 const NAMED: usize = 10;

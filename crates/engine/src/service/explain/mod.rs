@@ -18,10 +18,11 @@ use self::step::{
 };
 use super::Engine;
 use super::iterations::parse_iteration;
+use crate::actors::stuck;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::foundation::options::DRILL;
-use crate::runs::{Leader, Node, ShardCall, shard_call, stuck};
+use crate::routing::{Leader, Node, ShardCall, shard_call};
 
 /// Steps of a run that are explained together.
 const MAX_STEPS: usize = 50;

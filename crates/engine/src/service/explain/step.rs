@@ -14,8 +14,8 @@ use serde::{Deserialize, Serialize};
 
 use super::blocked::{ended, why_not_started};
 use super::limits::{claim_of_queued, claims_of, may_wait};
+use crate::catalog::limits::Claim;
 use crate::foundation::error::EngineError;
-use crate::runs::limits::Claim;
 use crate::service::gates;
 
 /// When no iteration is given, this many live ones are searched for one that waits for resources. If

@@ -29,14 +29,13 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 pub(crate) use self::feed::Feed;
-use self::feed::ReadChanges;
-use self::feed::{Changed, Changes, Following, PAUSE, Page, RETRY};
+use self::feed::{Changed, Changes, Following, PAUSE, Page, RETRY, ReadChanges};
 use self::position::Position;
 use super::Engine;
 use super::lists::Coverage;
 use crate::foundation::error::{EngineError, ErrorKind};
 use crate::foundation::layout::ShardKey;
-use crate::runs::{Leader, ShardCall, shard_call};
+use crate::routing::{Leader, ShardCall, shard_call};
 
 /// Maximum number of workflows that a client can name.
 const MAX_WORKFLOWS: usize = 1_000;

@@ -1,0 +1,143 @@
+//! The call with which an executor commits a checkpoint or a score.
+
+use meson_artifacts::Digest;
+use meson_core::ids::{Instance, TaskId};
+use meson_core::run::record::StepPhase;
+use meson_core::run::{Failure, FailureClass, Input, Outcome, SavedFolder};
+use meson_core::search::{Logged, Score};
+use meson_core::version::ClusterVersion;
+use meson_protocol::task::TrainingState;
+
+use super::attempts::StepOf;
+use crate::actors::control::ChangeRun;
+use crate::actors::step::{DescribeGang, GangState};
+use crate::catalog::copies::Copier;
+use crate::foundation::error::EngineError;
+use crate::machine::require;
+use crate::routing::{Leader, ShardCall, shard_call};
+
+shard_call! {
+    /// See [`Input::Saved`]. Needs cluster version 3.
+    pub(crate) struct Save {
+        pub(crate) task: TaskId,
+        pub(crate) folder: Option<(u32, SavedFolder)>,
+        pub(crate) score: Option<Score>,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub(crate) logged: Option<Vec<Logged>>,
+    } -> TrainingState as Training;
+}
+
+impl ShardCall for Save {
+    const ACTION: &'static str = "commit a checkpoint";
+
+    async fn serve(self, leader: Leader) -> Result<TrainingState, EngineError> {
+        let Self {
+            task,
+            folder,
+            score,
+            logged,
+        } = self;
+        let has_version = require(&leader.shard, ClusterVersion::V4).await.is_ok();
+        let logged = logged.filter(|_| has_version);
+        let current = async || {
+            let found = StepOf::find(&leader, &leader.read().await?, &task)?;
+            Ok::<_, EngineError>(found.filter(|it| {
+                it.record.attempt == task.attempt && it.record.phase == StepPhase::Attempt
+            }))
+        };
+        // Before the record, which then has all saves of the tasks that have succeeded.
+        let gang = match leader.step(&task).await {
+            Some(step) => step.send(DescribeGang).await.unwrap_or_default(),
+            None => GangState::default(),
+        };
+        let mut found = current().await?;
+        if let (Some(step), Some((_, folder))) = (&found, &folder)
+            && let Some(copier) = Copier::of(&leader.node, step.plan.definition(), &step.header)
+        {
+            let files = Digest::from_hex(&folder.hash).into_iter().collect();
+            let copied = copier
+                .copy_within(&files, leader.node.timing().call / 2)
+                .await;
+            show_wait(&leader, &task, copied.as_ref().err());
+            copied?;
+        }
+        let node = found.as_ref().and_then(|it| it.plan.step_named(&task.step));
+        if let Some(node) = node.filter(|_| folder.is_some() || score.is_some()) {
+            let (instance, attempt) = (
+                Instance {
+                    node,
+                    path: task.path.clone(),
+                },
+                task.attempt,
+            );
+            let is_out_of_step =
+                found
+                    .as_ref()
+                    .zip(folder.as_ref())
+                    .is_some_and(|(it, (number, _))| {
+                        let training = it.record.training.clone().unwrap_or_default();
+                        it.plan
+                            .step(node)
+                            .is_some_and(|step| training.is_out_of_step(step, *number))
+                    });
+            let input = match is_out_of_step {
+                true => Input::Ended {
+                    instance,
+                    attempt,
+                    outcome: out_of_step(),
+                    usage: None,
+                },
+                false => Input::Saved {
+                    instance,
+                    attempt,
+                    rank: task.rank,
+                    folder,
+                    score,
+                    logged,
+                },
+            };
+            let run = task.run.clone();
+            ChangeRun { run, input }.serve(leader.clone()).await?;
+            found = current().await?;
+        }
+        let Some(StepOf { record, .. }) = found else {
+            return Ok(TrainingState::default());
+        };
+        let training = record.training.unwrap_or_default();
+        Ok(TrainingState {
+            is_current: true,
+            is_wanted: record.kill.is_none() && !gang.is_unwanted,
+            ended_rank: gang
+                .succeeded
+                .into_iter()
+                .find(|it| !training.next.contains_key(it)),
+            checkpoints: training.checkpoints,
+            is_paused: training.is_paused,
+            logs_late: training.course.is_some_and(|it| it.logs_late),
+        })
+    }
+}
+
+fn out_of_step() -> Outcome {
+    Outcome::Failed(Failure {
+        class: FailureClass::Infrastructure,
+        message: "the attempt has saved checkpoints that the restored cluster lacks".to_owned(),
+        retryable: true,
+    })
+}
+
+/// Shows in `explain` why a checkpoint waits, or removes that message.
+fn show_wait(leader: &Leader, task: &TaskId, error: Option<&EngineError>) {
+    const WAITS: &str = "its checkpoint waits";
+    let (progress, task) = (leader.node.progress(), &task.first());
+    if error.is_some()
+        || progress
+            .get(task)
+            .is_some_and(|it| it.message.starts_with(WAITS))
+    {
+        let message = error
+            .map(|error| format!("{WAITS}: {error}"))
+            .unwrap_or_default();
+        progress.update(task, |it| it.message = message);
+    }
+}

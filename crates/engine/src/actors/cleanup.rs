@@ -1,0 +1,68 @@
+//! Notifications for the [`retention`](crate::jobs::retention) tasks.
+
+use std::sync::{Mutex, PoisonError};
+
+use meson_core::ids::TaskId;
+use meson_protocol::logs::LogEnd;
+use tokio::sync::{Notify, mpsc};
+use tokio::time::Instant;
+
+/// Attempts that may wait for their log to be merged. Further logs stay in pieces, which costs
+/// space in the store until the run is deleted.
+const MAX_LOGS: usize = 16_384;
+
+pub(crate) type EndedAttempts = mpsc::Receiver<(TaskId, Instant)>;
+pub(crate) type ShortLogs = mpsc::Receiver<(TaskId, LogEnd)>;
+
+/// Notifies the retention tasks of deleted runs and ended attempts.
+pub(crate) struct CleanupQueue {
+    work: Notify,
+    ended: mpsc::Sender<(TaskId, Instant)>,
+    short: mpsc::Sender<(TaskId, LogEnd)>,
+    receivers: Mutex<Option<(EndedAttempts, ShortLogs)>>,
+}
+
+impl CleanupQueue {
+    pub(crate) fn new() -> Self {
+        let (ended, receiver) = mpsc::channel(MAX_LOGS);
+        let (short, short_logs) = mpsc::channel(MAX_LOGS);
+        Self {
+            work: Notify::new(),
+            ended,
+            short,
+            receivers: Mutex::new(Some((receiver, short_logs))),
+        }
+    }
+
+    /// Reports work that must not wait for the next round: a run was deleted, or the cluster version was raised.
+    pub(crate) fn report_work(&self) {
+        self.work.notify_one();
+    }
+
+    /// Waits until work is reported.
+    pub(crate) async fn next_work(&self) {
+        self.work.notified().await;
+    }
+
+    /// Reports that an attempt has ended. The pieces of its log can be merged.
+    pub(crate) fn attempt_ended(&self, task: TaskId) {
+        if self.ended.try_send((task, Instant::now())).is_err() {
+            tracing::debug!("too many logs to merge, leaving one in pieces");
+        }
+    }
+
+    /// Reports that the end of a log may never reach the store.
+    pub(crate) fn log_is_short(&self, task: TaskId, end: LogEnd) {
+        if let Err(error) = self.short.try_send((task, end)) {
+            tracing::debug!(task = %error.into_inner().0, "cannot note that a log may be incomplete");
+        }
+    }
+
+    /// Returns the receivers, once.
+    pub(crate) fn take_receivers(&self) -> Option<(EndedAttempts, ShortLogs)> {
+        self.receivers
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .take()
+    }
+}

@@ -1,0 +1,204 @@
+//! Carries out the steps `alias` and `promote`. After a change of the leader, they are repeated without harm.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use actix::prelude::*;
+use meson_core::alias::artifact_of;
+use meson_core::automation::news::Source;
+use meson_core::definition::Builtin;
+use meson_core::expression::ArtifactRef;
+use meson_core::ids::{Attempt, Instance};
+use meson_core::run::{Failure, FailureClass, Input, LaunchSpec, Outcome};
+use meson_core::units::Timestamp;
+use serde_json::{Value, json};
+
+use super::RunActor;
+use super::inbox::PendingInput;
+use crate::catalog::aliases::{MoveAlias, Version, history};
+use crate::catalog::artifacts::{ListArtifacts, PutArtifact};
+use crate::foundation::error::{EngineError, ErrorKind};
+use crate::foundation::layout::ShardKey;
+use crate::machine::ArtifactEntry;
+use crate::routing::{Node, ShardCall};
+
+const TRY_AGAIN: Duration = Duration::from_secs(1);
+/// Artifacts per call.
+const PAGE: usize = 500;
+
+type Outputs = BTreeMap<String, Value>;
+
+impl RunActor {
+    pub(super) fn use_alias(
+        &mut self,
+        builtin: Builtin,
+        instance: &Instance,
+        attempt: Attempt,
+        ctx: &mut Context<Self>,
+    ) {
+        let Some(details) = self.run.describe(instance, attempt).filter(|it| !it.kill) else {
+            return;
+        };
+        let (node, header) = (self.seed.node.clone(), self.run.header());
+        let source = Source {
+            owner: header.owner.clone(),
+            depth: header.depth(),
+        };
+        // The move of an alias is news also in the run of a file.
+        let depth = source.depth.or(Some(0));
+        let work = async move {
+            let spec = details.spec?;
+            loop {
+                let done = match &builtin {
+                    Builtin::Promote(alias) => {
+                        promote(&node, alias, &source, depth, &spec, details.entered_at).await
+                    }
+                    Builtin::Alias(alias) => read(&node, alias, &source).await,
+                    Builtin::BestTrial => Ok(Outputs::new()),
+                };
+                match done {
+                    Ok(outputs) => return Ok(outputs),
+                    Err(error) if error.kind() == ErrorKind::Unavailable => {
+                        tokio::time::sleep(TRY_AGAIN).await
+                    }
+                    Err(error) => {
+                        return Err(Failure {
+                            class: FailureClass::Step,
+                            message: format!("{error}; {}", error.remedy()),
+                            retryable: false,
+                        });
+                    }
+                }
+            }
+        };
+        let instance = instance.clone();
+        ctx.spawn(work.into_actor(self).map(move |done, actor, ctx| {
+            let ended = Input::Ended {
+                instance,
+                attempt,
+                outcome: done
+                    .map_or_else(Outcome::Failed, |outputs| Outcome::Succeeded { outputs }),
+                usage: None,
+            };
+            actor.receive(PendingInput::internal(ended), ctx);
+        }));
+    }
+}
+
+async fn read(node: &Node, alias: &str, source: &Source) -> Result<Outputs, EngineError> {
+    let versions = history(node, &source.owner, alias).await?;
+    let version = versions.first();
+    Ok(Outputs::from([
+        (
+            "artifact".to_owned(),
+            json!(version.map(|it| it.blob.to_value())),
+        ),
+        ("id".to_owned(), json!(version.map(|it| &it.id))),
+    ]))
+}
+
+async fn promote(
+    node: &Node,
+    alias: &str,
+    source: &Source,
+    depth: Option<u32>,
+    spec: &LaunchSpec,
+    entered_at: Timestamp,
+) -> Result<Outputs, EngineError> {
+    let blob = spec
+        .inputs
+        .get(Builtin::INPUT)
+        .and_then(ArtifactRef::from_value);
+    let blob = blob
+        .filter(|it| it.as_part().is_none())
+        .ok_or_else(|| EngineError::BadInput {
+            action: MoveAlias::ACTION,
+            reason: "the value is not one stored file or folder".to_owned(),
+            remedy: "let its step return the path of the model".to_owned(),
+        })?;
+    let (name, task) = (artifact_of(alias), &spec.task);
+    let entry = match registered(node, name, source, &blob).await? {
+        Some(entry) => entry,
+        None => {
+            // A run can promote several files, and other ones after a retry.
+            let hash = blob
+                .digest
+                .get("sha256:".len()..)
+                .and_then(|it| it.get(..8));
+            let entry = ArtifactEntry {
+                name: name.to_owned(),
+                id: format!("{}-{}", task.run, hash.unwrap_or_default()),
+                outputs: [(name.to_owned(), blob.to_value())].into(),
+                blob: blob.clone(),
+                run: task.run.clone(),
+                step: task.step.clone(),
+                task: task.clone(),
+                created_at: node.now(),
+                announced: false,
+                owner: Some(source.owner.clone()),
+                depth: source.depth,
+            };
+            let key = ShardKey::artifact(name, &entry.id);
+            node.call(&key, PutArtifact(Box::new(entry.clone())))
+                .await?;
+            entry
+        }
+    };
+    let outputs = Outputs::from([("id".to_owned(), json!(entry.id))]);
+    let call = MoveAlias {
+        alias: alias.to_owned(),
+        source: Source {
+            depth,
+            ..source.clone()
+        },
+        to: Some(Version {
+            id: entry.id,
+            blob,
+            run: entry.run,
+            by: task.to_string(),
+            at: node.now().max(entered_at),
+        }),
+        is_step: true,
+        entered_at,
+    };
+    node.call(&ShardKey::cluster(), call)
+        .await
+        .map(|()| outputs)
+}
+
+/// Returns a version of the artifact with this content.
+async fn registered(
+    node: &Node,
+    name: &str,
+    source: &Source,
+    blob: &ArtifactRef,
+) -> Result<Option<ArtifactEntry>, EngineError> {
+    let is_same = |it: &ArtifactEntry| it.blob == *blob && it.owner.as_ref() == Some(&source.owner);
+    for shard in node.shared_shards() {
+        let mut after = None;
+        loop {
+            let name = Some(name.to_owned());
+            let page = node
+                .call_shard(
+                    shard,
+                    ListArtifacts {
+                        name,
+                        after,
+                        limit: PAGE,
+                    },
+                )
+                .await?;
+            after = page
+                .last()
+                .filter(|_| page.len() >= PAGE)
+                .map(|it| (it.name.clone(), it.id.clone()));
+            if let Some(found) = page.into_iter().find(is_same) {
+                return Ok(Some(found));
+            }
+            if after.is_none() {
+                break;
+            }
+        }
+    }
+    Ok(None)
+}

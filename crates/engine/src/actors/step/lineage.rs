@@ -1,0 +1,87 @@
+//! Relates a called workflow to its caller. A retry of the caller continues the child run, with its results and checkpoints.
+
+use std::collections::BTreeMap;
+
+use meson_core::ids::{Attempt, RunId, TaskId};
+use meson_core::run::{Input, RunState};
+use meson_core::trigger::CALLER_DEPTH;
+
+use crate::actors::control::{self, ChangeRun};
+use crate::foundation::error::EngineError;
+use crate::foundation::layout::ShardKey;
+use crate::routing::Node;
+
+/// The tag with the number of retries that the caller had when it started the run. It is missing for 0.
+const CALLER_RETRIES: &str = "caller_retries";
+
+/// What the run of a called workflow needs to know about its caller.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::actors) struct Lineage {
+    /// See [`RunHeader::depth`](meson_core::run::RunHeader::depth).
+    pub(in crate::actors) depth: Option<u32>,
+    pub(in crate::actors) retries: u32,
+    /// See [`meson_core::run::continues_since`].
+    pub(in crate::actors) continues_since: Option<u32>,
+    /// Whether the attempt has started or retried its child run.
+    pub(in crate::actors) is_running: bool,
+}
+
+impl Lineage {
+    pub(super) fn tags(self) -> BTreeMap<String, String> {
+        let values = [
+            (CALLER_DEPTH, self.depth),
+            (CALLER_RETRIES, Some(self.retries).filter(|it| *it > 0)),
+        ];
+        values
+            .into_iter()
+            .filter_map(|(tag, value)| Some((tag.to_owned(), value?.to_string())))
+            .collect()
+    }
+
+    /// Returns the run of an earlier attempt that `task` continues. `id_of` returns the id of the run that an attempt starts.
+    pub(super) async fn continued(
+        self,
+        node: &Node,
+        task: &TaskId,
+        id_of: impl Fn(&TaskId) -> Option<RunId>,
+    ) -> Result<Option<RunId>, EngineError> {
+        let Some(since) = self.continues_since else {
+            return Ok(None);
+        };
+        for attempt in (1..=task.attempt.0).rev().map(Attempt) {
+            if let Some(id) = id_of(&TaskId {
+                attempt,
+                ..task.clone()
+            }) && let Some(run) = control::find(node, &id).await?
+            {
+                let started_in = run.tags.get(CALLER_RETRIES).and_then(|it| it.parse().ok());
+                return Ok(
+                    (attempt < task.attempt && started_in.unwrap_or(0) >= since).then_some(id)
+                );
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// Retries a run that has failed or was cancelled.
+pub(super) async fn resume(node: &Node, run: &RunId) -> Result<(), EngineError> {
+    let found = control::find(node, run).await?;
+    let Some(ended) =
+        found.filter(|it| it.finished_at.is_some() && it.state != RunState::Succeeded.name())
+    else {
+        return Ok(());
+    };
+    let input = Input::Retry {
+        from: None,
+        after: Some(ended.retries),
+    };
+    node.call(
+        &ShardKey::run(run),
+        ChangeRun {
+            run: run.clone(),
+            input,
+        },
+    )
+    .await
+}

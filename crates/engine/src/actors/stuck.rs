@@ -1,0 +1,131 @@
+//! Marks runs as stuck if their actor keeps crashing, resumes them, and ends them without their actor.
+//!
+//! ```text
+//!   actor crashes ──► the guardian starts it again ──► too many crashes: the run is marked as stuck
+//!                                                          │
+//!       `mesonctl cancel`: the run ends without an actor ◄─┴─► `mesonctl retry`, or another release:
+//!                                                              the actor starts again
+//! ```
+//!
+//! The mark is replicated, so the next leader does not start the actor either. The run's tasks
+//! continue, and are adopted when the actor starts again. If the run is cancelled, the brokers kill
+//! them.
+
+use meson_consensus::{Shard, Term};
+use meson_core::ids::RunId;
+use meson_core::run::{RunState, abandon};
+
+use super::guardian::StuckCleared;
+use crate::foundation::error::EngineError;
+use crate::jobs::traces;
+use crate::machine::{self, Command, Reader, Response, Stuck};
+use crate::routing::Node;
+
+/// The state of a stuck run in the API.
+pub(crate) const STATE: &str = "stuck";
+
+/// Marks a run as stuck. Returns false if the run has ended.
+pub(super) async fn mark(
+    node: &Node,
+    shard: &Shard,
+    term: Term,
+    run: &RunId,
+    reason: String,
+) -> Result<bool, EngineError> {
+    let stuck = Stuck {
+        reason,
+        at: node.now(),
+        release: node.options().release.clone(),
+    };
+    let marked = set_mark(shard, term, run, Some(stuck)).await?;
+    node.updates().publish(run);
+    node.inboxes().run_changed(shard.id(), run);
+    Ok(marked)
+}
+
+/// Removes the mark and starts the run's actor. Does nothing if the run is not stuck.
+pub(super) async fn resume(
+    node: &Node,
+    shard: &Shard,
+    term: Term,
+    run: &RunId,
+) -> Result<(), EngineError> {
+    set_mark(shard, term, run, None).await?;
+    notify_guardian(node, shard, run, true).await;
+    Ok(())
+}
+
+async fn set_mark(
+    shard: &Shard,
+    term: Term,
+    run: &RunId,
+    stuck: Option<Stuck>,
+) -> Result<bool, EngineError> {
+    let run = run.clone();
+    match machine::propose(shard, term, &Command::MarkStuck { run, stuck }).await? {
+        Response::Done => Ok(true),
+        Response::NoSuchRun => Ok(false),
+        other => Err(other.unexpected("change the mark of a stuck run")),
+    }
+}
+
+/// Cancels a stuck run.
+pub(super) async fn cancel(
+    node: &Node,
+    shard: &Shard,
+    term: Term,
+    run: &RunId,
+    reason: &str,
+) -> Result<(), EngineError> {
+    end(node, shard, term, run, RunState::Cancelled, reason).await?;
+    notify_guardian(node, shard, run, false).await;
+    Ok(())
+}
+
+async fn notify_guardian(node: &Node, shard: &Shard, run: &RunId, start: bool) {
+    if let Some(guardian) = node.guardian(shard.id()) {
+        let run = run.clone();
+        if let Err(error) = guardian.send(StuckCleared { run, start }).await {
+            // Its next incarnation reads the mark from the shard's state.
+            tracing::debug!(%error, "cannot notify the guardian");
+        }
+    }
+}
+
+/// Ends a run without its actor. The actor must not propose events at the same time.
+pub(super) async fn end(
+    node: &Node,
+    shard: &Shard,
+    term: Term,
+    run: &RunId,
+    state: RunState,
+    reason: &str,
+) -> Result<(), EngineError> {
+    // Each command ends a part of the run.
+    loop {
+        let command = {
+            let reader = Reader::latest(shard).await?;
+            // Fails if the status is damaged. `abandon` would treat it as missing.
+            reader.status(run)?;
+            let events = abandon(&reader.records(run), state, reason, node.now());
+            if events.is_empty() {
+                node.inboxes().run_changed(shard.id(), run);
+                return Ok(());
+            }
+            let encoded = events.iter().map(|event| event.encode().map(Into::into));
+            Command::RunEvents {
+                run: run.clone(),
+                first_seq: reader.last_seq(run)? + 1,
+                at: node.now(),
+                events: encoded.collect::<Result<_, _>>().map_err(machine::codec)?,
+            }
+        };
+        match machine::propose(shard, term, &command).await? {
+            Response::Done => {
+                node.updates().publish(run);
+                traces::run_changed(node, shard.id(), run);
+            }
+            other => return Err(other.unexpected("end the run")),
+        }
+    }
+}

@@ -1,0 +1,3 @@
+//! Checks new runs.
+
+pub(crate) mod residency;

@@ -1,0 +1,91 @@
+//! Calls to the registry of artifacts. Each owner has its own ids.
+
+use meson_core::owner::Owner;
+use meson_core::version::ClusterVersion;
+
+use crate::foundation::error::EngineError;
+use crate::machine::{ArtifactEntry, Command, version_of};
+use crate::routing::{Leader, ShardCall, shard_call};
+
+shard_call! {
+    /// Registers an artifact.
+    pub(crate) struct PutArtifact(pub(crate) Box<ArtifactEntry>);
+}
+
+impl ShardCall for PutArtifact {
+    const ACTION: &'static str = "register an artifact";
+
+    async fn serve(self, leader: Leader) -> Result<(), EngineError> {
+        let mut entry = self.0;
+        let version = version_of(&leader.shard).await?;
+        entry.announced = version >= ClusterVersion::V2;
+        if version < ClusterVersion::V3 {
+            (entry.owner, entry.depth) = (None, None);
+        }
+        leader
+            .commit(&Command::PutArtifact(entry), Self::ACTION)
+            .await
+    }
+}
+
+shard_call! {
+    /// Finds the newest artifact with this name and id.
+    pub(crate) struct FindArtifact as Artifact {
+        pub(crate) name: String,
+        pub(crate) id: String,
+        /// Leaves out the artifacts of other owners.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub(crate) owner: Option<Owner>,
+    } -> Option<ArtifactEntry>;
+}
+
+impl ShardCall for FindArtifact {
+    const ACTION: &'static str = "look up an artifact";
+
+    async fn serve(self, leader: Leader) -> Result<Option<ArtifactEntry>, EngineError> {
+        let found = leader.read().await?.artifacts_with(&self.name, &self.id)?;
+        let of = |owner: Option<&Owner>| found.iter().find(|it| it.owner.as_ref() == owner);
+        let found = match &self.owner {
+            Some(owner) => of(Some(owner)).or_else(|| of(None)),
+            None => found.first(),
+        };
+        Ok(found.cloned())
+    }
+}
+
+shard_call! {
+    /// Finds the artifact of each owner with this name and id, the newest first. Needs cluster version 3.
+    pub(crate) struct FindArtifacts as ArtifactsWithId {
+        pub(crate) name: String,
+        pub(crate) id: String,
+    } -> Vec<ArtifactEntry> as Artifacts;
+}
+
+impl ShardCall for FindArtifacts {
+    const ACTION: &'static str = "look up an artifact";
+
+    async fn serve(self, leader: Leader) -> Result<Vec<ArtifactEntry>, EngineError> {
+        leader.read().await?.artifacts_with(&self.name, &self.id)
+    }
+}
+
+shard_call! {
+    /// Lists the artifacts of a shard, sorted by name and id. Artifacts with the same name and id are on one page, so
+    /// it can have more than `limit`.
+    pub(crate) struct ListArtifacts as Artifacts {
+        /// `None`: all names.
+        pub(crate) name: Option<String>,
+        /// Name and id of the last artifact on the previous page.
+        pub(crate) after: Option<(String, String)>,
+        pub(crate) limit: usize,
+    } -> Vec<ArtifactEntry>;
+}
+
+impl ShardCall for ListArtifacts {
+    const ACTION: &'static str = "list artifacts";
+
+    async fn serve(self, leader: Leader) -> Result<Vec<ArtifactEntry>, EngineError> {
+        let reader = leader.read().await?;
+        reader.artifacts(self.name.as_deref(), self.after.as_ref(), self.limit)
+    }
+}

@@ -1,0 +1,118 @@
+//! The resource usage of a workflow's steps in earlier runs, merged from all shards.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use meson_core::definition::Definition;
+use meson_core::owner::Owner;
+use meson_core::sizing::{Profile, UsageSummary};
+use meson_protocol::api::MissingShard;
+use tracing::warn;
+
+use crate::foundation::error::EngineError;
+use crate::routing::{Leader, Node, ShardCall, shard_call};
+
+/// A new run waits at most this long for the profiles of a shard. It also learns from its own first
+/// steps.
+const WAIT: Duration = Duration::from_secs(2);
+
+shard_call! {
+    /// Reads the profiles of a workflow's steps from one shard.
+    pub(crate) struct ReadProfiles as Profiles {
+        workflow: String,
+        /// `None`: all owners.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        owner: Option<Owner>,
+    } -> Vec<(String, Profile)>;
+}
+
+impl ShardCall for ReadProfiles {
+    const ACTION: &'static str = "read the resource usage of steps";
+
+    async fn serve(self, leader: Leader) -> Result<Vec<(String, Profile)>, EngineError> {
+        leader
+            .read()
+            .await?
+            .profiles(&self.workflow, self.owner.as_ref())
+    }
+}
+
+/// Returns the profiles of a workflow's steps by owner, and the shards without a reply. `owner` leaves out other owners.
+pub(crate) async fn read(
+    node: &Node,
+    workflow: &str,
+    owner: Option<&Owner>,
+) -> Result<
+    (
+        BTreeMap<Owner, BTreeMap<String, Profile>>,
+        Vec<MissingShard>,
+    ),
+    EngineError,
+> {
+    let call = ReadProfiles {
+        workflow: workflow.to_owned(),
+        owner: owner.cloned(),
+    };
+    let (parts, missing) = node
+        .call_reachable(node.shards(), &call, node.timing().call)
+        .await?;
+    let mut owners: BTreeMap<Owner, Vec<_>> = BTreeMap::new();
+    for (step, profile) in parts.into_iter().flatten() {
+        let owner = profile
+            .owner
+            .as_ref()
+            .or(owner)
+            .cloned()
+            .unwrap_or_default();
+        owners.entry(owner).or_default().push((step, profile));
+    }
+    let merged = owners
+        .into_iter()
+        .map(|(owner, part)| (owner, merge([part])));
+    Ok((merged.collect(), missing))
+}
+
+/// Returns the past resource usage of the steps with `auto` resources. Shards that do not reply in
+/// time are left out.
+pub(crate) async fn learned(
+    node: &Node,
+    definition: &Definition,
+    owner: &Owner,
+) -> BTreeMap<String, UsageSummary> {
+    let steps: Vec<&str> = definition
+        .steps()
+        .filter(|(_, step)| step.auto.is_some())
+        .map(|(_, step)| step.name.as_str())
+        .collect();
+    if steps.is_empty() {
+        return BTreeMap::new();
+    }
+    let call = ReadProfiles {
+        workflow: definition.name.clone(),
+        owner: Some(owner.clone()),
+    };
+    let shards = node.shards();
+    let (parts, _) = node
+        .call_reachable(shards, &call, WAIT)
+        .await
+        .unwrap_or_default();
+    if parts.len() < shards.len() {
+        warn!(
+            shards = shards.len() - parts.len(),
+            "cannot read all step profiles for a new run"
+        );
+    }
+    merge(parts)
+        .into_iter()
+        .filter(|(step, _)| steps.contains(&step.as_str()))
+        .map(|(step, profile)| (step, profile.learned()))
+        .collect()
+}
+
+fn merge(parts: impl IntoIterator<Item = Vec<(String, Profile)>>) -> BTreeMap<String, Profile> {
+    let mut merged: BTreeMap<String, Profile> = BTreeMap::new();
+    for (step, profile) in parts.into_iter().flatten() {
+        merged.entry(step).or_default().merge(&profile);
+    }
+    merged
+}

@@ -1,0 +1,151 @@
+//! Results of steps that later runs reuse.
+//!
+//! A result is stored under its [`ResultKey`]. The shard of a series keeps its results side by side, so
+//! that a search without success can say what has changed. [`expiry`] deletes unused results.
+
+mod expiry;
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use meson_consensus::Shard;
+use meson_core::ids::TaskId;
+use meson_core::run::{ResultKey, Reuse};
+use meson_core::units::{Duration, Timestamp};
+use meson_core::version::ClusterVersion;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use self::expiry::Edit;
+pub(crate) use self::expiry::delete_unused;
+use crate::foundation::error::EngineError;
+use crate::machine::{Entry, RESULTS, Stored, require};
+use crate::routing::{Leader, ShardCall, shard_call};
+
+/// Results per series. A new one replaces the one that was not used for the longest time.
+const PER_SERIES: usize = 50;
+/// The time of the last use is stored once in this time.
+const RENEW_AFTER: Duration = Duration::from_secs(86_400);
+
+/// The outputs of a step. The name of the entry is the series and the digest of the key.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct StepResult {
+    /// The attempt that produced the result.
+    pub(crate) task: TaskId,
+    #[serde(with = "meson_core::json")]
+    pub(crate) outputs: BTreeMap<String, Value>,
+    /// The parts of the key.
+    pub(crate) parts: BTreeMap<String, String>,
+    pub(crate) used_at: Timestamp,
+}
+
+impl Entry for StepResult {
+    const TABLE: &'static str = RESULTS;
+}
+
+fn entry_name(key: &ResultKey) -> String {
+    format!("{}/{}", key.series, key.digest())
+}
+
+shard_call! {
+    /// Stores a result, and replaces an earlier one with the same key.
+    pub(crate) struct PutResult {
+        /// The series of the key. The parts are in the result.
+        pub(crate) series: String,
+        pub(crate) result: StepResult,
+    };
+}
+
+impl ShardCall for PutResult {
+    const ACTION: &'static str = "store the result of a step";
+
+    async fn serve(self, leader: Leader) -> Result<(), EngineError> {
+        let Self { series, result } = self;
+        let key = ResultKey {
+            series,
+            parts: result.parts.clone(),
+        };
+        let name = entry_name(&key);
+        loop {
+            let reader = leader.read().await?;
+            let series = format!("{}/", key.series);
+            let known = reader.entries::<StepResult>(&series, None, PER_SERIES)?;
+            let mut edit = Edit::new(&leader, reader).await?;
+            let same = known.iter().find(|known| known.name == name);
+            edit.put(&name, same, &result)?;
+            let is_full = same.is_none() && known.len() == PER_SERIES;
+            let oldest = known.iter().min_by_key(|known| known.value.used_at);
+            if let Some(oldest) = oldest.filter(|_| is_full) {
+                edit.delete(oldest)?;
+            }
+            if edit.commit().await? {
+                return Ok(());
+            }
+        }
+    }
+}
+
+shard_call! {
+    /// Searches for the result with this key.
+    pub(crate) struct FindResult(pub(crate) ResultKey) -> FoundResult as FoundResult;
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct FoundResult {
+    /// `None`: there is no such result.
+    #[serde(with = "meson_core::json")]
+    pub(crate) outputs: Option<BTreeMap<String, Value>>,
+    pub(crate) reuse: Reuse,
+}
+
+impl ShardCall for FindResult {
+    const ACTION: &'static str = "search for the result of a step";
+
+    async fn serve(self, leader: Leader) -> Result<FoundResult, EngineError> {
+        let Self(key) = self;
+        let reader = leader.read().await?;
+        if let Some(found) = reader.entry::<StepResult>(&entry_name(&key))? {
+            drop(reader);
+            let (outputs, run) = (found.value.outputs.clone(), found.value.task.run.clone());
+            renew(&leader, found).await?;
+            return Ok(FoundResult {
+                outputs: Some(outputs),
+                reuse: Reuse::From(run.to_string()),
+            });
+        }
+        let others = reader.entries::<StepResult>(&format!("{}/", key.series), None, PER_SERIES)?;
+        // The most similar result tells most about the cause.
+        let closest = others.iter().map(|other| &other.value).min_by_key(|other| {
+            let changes = key.changes(&other.parts).len();
+            (changes, Reverse(other.used_at))
+        });
+        Ok(FoundResult {
+            outputs: None,
+            reuse: match closest {
+                Some(other) => Reuse::changed(key.changes(&other.parts)),
+                None => Reuse::Not("there is no earlier result".to_owned()),
+            },
+        })
+    }
+}
+
+/// Stores that a result was used, so that it is kept.
+async fn renew(leader: &Leader, found: Stored<StepResult>) -> Result<(), EngineError> {
+    let now = leader.node.now();
+    if now.since(found.value.used_at) >= RENEW_AFTER {
+        let renewed = StepResult {
+            used_at: now,
+            ..found.value.clone()
+        };
+        let mut edit = Edit::new(leader, leader.read().await?).await?;
+        edit.put(&found.name, Some(&found), &renewed)?;
+        // After a conflict, another call has stored the same.
+        edit.commit().await?;
+    }
+    Ok(())
+}
+
+/// Returns whether all coordinators can store results. `shard` is the shard of the run.
+pub(crate) async fn are_supported(shard: &Shard) -> bool {
+    require(shard, ClusterVersion::V2).await.is_ok()
+}

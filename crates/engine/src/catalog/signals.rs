@@ -1,0 +1,113 @@
+//! Calls that send and read [signals](meson_core::automation::signals).
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::future::join_all;
+use meson_core::automation::signals::{PAGE, Signal, entry_name, number_of};
+use meson_core::automation::{Input, Reply};
+use meson_core::owner::{Audience, Owner};
+use meson_core::version::ClusterVersion;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::owners;
+use crate::foundation::error::EngineError;
+use crate::machine::{Stored, require};
+use crate::routing::inbox::unexpected;
+use crate::routing::{Leader, Node, ShardCall, shard_call};
+
+/// How long a new run waits for the newest signal of a shard. An election is shorter.
+const NEWEST_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Returns the number of the newest signal in each shard that is reachable and has cluster version 3.
+pub(crate) async fn newest(node: &Node) -> BTreeMap<u16, u64> {
+    let read = node.shared_shards().iter().map(|shard| async {
+        require(shard, ClusterVersion::V3).await.ok()?;
+        let newest = node.call_shard_within(shard, ReadNewestSignal {}, NEWEST_TIMEOUT);
+        Some((shard.id().get(), newest.await.ok()?))
+    });
+    join_all(read).await.into_iter().flatten().collect()
+}
+
+shard_call! {
+    pub(crate) struct ReadNewestSignal as NewestSignal {} -> u64;
+}
+
+impl ShardCall for ReadNewestSignal {
+    const ACTION: &'static str = "read the number of the newest signal";
+
+    async fn serve(self, leader: Leader) -> Result<u64, EngineError> {
+        match leader.decide(Input::NewestSignal).await? {
+            Reply::Signal(number) => Ok(number),
+            other => Err(unexpected(Self::ACTION, other)),
+        }
+    }
+}
+
+shard_call! {
+    /// Sends a signal, and returns its number. A repeated call with the same id adds no second signal.
+    pub(crate) struct SendSignal {
+        pub(crate) name: String,
+        pub(crate) id: String,
+        /// The token of the sender.
+        pub(crate) by: String,
+        #[serde(with = "meson_core::json")]
+        pub(crate) values: BTreeMap<String, Value>,
+        #[serde(default)]
+        pub(crate) owner: Owner,
+    } -> u64 as SignalSent;
+}
+
+impl ShardCall for SendSignal {
+    const ACTION: &'static str = "send the signal";
+
+    async fn serve(self, leader: Leader) -> Result<u64, EngineError> {
+        let signal = Signal {
+            id: self.id,
+            by: self.by,
+            values: self.values,
+            audience: owners::read(&leader.node).await?.audience(&self.owner),
+            owner: Some(self.owner),
+        };
+        match leader.decide(Input::Signal(self.name, signal)).await? {
+            Reply::Signal(number) => Ok(number),
+            other => Err(unexpected(Self::ACTION, other)),
+        }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct SentSignal {
+    pub(crate) number: u64,
+    pub(crate) by: String,
+    #[serde(with = "meson_core::json")]
+    pub(crate) values: BTreeMap<String, Value>,
+    #[serde(default)]
+    pub(crate) audience: Audience,
+}
+
+shard_call! {
+    /// Reads signals after a number, the oldest first.
+    pub(crate) struct ReadSignals as Signals {
+        pub(crate) name: String,
+        pub(crate) after: u64,
+    } -> Vec<SentSignal>;
+}
+
+impl ShardCall for ReadSignals {
+    const ACTION: &'static str = "read signals";
+
+    async fn serve(self, leader: Leader) -> Result<Vec<SentSignal>, EngineError> {
+        let reader = leader.read().await?;
+        let after = entry_name(&self.name, self.after);
+        let page = reader.entries(&format!("{}/", self.name), Some(&after), PAGE)?;
+        let sent = |signal: Stored<Signal>| SentSignal {
+            number: number_of(&signal.name),
+            by: signal.value.by,
+            values: signal.value.values,
+            audience: signal.value.audience,
+        };
+        Ok(page.into_iter().map(sent).collect())
+    }
+}

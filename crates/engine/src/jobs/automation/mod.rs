@@ -1,0 +1,69 @@
+//! Carries out the decisions of [`meson_core::automation`], on the leader of each shard.
+//!
+//! ```text
+//!   Leader::decide ──► inbox ─┐                              ┌──► replies
+//!   timers ───────────────────┼──► decide ──► one commit ────┼──► timers
+//!   answers ──────────────────┘                              └──► questions ──► other shards, targets
+//! ```
+//!
+//! * [`driver`]: the loop. It is the only writer of these entries. [`agenda`]: its timers. [`store`]: what it reads.
+//! * [`schedules`], [`triggers`], [`limits`], [`notifications`], [`outbox`]: answer the questions of the feature with
+//!   the same name. They decide nothing.
+//! * [`workflows`]: calls that change registered workflows.
+//!
+//! May import [`runs`](crate::runs) and the layers below it.
+
+mod agenda;
+mod driver;
+mod limits;
+pub(crate) mod notifications;
+mod outbox;
+mod schedules;
+mod store;
+mod triggers;
+pub(crate) mod workflows;
+
+use meson_core::automation::{Answer, Question, Subject};
+
+use crate::foundation::error::EngineError;
+use crate::routing::{Leader, Node};
+
+/// Starts the drivers. They run until the engine shuts down.
+pub(crate) fn start(node: &Node) {
+    for shard in node.consensus().shards() {
+        let shard = shard.clone();
+        node.supervise("run schedules, triggers and limits", move |node| {
+            driver::run(node, shard.clone(), answer)
+        });
+    }
+}
+
+fn answer(leader: Leader, subject: Subject, question: Question) -> driver::Answering {
+    Box::pin(async move {
+        let (node, name) = (&leader.node, &subject.name);
+        Ok::<_, EngineError>(match question {
+            Question::ActiveRuns(times) => {
+                Answer::ActiveRuns(schedules::active(&leader, name, times).await?)
+            }
+            Question::News(shard, after) => {
+                Answer::News(shard, triggers::news(node, shard, after).await?)
+            }
+            Question::Event(cause, owner) => {
+                Answer::Event(Box::new(triggers::facts(node, &cause, owner).await?))
+            }
+            Question::GoneHolders(holders) => {
+                Answer::GoneHolders(limits::gone(node, name, holders).await)
+            }
+            Question::PreviousEnd(workflow, run, before) => {
+                Answer::PreviousEnd(notifications::previous_end(node, workflow, run, before).await)
+            }
+            Question::Notify(delivery) => {
+                Answer::Notified(notifications::send(&leader, name, &delivery).await?)
+            }
+            Question::Start(..) if node.options().is_drill => std::future::pending().await,
+            Question::Start(starts, receipt) => {
+                Answer::Started(receipt, outbox::start(&leader, &starts).await?)
+            }
+        })
+    })
+}

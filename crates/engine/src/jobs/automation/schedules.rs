@@ -1,0 +1,117 @@
+//! Finds the runs of a workflow for its nominal times.
+
+use std::collections::BTreeMap;
+
+use futures::future::try_join_all;
+use meson_core::automation::workflows::{FormerPlace, WorkflowEntry};
+use meson_core::definition::Definition;
+use meson_core::ids::RunId;
+use meson_core::units::Timestamp;
+use meson_protocol::api::RunSummary;
+
+use super::workflows::{Version, read_version};
+use crate::actors::control;
+use crate::foundation::error::EngineError;
+use crate::machine::Reader;
+use crate::routing::{Leader, Node};
+use crate::runs::ids::scheduled_run_id;
+
+/// A version of a workflow, with everything that the ids of its runs depend on.
+pub(super) struct Registered<'n> {
+    pub(super) node: &'n Node,
+    pub(super) version: Version,
+    former_places: Vec<FormerPlace>,
+}
+
+impl<'n> Registered<'n> {
+    /// Reads a version, by default the current one. `None`: it is deleted.
+    pub(super) async fn read(
+        leader: &'n Leader,
+        name: &str,
+        number: Option<u32>,
+    ) -> Result<Option<Self>, EngineError> {
+        let (node, reader) = (&leader.node, Reader::local(&leader.shard).await?);
+        let Some(workflow) = reader.entry::<WorkflowEntry>(name)?.map(|it| it.value) else {
+            return Ok(None);
+        };
+        let version = read_version(
+            &reader,
+            node.definitions(),
+            name,
+            number.unwrap_or(workflow.version),
+        )?;
+        let former_places = workflow.former_places;
+        Ok(version.map(|version| Self {
+            node,
+            version,
+            former_places,
+        }))
+    }
+
+    pub(super) async fn run_id(&self, time: Timestamp) -> Result<RunId, EngineError> {
+        let Definition {
+            name,
+            region,
+            replication,
+            ..
+        } = &*self.version.definition;
+        scheduled_run_id(self.node, name, (region, *replication), time).await
+    }
+
+    /// Returns false for a run of a file, whose author may have chosen the id.
+    pub(super) fn owns(&self, run: &RunSummary) -> bool {
+        run.version.is_some() && run.workflow == self.version.definition.name
+    }
+
+    async fn find(&self, id: &RunId) -> Result<Option<RunSummary>, EngineError> {
+        Ok(control::find(self.node, id)
+            .await?
+            .filter(|run| self.owns(run)))
+    }
+
+    /// Returns the run for a nominal time that a version with another region or replication has started.
+    pub(super) async fn find_former(
+        &self,
+        time: Timestamp,
+    ) -> Result<Option<RunSummary>, EngineError> {
+        let (name, present) = (&self.version.definition.name, self.run_id(time).await?);
+        for place in self.former_places.iter().filter(|it| time <= it.until) {
+            let id =
+                scheduled_run_id(self.node, name, (&place.region, place.replication), time).await?;
+            if id != present
+                && let Some(run) = self.find(&id).await?
+            {
+                return Ok(Some(run));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the run for a nominal time, if it has not ended.
+    pub(super) async fn find_active(&self, time: Timestamp) -> Result<Option<RunId>, EngineError> {
+        let run = match self.find(&self.run_id(time).await?).await? {
+            Some(run) => Some(run),
+            // The workflow may have left the region because it is down. Then the schedule must go on.
+            None => self.find_former(time).await.ok().flatten(),
+        };
+        Ok(run
+            .filter(|run| run.finished_at.is_none())
+            .map(|run| run.id))
+    }
+}
+
+pub(super) async fn active(
+    leader: &Leader,
+    workflow: &str,
+    times: Vec<Timestamp>,
+) -> Result<BTreeMap<Timestamp, bool>, EngineError> {
+    let workflow = &Registered::read(leader, workflow, None).await?;
+    let found = times.into_iter().map(|time| async move {
+        let run = match workflow {
+            Some(workflow) => workflow.find_active(time).await?,
+            None => None,
+        };
+        Ok::<_, EngineError>((time, run.is_some()))
+    });
+    Ok(try_join_all(found).await?.into_iter().collect())
+}

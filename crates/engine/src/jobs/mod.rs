@@ -1,0 +1,6 @@
+//! Background jobs.
+
+pub(crate) mod automation;
+pub(crate) mod reshape;
+pub(crate) mod retention;
+pub(crate) mod traces;

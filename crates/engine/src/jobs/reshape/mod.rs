@@ -1,0 +1,36 @@
+//! Changes the shape of the cluster. [`shape`](crate::cluster::shape) plans the moves.
+//!
+//! ```text
+//!   operator ──► requests ──► Change in the topology ──► driver ──► one move after the other ──► leaders of shards
+//!                                       ▲                  │
+//!                                       └──── progress ────┘
+//! ```
+//!
+//! Requests and driver run on the leader of the shard with the topology. The driver keeps nothing that the next leader cannot
+//! derive from the change and the present replicas.
+//!
+//! * [`requests`]: begins, shows and cancels a change.
+//! * [`driver`]: carries it out. [`members`]: the calls to the leaders of shards.
+//! * [`erasure`]: deletes the data of the replicas that this node has lost.
+//!
+//! May import [`runs`](crate::runs) and the layers below it.
+
+mod driver;
+mod erasure;
+pub(crate) mod members;
+pub(crate) mod requests;
+
+use crate::catalog::topology::Committed;
+use crate::foundation::layout::ShardKey;
+use crate::routing::Node;
+
+/// Starts the driver and the erasure. They run until the engine shuts down.
+pub(crate) fn start(node: &Node) {
+    node.supervise("erase removed replicas", erasure::run);
+    if let Some(shard) = node.shard_at(&ShardKey::cluster()) {
+        node.supervise("change the shape of the cluster", move |node| {
+            let shard = shard.clone();
+            async move { node.while_leading(&shard, driver::lead).await }
+        });
+    }
+}

@@ -1,0 +1,196 @@
+//! Begins, shows and cancels a change of the shape.
+
+use meson_consensus::{Member, Members, NodeId};
+use meson_core::version::ClusterVersion;
+use meson_protocol::api::{ClusterShape, ShapeMember, ShapePlan};
+
+use super::{Committed, members};
+use crate::cluster::monitor;
+use crate::cluster::shape::{Present, check_members, moves, warnings};
+use crate::foundation::error::EngineError;
+use crate::foundation::topology::{Change, Topology};
+use crate::machine::require;
+use crate::routing::{Leader, ShardCall, shard_call};
+
+/// Returns the error for a request that must wait for a change.
+pub(crate) fn in_progress(action: &'static str, change: &Change) -> EngineError {
+    EngineError::BadInput {
+        action,
+        reason: format!(
+            "another change is in progress ({})",
+            change.progress.current
+        ),
+        remedy: "wait for its end, or run `mesonctl cluster cancel`".to_owned(),
+    }
+}
+
+fn from_shape(listed: ShapeMember) -> (NodeId, Member) {
+    let member = Member {
+        addr: listed.addr,
+        http: listed.http,
+        region: listed.region,
+        zone: listed.zone,
+    };
+    (NodeId::new(listed.id), member)
+}
+
+pub(crate) fn to_shape(members: Members) -> Vec<ShapeMember> {
+    let listed = |(
+        node,
+        Member {
+            addr,
+            http,
+            region,
+            zone,
+        },
+    ): (NodeId, Member)| ShapeMember {
+        id: node.get(),
+        addr,
+        http,
+        region,
+        zone,
+    };
+    members.into_iter().map(listed).collect()
+}
+
+shard_call! {
+    /// Plans a change, and begins it. A repetition returns the moves that are left.
+    pub(crate) struct Reshape {
+        pub(crate) shape: ClusterShape,
+        pub(crate) dry_run: bool,
+        pub(crate) unconfine: bool,
+    } -> ShapePlan;
+}
+
+impl ShardCall for Reshape {
+    const ACTION: &'static str = "change the shape of the cluster";
+
+    async fn serve(self, leader: Leader) -> Result<ShapePlan, EngineError> {
+        let node = &leader.node;
+        // New shards begin with the newest version.
+        require(
+            &leader.shard,
+            ClusterVersion::V4.max(node.options().newest_version),
+        )
+        .await?;
+        let committed = Committed::read(&leader).await?;
+        let (topology, shards) = (&committed.topology, &members::of_all_shards(node).await?);
+        let present = Present { topology, shards };
+        let ClusterShape {
+            members,
+            mut groups,
+        } = self.shape;
+        let members = match &topology.change {
+            Some(change) if members.is_empty() => change.members.clone(),
+            // The only node of a cluster may have no address.
+            _ if members.is_empty() || members == to_shape(present.members()) => present.members(),
+            _ => check_members(members.into_iter().map(from_shape))?,
+        };
+        if groups.is_empty() {
+            groups = topology.widest().groups().to_vec();
+        }
+        let mut change = match &topology.change {
+            Some(same) if same.members == members && same.layout.groups() == groups => same.clone(),
+            Some(other) => return Err(in_progress(Self::ACTION, other)),
+            None => {
+                let up = monitor::reachable_nodes(node).await;
+                let is_up = |it| up.contains(&it) || node.is_up(it);
+                present.plan(members, groups, is_up, node.now(), || node.random())?
+            }
+        };
+        let problem = topology.confined.problem(&change.layout, &change.members);
+        if let Some(reason) = problem.filter(|_| !self.unconfine && topology.change.is_none()) {
+            let remedy = "keep its replicas there; if this data may leave, add `--unconfine` to `mesonctl cluster apply`".to_owned();
+            return Err(EngineError::BadInput {
+                action: Self::ACTION,
+                reason,
+                remedy,
+            });
+        }
+        let left = moves(present, &change, |it| node.is_up(it));
+        let plan = ShapePlan {
+            change: (!self.dry_run && !left.is_empty()).then_some(change.progress.id),
+            moves: left.iter().map(ToString::to_string).collect(),
+            warnings: warnings(&change),
+        };
+        if plan.change.is_some() && topology.change.is_none() {
+            change.progress.moves = left.len();
+            change.progress.current.clone_from(&plan.moves[0]);
+            let next = Topology {
+                change: Some(change),
+                ..topology.clone()
+            };
+            committed.replace(next).await?;
+        }
+        Ok(plan)
+    }
+}
+
+shard_call! {
+    /// Returns the topology and the members, with each change that was committed before.
+    pub(crate) struct ReadShape {} -> (Topology, Members);
+}
+
+impl ShardCall for ReadShape {
+    const ACTION: &'static str = "read the shape of the cluster";
+
+    async fn serve(self, leader: Leader) -> Result<Self::Reply, EngineError> {
+        let stored = Topology::stored(&leader.read().await?)?;
+        let own = Topology::clone(&leader.node.topology());
+        let topology = stored
+            .map(|it| it.1)
+            .filter(|it| it.revision > own.revision)
+            .unwrap_or(own);
+        let mut members = leader.node.consensus().members().borrow().clone();
+        members.extend(leader.shard.members());
+        members.retain(|node, _| !topology.removed.contains(node));
+        Ok((topology, members))
+    }
+}
+
+shard_call! {
+    /// Ends a change. Its finished moves stay.
+    pub(crate) struct CancelReshape {};
+}
+
+impl ShardCall for CancelReshape {
+    const ACTION: &'static str = "cancel the change";
+
+    async fn serve(self, leader: Leader) -> Result<(), EngineError> {
+        let committed = Committed::read(&leader).await?;
+        let mut next = committed.topology.clone();
+        match next.change.take() {
+            None => Ok(()),
+            Some(change) if change.is_creating => Err(EngineError::BadInput {
+                action: Self::ACTION,
+                reason: "the nodes are creating new shards".to_owned(),
+                remedy: "start the nodes that are down, and the change ends by itself".to_owned(),
+            }),
+            Some(change) => {
+                // Those that have left the shard of the cluster have left all shards.
+                let members = leader.shard.members();
+                next.removed
+                    .extend(change.leaving.iter().filter(|it| !members.contains_key(it)));
+                committed.replace(next).await.map(drop)
+            }
+        }
+    }
+}
+
+shard_call! {
+    /// Records that a node has left all shards.
+    pub(crate) struct Forget {
+        pub(crate) node: NodeId,
+    };
+}
+
+impl ShardCall for Forget {
+    const ACTION: &'static str = "record the removal of the node";
+
+    async fn serve(self, leader: Leader) -> Result<(), EngineError> {
+        let committed = Committed::read(&leader).await?;
+        let mut next = committed.topology.clone();
+        next.removed.insert(self.node);
+        committed.replace(next).await.map(drop)
+    }
+}

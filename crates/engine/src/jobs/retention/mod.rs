@@ -1,0 +1,176 @@
+//! Deletes expired runs and unused data, from the replicated state and from the object store.
+//!
+//! ```text
+//!   every few minutes, for each shard led here:
+//!     [`runs`]    index of ended runs ──► Delete command ──► logs in the store ──► mark of the deletion
+//!     [`sweep`]   skips the parts of this index without expired runs
+//!     [`owners`]  once after the upgrade: artifacts get their owners
+//!   once a day, on the leader of the first shard:
+//!     [`search`]  digests in all shards ──► unused definitions, bundles, blobs and artifacts
+//!   every minute, on the same leader:
+//!     [`checkpoints`]  replaced checkpoints, except those of [`backups`] ──► [`freeing`], which decides with a [`survey`]
+//!   after the end of an attempt:
+//!     [`logs`]    merges the parts of its log, or marks it as incomplete
+//! ```
+//!
+//! Nothing is deleted in the store of another cluster: see [`ownership`].
+//!
+//! Only leaders delete state. A Delete command contains the state in which the leader saw the
+//! object, and the state machine deletes the object only if it is still in this state. So a command
+//! may be repeated, and may come from an old leader. After a crash, the next round continues: it
+//! starts from marks in the replicated state.
+//!
+//! May import all layers except [`service`](crate::service).
+
+pub(crate) mod backups;
+mod checkpoints;
+pub(crate) mod freeing;
+mod logs;
+mod owners;
+pub(crate) mod ownership;
+mod runs;
+mod search;
+mod survey;
+mod sweep;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use meson_consensus::Shard;
+use meson_core::units::Timestamp;
+use meson_core::version::ClusterVersion;
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+
+use self::runs::LastSweep;
+pub(crate) use self::runs::{Delete, DeleteRun, active_parent};
+pub(crate) use self::search::IsIdle;
+use crate::catalog::results;
+use crate::cluster::Cluster;
+use crate::foundation::error::EngineError;
+use crate::foundation::layout::ShardKey;
+use crate::machine::{Deleted, Deletion, Reader, require};
+use crate::routing::{Leader, Node, ShardCall};
+
+/// The first search starts this long after this node became the leader. Before that, a step that
+/// ended while there was no leader may have uploaded blobs that the run does not refer to yet.
+const FIRST_SEARCH: Duration = Duration::from_secs(3_600);
+
+/// Starts the tasks of this module. They run until the engine shuts down.
+pub(crate) fn start(node: &Node) {
+    let receivers = node.cleanup().take_receivers();
+    if let (Some((ended, short)), Some(stores)) = (receivers, &node.options().stores) {
+        let (store, ended) = (stores.clone(), Arc::new(Mutex::new(ended)));
+        node.supervise("merge logs", move |node| {
+            logs::merge(node, store.clone(), Arc::clone(&ended))
+        });
+        let (store, short) = (stores.clone(), Arc::new(Mutex::new(short)));
+        node.supervise("mark incomplete logs", move |node| {
+            logs::mark(node, store.clone(), Arc::clone(&short))
+        });
+    }
+    node.supervise("delete expired and unused data", run);
+    node.supervise("free replaced checkpoints", checkpoints::run);
+}
+
+async fn run(node: Node) {
+    let retention = node.options().retention;
+    let mut interval = tokio::time::interval(retention.every);
+    interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut search_at = None;
+    let shards = node.consensus().shards().to_vec();
+    let mut sweeps = vec![LastSweep::default(); shards.len()];
+    loop {
+        let is_interval = tokio::select! {
+            () = node.closed() => return,
+            _ = interval.tick() => true,
+            () = node.cleanup().next_work() => false,
+        };
+        if let Some(problem) = is_interval.then(|| node.disk().problem()).flatten() {
+            tracing::warn!("{problem}");
+        }
+        let mut deletions = Vec::new();
+        for (shard, last) in shards.iter().zip(&mut sweeps) {
+            deletions.push(delete(node.clone(), shard.clone(), is_interval, last));
+        }
+        join_all(deletions).await;
+        let searches = match node.shard_at(&ShardKey::cluster()) {
+            Some(shard) if shard.leadership().borrow().local => {
+                require(&shard, ClusterVersion::V2).await.is_ok()
+            }
+            _ => false,
+        };
+        if !searches {
+            search_at = None;
+            continue;
+        }
+        let first = FIRST_SEARCH.min(retention.search_every);
+        let at = *search_at.get_or_insert_with(|| Instant::now() + first);
+        if Instant::now() >= at {
+            search_at = Some(Instant::now() + retention.search_every);
+            if let Err(error) = search::run(&node).await {
+                tracing::warn!(%error, "cannot delete unused data, trying again later");
+                search_at = Some(Instant::now() + retention.every);
+            }
+        }
+    }
+}
+
+/// Deletes old runs, and with `is_interval` unused results and profiles, if this node leads the shard.
+async fn delete(node: Node, shard: Shard, is_interval: bool, last: &mut LastSweep) {
+    // Release 0.1 has no deletions, so during an upgrade nothing is deleted.
+    if !shard.leadership().borrow().local || require(&shard, ClusterVersion::V2).await.is_err() {
+        return;
+    }
+    if let Err(error) = runs::delete(&node, &shard, is_interval, last).await {
+        tracing::warn!(shard = %shard.id(), %error, "cannot delete old runs, trying again later");
+    }
+    if is_interval && let Err(error) = results::delete_unused(&node, &shard).await {
+        tracing::warn!(shard = %shard.id(), %error, "cannot delete unused results, trying again later");
+    }
+    let Some(leader) = Leader::here(&node, &shard) else {
+        return;
+    };
+    if is_interval && let Err(error) = delete_profiles(&leader).await {
+        tracing::warn!(shard = %shard.id(), %error, "cannot delete unused profiles, trying again later");
+    }
+    let restorable = earliest_now(&node).before(node.options().retention.idle_blobs);
+    if is_interval && let Err(error) = backups::release(&leader, restorable).await {
+        tracing::warn!(shard = %shard.id(), %error, "cannot release the checkpoints of old backups, trying again later");
+    }
+    if let Err(error) = owners::assign(&leader).await {
+        tracing::warn!(shard = %shard.id(), %error, "cannot give artifacts their owners, trying again later");
+    }
+}
+
+/// Deletes the profiles of steps that have not run for as long as artifacts are kept.
+async fn delete_profiles(leader: &Leader) -> Result<(), EngineError> {
+    let Some(retention) = leader.node.options().retention.artifacts else {
+        return Ok(());
+    };
+    let before = earliest_now(&leader.node).before(retention);
+    let mut is_left = Reader::local(&leader.shard)
+        .await?
+        .has_profiles_before(before)?;
+    while is_left {
+        let call = Delete(vec![Deletion::Profiles { before }]);
+        is_left = call.serve(leader.clone()).await? == [Deleted::Part];
+    }
+    Ok(())
+}
+
+/// Returns the time of the slowest clock in the cluster. So a clock that is ahead does not delete
+/// data too early.
+fn earliest_now(cluster: &Cluster) -> Timestamp {
+    let members = cluster.consensus().members();
+    let behind = members
+        .borrow()
+        .keys()
+        .filter_map(|member| cluster.peer_table().get(*member))
+        .map(|peer| peer.clock_ahead_ms)
+        .min()
+        .unwrap_or(0)
+        .min(0);
+    Timestamp(cluster.now().0.saturating_sub(behind.unsigned_abs()))
+}

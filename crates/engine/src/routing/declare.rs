@@ -1,0 +1,52 @@
+//! Declares calls to shard leaders.
+
+/// Declares a call with its arguments and its reply, and registers it for requests of other coordinators.
+///
+/// ```text
+/// shard_call! {
+///     /// Checks whether a bundle is stored.
+///     pub(crate) struct HasBundle {
+///         pub(crate) digest: String,
+///     } -> bool;
+/// }
+/// ```
+///
+/// A call without `->` returns nothing. In messages, a call has the name of its struct, and a reply has the name of
+/// its call. Released names must stay, so `as` sets other ones: `struct ChangeRun as Tell`, `-> Vec<String> as GangHosts`.
+macro_rules! shard_call {
+    ($(#[$meta:meta])* $vis:vis struct $Call:ident $(as $Name:ident)? { $($fields:tt)* } $($reply:tt)+) => {
+        $(#[$meta])*
+        #[derive(Debug, Clone, serde::Serialize, serde::Deserialize)]
+        $vis struct $Call { $($fields)* }
+
+        shard_call!(@declare $Call [$($Name)? $Call] $($reply)+);
+    };
+    ($(#[$meta:meta])* $vis:vis struct $Call:ident $(as $Name:ident)? ($($fields:tt)*) $($reply:tt)+) => {
+        $(#[$meta])*
+        #[derive(Debug, Clone, serde::Serialize, serde::Deserialize)]
+        $vis struct $Call($($fields)*);
+
+        shard_call!(@declare $Call [$($Name)? $Call] $($reply)+);
+    };
+    // The first name in the brackets counts.
+    (@declare $Call:ident [$Name:ident $($Other:ident)?];) => {
+        shard_call!(@register $Call, $Name, (), $crate::routing::DONE);
+    };
+    (@declare $Call:ident [$Name:ident $($Other:ident)?] -> $Reply:ty;) => {
+        shard_call!(@register $Call, $Name, $Reply, stringify!($Name));
+    };
+    (@declare $Call:ident [$Name:ident $($Other:ident)?] -> $Reply:ty as $ReplyName:ident;) => {
+        shard_call!(@register $Call, $Name, $Reply, stringify!($ReplyName));
+    };
+    (@register $Call:ident, $Name:ident, $Reply:ty, $reply_name:expr) => {
+        impl $crate::routing::Declared for $Call {
+            type Reply = $Reply;
+            const NAME: &'static str = stringify!($Name);
+            const REPLY_NAME: &'static str = $reply_name;
+        }
+
+        inventory::submit!($crate::routing::Handler::of::<$Call>());
+    };
+}
+
+pub(crate) use shard_call;
