@@ -36,7 +36,6 @@ mod service;
 #[cfg(test)]
 mod stored_tests;
 
-pub use actors::calls::attempts::AttemptAccess;
 pub use catalog::owners::OwnerChange;
 pub use cluster::recovery::{Remedy, Survey};
 pub use cluster::shape::{check_groups, check_members};
@@ -52,6 +51,7 @@ pub use foundation::topology::Topology;
 pub use foundation::{clock, error, metrics, options};
 pub use jobs::retention::ownership::StoredState;
 pub use machine::ShardMachine;
+pub use runs::attempts::AttemptAccess;
 /// The pure state machine of an attempt, for simulations.
 pub mod step {
     pub use crate::actors::step::{Action, Event, StepState};

@@ -4,6 +4,7 @@ pub(crate) mod calls;
 pub(crate) mod cleanup;
 pub(crate) mod control;
 pub(crate) mod guardian;
+mod messages;
 pub(crate) mod progress;
 pub(crate) mod run;
 pub(crate) mod step;

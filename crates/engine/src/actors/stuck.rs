@@ -15,14 +15,11 @@ use meson_consensus::{Shard, Term};
 use meson_core::ids::RunId;
 use meson_core::run::{RunState, abandon};
 
-use super::guardian::StuckCleared;
+use super::messages::StuckCleared;
 use crate::foundation::error::EngineError;
 use crate::jobs::traces;
 use crate::machine::{self, Command, Reader, Response, Stuck};
 use crate::routing::Node;
-
-/// The state of a stuck run in the API.
-pub(crate) const STATE: &str = "stuck";
 
 /// Marks a run as stuck. Returns false if the run has ended.
 pub(super) async fn mark(

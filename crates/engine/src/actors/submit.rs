@@ -1,27 +1,24 @@
 //! Creates runs, for users and for steps that run another workflow.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use meson_core::automation::schedules::BY_SCHEDULE;
-use meson_core::definition::{Automation, Definition, NodeKind, StepKind};
-use meson_core::ids::{NodeId, RunId, TaskId};
-use meson_core::owner::Owner;
+use meson_core::definition::{Automation, StepKind};
+use meson_core::ids::{NodeId, RunId};
 use meson_core::params::{ParamError, bind};
-use meson_core::run::{Origin, Plan, RunCode, RunHeader};
+use meson_core::run::{Plan, RunHeader};
 use meson_core::units::Timestamp;
 use meson_core::version::ClusterVersion;
-use serde_json::Value;
 
-use super::guardian::ActorMissing;
-use crate::admission::residency;
+use super::messages::{ActorMissing, RunCreated};
+use crate::admission::{Submission, accept, residency};
 use crate::catalog::copies::{Copier, files_in, files_in_json};
 use crate::catalog::{bundles, profiles, secrets, signals};
 use crate::foundation::error::{EngineError, similar};
 use crate::foundation::layout::ShardKey;
-use crate::machine::{Command, Response, digest_of, digests_in, require, to_bytes, version_of};
+use crate::machine::{Command, Response, digests_in, require, version_of};
 use crate::routing::{Leader, Node, ShardCall, shard_call};
 use crate::runs::earlier;
 use crate::runs::ids::generate_id;
@@ -32,60 +29,6 @@ const ID_ATTEMPTS: usize = 3;
 const MAX_CODE_BYTES: usize = 64 << 10;
 /// A submission waits this long for the second copies of its files.
 const COPY_WITHIN: Duration = Duration::from_secs(600);
-
-/// A run to create.
-#[derive(Clone)]
-pub(crate) struct Submission {
-    /// `None`: an id is generated.
-    pub(crate) id: Option<RunId>,
-    /// For the id of a key or a nominal time: the [`generation`](crate::runs::ids::generation) before it was derived.
-    pub(crate) generation: Option<usize>,
-    pub(crate) definition: Definition,
-    pub(crate) params: BTreeMap<String, Value>,
-    /// Digest of the bundle.
-    pub(crate) bundle: Option<String>,
-    /// Whether steps run even if their artifacts exist.
-    pub(crate) force: bool,
-    /// `None`: the owner from the definition.
-    pub(crate) owner: Option<Owner>,
-    /// The attempt that runs this workflow as its step.
-    pub(crate) parent: Option<TaskId>,
-    /// The version of the registered workflow.
-    pub(crate) version: Option<u32>,
-    pub(crate) tags: BTreeMap<String, String>,
-    /// The time of the schedule.
-    pub(crate) scheduled_at: Option<Timestamp>,
-    /// What starts the run: `schedule`, a trigger, or the name of a token.
-    pub(crate) started_by: Option<String>,
-    /// Names of steps before which the run pauses.
-    pub(crate) pause_before: Vec<String>,
-    /// The run whose work it takes over.
-    pub(crate) from: Option<Box<Origin>>,
-    pub(crate) code: RunCode,
-}
-
-impl Submission {
-    /// Returns a submission with default settings.
-    pub(crate) fn new(definition: Definition) -> Self {
-        Self {
-            id: None,
-            generation: None,
-            definition,
-            params: BTreeMap::new(),
-            bundle: None,
-            force: false,
-            owner: None,
-            parent: None,
-            version: None,
-            tags: BTreeMap::new(),
-            scheduled_at: None,
-            started_by: None,
-            pause_before: Vec::new(),
-            from: None,
-            code: RunCode::new(),
-        }
-    }
-}
 
 /// Creates a run and returns its id. When this returns, the run is durable. A repeated submission
 /// with the same id has no effect and returns the same result.
@@ -145,7 +88,7 @@ async fn create(node: &Node, submission: Submission) -> Result<RunId, EngineErro
         },
     })?;
     let breakpoints = breakpoints(&plan, &pause_before)?;
-    check_bundle(node, bundle.as_deref()).await?;
+    bundles::check(node, bundle.as_deref()).await?;
     let run_owner = owner.as_ref().unwrap_or(&definition.owner);
     secrets::check(node, definition, run_owner).await?;
     if let Some(origin) = from.as_mut().filter(|_| parent.is_none()) {
@@ -252,108 +195,6 @@ fn breakpoints(plan: &Plan, names: &[String]) -> Result<Vec<NodeId>, EngineError
     names.iter().map(find).collect()
 }
 
-/// Fails if the bundle does not exist.
-pub(crate) async fn check_bundle(node: &Node, digest: Option<&str>) -> Result<(), EngineError> {
-    match digest {
-        Some(digest) if !bundles::exists(node, digest).await? => Err(EngineError::BundleNotFound {
-            digest: digest.to_owned(),
-        }),
-        _ => Ok(()),
-    }
-}
-
-/// Fails if a client has chosen the bundle of a called workflow. With a digest, it could read the files of a private owner.
-pub(crate) fn refuse_bundles(nodes: &[meson_core::definition::Node]) -> Result<(), EngineError> {
-    for node in nodes {
-        if let NodeKind::Step(step) = &node.kind
-            && let StepKind::Workflow {
-                definition, bundle, ..
-            } = &step.kind
-        {
-            if bundle.is_some() {
-                return Err(EngineError::Rejected {
-                    workflow: definition.name.clone(),
-                    problems: vec![format!(
-                        "step {}: only a coordinator can set `bundle`; remove it",
-                        step.name
-                    )],
-                });
-            }
-            refuse_bundles(&definition.nodes)?;
-        }
-    }
-    Ok(())
-}
-
-/// Checks a definition, and returns it as [`validate`] does. Below cluster version 3, it replaces its graphs.
-pub(crate) async fn accept(
-    node: &Node,
-    mut definition: Definition,
-) -> Result<(Bytes, String, Arc<Plan>), EngineError> {
-    refuse_bundles(&definition.nodes)?;
-    if definition.has_optional_params()
-        && let Some(shard) = node.shard_at(&ShardKey::cluster())
-    {
-        match require(&shard, ClusterVersion::V4).await {
-            // These parameters are then required, as in release 0.3.
-            Err(EngineError::ClusterVersion { .. }) => {
-                for param in &mut definition.params {
-                    param.optional = None;
-                }
-            }
-            other => other?,
-        }
-    }
-    let (bytes, digest, plan) = validate(node, definition)?;
-    let definition = plan.definition();
-    let problems = node.misplaced_steps(definition);
-    if !problems.is_empty() {
-        let workflow = definition.name.clone();
-        return Err(EngineError::Rejected { workflow, problems });
-    }
-    if definition.has_graphs()
-        && let Some(shard) = node.shard_at(&ShardKey::cluster())
-        && let Err(error) = require(&shard, ClusterVersion::V3).await
-    {
-        let is_old = matches!(error, EngineError::ClusterVersion { .. });
-        return match is_old.then(|| definition.without_graphs()) {
-            Some(definition) if !definition.has_graphs() => validate(node, definition),
-            _ => Err(error),
-        };
-    }
-    Ok((bytes, digest, plan))
-}
-
-/// Checks a definition. Returns it as bytes, with their digest, and as a plan. The plan is cached.
-fn validate(
-    node: &Node,
-    definition: Definition,
-) -> Result<(Bytes, String, Arc<Plan>), EngineError> {
-    let bytes = Bytes::from(to_bytes(&definition)?);
-    let limit = node.limits().definition_bytes;
-    if bytes.len() > limit {
-        return Err(EngineError::TooLarge {
-            what: "a definition",
-            bytes: bytes.len(),
-            limit,
-            remedy: "use a loop instead of many steps, and move long texts and lists into files",
-        });
-    }
-    let digest = digest_of(&bytes);
-    let definitions = node.definitions();
-    if let Some(plan) = definitions.cached(&digest) {
-        return Ok((bytes, digest, plan));
-    }
-    let workflow = definition.name.clone();
-    let plan = Plan::new(Arc::new(definition)).map_err(|problems| EngineError::Rejected {
-        workflow,
-        problems: problems.iter().map(ToString::to_string).collect(),
-    })?;
-    let plan = Arc::new(plan);
-    definitions.insert(&digest, Arc::clone(&plan));
-    Ok((bytes, digest, plan))
-}
-
 shard_call! {
     /// Stores a new run and starts its actor.
     pub(crate) struct CreateRun {
@@ -407,7 +248,7 @@ impl ShardCall for CreateRun {
                     .await
                     .filter(|_| response == Response::Done)
                 {
-                    let _ = actor.try_send(super::run::RunCreated(created_at));
+                    let _ = actor.try_send(RunCreated(created_at));
                 }
                 Ok(())
             }

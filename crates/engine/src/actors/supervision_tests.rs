@@ -11,8 +11,9 @@ use meson_core::run::{Input, RunHeader};
 use meson_core::units::Timestamp;
 use meson_protocol::api::{DeployWorkflow, StartRun};
 
-use super::guardian::{EnsureActor, PanicGuardian};
-use super::run::{GetSteps, LoseProposal, PanicRun, Report, RunActor};
+use super::guardian::PanicGuardian;
+use super::messages::{EnsureActor, GetSteps, Report};
+use super::run::{LoseProposal, PanicRun, RunActor};
 use super::step::{PanicStep, StepActor};
 use super::submit::CreateRun;
 use crate::flows::{child, for_each, noop, parallel, sequence, task, workflow};

@@ -53,6 +53,16 @@ pub(crate) async fn put(node: &Node, digest: &str, bytes: Bytes) -> Result<(), E
     Ok(())
 }
 
+/// Fails if the bundle does not exist.
+pub(crate) async fn check(node: &Node, digest: Option<&str>) -> Result<(), EngineError> {
+    match digest {
+        Some(digest) if !exists(node, digest).await? => Err(EngineError::BundleNotFound {
+            digest: digest.to_owned(),
+        }),
+        _ => Ok(()),
+    }
+}
+
 /// Returns whether a bundle is stored completely.
 pub(crate) async fn exists(node: &Node, digest: &str) -> Result<bool, EngineError> {
     Ok(is_in_shard(node, digest).await? || confined(node, digest).await?.is_some())

@@ -9,7 +9,6 @@ use meson_core::ids::RunId;
 use tokio::sync::mpsc::{self, Receiver, Sender};
 use tokio::sync::{Mutex, OwnedMutexGuard, oneshot};
 
-use super::Leader;
 use crate::foundation::error::EngineError;
 
 /// Requests in one inbox. Further senders wait.
@@ -30,7 +29,7 @@ type Inbox = (Sender<Request>, Arc<Mutex<Receiver<Request>>>);
 pub(crate) struct Inboxes(DashMap<ShardId, Inbox>);
 
 impl Inboxes {
-    fn of(&self, shard: ShardId) -> Inbox {
+    pub(super) fn of(&self, shard: ShardId) -> Inbox {
         let new = || {
             let (sender, receiver) = mpsc::channel(REQUESTS);
             (sender, Arc::new(Mutex::new(receiver)))
@@ -46,32 +45,6 @@ impl Inboxes {
     pub(crate) fn run_changed(&self, shard: ShardId, run: &RunId) {
         let (inbox, subject) = (self.of(shard).0, Kind::Watch.named(run.as_str()));
         tokio::spawn(async move { inbox.send(Request::Wake(subject)).await.is_ok() });
-    }
-}
-
-impl Leader {
-    /// Returns the reply to an input, after the commit of its decision.
-    pub(crate) async fn decide(&self, input: Input) -> Result<Reply, EngineError> {
-        let (caller, reply) = oneshot::channel();
-        let request = Request::Decide(self.term, Box::new(input), caller);
-        let inbox = self.node.inboxes().of(self.shard.id()).0;
-        let reply = async {
-            inbox.send(request).await.ok()?;
-            reply.await.ok()
-        };
-        let mut leadership = self.shard.leadership();
-        let reply = tokio::select! {
-            biased;
-            reply = reply => reply,
-            _ = leadership.wait_for(|now| !now.local || now.term != self.term) => None,
-            () = self.node.closed() => None,
-        };
-        reply.unwrap_or_else(|| {
-            Err(EngineError::Unavailable {
-                action: "change stored data",
-                reason: "the leader of the shard was interrupted".to_owned(),
-            })
-        })
     }
 }
 

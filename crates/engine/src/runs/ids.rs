@@ -11,7 +11,7 @@ use meson_core::units::{Duration, Timestamp};
 use meson_core::version::ClusterVersion;
 use sha2::{Digest, Sha256};
 
-use crate::actors::control;
+use super::summary;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::{ID_ALPHABET, Layout, ShardKey, TAG_BYTES};
 use crate::machine::{Change, Generation, version_of};
@@ -105,7 +105,7 @@ pub(crate) async fn run_id_for_key(
     if owner.is_default() {
         return Ok(shared);
     }
-    let found = control::find(node, &shared).await?;
+    let found = summary::find(node, &shared).await?;
     if found.is_some_and(|run| run.owner == *owner) {
         return Ok(shared);
     }
@@ -115,7 +115,7 @@ pub(crate) async fn run_id_for_key(
         None => ClusterVersion::NEWEST,
     };
     // Another coordinator may have seen version 3 earlier than this one.
-    let is_own = version >= ClusterVersion::V3 || control::find(node, &own).await?.is_some();
+    let is_own = version >= ClusterVersion::V3 || summary::find(node, &own).await?.is_some();
     Ok(if is_own { own } else { shared })
 }
 

@@ -17,12 +17,11 @@ use super::Engine;
 use super::data::artifact_view;
 use super::events::{cursor, read_cursor};
 use super::run_filter::{ParsedFilter, RunFilter};
-use crate::actors::control::RunInfo;
-use crate::actors::stuck;
 use crate::catalog::artifacts::ListArtifacts;
 use crate::foundation::error::{EngineError, ErrorKind};
 use crate::machine::{self, Reader};
 use crate::routing::{Leader, ShardCall, shard_call};
+use crate::runs::summary::{RunInfo, STUCK};
 
 /// Time limit for each shard with [`Coverage::Reachable`]. An election within a region is shorter.
 const REACHABLE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -359,7 +358,7 @@ fn unreadable_run(
     Ok(RunSummary {
         id: run.clone(),
         workflow: String::new(),
-        state: stuck::STATE.to_owned(),
+        state: STUCK.to_owned(),
         owner: "".into(),
         created_at: created.to_rfc3339(),
         started_at: Some(created.to_rfc3339()),

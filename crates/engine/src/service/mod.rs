@@ -85,11 +85,10 @@ pub use self::stream::{EventBatch, StreamEvent, Watched};
 pub use self::sweeps::{IterationFilter, MatrixRequest};
 pub use self::tokens::TokenError;
 use crate::actors::guardian;
-use crate::catalog::news;
 use crate::cluster::monitor;
 use crate::foundation::metrics::Metrics;
 use crate::foundation::options::EngineOptions;
-use crate::jobs::{retention, traces};
+use crate::jobs::{retention, signals, traces};
 use crate::pools::remote_broker;
 use crate::routing::Node;
 
@@ -136,7 +135,7 @@ impl Engine {
         });
         crate::jobs::reshape::start(&node);
         retention::start(&node);
-        news::start(&node);
+        signals::start(&node);
         traces::start(&node);
         crate::jobs::automation::start(&node);
         Self {

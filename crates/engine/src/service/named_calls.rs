@@ -8,10 +8,10 @@ use meson_core::ids::{RunId, TaskId};
 use meson_protocol::api::VersionDetail;
 
 use super::Engine;
-use crate::actors::control::{self, ReadParent};
-use crate::actors::submit::refuse_bundles;
+use crate::admission::refuse_bundles;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
+use crate::runs::summary::{self, ReadParent};
 
 /// The kinds of steps whose output is the value that a workflow function returns.
 const RETURNING: [&str; 2] = ["return", "dynamic"];
@@ -63,7 +63,7 @@ impl Engine {
             .split_once('@')
             .and_then(|(name, number)| Some((name, Some(number.parse().ok()?))))
             .unwrap_or((wanted, None));
-        let mut caller = control::find(&self.node, run).await?;
+        let mut caller = summary::find(&self.node, run).await?;
         let owner = self.owner_if_registered(name).await?;
         // The message is the same for the workflow of another owner, who may be private.
         if caller
@@ -92,7 +92,7 @@ impl Engine {
             };
             let parent = self.node.call(&ShardKey::run(&found.id), call).await?;
             caller = match parent.and_then(|it| it.parse::<TaskId>().ok()) {
-                Some(parent) => control::find(&self.node, &parent.run).await?,
+                Some(parent) => summary::find(&self.node, &parent.run).await?,
                 None => None,
             };
         }

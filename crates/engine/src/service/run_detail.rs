@@ -7,10 +7,10 @@ use meson_core::units::Timestamp;
 use meson_protocol::api::{LiveAttempt, RunDetail, UndeliveredNotification};
 
 use crate::actors::progress::Progress;
-use crate::actors::stuck;
 use crate::foundation::error::EngineError;
 use crate::machine::{Reader, Stuck};
 use crate::routing::Node;
+use crate::runs::summary::STUCK;
 
 /// Live attempts that are returned with a run. Further ones are in the lists of iterations.
 const MAX_LIVE: usize = 100;
@@ -46,7 +46,7 @@ pub(super) fn run_detail(
         run: run.to_string(),
     })?;
     if let Some(stuck) = stuck {
-        view.state = stuck::STATE.to_owned();
+        view.state = STUCK.to_owned();
         view.error = Some(stuck.reason);
     }
     let live = records
@@ -107,7 +107,7 @@ fn unreadable(run: &RunId, records: &dyn Records, stuck: &Stuck) -> view::RunVie
     view::RunView {
         id: run.to_string(),
         workflow,
-        state: stuck::STATE.to_owned(),
+        state: STUCK.to_owned(),
         params,
         owner,
         created_at: created_at.to_rfc3339(),

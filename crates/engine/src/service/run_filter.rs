@@ -6,9 +6,8 @@ use meson_core::units::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use crate::actors::control::RunInfo;
-use crate::actors::stuck;
 use crate::foundation::error::EngineError;
+use crate::runs::summary::{RunInfo, STUCK};
 
 /// The variables of [`RunFilter::condition`].
 const VARIABLES: [&str; 16] = [
@@ -78,7 +77,7 @@ impl ParsedFilter {
             RunState::Running.name(),
             RunState::QUEUED,
             RunStatus::PAUSED,
-            stuck::STATE,
+            STUCK,
         ];
         let is_active = |state: &str| active.contains(&state);
         let states = self.filter.state.as_deref().or_else(fixed);
@@ -103,7 +102,7 @@ impl ParsedFilter {
 
     /// Returns whether a run with damaged records is listed. A condition cannot be evaluated for it.
     pub(super) fn matches_unreadable(&self) -> bool {
-        self.condition.is_none() && self.matches_state("", stuck::STATE)
+        self.condition.is_none() && self.matches_state("", STUCK)
     }
 
     fn matches_state(&self, workflow: &str, state: &str) -> bool {

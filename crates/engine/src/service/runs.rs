@@ -17,14 +17,15 @@ use super::Engine;
 use super::events::event_view;
 use super::iterations::{parse_iteration, read_step};
 use super::run_detail::run_detail;
-use crate::actors::control::{self, ChangeRun, ReadSummary, ResumeRun};
-use crate::actors::stuck;
-use crate::actors::submit::{self, CreateRun, Submission};
+use crate::actors::control::{self, ChangeRun, ResumeRun};
+use crate::actors::submit::{self, CreateRun};
+use crate::admission::Submission;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::jobs::retention::{self, DeleteRun};
 use crate::routing::{Json, Leader, Node, ShardCall, shard_call};
 use crate::runs::ids;
+use crate::runs::summary::{ReadSummary, STUCK};
 
 /// The caller of a request that starts runs.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -203,7 +204,7 @@ impl Engine {
             state,
             remedy,
         };
-        if state == stuck::STATE {
+        if state == STUCK {
             if from.is_some() {
                 let remedy = "retry it without a step, or cancel it first";
                 return Err(wrong_state("retry a step of", state, remedy));

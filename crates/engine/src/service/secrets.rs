@@ -10,11 +10,11 @@ use meson_protocol::task::TaskSecrets;
 use meson_protocol::token::Secret;
 
 use super::Engine;
-use crate::actors::calls::attempts::{ReadUsedSecrets, UsedSecrets};
 use crate::catalog::secrets::{ListSecrets, PutSecret, ReadSealed, RemoveSecret, SecretEntry};
 use crate::foundation::error::{EngineError, check_name, similar};
 use crate::foundation::layout::ShardKey;
 use crate::routing::ShardCall;
+use crate::runs::attempts::{ReadUsedSecrets, UsedSecrets};
 
 /// Maximum size of a value, in bytes.
 const VALUE_BYTES: usize = 64 << 10;

@@ -14,14 +14,13 @@ use meson_protocol::calls::{Answer, Exchange};
 use meson_protocol::task::{ExecutorMessage, TrainingState};
 
 use super::Engine;
-use crate::actors::calls::attempts::{
-    AttemptAccess, JoinGang, MarkReport, ReadAccess, ReadPool, TellStep,
-};
+use crate::actors::calls::attempts::{JoinGang, MarkReport, TellStep};
 use crate::actors::calls::dynamic::CallSteps;
 use crate::actors::calls::training::Save;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::{digests_in, require};
+use crate::runs::attempts::{AttemptAccess, ReadAccess, ReadPool};
 
 impl Engine {
     /// Returns the URLs of the coordinators, in the order in which the executor of a task should try them.

@@ -19,15 +19,16 @@ use meson_protocol::api::{
 use super::Engine;
 use super::lists::Coverage;
 use super::runs::{Submitter, check_tags};
-use crate::actors::control::summary;
-use crate::actors::submit::{self, Submission};
-use crate::catalog::secrets;
+use crate::actors::submit;
+use crate::admission::{Submission, accept};
+use crate::catalog::{bundles, secrets};
 use crate::foundation::error::{EngineError, similar};
 use crate::foundation::layout::ShardKey;
 use crate::jobs::automation::workflows::{ChangeWorkflow, Deploy, RemoveWorkflow, read_version};
 use crate::machine::{Reader, Stored, require};
 use crate::routing::{Json, Leader, ShardCall, shard_call};
 use crate::runs::ids;
+use crate::runs::summary::summary;
 
 /// Number of runs that a list of workflows shows for each.
 const RECENT: usize = 10;
@@ -56,7 +57,7 @@ impl Engine {
         self.check_targets(&definition)?;
         let workflow = definition.name.clone();
         let homed = self.give_home(&mut definition).await?;
-        let (bytes, _, plan) = submit::accept(&self.node, definition).await?;
+        let (bytes, _, plan) = accept(&self.node, definition).await?;
         let definition = plan.definition();
         let schedule = definition.automation.schedule.as_ref();
         if let Some(shard) = self.node.shard_at(&ShardKey::cluster()) {
@@ -68,7 +69,7 @@ impl Engine {
         secrets::check(&self.node, definition, &owner.clone().unwrap_or_default()).await?;
         self.check_residency(definition, &owner.clone().unwrap_or_default())
             .await?;
-        submit::check_bundle(&self.node, bundle.as_deref()).await?;
+        bundles::check(&self.node, bundle.as_deref()).await?;
         let triggers = &definition.automation.triggers;
         let mut warnings = self.check_triggers(&workflow, triggers).await?;
         warnings.extend(

@@ -2,24 +2,20 @@
 
 use std::time::Duration;
 
-use meson_core::definition::{Callee, Definition, StepKind};
 use meson_core::ids::{Instance, TaskId};
-use meson_core::run::Input;
 use meson_core::run::calls::{Page, page};
-use meson_core::run::journal::{self, Request};
 use meson_core::run::record::StepPhase;
+use meson_core::run::{Input, journal};
 use meson_core::units::Timestamp;
 use meson_protocol::calls::Exchange;
 use tokio::time::Instant;
 
-use super::attempts::StepOf;
 use crate::actors::control::ChangeRun;
-use crate::admission::residency;
-use crate::catalog::copies::{Copier, files_in};
-use crate::catalog::secrets;
+use crate::admission::dynamic::admit;
 use crate::foundation::error::EngineError;
 use crate::machine::Reader;
-use crate::routing::{Leader, Node, ShardCall, shard_call};
+use crate::routing::{Leader, ShardCall, shard_call};
+use crate::runs::attempts::StepOf;
 
 /// Executors wait ten seconds for an answer.
 const LONGEST_WAIT: Duration = Duration::from_secs(5);
@@ -111,52 +107,4 @@ impl CallSteps {
             ))
         }))
     }
-}
-
-/// Does for a request what a submission does for a definition and its parameters.
-async fn admit(node: &Node, step: &StepOf, mut request: Request) -> Result<Request, EngineError> {
-    match &mut request {
-        Request::Define { callee, .. } => admit_callee(node, step, callee).await?,
-        Request::Start { arguments, .. } => {
-            if let Some(copier) = Copier::of(node, step.plan.definition(), &step.header) {
-                copier
-                    .copy_within(&files_in(arguments), node.timing().call / 2)
-                    .await?;
-            }
-        }
-        Request::Suspend { .. } | Request::Raise(_) => {}
-    }
-    Ok(request)
-}
-
-async fn admit_callee(node: &Node, step: &StepOf, callee: &mut Callee) -> Result<(), EngineError> {
-    let header = &step.header;
-    // These checks read only the steps. The run checks the tree.
-    let mut definition = Definition {
-        nodes: std::mem::take(&mut callee.nodes),
-        ..Definition::clone(step.plan.definition())
-    };
-    let mut problems = node.misplaced_steps(&definition);
-    let mut open = vec![&definition];
-    while let Some(next) = open.pop() {
-        for (_, step) in next.steps() {
-            if *step.owner_or(&header.owner) != header.owner {
-                problems.push(format!("step {} has another owner than the run, whose function has no token for that; remove `owner`", step.name));
-            }
-            if let StepKind::Workflow { definition, .. } = &step.kind {
-                open.push(definition);
-            }
-        }
-    }
-    if !problems.is_empty() {
-        return Err(EngineError::Rejected {
-            workflow: definition.name,
-            problems,
-        });
-    }
-    residency::confine(node, &mut definition, &header.owner)?;
-    residency::check(node, &definition, &header.id)?;
-    secrets::check(node, &definition, &header.owner).await?;
-    callee.nodes = definition.nodes;
-    Ok(())
 }

@@ -4,7 +4,7 @@ use meson_core::ids::RunId;
 use meson_core::run::{Record, RecordKey, Records, SelectError};
 
 use crate::actors::control::send_to_actor;
-use crate::actors::run::RetrySelected;
+use crate::actors::messages::RetrySelected;
 use crate::foundation::error::EngineError;
 use crate::machine::Reader;
 use crate::routing::{Leader, ShardCall, shard_call};

@@ -6,11 +6,11 @@ use meson_core::ids::{IterPath, RunId, TaskId};
 use meson_core::run::StepState;
 use meson_protocol::heartbeat::{Heartbeat, Instruction, RunStacks};
 
-use super::attempts::StepOf;
-use crate::actors::run::GetSteps;
+use crate::actors::messages::GetSteps;
 use crate::actors::step::{Beat, GetStacks, StepActor};
 use crate::foundation::error::EngineError;
 use crate::routing::{Leader, ShardCall, shard_call};
+use crate::runs::attempts::StepOf;
 
 /// The most tasks in one reply.
 const MAX_TASKS: usize = 64;

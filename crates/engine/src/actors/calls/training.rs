@@ -8,13 +8,13 @@ use meson_core::search::{Logged, Score};
 use meson_core::version::ClusterVersion;
 use meson_protocol::task::TrainingState;
 
-use super::attempts::StepOf;
 use crate::actors::control::ChangeRun;
 use crate::actors::step::{DescribeGang, GangState};
 use crate::catalog::copies::Copier;
 use crate::foundation::error::EngineError;
 use crate::machine::require;
 use crate::routing::{Leader, ShardCall, shard_call};
+use crate::runs::attempts::StepOf;
 
 shard_call! {
     /// See [`Input::Saved`]. Needs cluster version 3.

@@ -12,13 +12,13 @@ use meson_core::version::ClusterVersion;
 use tracing::error;
 
 use super::{Guardian, step_down};
-use crate::actors::calls::attempts::IsWanted;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::foundation::topology::Topology;
 use crate::machine::{self, Command, Reader, Response};
 use crate::pools::LocalBroker;
 use crate::routing::{Leader, Node, ShardCall, shard_call};
+use crate::runs::attempts::IsWanted;
 
 /// The pause between two attempts to start a broker doubles this many times: from 50 ms to 100 s.
 const PAUSE_DOUBLINGS: u32 = 11;

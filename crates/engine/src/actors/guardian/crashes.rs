@@ -13,6 +13,7 @@ use meson_core::units::Timestamp;
 use tracing::{error, info, warn};
 
 use super::Guardian;
+use crate::actors::messages::StuckCleared;
 use crate::actors::stuck;
 use crate::foundation::metrics::Metrics;
 use crate::machine::Stuck;
@@ -32,15 +33,6 @@ pub(super) struct ActorCrashed {
     pub(super) term: Term,
     pub(super) run: RunId,
     pub(super) reason: String,
-}
-
-/// A run is no longer stuck: it was resumed or has ended.
-#[derive(Debug, Clone, Message)]
-#[rtype(result = "()")]
-pub(in crate::actors) struct StuckCleared {
-    pub(in crate::actors) run: RunId,
-    /// Whether to start the run's actor.
-    pub(in crate::actors) start: bool,
 }
 
 /// Number of recent crashes of each run's actor, and the time of the last one.

@@ -44,8 +44,8 @@ use tokio::sync::Semaphore;
 use tokio_stream::wrappers::WatchStream;
 use tracing::{debug, error, info, warn};
 
-pub(super) use self::crashes::StuckCleared;
 use self::crashes::{ActorCrashed, CrashCounter, StuckRuns};
+use super::messages::{ActorMissing, EnsureActor};
 use super::run::{self, RunActor, RunSeed};
 use crate::foundation::error::EngineError;
 use crate::machine::{Reader, keys};
@@ -63,20 +63,6 @@ const MISSING_PAGE: usize = 4_096;
 const STOP_WITHIN: Duration = Duration::from_secs(5);
 /// Time limit for stepping down.
 const STEP_DOWN_WITHIN: Duration = Duration::from_secs(2);
-
-/// Returns the actor of a run and starts it if necessary. `None`: this coordinator does not lead the
-/// shard, the run is stuck, or there is no room.
-#[derive(Debug, Clone, Message)]
-#[rtype(result = "Option<ChildRef<RunActor>>")]
-pub(super) struct EnsureActor(pub(super) RunId);
-
-/// A run may be active and have no actor.
-#[derive(Debug, Clone, Message)]
-#[rtype(result = "()")]
-pub(super) struct ActorMissing {
-    pub(super) term: Term,
-    pub(super) run: RunId,
-}
 
 /// Makes the guardian panic.
 #[cfg(test)]

@@ -12,7 +12,8 @@ use tokio::time::Instant;
 use tracing::{debug, error, warn};
 
 use super::inbox::{PendingInput, Reply};
-use super::{ReportError, RunActor, RunSeed};
+use super::{RunActor, RunSeed};
+use crate::actors::messages::ReportError;
 use crate::actors::stuck;
 use crate::foundation::error::{EngineError, ErrorKind};
 use crate::jobs::traces;

@@ -7,8 +7,9 @@ use meson_artifacts::SingleCopy;
 use meson_core::run::{Failure, FailureClass, Input, Outcome};
 use tokio::time::{Instant, sleep};
 
+use super::RunActor;
 use super::inbox::PendingInput;
-use super::{DescribeAttempt, RunActor};
+use crate::actors::messages::DescribeAttempt;
 use crate::catalog::copies::{Copier, files_in};
 
 const TRY_EVERY: Duration = Duration::from_secs(1);

@@ -6,7 +6,7 @@ use meson_core::run::Input;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::ReportError;
+use crate::actors::messages::ReportError;
 
 /// Reports to the sender of an input whether the resulting events were committed.
 pub(super) type Reply = oneshot::Sender<Result<(), ReportError>>;

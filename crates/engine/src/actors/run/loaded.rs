@@ -23,8 +23,7 @@ use meson_core::run::{
 use meson_core::units::Timestamp;
 use meson_core::version::ClusterVersion;
 
-use crate::actors::step::AttemptDetails;
-use crate::actors::step::lineage::Lineage;
+use crate::actors::messages::{AttemptDetails, Lineage};
 use crate::catalog::limits::Claim;
 use crate::foundation::error::EngineError;
 use crate::machine::{self, Definitions, Reader};

@@ -42,17 +42,14 @@ use dashmap::DashSet;
 use meson_actors::{BoxError, ChildSpec, Restart, Scope, Supervisor, SupervisorOptions};
 use meson_consensus::{Shard, Term};
 use meson_core::ids::{Attempt, Instance, RunId, TaskId};
-use meson_core::run::{AttemptPlacement, Input};
-use meson_core::units::Timestamp;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
 use self::inbox::{Inbox, PendingInput};
 use self::loaded::LoadedRun;
-pub(super) use self::select::RetrySelected;
 use self::timers::Timers;
-use super::step::AttemptDetails;
+use super::messages::{DescribeAttempt, GetSteps, Report, ReportError, RunCreated, StopAttempt};
 use crate::catalog::limits::Hold;
 use crate::foundation::error::EngineError;
 use crate::machine::{self, Command};
@@ -128,46 +125,6 @@ impl RunSeed {
     }
 }
 
-/// An input for the run. The reply is sent when the resulting events are committed.
-#[derive(Debug, Message)]
-#[rtype(result = "Result<(), ReportError>")]
-pub(super) struct Report {
-    pub(super) input: Input,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(super) enum ReportError {
-    /// The actor stops. The events may have been committed nevertheless.
-    #[error("the run's actor stopped; the change may or may not be committed")]
-    NotCommitted,
-    /// The input does not fit the state of the run. Nothing was changed.
-    #[error("{0}")]
-    Rejected(String),
-}
-
-/// Asks for the details of an attempt. The reply is `None` if the attempt is not live.
-#[derive(Debug, Clone, Message)]
-#[rtype(result = "Option<AttemptDetails>")]
-pub(super) struct DescribeAttempt {
-    pub(super) instance: Instance,
-    pub(super) attempt: Attempt,
-}
-
-/// Stops an attempt that the run no longer waits for.
-#[derive(Debug, Clone, Message)]
-#[rtype(result = "()")]
-pub(super) struct StopAttempt {
-    pub(super) instance: Instance,
-    pub(super) attempt: Attempt,
-    /// Where it was launched.
-    pub(super) place: Box<AttemptPlacement>,
-}
-
-/// Reports that a run with this id was created at this time. The actor of a deleted run then makes room for a new one.
-#[derive(Debug, Clone, Copy, Message)]
-#[rtype(result = "()")]
-pub(super) struct RunCreated(pub(super) Timestamp);
-
 /// Makes the actor panic.
 #[cfg(test)]
 #[derive(Debug, Clone, Copy, Message)]
@@ -179,11 +136,6 @@ pub(super) struct PanicRun;
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
 pub(super) struct LoseProposal;
-
-/// Asks for the supervisor of the run's attempts.
-#[derive(Debug, Clone, Copy, Message)]
-#[rtype(result = "Supervisor")]
-pub(super) struct GetSteps;
 
 pub(super) struct RunActor {
     seed: RunSeed,

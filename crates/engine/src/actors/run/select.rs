@@ -4,23 +4,12 @@
 
 use actix::prelude::*;
 use meson_actors::crash;
-use meson_core::ids::NodeId;
 use meson_core::run::{Input, Rejected, SelectError, select};
 use tokio::sync::oneshot;
 
+use super::RunActor;
 use super::inbox::PendingInput;
-use super::{ReportError, RunActor};
-
-/// Repeats the iterations of a loop for which a condition is true. The reply is sent when the retry is
-/// committed. It has the number of iterations, or why none were selected.
-#[derive(Debug, Clone, Message)]
-#[rtype(result = "Result<Result<u32, SelectError>, ReportError>")]
-pub(in crate::actors) struct RetrySelected {
-    /// See [`Input::RetryIterations`].
-    pub(in crate::actors) from: Option<NodeId>,
-    pub(in crate::actors) condition: String,
-    pub(in crate::actors) after: u32,
-}
+use crate::actors::messages::{ReportError, RetrySelected};
 
 impl Handler<RetrySelected> for RunActor {
     type Result = ResponseFuture<Result<Result<u32, SelectError>, ReportError>>;

@@ -10,7 +10,7 @@ use meson_broker::messages::Signal;
 use meson_consensus::Term;
 use meson_core::ids::{Instance, TaskId};
 use meson_core::residency::Residency;
-use meson_core::run::{Allocation, AttemptPlacement, Failure, Input, LaunchSpec, TaskPlacement};
+use meson_core::run::{Allocation, AttemptPlacement, Input, TaskPlacement};
 use meson_core::units::Timestamp;
 use meson_core::version::ClusterVersion;
 use meson_protocol::heartbeat::{Heartbeat, Instruction, TaskStacks};
@@ -18,10 +18,10 @@ use tokio_stream::wrappers::WatchStream;
 
 use super::events::{Action, Event};
 use super::heartbeats::Heartbeats;
-use super::lineage::Lineage;
 use super::state::StepState;
+use crate::actors::messages::{DescribeAttempt, Report, ReportError};
 use crate::actors::progress::Progress;
-use crate::actors::run::{DescribeAttempt, Report, ReportError, RunActor};
+use crate::actors::run::RunActor;
 use crate::catalog::limits::{Claim, Hold};
 use crate::foundation::layout::ShardKey;
 use crate::machine::require;
@@ -50,32 +50,6 @@ pub(in crate::actors) struct StepSeed {
     /// When the end of the previous step was received. The metric for the overhead of a step starts
     /// here.
     pub(in crate::actors) since: Option<tokio::time::Instant>,
-}
-
-/// Details of a live attempt, from its run.
-pub(in crate::actors) struct AttemptDetails {
-    /// The committed pool and agents.
-    pub(in crate::actors) place: Option<Box<AttemptPlacement>>,
-    /// The evaluated definition of the step, or why it cannot be evaluated.
-    pub(in crate::actors) spec: Result<Box<LaunchSpec>, Failure>,
-    /// When the run has reached the step.
-    pub(in crate::actors) entered_at: Timestamp,
-    /// Digest of the run's bundle.
-    pub(in crate::actors) bundle: Option<String>,
-    /// Whether the cancellation of the run also stops cleanup steps.
-    pub(in crate::actors) is_forced: bool,
-    pub(in crate::actors) lineage: Lineage,
-    /// Whether steps run even if their artifacts exist.
-    pub(in crate::actors) force: bool,
-    /// The run that the child run continues, and the code of its steps.
-    pub(in crate::actors) from: Option<Box<meson_core::run::Origin>>,
-    pub(in crate::actors) code: meson_core::run::RunCode,
-    /// A part of the id of the child run, if the step runs a workflow.
-    pub(in crate::actors) date_of_children: Option<Timestamp>,
-    /// See [`Shape::follows_pause`](meson_core::matching::Shape::follows_pause).
-    pub(in crate::actors) follows_pause: bool,
-    /// Whether the attempt has to stop.
-    pub(in crate::actors) kill: bool,
 }
 
 /// Tells the actor of a gang the address of one of its tasks. The reply is the addresses of all tasks by rank, or nothing if

@@ -15,14 +15,16 @@ use tracing::warn;
 
 use super::actor::{KillStep, StepSeed};
 use super::lineage;
-use crate::actors::control::{self, AwaitEnd, RunEnd};
-use crate::actors::run::{DescribeAttempt, Report, ReportError};
-use crate::actors::submit::{Submission, submit};
+use crate::actors::control;
+use crate::actors::messages::{DescribeAttempt, Report, ReportError};
+use crate::actors::submit::submit;
+use crate::admission::Submission;
 use crate::catalog::limits::{Claim, Hold};
 use crate::foundation::error::{EngineError, ErrorKind};
 use crate::foundation::layout::ShardKey;
 use crate::machine::require;
 use crate::runs::ids::child_run_id;
+use crate::runs::summary::{self, AwaitEnd, RunEnd};
 
 /// Pause before a failed call is repeated.
 const RETRY: Duration = Duration::from_millis(100);
@@ -218,7 +220,7 @@ async fn has_child(seed: &StepSeed) -> bool {
         return true;
     };
     loop {
-        match control::find(&seed.node, &run).await {
+        match summary::find(&seed.node, &run).await {
             Ok(found) => return found.is_some(),
             Err(error) => warn!(%run, %error, "cannot find the child run, trying again"),
         }

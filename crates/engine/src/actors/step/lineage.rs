@@ -6,25 +6,15 @@ use meson_core::ids::{Attempt, RunId, TaskId};
 use meson_core::run::{Input, RunState};
 use meson_core::trigger::CALLER_DEPTH;
 
-use crate::actors::control::{self, ChangeRun};
+use crate::actors::control::ChangeRun;
+use crate::actors::messages::Lineage;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::routing::Node;
+use crate::runs::summary;
 
 /// The tag with the number of retries that the caller had when it started the run. It is missing for 0.
 const CALLER_RETRIES: &str = "caller_retries";
-
-/// What the run of a called workflow needs to know about its caller.
-#[derive(Debug, Clone, Copy)]
-pub(in crate::actors) struct Lineage {
-    /// See [`RunHeader::depth`](meson_core::run::RunHeader::depth).
-    pub(in crate::actors) depth: Option<u32>,
-    pub(in crate::actors) retries: u32,
-    /// See [`meson_core::run::continues_since`].
-    pub(in crate::actors) continues_since: Option<u32>,
-    /// Whether the attempt has started or retried its child run.
-    pub(in crate::actors) is_running: bool,
-}
 
 impl Lineage {
     pub(super) fn tags(self) -> BTreeMap<String, String> {
@@ -52,7 +42,7 @@ impl Lineage {
             if let Some(id) = id_of(&TaskId {
                 attempt,
                 ..task.clone()
-            }) && let Some(run) = control::find(node, &id).await?
+            }) && let Some(run) = summary::find(node, &id).await?
             {
                 let started_in = run.tags.get(CALLER_RETRIES).and_then(|it| it.parse().ok());
                 return Ok(
@@ -66,7 +56,7 @@ impl Lineage {
 
 /// Retries a run that has failed or was cancelled.
 pub(super) async fn resume(node: &Node, run: &RunId) -> Result<(), EngineError> {
-    let found = control::find(node, run).await?;
+    let found = summary::find(node, run).await?;
     let Some(ended) =
         found.filter(|it| it.finished_at.is_some() && it.state != RunState::Succeeded.name())
     else {

@@ -22,7 +22,7 @@ mod events;
 #[cfg(test)]
 mod gang_tests;
 mod heartbeats;
-pub(super) mod lineage;
+mod lineage;
 mod phase;
 mod requests;
 mod result;
@@ -34,8 +34,7 @@ mod state_tests;
 #[cfg(test)]
 pub(super) use self::actor::PanicStep;
 pub(super) use self::actor::{
-    AttemptDetails, Beat, DescribeGang, GangState, GetStacks, Join, KillStep, StepActor, StepSeed,
-    child,
+    Beat, DescribeGang, GangState, GetStacks, Join, KillStep, StepActor, StepSeed, child,
 };
 pub(super) use self::child_run::{ChildRunActor, child_run};
 pub use self::events::{Action, Event};

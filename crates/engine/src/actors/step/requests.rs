@@ -13,9 +13,9 @@ use meson_core::run::{Failure, FailureClass, Input, LaunchKind, LaunchSpec, Outc
 use meson_core::version::ClusterVersion;
 use meson_protocol::task::{StoreLocation, TaskPayload, WorkerTerms};
 
-use super::actor::{AttemptDetails, StepActor};
+use super::actor::StepActor;
 use super::events::Event;
-use crate::actors::run::DescribeAttempt;
+use crate::actors::messages::{AttemptDetails, DescribeAttempt};
 use crate::runs::trace_ids::traceparent;
 
 impl StepActor {

@@ -4,11 +4,11 @@ use futures::future::join_all;
 use tracing::{info, warn};
 
 use crate::actors::calls::attempts::HasEnded;
-use crate::actors::control;
 use crate::catalog::limits::Holder;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::routing::Node;
+use crate::runs::summary;
 
 pub(super) async fn gone(node: &Node, limit: &str, holders: Vec<String>) -> Vec<String> {
     let mut gone = Vec::new();
@@ -34,7 +34,7 @@ async fn is_gone(node: &Node, holder: &str) -> Result<bool, EngineError> {
             node.call(&key, HasEnded { task }).await
         }
         Some(Holder::Run(run, retries)) => {
-            let run = control::find(node, &run).await?;
+            let run = summary::find(node, &run).await?;
             Ok(run.is_none_or(|run| run.finished_at.is_some() || run.retries != retries))
         }
         None => Ok(true),

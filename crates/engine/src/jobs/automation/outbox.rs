@@ -7,10 +7,12 @@ use tracing::warn;
 
 use super::schedules::Registered;
 use crate::actors::control;
-use crate::actors::submit::{Submission, submit};
+use crate::actors::submit::submit;
+use crate::admission::Submission;
 use crate::foundation::error::{EngineError, ErrorKind};
 use crate::routing::Leader;
 use crate::runs::ids::{generation, keyed_run_id};
+use crate::runs::summary;
 
 /// Returns why a run cannot be started, if trying again would not help.
 pub(super) async fn start(leader: &Leader, starts: &Starts) -> Result<Option<String>, EngineError> {
@@ -91,7 +93,7 @@ async fn start_one(
         // Another version has started it, or it is being deleted.
         Err(error)
             if error.code() == "run_exists"
-                && control::find(node, &id)
+                && summary::find(node, &id)
                     .await?
                     .is_none_or(|run| workflow.owns(&run)) =>
         {

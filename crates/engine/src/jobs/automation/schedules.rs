@@ -10,11 +10,11 @@ use meson_core::units::Timestamp;
 use meson_protocol::api::RunSummary;
 
 use super::workflows::{Version, read_version};
-use crate::actors::control;
 use crate::foundation::error::EngineError;
 use crate::machine::Reader;
 use crate::routing::{Leader, Node};
 use crate::runs::ids::scheduled_run_id;
+use crate::runs::summary;
 
 /// A version of a workflow, with everything that the ids of its runs depend on.
 pub(super) struct Registered<'n> {
@@ -64,7 +64,7 @@ impl<'n> Registered<'n> {
     }
 
     async fn find(&self, id: &RunId) -> Result<Option<RunSummary>, EngineError> {
-        Ok(control::find(self.node, id)
+        Ok(summary::find(self.node, id)
             .await?
             .filter(|run| self.owns(run)))
     }

@@ -13,7 +13,6 @@ use meson_core::trigger::depth;
 use meson_core::version::ClusterVersion;
 use serde_json::json;
 
-use crate::actors::control;
 use crate::catalog::artifacts::FindArtifact;
 use crate::catalog::news::ReadNews;
 use crate::catalog::signals::ReadSignals;
@@ -22,6 +21,7 @@ use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::{codec, version_of};
 use crate::routing::{Leader, Node};
+use crate::runs::summary;
 
 /// How long a new trigger waits for the position of a shard. An election is shorter.
 const POSITION_TIMEOUT: Duration = Duration::from_secs(3);
@@ -91,7 +91,7 @@ pub(super) async fn facts(
         }
     };
     let source = match (&cause.news.source, run) {
-        (None, Some(run)) => control::find(node, &run).await?.map(|run| Source {
+        (None, Some(run)) => summary::find(node, &run).await?.map(|run| Source {
             depth: run.version.map(|_| depth(&run.tags)),
             owner: run.owner,
         }),

@@ -6,12 +6,12 @@ use futures::future::try_join_all;
 use meson_core::version::ClusterVersion;
 use serde::{Deserialize, Serialize};
 
-use crate::actors::control;
 use crate::foundation::error::EngineError;
 use crate::machine::{
     ArtifactEntry, Change, Command, Entry, OwnedArtifact, Reader, stored_version,
 };
 use crate::routing::Leader;
+use crate::runs::summary;
 
 /// Artifacts per command.
 const PAGE: usize = 128;
@@ -56,7 +56,7 @@ async fn with_owner(
     leader: &Leader,
     entry: ArtifactEntry,
 ) -> Result<Option<OwnedArtifact>, EngineError> {
-    let run = control::find(&leader.node, &entry.run).await?;
+    let run = summary::find(&leader.node, &entry.run).await?;
     Ok(run.map(|run| OwnedArtifact {
         name: entry.name,
         id: entry.id,

@@ -11,11 +11,11 @@ use meson_core::units::Timestamp;
 
 use super::earliest_now;
 use super::sweep::Sweep;
-use crate::actors::control::{ReadParent, ReadSummary};
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::{Command, Deleted, Deletion, Reader, Response};
 use crate::routing::{Leader, Node, ShardCall, shard_call};
+use crate::runs::summary::{ReadParent, ReadSummary};
 
 /// Entries of an index read at a time.
 const PAGE: usize = 1_024;

@@ -16,7 +16,7 @@ use meson_core::run::{
 use serde::{Deserialize, Serialize};
 
 use super::ids::child_run_id;
-use crate::actors::control;
+use super::summary;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::{digest_of, to_bytes};
@@ -210,7 +210,7 @@ pub(crate) async fn admit(
 
 /// Returns whether a run still keeps the files that were found in it.
 pub(crate) async fn is_unchanged(node: &Node, found: &Found) -> Result<bool, EngineError> {
-    let now = control::find(node, &found.task.run).await?;
+    let now = summary::find(node, &found.task.run).await?;
     Ok(now.is_some_and(|it| {
         it.retries == found.retries && it.created_at == found.header.created_at.to_rfc3339()
     }))
@@ -238,7 +238,7 @@ pub(crate) async fn child(
             found.header.date_of_children(),
         );
         open.run = id.map_err(unreadable)?;
-        if control::find(node, &open.run).await?.is_some() {
+        if summary::find(node, &open.run).await?.is_some() {
             let header = open.send(node).await?.header;
             return Ok(Some(Origin {
                 time: header.nominal_time(),

@@ -18,11 +18,11 @@ use self::step::{
 };
 use super::Engine;
 use super::iterations::parse_iteration;
-use crate::actors::stuck;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::foundation::options::DRILL;
 use crate::routing::{Leader, Node, ShardCall, shard_call};
+use crate::runs::summary::STUCK;
 
 /// Steps of a run that are explained together.
 const MAX_STEPS: usize = 50;
@@ -95,7 +95,7 @@ impl Engine {
                     "the run's actor keeps crashing: {reason}; resume the run with `mesonctl retry {run}`, or end \
                      it with `mesonctl cancel {run}`"
                 );
-                (stuck::STATE, Some(text))
+                (STUCK, Some(text))
             }
             (None, Some(pause)) => (RunStatus::PAUSED, Some(explain_pause(run, &pause))),
             (None, None) => (found.state.name(), None),

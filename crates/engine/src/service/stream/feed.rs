@@ -14,10 +14,10 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::actors::control::summary;
 use crate::foundation::error::{EngineError, ErrorKind};
 use crate::machine::{Announced, Entry, Reader};
 use crate::routing::{Leader, Node, ShardCall, shard_call};
+use crate::runs::summary::summary;
 use crate::service::workflows::workflow_view;
 
 /// Maximum number of changes that are read at a time.

@@ -1,0 +1,64 @@
+//! The request for a new run.
+
+use std::collections::BTreeMap;
+
+use meson_core::definition::Definition;
+use meson_core::ids::{RunId, TaskId};
+use meson_core::owner::Owner;
+use meson_core::run::{Origin, RunCode};
+use meson_core::units::Timestamp;
+use serde_json::Value;
+
+/// A run to create.
+#[derive(Clone)]
+pub(crate) struct Submission {
+    /// `None`: an id is generated.
+    pub(crate) id: Option<RunId>,
+    /// For the id of a key or a nominal time: the [`generation`](crate::runs::ids::generation) before it was derived.
+    pub(crate) generation: Option<usize>,
+    pub(crate) definition: Definition,
+    pub(crate) params: BTreeMap<String, Value>,
+    /// Digest of the bundle.
+    pub(crate) bundle: Option<String>,
+    /// Whether steps run even if their artifacts exist.
+    pub(crate) force: bool,
+    /// `None`: the owner from the definition.
+    pub(crate) owner: Option<Owner>,
+    /// The attempt that runs this workflow as its step.
+    pub(crate) parent: Option<TaskId>,
+    /// The version of the registered workflow.
+    pub(crate) version: Option<u32>,
+    pub(crate) tags: BTreeMap<String, String>,
+    /// The time of the schedule.
+    pub(crate) scheduled_at: Option<Timestamp>,
+    /// What starts the run: `schedule`, a trigger, or the name of a token.
+    pub(crate) started_by: Option<String>,
+    /// Names of steps before which the run pauses.
+    pub(crate) pause_before: Vec<String>,
+    /// The run whose work it takes over.
+    pub(crate) from: Option<Box<Origin>>,
+    pub(crate) code: RunCode,
+}
+
+impl Submission {
+    /// Returns a submission with default settings.
+    pub(crate) fn new(definition: Definition) -> Self {
+        Self {
+            id: None,
+            generation: None,
+            definition,
+            params: BTreeMap::new(),
+            bundle: None,
+            force: false,
+            owner: None,
+            parent: None,
+            version: None,
+            tags: BTreeMap::new(),
+            scheduled_at: None,
+            started_by: None,
+            pause_before: Vec::new(),
+            from: None,
+            code: RunCode::new(),
+        }
+    }
+}
