@@ -86,7 +86,7 @@ mod key;
 mod spawner;
 mod supervisor;
 
-pub use child::{ChildRef, ChildSpec, Phase, Restart, Scope};
+pub use child::{ChildRef, ChildSpec, Phase, Recipient, Restart, Scope};
 pub use error::{BoxError, EndReason, Failure, SendError, StartError, crash};
 pub use key::ChildKey;
 pub use spawner::{ArbiterSpawner, LocalSpawner, Spawner, SpawnerTask};

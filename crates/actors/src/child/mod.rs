@@ -17,12 +17,14 @@
 mod handle;
 mod incarnation;
 mod message;
+mod recipient;
 mod spec;
 mod state;
 
 pub use self::handle::ChildRef;
 pub use self::incarnation::Scope;
 pub(crate) use self::incarnation::shut_down_all;
+pub use self::recipient::Recipient;
 pub use self::spec::{ChildSpec, Restart};
 pub use self::state::Phase;
 pub(crate) use self::state::{AnyChild, Child, OwnedSupervisor};

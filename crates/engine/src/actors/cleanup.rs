@@ -4,7 +4,7 @@ use std::sync::{Mutex, PoisonError};
 
 use meson_core::ids::TaskId;
 use meson_protocol::logs::LogEnd;
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 /// Attempts that may wait for their log to be merged. Further logs stay in pieces, which costs
@@ -14,9 +14,8 @@ const MAX_LOGS: usize = 16_384;
 pub(crate) type EndedAttempts = mpsc::Receiver<(TaskId, Instant)>;
 pub(crate) type ShortLogs = mpsc::Receiver<(TaskId, LogEnd)>;
 
-/// Notifies the retention tasks of deleted runs and ended attempts.
+/// Notifies the retention tasks of ended attempts.
 pub(crate) struct CleanupQueue {
-    work: Notify,
     ended: mpsc::Sender<(TaskId, Instant)>,
     short: mpsc::Sender<(TaskId, LogEnd)>,
     receivers: Mutex<Option<(EndedAttempts, ShortLogs)>>,
@@ -27,21 +26,10 @@ impl CleanupQueue {
         let (ended, receiver) = mpsc::channel(MAX_LOGS);
         let (short, short_logs) = mpsc::channel(MAX_LOGS);
         Self {
-            work: Notify::new(),
             ended,
             short,
             receivers: Mutex::new(Some((receiver, short_logs))),
         }
-    }
-
-    /// Reports work that must not wait for the next round: a run was deleted, or the cluster version was raised.
-    pub(crate) fn report_work(&self) {
-        self.work.notify_one();
-    }
-
-    /// Waits until work is reported.
-    pub(crate) async fn next_work(&self) {
-        self.work.notified().await;
     }
 
     /// Reports that an attempt has ended. The pieces of its log can be merged.

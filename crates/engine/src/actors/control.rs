@@ -1,32 +1,27 @@
-//! Calls that change a run or wait for it.
+//! Calls that change a run.
 
-use std::time::Duration;
-
-use meson_actors::{ChildRef, SendError};
+use meson_actors::Recipient;
 use meson_core::ids::RunId;
 use meson_core::run::{Input, RunState};
 
-use super::messages::{EnsureActor, Report, ReportError};
-use super::run::RunActor;
-use super::stuck;
+use super::messages::{Report, ReportError, RunMailbox};
+use super::node::RETRY;
+use super::{ActorLeader, ActorNode, stuck};
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine;
-use crate::routing::{Leader, Node, ShardCall, moved, shard_call};
+use crate::routing::{ShardCall, moved, shard_call};
 use crate::runs::summary::ReadSummary;
 
-/// Pause before a message to an actor that is starting is repeated.
-const RETRY: Duration = Duration::from_millis(10);
-
 /// Cancels a run. Does nothing if the run is already cancelled.
-pub(crate) async fn cancel(node: &Node, run: &RunId, reason: &str) -> Result<(), EngineError> {
+pub(crate) async fn cancel(node: &ActorNode, run: &RunId, reason: &str) -> Result<(), EngineError> {
     let reason = reason.to_owned();
     end(node, run, Input::Cancel { reason }).await
 }
 
 /// Does the same, and also stops its cleanup steps.
 pub(crate) async fn force_cancel(
-    node: &Node,
+    node: &ActorNode,
     run: &RunId,
     reason: &str,
 ) -> Result<(), EngineError> {
@@ -40,7 +35,7 @@ pub(crate) async fn force_cancel(
     end(node, run, input).await
 }
 
-async fn end(node: &Node, run: &RunId, input: Input) -> Result<(), EngineError> {
+async fn end(node: &ActorNode, run: &RunId, input: Input) -> Result<(), EngineError> {
     let key = ShardKey::run(run);
     let summary = node.call(&key, ReadSummary { run: run.clone() }).await?;
     if summary.state == RunState::Cancelled.name() {
@@ -55,7 +50,7 @@ async fn end(node: &Node, run: &RunId, input: Input) -> Result<(), EngineError> 
         });
     }
     let run = run.clone();
-    node.call(&key, ChangeRun { run, input }).await
+    node.ask(&key, ChangeRun { run, input }).await
 }
 
 shard_call! {
@@ -66,12 +61,12 @@ shard_call! {
     };
 }
 
-impl ShardCall for ChangeRun {
+impl ShardCall<ActorLeader> for ChangeRun {
     const ACTION: &'static str = "change the run";
 
-    async fn serve(self, leader: Leader) -> Result<(), EngineError> {
+    async fn serve(self, leader: ActorLeader) -> Result<(), EngineError> {
         let Self { run, input } = self;
-        let Leader { node, shard, term } = &leader;
+        let (node, shard) = (&leader.node, &leader.shard);
         // The run's actor could not commit the events.
         machine::require(shard, input.needs()).await?;
         // The time limit of the call ends this loop.
@@ -85,7 +80,7 @@ impl ShardCall for ChangeRun {
                         remedy: "resume it with `mesonctl retry RUN`, or cancel it".to_owned(),
                     });
                 };
-                return stuck::cancel(node, shard, *term, &run, reason).await;
+                return stuck::cancel(node, shard, leader.term, &run, reason).await;
             }
             let report = Report {
                 input: input.clone(),
@@ -100,14 +95,14 @@ impl ShardCall for ChangeRun {
 /// Sends a message to the actor of a run. Returns `None` if the actor has committed nothing, for
 /// example because it is stopping. Then the next actor needs the message again.
 pub(super) async fn send_to_actor<M, T>(
-    leader: &Leader,
+    leader: &ActorLeader,
     run: &RunId,
     message: M,
 ) -> Result<Option<T>, EngineError>
 where
     M: actix::Message<Result = Result<T, ReportError>> + Send + 'static,
     T: Send + 'static,
-    RunActor: actix::Handler<M>,
+    dyn RunMailbox: Recipient<M>,
 {
     {
         // If the actor cannot load the run, the caller gets the reason.
@@ -116,7 +111,7 @@ where
         reader.plan(&header, leader.node.definitions())?;
     }
     if let Some(actor) = leader.actor(run).await {
-        match actor.send(message).await {
+        match Recipient::<M>::send(&*actor, message).await {
             Ok(Ok(done)) => return Ok(Some(done)),
             Ok(Err(ReportError::NotCommitted)) | Err(_) => {}
             Ok(Err(ReportError::Rejected(reason))) => {
@@ -142,28 +137,10 @@ shard_call! {
     };
 }
 
-impl ShardCall for ResumeRun {
+impl ShardCall<ActorLeader> for ResumeRun {
     const ACTION: &'static str = "resume the run";
 
-    async fn serve(self, leader: Leader) -> Result<(), EngineError> {
+    async fn serve(self, leader: ActorLeader) -> Result<(), EngineError> {
         stuck::resume(&leader.node, &leader.shard, leader.term, &self.run).await
-    }
-}
-
-impl Leader {
-    /// Returns the actor of a run and starts it if necessary. `None`: the shard's actors are not
-    /// running here. The run's actor starts together with them.
-    pub(super) async fn actor(&self, run: &RunId) -> Option<ChildRef<RunActor>> {
-        let guardian = self.node.guardian(self.shard.id())?;
-        loop {
-            match guardian.send(EnsureActor(run.clone())).await {
-                Ok(actor) => return actor,
-                Err(SendError::Busy { .. }) => tokio::time::sleep(RETRY).await,
-                Err(error) => {
-                    tracing::debug!(%run, %error, "cannot start the run's actor now");
-                    return None;
-                }
-            }
-        }
     }
 }

@@ -1,18 +1,48 @@
 //! The messages for guardians and the actors of runs.
+//!
+//! A step reports to its run, and can start another run. With these traits, it imports none of the actors above it.
 
-use actix::prelude::*;
-use meson_actors::{ChildRef, Supervisor};
+use std::any::Any;
+use std::sync::Arc;
+
+use actix::{MailboxError, Message};
+use futures::future::BoxFuture;
+use meson_actors::{Recipient, Supervisor};
 use meson_consensus::Term;
 use meson_core::ids::{Attempt, Instance, NodeId, RunId};
 use meson_core::run::{AttemptPlacement, Failure, Input, LaunchSpec, SelectError};
 use meson_core::units::Timestamp;
 
-use super::run::RunActor;
+pub(super) type GuardianRef = Arc<dyn GuardianMailbox>;
+pub(super) type RunRef = Arc<dyn RunMailbox>;
+
+pub(super) trait GuardianMailbox:
+    Any + Recipient<EnsureActor> + Recipient<ActorMissing> + Recipient<StuckCleared>
+{
+}
+
+pub(super) trait RunMailbox:
+    Any
+    + Recipient<Report>
+    + Recipient<RetrySelected>
+    + Recipient<RunCreated>
+    + Recipient<StopAttempt>
+    + Recipient<GetSteps>
+{
+}
+
+pub(super) type Reply<T> = BoxFuture<'static, Result<T, MailboxError>>;
+
+/// The actor that has started an attempt. These messages bypass its bounded mailbox, and never reach its successor.
+pub(super) trait ParentRun: Send + Sync {
+    fn report(&self, input: Input) -> Reply<Result<(), ReportError>>;
+    fn describe(&self, ask: DescribeAttempt) -> Reply<Option<AttemptDetails>>;
+}
 
 /// Returns the actor of a run and starts it if necessary. `None`: this coordinator does not lead the
 /// shard, the run is stuck, or there is no room.
 #[derive(Debug, Clone, Message)]
-#[rtype(result = "Option<ChildRef<RunActor>>")]
+#[rtype(result = "Option<RunRef>")]
 pub(super) struct EnsureActor(pub(super) RunId);
 
 /// A run may be active and have no actor.

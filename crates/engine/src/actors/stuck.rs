@@ -15,15 +15,14 @@ use meson_consensus::{Shard, Term};
 use meson_core::ids::RunId;
 use meson_core::run::{RunState, abandon};
 
+use super::ActorNode;
 use super::messages::StuckCleared;
 use crate::foundation::error::EngineError;
-use crate::jobs::traces;
 use crate::machine::{self, Command, Reader, Response, Stuck};
-use crate::routing::Node;
 
 /// Marks a run as stuck. Returns false if the run has ended.
 pub(super) async fn mark(
-    node: &Node,
+    node: &ActorNode,
     shard: &Shard,
     term: Term,
     run: &RunId,
@@ -42,7 +41,7 @@ pub(super) async fn mark(
 
 /// Removes the mark and starts the run's actor. Does nothing if the run is not stuck.
 pub(super) async fn resume(
-    node: &Node,
+    node: &ActorNode,
     shard: &Shard,
     term: Term,
     run: &RunId,
@@ -68,7 +67,7 @@ async fn set_mark(
 
 /// Cancels a stuck run.
 pub(super) async fn cancel(
-    node: &Node,
+    node: &ActorNode,
     shard: &Shard,
     term: Term,
     run: &RunId,
@@ -79,7 +78,7 @@ pub(super) async fn cancel(
     Ok(())
 }
 
-async fn notify_guardian(node: &Node, shard: &Shard, run: &RunId, start: bool) {
+async fn notify_guardian(node: &ActorNode, shard: &Shard, run: &RunId, start: bool) {
     if let Some(guardian) = node.guardian(shard.id()) {
         let run = run.clone();
         if let Err(error) = guardian.send(StuckCleared { run, start }).await {
@@ -91,7 +90,7 @@ async fn notify_guardian(node: &Node, shard: &Shard, run: &RunId, start: bool) {
 
 /// Ends a run without its actor. The actor must not propose events at the same time.
 pub(super) async fn end(
-    node: &Node,
+    node: &ActorNode,
     shard: &Shard,
     term: Term,
     run: &RunId,
@@ -118,10 +117,7 @@ pub(super) async fn end(
             }
         };
         match machine::propose(shard, term, &command).await? {
-            Response::Done => {
-                node.updates().publish(run);
-                traces::run_changed(node, shard.id(), run);
-            }
+            Response::Done => node.run_changed(shard.id(), run),
             other => return Err(other.unexpected("end the run")),
         }
     }

@@ -13,13 +13,14 @@ use meson_core::units::Timestamp;
 use meson_core::version::ClusterVersion;
 
 use super::messages::{ActorMissing, RunCreated};
+use super::{ActorLeader, ActorNode};
 use crate::admission::{Submission, accept, residency};
 use crate::catalog::copies::{Copier, files_in, files_in_json};
 use crate::catalog::{bundles, profiles, secrets, signals};
 use crate::foundation::error::{EngineError, similar};
 use crate::foundation::layout::ShardKey;
 use crate::machine::{Command, Response, digests_in, require, version_of};
-use crate::routing::{Leader, Node, ShardCall, shard_call};
+use crate::routing::{ShardCall, shard_call};
 use crate::runs::earlier;
 use crate::runs::ids::generate_id;
 
@@ -32,7 +33,7 @@ const COPY_WITHIN: Duration = Duration::from_secs(600);
 
 /// Creates a run and returns its id. When this returns, the run is durable. A repeated submission
 /// with the same id has no effect and returns the same result.
-pub(crate) async fn submit(node: &Node, submission: Submission) -> Result<RunId, EngineError> {
+pub(crate) async fn submit(node: &ActorNode, submission: Submission) -> Result<RunId, EngineError> {
     let with_graphs = submission.definition.has_graphs();
     let again = with_graphs.then(|| submission.clone());
     match (Box::pin(create(node, submission)).await, again) {
@@ -46,7 +47,7 @@ pub(crate) async fn submit(node: &Node, submission: Submission) -> Result<RunId,
     }
 }
 
-async fn create(node: &Node, submission: Submission) -> Result<RunId, EngineError> {
+async fn create(node: &ActorNode, submission: Submission) -> Result<RunId, EngineError> {
     let Submission {
         id,
         generation,
@@ -157,7 +158,7 @@ async fn create(node: &Node, submission: Submission) -> Result<RunId, EngineErro
             definition: bytes.clone(),
             generation,
         };
-        match node.call(&ShardKey::run(&id), call).await {
+        match node.ask(&ShardKey::run(&id), call).await {
             Ok(()) => return Ok(id),
             Err(error) if error.code() == "run_exists" && is_generated => id = new_id()?,
             Err(error) => return Err(error),
@@ -206,10 +207,10 @@ shard_call! {
     };
 }
 
-impl ShardCall for CreateRun {
+impl ShardCall<ActorLeader> for CreateRun {
     const ACTION: &'static str = "create the run";
 
-    async fn serve(mut self, leader: Leader) -> Result<(), EngineError> {
+    async fn serve(mut self, leader: ActorLeader) -> Result<(), EngineError> {
         let (run, created_at) = (self.header.id.clone(), self.header.created_at);
         let version = version_of(&leader.shard).await?;
         // The user has not asked for these fields, so they must not prevent the run.

@@ -1,17 +1,18 @@
 //! Tests of crashing actors. Runs continue and no task is launched twice. If the actor of a run keeps
 //! crashing, the run gets stuck. If a guardian keeps crashing, the coordinator stops.
 
+use std::any::Any;
 use std::time::Duration;
 
 use meson_actors::ChildRef;
-use meson_consensus::{ClusterId, NodeId, Options};
+use meson_consensus::{ClusterId, NodeId, Options, ShardId};
 use meson_core::definition::NotifyOn;
 use meson_core::ids::RunId;
 use meson_core::run::{Input, RunHeader};
 use meson_core::units::Timestamp;
 use meson_protocol::api::{DeployWorkflow, StartRun};
 
-use super::guardian::PanicGuardian;
+use super::guardian::{Guardian, PanicGuardian};
 use super::messages::{EnsureActor, GetSteps, Report};
 use super::run::{LoseProposal, PanicRun, RunActor};
 use super::step::{PanicStep, StepActor};
@@ -25,8 +26,14 @@ use crate::world::{World, until};
 
 async fn actor_of(world: &World, run: &RunId) -> Option<ChildRef<RunActor>> {
     let shard = world.engine.node.shard_at(&ShardKey::run(run))?;
-    let guardian = world.engine.node.guardian(shard.id())?;
-    guardian.send(EnsureActor(run.clone())).await.ok()?
+    let guardian = guardian_of(world, shard.id())?;
+    let actor = guardian.send(EnsureActor(run.clone())).await.ok()??;
+    (&*actor as &dyn Any).downcast_ref().cloned()
+}
+
+fn guardian_of(world: &World, shard: ShardId) -> Option<ChildRef<Guardian>> {
+    let guardian = world.engine.node.guardian(shard)?;
+    (&*guardian as &dyn Any).downcast_ref().cloned()
 }
 
 /// Waits until the run has `count` step actors, and returns them.
@@ -217,10 +224,7 @@ async fn crashed_guardian_steps_down_and_restarts() {
     running(&world, &run, 2).await;
     let shard = world.node.shards()[0].clone();
     let before = shard.wait_until_leader().await.unwrap();
-    world
-        .engine
-        .node
-        .guardian(shard.id())
+    guardian_of(&world, shard.id())
         .unwrap()
         .try_send(PanicGuardian)
         .unwrap();
@@ -375,7 +379,7 @@ async fn unreadable_run_gets_stuck_and_can_be_cancelled() {
         definition: bytes::Bytes::from_static(b"{}"),
     };
     let node = &world.engine.node;
-    node.call(&ShardKey::run(&run), call).await.unwrap();
+    node.ask(&ShardKey::run(&run), call).await.unwrap();
     until("the run is stuck", async || {
         world.engine.summary(&run).await.unwrap().state == "stuck"
     })
@@ -426,7 +430,7 @@ async fn guardian_that_keeps_crashing_stops_the_node() {
     let shard = world.node.shards()[0].clone();
     let mut terms = vec![shard.wait_until_leader().await.unwrap()];
     until("a failed node", async || {
-        if let Some(guardian) = world.engine.node.guardian(shard.id()) {
+        if let Some(guardian) = guardian_of(&world, shard.id()) {
             let _ = guardian.try_send(PanicGuardian);
         }
         let term = shard.wait_until_leader().await.unwrap();

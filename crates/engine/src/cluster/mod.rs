@@ -39,11 +39,15 @@ pub(crate) mod upgrade;
 pub(crate) mod wire;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use meson_consensus::{ConsensusNode, NodeId, Shard, ShardId};
 use meson_core::residency::Residency;
 use meson_core::units::Timestamp;
+use meson_protocol::token::ClusterSecret;
+use rand::distr::{Distribution, StandardUniform};
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
 use tokio::sync::watch;
 
 use self::collector::NodeCollector;
@@ -58,9 +62,9 @@ use crate::foundation::layout::{Layout, ShardKey};
 use crate::foundation::metrics::Metrics;
 use crate::foundation::options::{EngineLimits, EngineOptions, EngineTiming};
 use crate::foundation::topology::Topology;
-use crate::machine;
+use crate::machine::{self, Definitions};
 
-/// This coordinator as a member of the cluster. Cheap to clone.
+/// This coordinator as a member of the cluster. It cannot call the leader of a shard. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Cluster {
     inner: Arc<Inner>,
@@ -72,6 +76,8 @@ struct Inner {
     options: EngineOptions,
     metrics: Metrics,
     leaders: Arc<Leaders>,
+    definitions: Definitions,
+    random: Mutex<StdRng>,
     closing: watch::Sender<bool>,
 }
 
@@ -130,6 +136,8 @@ impl Cluster {
         metrics.register(|registry| registry.register_collector(Box::new(collector)));
         Self {
             inner: Arc::new(Inner {
+                definitions: Definitions::new(options.limits.cached_definitions),
+                random: Mutex::new(StdRng::seed_from_u64(options.seed)),
                 topology,
                 consensus,
                 options,
@@ -162,6 +170,22 @@ impl Cluster {
 
     pub(crate) fn metrics(&self) -> &Metrics {
         &self.inner.metrics
+    }
+
+    pub(crate) fn secret(&self) -> &ClusterSecret {
+        &self.options().secret
+    }
+
+    pub(crate) fn definitions(&self) -> &Definitions {
+        &self.inner.definitions
+    }
+
+    pub(crate) fn random<T>(&self) -> T
+    where
+        StandardUniform: Distribution<T>,
+    {
+        let random = self.inner.random.lock();
+        random.unwrap_or_else(PoisonError::into_inner).random()
     }
 
     pub(crate) fn disk(&self) -> Disk {

@@ -1,7 +1,7 @@
 //! Wakes attempts that wait for a signal.
 //!
 //! ```text
-//!   leader of a shard: news ──► ReadNews, one call per coordinator ──► Node::signals ──► attempts
+//!   leader of a shard: news ──► ReadNews, one call per coordinator ──► Updates ──► attempts
 //! ```
 //!
 //! So the number of calls does not grow with the number of waiting attempts.
@@ -14,23 +14,26 @@ use tracing::warn;
 
 use crate::catalog::news::ReadNews;
 use crate::routing::Node;
+use crate::routing::updates::Updates;
 
 /// Pause after an error, and before the next check whether an attempt waits for a signal.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Starts the tasks that wake waiting attempts. They run until the engine shuts down.
-pub(crate) fn start(node: &Node) {
+pub(crate) fn start(node: &Node, signals: &Updates<String>) {
     for shard in node.shared_shards() {
-        let shard = shard.clone();
-        node.supervise("follow signals", move |node| follow(node, shard.clone()));
+        let (shard, signals) = (shard.clone(), signals.clone());
+        node.supervise("follow signals", move |node| {
+            follow(node, shard.clone(), signals.clone())
+        });
     }
 }
 
 /// Reports the signals of one shard to the attempts of this coordinator.
-async fn follow(node: Node, shard: Shard) {
+async fn follow(node: Node, shard: Shard, signals: Updates<String>) {
     let mut position = None;
     loop {
-        if !node.signals().is_used() {
+        if !signals.is_used() {
             position = None;
             tokio::select! {
                 () = node.closed() => return,
@@ -49,11 +52,11 @@ async fn follow(node: Node, shard: Shard) {
             Ok(page) => {
                 if position.is_none() {
                     // Signals may have arrived while no task followed them.
-                    node.signals().publish_all();
+                    signals.publish_all();
                 }
                 for (_, news) in &page.items {
                     if let NewsEvent::SignalSent { name, .. } = &news.event {
-                        node.signals().publish(name);
+                        signals.publish(name);
                     }
                 }
                 position = Some(page.position);

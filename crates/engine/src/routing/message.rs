@@ -91,9 +91,7 @@ impl<'de, C: Declared> Visitor<'de> for ReplyVisitor<C> {
 pub(crate) const DONE: &str = "Done";
 
 /// The form of a call in messages. [`shard_call!`](super::shard_call) implements it.
-pub(crate) trait Declared:
-    Clone + Serialize + DeserializeOwned + Send + Sync + 'static
-{
+pub(crate) trait Declared: Clone + Serialize + Send + Sync + 'static {
     type Reply: Serialize + DeserializeOwned + Send;
     const NAME: &'static str;
     const REPLY_NAME: &'static str;

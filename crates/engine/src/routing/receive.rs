@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use serde::de::DeserializeOwned;
 
 use super::message::{NamedReply, ReceivedCall};
 use super::{Leader, ShardCall};
@@ -9,43 +10,43 @@ use crate::cluster::wire::{self, LeaderAnswer, LeaderCall};
 use crate::foundation::error::EngineError;
 
 /// Serves a decoded call, and returns the encoded reply.
-pub(crate) type Serve =
-    Box<dyn FnOnce(Leader) -> BoxFuture<'static, Result<Bytes, EngineError>> + Send>;
+pub(crate) type Serve<L> =
+    Box<dyn FnOnce(L) -> BoxFuture<'static, Result<Bytes, EngineError>> + Send>;
 
 /// Reads the requests for one call. Each [`shard_call!`](super::shard_call) registers one.
-pub(crate) struct Handler {
+pub(crate) struct Handler<L> {
     name: &'static str,
     #[cfg(test)]
     reply_name: &'static str,
-    read: fn(&[u8]) -> Result<Serve, EngineError>,
+    read: fn(&[u8]) -> Result<Serve<L>, EngineError>,
 }
 
-inventory::collect!(Handler);
+inventory::collect!(Handler<Leader>);
 
-impl Handler {
-    pub(crate) const fn of<C: ShardCall>() -> Self {
+impl<L: Send + 'static> Handler<L> {
+    pub(crate) const fn of<C: ShardCall<L> + DeserializeOwned>() -> Self {
         Self {
             name: C::NAME,
             #[cfg(test)]
             reply_name: C::REPLY_NAME,
-            read: read::<C>,
+            read: read::<L, C>,
         }
     }
 }
 
-/// Decodes a request that contains the call with this name.
-pub(crate) fn receive(name: &str, request: &[u8]) -> Result<Serve, EngineError> {
-    let mut handlers = inventory::iter::<Handler>.into_iter();
-    match handlers.find(|handler| handler.name == name) {
-        Some(handler) => (handler.read)(request),
-        None => Err(EngineError::Internal {
-            action: "serve another coordinator",
-            reason: format!("unknown call {name}; run the same release on all coordinators"),
-        }),
-    }
+/// Decodes a request that contains the call with this name. `None`: no call for an `L` has this name.
+pub(crate) fn receive<L>(name: &str, request: &[u8]) -> Option<Result<Serve<L>, EngineError>>
+where
+    Handler<L>: inventory::Collect,
+{
+    let mut handlers = inventory::iter::<Handler<L>>.into_iter();
+    Some((handlers.find(|it| it.name == name)?.read)(request))
 }
 
-fn read<C: ShardCall>(request: &[u8]) -> Result<Serve, EngineError> {
+fn read<L: Send + 'static, C>(request: &[u8]) -> Result<Serve<L>, EngineError>
+where
+    C: ShardCall<L> + DeserializeOwned,
+{
     let request: LeaderCall<ReceivedCall<C>> = wire::decode("a request of a coordinator", request)?;
     let LeaderCall::Shard { call, .. } = request;
     Ok(Box::new(|leader| {
@@ -60,39 +61,21 @@ fn read<C: ShardCall>(request: &[u8]) -> Result<Serve, EngineError> {
 mod tests {
     use std::collections::BTreeMap;
 
-    use serde_json::json;
-
     use super::*;
 
     #[test]
     fn calls_have_unique_names_and_keep_them() {
         let mut replies = BTreeMap::new();
-        for handler in inventory::iter::<Handler> {
-            let other = replies.insert(handler.name, handler.reply_name);
-            assert_eq!(other, None, "two calls are named {}", handler.name);
+        let plain = inventory::iter::<Handler<Leader>>().map(|it| (it.name, it.reply_name));
+        let of_actors = inventory::iter::<Handler<crate::actors::ActorLeader>>();
+        for (name, reply) in plain.chain(of_actors.map(|it| (it.name, it.reply_name))) {
+            let other = replies.insert(name, reply);
+            assert_eq!(other, None, "two calls are named {name}");
         }
         let recorded = include_str!("names.txt").lines();
         for line in recorded.filter(|line| !line.starts_with('#')) {
             let (call, reply) = line.split_once(' ').unwrap();
             assert_eq!(replies.get(call), Some(&reply), "{call}");
         }
-    }
-
-    #[test]
-    fn unknown_calls_and_wrong_arguments_are_refused() {
-        let error = |name: &str, arguments| {
-            let call = json!({name: arguments});
-            let request = LeaderCall::Shard { shard: 0, call };
-            let request = wire::encode("a test", &request).unwrap();
-            receive(name, &request).err().map(|error| error.to_string())
-        };
-        assert_eq!(
-            error("HasBundle", json!({"digest": "d", "new": true})),
-            None
-        );
-        let wrong = error("HasBundle", json!({})).unwrap();
-        assert!(wrong.contains("missing field `digest`"), "{wrong}");
-        let unknown = error("Future", json!({})).unwrap();
-        assert!(unknown.contains("unknown call Future"), "{unknown}");
     }
 }

@@ -20,8 +20,8 @@ const RETRY_HERE: Duration = Duration::from_millis(5);
 /// Pause before a call is sent to another coordinator again.
 const RETRY_THERE: Duration = Duration::from_millis(20);
 
-/// The implementation of a request that only the leader of a shard can serve.
-pub(crate) trait ShardCall: Declared {
+/// The implementation of a request that only the leader of a shard can serve. A higher layer can extend the leader `L`.
+pub(crate) trait ShardCall<L = Leader>: Declared {
     /// Completes "cannot …" in error messages.
     const ACTION: &'static str;
     /// Whether the call or its reply is large.
@@ -33,8 +33,7 @@ pub(crate) trait ShardCall: Declared {
     }
 
     /// Runs on the leader. [`ErrorKind::Unavailable`] means that the caller should try again.
-    fn serve(self, leader: Leader)
-    -> impl Future<Output = Result<Self::Reply, EngineError>> + Send;
+    fn serve(self, leader: L) -> impl Future<Output = Result<Self::Reply, EngineError>> + Send;
 }
 
 impl Node {

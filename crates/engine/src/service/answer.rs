@@ -6,6 +6,7 @@ use serde::Serialize;
 use serde::de::IgnoredAny;
 
 use super::Engine;
+use crate::actors::ActorLeader;
 use crate::cluster::wire::{self, PeerAnswer, PeerCall};
 use crate::foundation::error::EngineError;
 use crate::foundation::topology::Topology;
@@ -34,7 +35,7 @@ impl Engine {
             failed(error)
         };
         match wire::decode::<PeerCall<CallName>>("a request of a coordinator", &body) {
-            Ok(PeerCall::Shard { shard, call }) => match receive(&call.name, &body) {
+            Ok(PeerCall::Shard { shard, call }) => match decode(&call.name, &body) {
                 Ok(serve) => self.lead(ShardId::new(shard), serve).await,
                 Err(error) => invalid(error),
             },
@@ -77,22 +78,53 @@ impl Engine {
     }
 
     /// Serves a call if this coordinator leads the shard.
-    async fn lead(&self, shard: ShardId, serve: Serve) -> Bytes {
+    async fn lead(&self, shard: ShardId, serve: Serve<ActorLeader>) -> Bytes {
         let Some(shard) = self.node.consensus().shard(shard) else {
             return failed(EngineError::Internal {
                 action: "serve another coordinator",
                 reason: format!("shard {shard} does not exist; it may belong to another cluster"),
             });
         };
-        let now = *shard.leadership().borrow();
-        if !now.local {
-            return encode(&PeerAnswer::NotLeader { leader: now.leader });
-        }
-        let leader = Leader {
-            node: self.node.clone(),
-            shard,
-            term: now.term,
+        let Some(leader) = Leader::here(&self.node, &shard) else {
+            let leader = shard.leadership().borrow().leader;
+            return encode(&PeerAnswer::NotLeader { leader });
         };
-        serve(leader).await.unwrap_or_else(failed)
+        let reply = serve(self.node.clone().lead(leader));
+        reply.await.unwrap_or_else(failed)
+    }
+}
+
+fn decode(name: &str, request: &[u8]) -> Result<Serve<ActorLeader>, EngineError> {
+    if let Some(serve) = receive::<Leader>(name, request).transpose()? {
+        return Ok(Box::new(|leader| serve(Leader::clone(&leader))));
+    }
+    receive(name, request).ok_or_else(|| EngineError::Internal {
+        action: "serve another coordinator",
+        reason: format!("unknown call {name}; run the same release on all coordinators"),
+    })?
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn unknown_calls_and_wrong_arguments_are_refused() {
+        let error = |name: &str, arguments| {
+            let call = json!({name: arguments});
+            let request = wire::LeaderCall::Shard { shard: 0, call };
+            let request = wire::encode("a test", &request).unwrap();
+            decode(name, &request).err().map(|error| error.to_string())
+        };
+        assert_eq!(
+            error("HasBundle", json!({"digest": "d", "new": true})),
+            None
+        );
+        let wrong = error("HasBundle", json!({})).unwrap();
+        assert!(wrong.contains("missing field `digest`"), "{wrong}");
+        let unknown = error("Future", json!({})).unwrap();
+        assert!(unknown.contains("unknown call Future"), "{unknown}");
     }
 }

@@ -20,7 +20,7 @@ use crate::foundation::error::EngineError;
 use crate::jobs::retention::backups;
 use crate::machine::{Reader, codec, keys};
 use crate::pools::messages::Opening;
-use crate::routing::{Leader, ShardCall, shard_call};
+use crate::routing::{Leader, Node, ShardCall, shard_call};
 
 type Chunks = BoxStream<'static, io::Result<Bytes>>;
 
@@ -205,7 +205,7 @@ impl Engine {
         );
         // A shard without a leader cannot commit this.
         let keeping = (matches!(part, Part::Runs | Part::RunsAndWorkflows) && !unconfirmed)
-            .then(|| tokio::spawn(backups::keep(self.node.clone(), shard, state)));
+            .then(|| tokio::spawn(backups::keep(Node::clone(&self.node), shard, state)));
         let failure = futures::stream::iter(keeping).filter_map(|task| async move {
             let kept = task.await.map_err(codec).and_then(|it| it);
             kept.err().map(|error| Err(io::Error::other(error)))

@@ -252,7 +252,7 @@ impl ShardCall for RaiseVersion {
         upgrade::check(&leader.node, self.to).await?;
         let command = Command::RaiseVersion { to: self.to };
         leader.commit(&command, Self::ACTION).await?;
-        leader.node.cleanup().report_work();
+        leader.node.retention_work().notify_one();
         Ok(())
     }
 }

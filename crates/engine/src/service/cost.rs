@@ -23,7 +23,7 @@ impl Engine {
     /// # Errors
     /// The run does not exist, or its shard is unavailable.
     pub async fn cost(&self, run: &RunId) -> Result<RunCost, EngineError> {
-        of_run(self.node.clone(), run.clone()).await
+        of_run(Node::clone(&self.node), run.clone()).await
     }
 }
 

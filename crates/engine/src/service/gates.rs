@@ -20,6 +20,7 @@ use meson_protocol::api::{
 use super::Engine;
 use super::iterations::parse_iteration;
 use super::lists::Coverage;
+use crate::actors::ActorLeader;
 use crate::actors::control::ChangeRun;
 use crate::catalog::signals::SendSignal;
 use crate::foundation::error::{EngineError, check_name};
@@ -92,7 +93,8 @@ impl Engine {
     /// # Errors
     /// A shard is unavailable. With [`Coverage::Reachable`], all shards are unavailable.
     pub async fn approvals(&self, coverage: Coverage) -> Result<Page<ApprovalView>, EngineError> {
-        let (found, missing) = self.call_all_shards(&ListApprovals {}, coverage).await?;
+        let call = self.node.attach(ListApprovals {});
+        let (found, missing) = self.call_all_shards(&call, coverage).await?;
         let mut items: Vec<ApprovalView> = found.into_iter().flatten().collect();
         items.sort_by(|a, b| (&a.since, &a.run).cmp(&(&b.since, &b.run)));
         Ok(Page {
@@ -132,7 +134,7 @@ impl Engine {
             by: by.to_owned(),
             note: request.note,
         };
-        self.node.call(&ShardKey::run(run), call).await
+        self.node.ask(&ShardKey::run(run), call).await
     }
 }
 
@@ -141,10 +143,10 @@ shard_call! {
     pub(super) struct ListApprovals as Approvals {} -> Vec<ApprovalView>;
 }
 
-impl ShardCall for ListApprovals {
+impl ShardCall<ActorLeader> for ListApprovals {
     const ACTION: &'static str = "list approvals";
 
-    async fn serve(self, leader: Leader) -> Result<Vec<ApprovalView>, EngineError> {
+    async fn serve(self, leader: ActorLeader) -> Result<Vec<ApprovalView>, EngineError> {
         let (node, shard) = (&leader.node, leader.shard.id());
         let reader = leader.read().await?;
         let runs: Vec<RunId> = node.approvals().iter().map(|run| run.clone()).collect();
@@ -217,10 +219,10 @@ shard_call! {
     };
 }
 
-impl ShardCall for Decide {
+impl ShardCall<ActorLeader> for Decide {
     const ACTION: &'static str = "decide about the step";
 
-    async fn serve(self, leader: Leader) -> Result<(), EngineError> {
+    async fn serve(self, leader: ActorLeader) -> Result<(), EngineError> {
         let (instance, decision) = self.check(&leader).await?;
         loop {
             let ended = {

@@ -90,7 +90,7 @@ impl Engine {
             condition: condition.to_owned(),
             after: retries,
         };
-        self.node.call(&key, call).await
+        self.node.ask(&key, call).await
     }
 }
 

@@ -84,7 +84,7 @@ pub use self::runs::Submitter;
 pub use self::stream::{EventBatch, StreamEvent, Watched};
 pub use self::sweeps::{IterationFilter, MatrixRequest};
 pub use self::tokens::TokenError;
-use crate::actors::guardian;
+use crate::actors::{ActorNode, guardian};
 use crate::cluster::monitor;
 use crate::foundation::metrics::Metrics;
 use crate::foundation::options::EngineOptions;
@@ -95,7 +95,7 @@ use crate::routing::Node;
 /// A running engine. Cheap to clone.
 #[derive(Clone)]
 pub struct Engine {
-    pub(crate) node: Node,
+    pub(crate) node: ActorNode,
     supervisors: Arc<Mutex<Vec<Supervisor>>>,
     feed: stream::Feed,
     /// See [`privacy`].
@@ -111,7 +111,7 @@ impl Engine {
     /// the thread needs a `LocalSet`.
     #[must_use]
     pub fn start(consensus: ConsensusNode, options: EngineOptions) -> Self {
-        let node = Node::new(consensus, options);
+        let node = ActorNode::new(Node::new(consensus, options));
         let mut supervisors = Vec::new();
         for shard in node.consensus().shards() {
             let Some(supervisor) = guardian::start(&node, shard) else {
@@ -134,9 +134,9 @@ impl Engine {
             }
         });
         crate::jobs::reshape::start(&node);
-        retention::start(&node);
-        signals::start(&node);
-        traces::start(&node);
+        retention::start(&node, node.cleanup());
+        signals::start(&node, node.signals());
+        traces::start(&node, node.untraced());
         crate::jobs::automation::start(&node);
         Self {
             node,
@@ -197,7 +197,7 @@ fn fail_with(node: &Node, supervisor: &Supervisor, name: String) {
 }
 
 /// Starts the clients for brokers on other coordinators.
-fn start_remote_brokers(node: &Node) -> Option<Supervisor> {
+fn start_remote_brokers(node: &ActorNode) -> Option<Supervisor> {
     let factory = node.options().brokers.clone()?;
     let spawner = node.options().spawners.first()?;
     let options = SupervisorOptions::new("remote-brokers").intensity(node.timing().intensity);

@@ -72,6 +72,6 @@ impl Engine {
             run: run.clone(),
             input,
         };
-        self.node.call(&ShardKey::run(run), call).await
+        self.node.ask(&ShardKey::run(run), call).await
     }
 }

@@ -9,8 +9,9 @@ use meson_protocol::api::PoolView;
 use meson_protocol::worker::{WorkerAnswer, WorkerRequest};
 
 use super::Engine;
+use crate::actors::ActorLeader;
 use crate::foundation::error::{EngineError, similar};
-use crate::routing::{Leader, ShardCall, shard_call};
+use crate::routing::{ShardCall, shard_call};
 
 /// Time limit for each pool when all pools are shown.
 const SHOW_TIMEOUT: Duration = Duration::from_secs(2);
@@ -51,7 +52,7 @@ impl Engine {
         let call = ResetPool {
             pool: name.to_owned(),
         };
-        self.node.call(&self.node.pool_key(name), call).await?;
+        self.node.ask(&self.node.pool_key(name), call).await?;
         self.pool_view(name, false, self.node.timing().call).await
     }
 
@@ -66,7 +67,7 @@ impl Engine {
     ) -> Result<WorkerAnswer, EngineError> {
         self.check_pool(&request.pool)?;
         let key = self.node.pool_key(&request.pool);
-        self.node.call(&key, AskForWork { worker, request }).await
+        self.node.ask(&key, AskForWork { worker, request }).await
     }
 
     fn check_pool(&self, name: &str) -> Result<(), EngineError> {
@@ -97,6 +98,7 @@ impl Engine {
         };
         let shard = self.node.shard_at(&self.node.pool_key(name));
         let shard = shard.ok_or_else(|| unavailable("this coordinator has no shards"))?;
+        let call = self.node.attach(call);
         let view = self.node.call_shard_within(&shard, call, limit).await?;
         let view = view.ok_or_else(|| unavailable("its broker is starting"))?;
         Ok(PoolView {
@@ -116,10 +118,10 @@ shard_call! {
     } -> Option<PoolView>;
 }
 
-impl ShardCall for ShowPool {
+impl ShardCall<ActorLeader> for ShowPool {
     const ACTION: &'static str = "show the pool";
 
-    async fn serve(self, leader: Leader) -> Result<Option<PoolView>, EngineError> {
+    async fn serve(self, leader: ActorLeader) -> Result<Option<PoolView>, EngineError> {
         let Some(broker) = leader.node.brokers().current(&self.pool) else {
             return Ok(None);
         };
@@ -135,10 +137,10 @@ shard_call! {
     };
 }
 
-impl ShardCall for ResetPool {
+impl ShardCall<ActorLeader> for ResetPool {
     const ACTION: &'static str = "reset the pool";
 
-    async fn serve(self, leader: Leader) -> Result<(), EngineError> {
+    async fn serve(self, leader: ActorLeader) -> Result<(), EngineError> {
         let unavailable = |reason: String| EngineError::Unavailable {
             action: Self::ACTION,
             reason,
@@ -166,14 +168,14 @@ shard_call! {
     } -> WorkerAnswer as Work;
 }
 
-impl ShardCall for AskForWork {
+impl ShardCall<ActorLeader> for AskForWork {
     const ACTION: &'static str = "find work for the worker";
 
     fn wait(&self) -> Duration {
         WORKER_WAITS
     }
 
-    async fn serve(self, leader: Leader) -> Result<WorkerAnswer, EngineError> {
+    async fn serve(self, leader: ActorLeader) -> Result<WorkerAnswer, EngineError> {
         let unavailable = |reason: String| EngineError::Unavailable {
             action: Self::ACTION,
             reason,

@@ -6,10 +6,10 @@ use meson_core::run::{Family, Record, RecordKey, Records, Scan, gate, step_recor
 use meson_core::units::Timestamp;
 use meson_protocol::api::{LiveAttempt, RunDetail, UndeliveredNotification};
 
+use crate::actors::ActorNode;
 use crate::actors::progress::Progress;
 use crate::foundation::error::EngineError;
 use crate::machine::{Reader, Stuck};
-use crate::routing::Node;
 use crate::runs::summary::STUCK;
 
 /// Live attempts that are returned with a run. Further ones are in the lists of iterations.
@@ -18,7 +18,7 @@ const MAX_LIVE: usize = 100;
 const MAX_UNDELIVERED: usize = 100;
 
 pub(super) fn run_detail(
-    node: &Node,
+    node: &ActorNode,
     reader: &Reader,
     run: &RunId,
 ) -> Result<RunDetail, EngineError> {
@@ -126,7 +126,7 @@ fn unreadable(run: &RunId, records: &dyn Records, stuck: &Stuck) -> view::RunVie
 }
 
 fn live_attempt(
-    node: &Node,
+    node: &ActorNode,
     run: &RunId,
     step: String,
     instance: &Instance,

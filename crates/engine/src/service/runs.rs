@@ -19,11 +19,12 @@ use super::iterations::{parse_iteration, read_step};
 use super::run_detail::run_detail;
 use crate::actors::control::{self, ChangeRun, ResumeRun};
 use crate::actors::submit::{self, CreateRun};
+use crate::actors::{ActorLeader, ActorNode};
 use crate::admission::Submission;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::jobs::retention::{self, DeleteRun};
-use crate::routing::{Json, Leader, Node, ShardCall, shard_call};
+use crate::routing::{Json, Leader, ShardCall, shard_call};
 use crate::runs::ids;
 use crate::runs::summary::{ReadSummary, STUCK};
 
@@ -210,7 +211,7 @@ impl Engine {
                 return Err(wrong_state("retry a step of", state, remedy));
             }
             let call = ResumeRun { run: run.clone() };
-            return self.node.call(&ShardKey::run(run), call).await;
+            return self.node.ask(&ShardKey::run(run), call).await;
         }
         if state == RunStatus::PAUSED {
             let remedy = "continue it with `mesonctl resume RUN`";
@@ -235,7 +236,7 @@ impl Engine {
                 after: Some(retries),
             },
         };
-        self.node.call(&ShardKey::run(run), call).await
+        self.node.ask(&ShardKey::run(run), call).await
     }
 
     /// Deletes a run that has ended, with its history and logs. Its artifacts stay in the registry.
@@ -261,7 +262,7 @@ impl Engine {
     /// The run does not exist, or its shard is unavailable.
     pub async fn run(&self, run: &RunId) -> Result<RunDetail, EngineError> {
         let call = ShowRun { run: run.clone() };
-        let Json(mut detail) = self.node.call(&ShardKey::run(run), call).await?;
+        let Json(mut detail) = self.node.ask(&ShardKey::run(run), call).await?;
         self.add_time_left(&mut detail).await;
         Ok(detail)
     }
@@ -345,10 +346,10 @@ shard_call! {
     } -> Json<RunDetail>;
 }
 
-impl ShardCall for ShowRun {
+impl ShardCall<ActorLeader> for ShowRun {
     const ACTION: &'static str = "show the run";
 
-    async fn serve(self, leader: Leader) -> Result<Json<RunDetail>, EngineError> {
+    async fn serve(self, leader: ActorLeader) -> Result<Json<RunDetail>, EngineError> {
         let reader = leader.read().await?;
         let mut detail = run_detail(&leader.node, &reader, &self.run)?;
         if !detail.taken_over.is_empty() {
@@ -364,11 +365,10 @@ impl ShardCall for ShowRun {
 }
 
 /// Returns no lines if the run does not exist yet, or its shard does not answer soon.
-fn taken_over_by(node: Node, run: RunId) -> BoxFuture<'static, Vec<String>> {
+fn taken_over_by(node: ActorNode, run: RunId) -> BoxFuture<'static, Vec<String>> {
     Box::pin(async move {
         let key = ShardKey::run(&run);
-        match tokio::time::timeout(node.timing().call / 10, node.call(&key, ShowRun { run })).await
-        {
+        match tokio::time::timeout(node.timing().call / 10, node.ask(&key, ShowRun { run })).await {
             Ok(Ok(Json(detail))) => detail.taken_over,
             _ => Vec::new(),
         }

@@ -13,6 +13,7 @@ use crate::foundation::layout::ShardKey;
 use crate::jobs::retention::Delete;
 use crate::jobs::retention::freeing::{self, Scope};
 use crate::machine::{Deletion, codec, require};
+use crate::routing::Node;
 
 impl Engine {
     /// Reads all shards and lists all stores.
@@ -32,7 +33,7 @@ impl Engine {
     /// See [`store_usage`](Self::store_usage).
     pub async fn free_store(&self, older_than: Duration) -> Result<StoreFreed, EngineError> {
         tokio::spawn(freeing::free(
-            self.node.clone(),
+            Node::clone(&self.node),
             Scope::OlderThan(older_than),
         ))
         .await

@@ -27,7 +27,7 @@ impl Engine {
             return Ok(Instruction::Continue);
         }
         let key = ShardKey::run(&task.run);
-        self.node.call(&key, SendHeartbeat { task, beat }).await
+        self.node.ask(&key, SendHeartbeat { task, beat }).await
     }
 
     /// Returns the recent stacks of the running tasks of a run, and requests the missing ones.
@@ -49,7 +49,7 @@ impl Engine {
             step: request.step,
             max_age_ms: request.max_age_ms,
         };
-        self.node.call(&ShardKey::run(run), call).await
+        self.node.ask(&ShardKey::run(run), call).await
     }
 
     async fn require_heartbeats(&self) -> Result<(), EngineError> {

@@ -75,7 +75,7 @@ impl Engine {
     /// The run's shard is unavailable.
     pub async fn report_written(&self, task: TaskId) -> Result<(), EngineError> {
         let key = ShardKey::run(&task.run);
-        self.node.call(&key, MarkReport { task }).await
+        self.node.ask(&key, MarkReport { task }).await
     }
 
     /// Commits the folder of a task for the checkpoint with this number, and the score and the epochs of a trial.
@@ -94,7 +94,7 @@ impl Engine {
             require(&shard, ClusterVersion::V3).await?;
         }
         self.node
-            .call(
+            .ask(
                 &key,
                 Save {
                     task,
@@ -124,7 +124,7 @@ impl Engine {
             entered_at,
             exchange,
         };
-        let page = self.node.call(&ShardKey::run(&task.run), call).await?;
+        let page = self.node.ask(&ShardKey::run(&task.run), call).await?;
         Ok(page.map(|page| {
             let results = Vec::from_iter(page.entries.iter().map(|(_, result)| result));
             let json = serde_json::to_vec(&results).unwrap_or_default();
@@ -145,7 +145,7 @@ impl Engine {
             return Ok(());
         };
         let key = ShardKey::run(&signal.task().run);
-        self.node.call(&key, TellStep { signal }).await
+        self.node.ask(&key, TellStep { signal }).await
     }
 
     /// Notes the address of a task of a gang. Returns the addresses of all its tasks by rank, or nothing if some are unknown.
@@ -154,6 +154,6 @@ impl Engine {
     /// The run's shard is unavailable.
     pub async fn join_gang(&self, task: TaskId, host: String) -> Result<Vec<String>, EngineError> {
         let key = ShardKey::run(&task.run);
-        self.node.call(&key, JoinGang { task, host }).await
+        self.node.ask(&key, JoinGang { task, host }).await
     }
 }

@@ -20,12 +20,6 @@ const ACCEPTED: &[(&str, &str)] = &[
         "crates/core/src/automation",
         "limits notifications outbox schedules signals state triggers vocabulary workflows",
     ),
-    // Actors hold each other's addresses. The node holds the guardians, and each call to a leader gets the node.
-    (
-        "crates/engine/src/runs",
-        "aliases artifacts attempts bundles call control copies earlier guardian ids inbox limits node owners \
-         profiles residency results run secrets signals step stuck submit topology traces",
-    ),
     // One state machine. Each file has a part of the master's state or input, next to the methods for that part.
     (
         "crates/minimesos/src/master",

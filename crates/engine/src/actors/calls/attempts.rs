@@ -8,12 +8,13 @@ use meson_core::run::{AttemptPlacement, Input, LateReport, RunEvent, StepState};
 use meson_core::version::ClusterVersion;
 use tracing::debug;
 
+use crate::actors::ActorLeader;
 use crate::actors::control::ChangeRun;
 use crate::actors::messages::{GetSteps, StopAttempt};
 use crate::actors::step::{Join, StepActor};
 use crate::foundation::error::EngineError;
 use crate::machine::{Reader, require};
-use crate::routing::{Leader, ShardCall, shard_call};
+use crate::routing::{ShardCall, shard_call};
 use crate::runs::attempts::StepOf;
 
 /// Events read at a time.
@@ -27,10 +28,10 @@ shard_call! {
     };
 }
 
-impl ShardCall for MarkReport {
+impl ShardCall<ActorLeader> for MarkReport {
     const ACTION: &'static str = "record the report of a step";
 
-    async fn serve(self, leader: Leader) -> Result<(), EngineError> {
+    async fn serve(self, leader: ActorLeader) -> Result<(), EngineError> {
         let task = self.task;
         let found = StepOf::find_wanted(&leader, &leader.read().await?, &task)?;
         let Some(StepOf { plan, record, .. }) = found.filter(|found| !found.record.has_report)
@@ -63,10 +64,10 @@ shard_call! {
     };
 }
 
-impl ShardCall for TellStep {
+impl ShardCall<ActorLeader> for TellStep {
     const ACTION: &'static str = "report the progress of a step";
 
-    async fn serve(self, leader: Leader) -> Result<(), EngineError> {
+    async fn serve(self, leader: ActorLeader) -> Result<(), EngineError> {
         if let Some(step) = leader.step(self.signal.task()).await {
             let _ = step.try_send(self.signal);
         }
@@ -83,10 +84,10 @@ shard_call! {
     } -> Vec<String> as GangHosts;
 }
 
-impl ShardCall for JoinGang {
+impl ShardCall<ActorLeader> for JoinGang {
     const ACTION: &'static str = "find the tasks of a gang";
 
-    async fn serve(self, leader: Leader) -> Result<Vec<String>, EngineError> {
+    async fn serve(self, leader: ActorLeader) -> Result<Vec<String>, EngineError> {
         let Some(step) = leader.step(&self.task).await else {
             return Ok(Vec::new());
         };
@@ -99,7 +100,7 @@ impl ShardCall for JoinGang {
     }
 }
 
-impl Leader {
+impl ActorLeader {
     /// Returns the actor of a live attempt.
     pub(super) async fn step(&self, task: &TaskId) -> Option<ChildRef<StepActor>> {
         let steps = self.actor(&task.run).await?.send(GetSteps).await.ok()?;
@@ -117,10 +118,10 @@ shard_call! {
     } -> bool;
 }
 
-impl ShardCall for HasEnded {
+impl ShardCall<ActorLeader> for HasEnded {
     const ACTION: &'static str = "check whether an attempt has ended";
 
-    async fn serve(self, leader: Leader) -> Result<bool, EngineError> {
+    async fn serve(self, leader: ActorLeader) -> Result<bool, EngineError> {
         let task = self.task;
         let found = StepOf::find(&leader, &leader.read().await?, &task)?;
         let Some(StepOf { plan, record, .. }) = found else {

@@ -10,6 +10,7 @@ use meson_core::units::Timestamp;
 use meson_protocol::calls::Exchange;
 use tokio::time::Instant;
 
+use crate::actors::ActorLeader;
 use crate::actors::control::ChangeRun;
 use crate::admission::dynamic::admit;
 use crate::foundation::error::EngineError;
@@ -30,14 +31,14 @@ shard_call! {
     } -> Option<Page>;
 }
 
-impl ShardCall for CallSteps {
+impl ShardCall<ActorLeader> for CallSteps {
     const ACTION: &'static str = "call a step";
 
     fn wait(&self) -> Duration {
         Duration::from_millis(self.exchange.wait_ms.into()).min(LONGEST_WAIT)
     }
 
-    async fn serve(mut self, leader: Leader) -> Result<Option<Page>, EngineError> {
+    async fn serve(mut self, leader: ActorLeader) -> Result<Option<Page>, EngineError> {
         let (until, seen) = (Instant::now() + self.wait(), self.exchange.seen);
         let mut known = seen;
         if let Some(request) = self.exchange.request.take() {

@@ -3,11 +3,12 @@
 use meson_core::ids::RunId;
 use meson_core::run::{Record, RecordKey, Records, SelectError};
 
+use crate::actors::ActorLeader;
 use crate::actors::control::send_to_actor;
 use crate::actors::messages::RetrySelected;
 use crate::foundation::error::EngineError;
 use crate::machine::Reader;
-use crate::routing::{Leader, ShardCall, shard_call};
+use crate::routing::{ShardCall, shard_call};
 
 shard_call! {
     /// Selects iterations of a run that has ended, and repeats them. The reply is their number.
@@ -20,10 +21,10 @@ shard_call! {
     } -> u32;
 }
 
-impl ShardCall for RetryIterations {
+impl ShardCall<ActorLeader> for RetryIterations {
     const ACTION: &'static str = "retry the iterations";
 
-    async fn serve(self, leader: Leader) -> Result<u32, EngineError> {
+    async fn serve(self, leader: ActorLeader) -> Result<u32, EngineError> {
         let Self {
             run,
             from,

@@ -6,10 +6,11 @@ use meson_core::ids::{IterPath, RunId, TaskId};
 use meson_core::run::StepState;
 use meson_protocol::heartbeat::{Heartbeat, Instruction, RunStacks};
 
+use crate::actors::ActorLeader;
 use crate::actors::messages::GetSteps;
 use crate::actors::step::{Beat, GetStacks, StepActor};
 use crate::foundation::error::EngineError;
-use crate::routing::{Leader, ShardCall, shard_call};
+use crate::routing::{ShardCall, shard_call};
 use crate::runs::attempts::StepOf;
 
 /// The most tasks in one reply.
@@ -23,10 +24,10 @@ shard_call! {
     } -> Instruction;
 }
 
-impl ShardCall for SendHeartbeat {
+impl ShardCall<ActorLeader> for SendHeartbeat {
     const ACTION: &'static str = "record a heartbeat";
 
-    async fn serve(self, leader: Leader) -> Result<Instruction, EngineError> {
+    async fn serve(self, leader: ActorLeader) -> Result<Instruction, EngineError> {
         let Some(step) = leader.step(&self.task).await else {
             return Ok(Instruction::Continue);
         };
@@ -47,11 +48,11 @@ shard_call! {
     } -> RunStacks;
 }
 
-impl ShardCall for ReadStacks {
+impl ShardCall<ActorLeader> for ReadStacks {
     const ACTION: &'static str = "read the stacks";
     const BULK: bool = true;
 
-    async fn serve(self, leader: Leader) -> Result<RunStacks, EngineError> {
+    async fn serve(self, leader: ActorLeader) -> Result<RunStacks, EngineError> {
         let mut found = RunStacks::default();
         let reader = leader.read().await?;
         reader.existing_header(&self.run)?;

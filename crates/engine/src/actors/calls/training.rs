@@ -8,12 +8,13 @@ use meson_core::search::{Logged, Score};
 use meson_core::version::ClusterVersion;
 use meson_protocol::task::TrainingState;
 
+use crate::actors::ActorLeader;
 use crate::actors::control::ChangeRun;
 use crate::actors::step::{DescribeGang, GangState};
 use crate::catalog::copies::Copier;
 use crate::foundation::error::EngineError;
 use crate::machine::require;
-use crate::routing::{Leader, ShardCall, shard_call};
+use crate::routing::{ShardCall, shard_call};
 use crate::runs::attempts::StepOf;
 
 shard_call! {
@@ -27,10 +28,10 @@ shard_call! {
     } -> TrainingState as Training;
 }
 
-impl ShardCall for Save {
+impl ShardCall<ActorLeader> for Save {
     const ACTION: &'static str = "commit a checkpoint";
 
-    async fn serve(self, leader: Leader) -> Result<TrainingState, EngineError> {
+    async fn serve(self, leader: ActorLeader) -> Result<TrainingState, EngineError> {
         let Self {
             task,
             folder,
@@ -127,7 +128,7 @@ fn out_of_step() -> Outcome {
 }
 
 /// Shows in `explain` why a checkpoint waits, or removes that message.
-fn show_wait(leader: &Leader, task: &TaskId, error: Option<&EngineError>) {
+fn show_wait(leader: &ActorLeader, task: &TaskId, error: Option<&EngineError>) {
     const WAITS: &str = "its checkpoint waits";
     let (progress, task) = (leader.node.progress(), &task.first());
     if error.is_some()

@@ -43,7 +43,7 @@ impl Guardian {
                 local: node.brokers().replace_local(&pool),
                 pool,
                 term,
-                node: node.clone(),
+                node: Node::clone(&node),
                 shard: shard.clone(),
             };
             self.start_broker(Arc::new(host), 0, ctx);

@@ -45,11 +45,11 @@ use tokio_stream::wrappers::WatchStream;
 use tracing::{debug, error, info, warn};
 
 use self::crashes::{ActorCrashed, CrashCounter, StuckRuns};
-use super::messages::{ActorMissing, EnsureActor};
+use super::ActorNode;
+use super::messages::{ActorMissing, EnsureActor, GuardianMailbox, RunRef};
 use super::run::{self, RunActor, RunSeed};
 use crate::foundation::error::EngineError;
 use crate::machine::{Reader, keys};
-use crate::routing::Node;
 
 /// Entries of the index of active runs read at a time.
 const INDEX_PAGE: usize = 256;
@@ -70,8 +70,8 @@ const STEP_DOWN_WITHIN: Duration = Duration::from_secs(2);
 #[rtype(result = "()")]
 pub(super) struct PanicGuardian;
 
-pub(crate) struct Guardian {
-    node: Node,
+pub(super) struct Guardian {
+    node: ActorNode,
     shard: Shard,
     scope: Scope,
     /// `None`: this coordinator does not lead the shard.
@@ -94,7 +94,7 @@ struct Team {
 
 /// Starts the guardian of a shard on one of the engine's threads. `None`: the options contain no
 /// threads.
-pub(crate) fn start(node: &Node, shard: &Shard) -> Option<Supervisor> {
+pub(crate) fn start(node: &ActorNode, shard: &Shard) -> Option<Supervisor> {
     let spawners = &node.options().spawners;
     let spawner = spawners.get(usize::from(shard.id().get()) % spawners.len().max(1))?;
     let options = SupervisorOptions::new(format!("shard-{}", shard.id()))
@@ -121,7 +121,7 @@ pub(crate) fn start(node: &Node, shard: &Shard) -> Option<Supervisor> {
     .grace(STOP_WITHIN)
     .mailbox(16_384);
     match supervisor.start_child(spec) {
-        Ok(guardian) => node.set_guardian(shard.id(), guardian),
+        Ok(guardian) => node.set_guardian(shard.id(), Arc::new(guardian)),
         Err(error) => error!(shard = %shard.id(), %error, "cannot start the shard's guardian"),
     }
     Some(supervisor)
@@ -342,11 +342,13 @@ impl Guardian {
     }
 }
 
+impl GuardianMailbox for ChildRef<Guardian> {}
+
 impl Handler<EnsureActor> for Guardian {
-    type Result = Option<ChildRef<RunActor>>;
+    type Result = Option<RunRef>;
 
     fn handle(&mut self, EnsureActor(run): EnsureActor, ctx: &mut Self::Context) -> Self::Result {
-        self.ensure_actor(&run, ctx)
+        Some(Arc::new(self.ensure_actor(&run, ctx)?))
     }
 }
 

@@ -16,7 +16,6 @@ use super::{RunActor, RunSeed};
 use crate::actors::messages::ReportError;
 use crate::actors::stuck;
 use crate::foundation::error::{EngineError, ErrorKind};
-use crate::jobs::traces;
 use crate::machine::{self, Command, Response};
 
 /// Inputs decided at a time. Then other actors on the thread may run.
@@ -191,8 +190,7 @@ impl RunActor {
         node.metrics()
             .commit_seconds
             .observe(batch.proposed.elapsed().as_secs_f64());
-        node.updates().publish(&self.seed.run);
-        traces::run_changed(node, self.seed.shard.id(), &self.seed.run);
+        node.run_changed(self.seed.shard.id(), &self.seed.run);
         reply_all(batch.replies, Ok(()));
         self.update_slot(ctx);
         let effects = self.run.effects(&batch.events);

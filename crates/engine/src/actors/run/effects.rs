@@ -2,6 +2,7 @@
 //! artifacts.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use actix::prelude::*;
@@ -146,7 +147,7 @@ impl RunActor {
                 .live(instance, task.attempt)
                 .map(|it| it.entered_at),
             node: node.clone(),
-            workflow: ctx.address(),
+            parent: Arc::new(ctx.address()),
             task,
             term: self.seed.term,
             limits: kind.limits,

@@ -39,9 +39,10 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use dashmap::DashSet;
-use meson_actors::{BoxError, ChildSpec, Restart, Scope, Supervisor, SupervisorOptions};
+use meson_actors::{BoxError, ChildRef, ChildSpec, Restart, Scope, Supervisor, SupervisorOptions};
 use meson_consensus::{Shard, Term};
 use meson_core::ids::{Attempt, Instance, RunId, TaskId};
+use meson_core::run::Input;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::Instant;
 use tracing::{debug, info, warn};
@@ -49,7 +50,11 @@ use tracing::{debug, info, warn};
 use self::inbox::{Inbox, PendingInput};
 use self::loaded::LoadedRun;
 use self::timers::Timers;
-use super::messages::{DescribeAttempt, GetSteps, Report, ReportError, RunCreated, StopAttempt};
+use super::ActorNode;
+use super::messages::{
+    AttemptDetails, DescribeAttempt, GetSteps, ParentRun, Reply, Report, ReportError, RunCreated,
+    RunMailbox, StopAttempt,
+};
 use crate::catalog::limits::Hold;
 use crate::foundation::error::EngineError;
 use crate::machine::{self, Command};
@@ -68,7 +73,7 @@ const WAIT_FOR_MESSAGE: Duration = Duration::from_secs(1);
 /// The data to create the actor of a run.
 #[derive(Clone)]
 pub(super) struct RunSeed {
-    pub(super) node: Node,
+    pub(super) node: ActorNode,
     pub(super) shard: Shard,
     pub(super) term: Term,
     pub(super) run: RunId,
@@ -81,7 +86,7 @@ pub(super) struct RunSeed {
 impl RunSeed {
     fn leader(&self) -> Leader {
         Leader {
-            node: self.node.clone(),
+            node: Node::clone(&self.node),
             shard: self.shard.clone(),
             term: self.term,
         }
@@ -238,6 +243,18 @@ impl Drop for RunActor {
     fn drop(&mut self) {
         self.seed.node.approvals().remove(&self.seed.run);
         self.seed.node.metrics().active_runs.dec();
+    }
+}
+
+impl RunMailbox for ChildRef<RunActor> {}
+
+impl ParentRun for Addr<RunActor> {
+    fn report(&self, input: Input) -> Reply<Result<(), ReportError>> {
+        Box::pin(self.send(Report { input }))
+    }
+
+    fn describe(&self, ask: DescribeAttempt) -> Reply<Option<AttemptDetails>> {
+        Box::pin(self.send(ask))
     }
 }
 

@@ -22,7 +22,7 @@ impl RunActor {
         } else if self.slot.is_none()
             && let Some(claim) = self.run.claim(self.seed.node.now())
         {
-            let slot = Hold::take(&self.seed.node, vec![claim]);
+            let slot = Hold::take(&self.seed.node, self.seed.node.lines(), vec![claim]);
             let taken = slot.taken().into_actor(self);
             ctx.spawn(taken.map(|(), actor, ctx| actor.start_waiting(ctx)));
             self.slot = Some(slot);

@@ -130,7 +130,7 @@ impl RunActor {
         ctx.spawn(loaded.into_actor(self).map(move |loaded, actor, ctx| {
             let source = match loaded {
                 Ok((all, curves)) => {
-                    let (node, run) = (actor.seed.node.clone(), actor.seed.run.clone());
+                    let (node, run) = (Node::clone(&actor.seed.node), actor.seed.run.clone());
                     let transfer = Transfer {
                         node,
                         run,

@@ -1,6 +1,7 @@
 //! The actor of an attempt. It passes events to [`StepState`] and carries out the actions that follow.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use actix::prelude::*;
@@ -19,22 +20,21 @@ use tokio_stream::wrappers::WatchStream;
 use super::events::{Action, Event};
 use super::heartbeats::Heartbeats;
 use super::state::StepState;
-use crate::actors::messages::{DescribeAttempt, Report, ReportError};
+use crate::actors::ActorNode;
+use crate::actors::messages::{AttemptDetails, DescribeAttempt, ParentRun, Reply, ReportError};
 use crate::actors::progress::Progress;
-use crate::actors::run::RunActor;
 use crate::catalog::limits::{Claim, Hold};
 use crate::foundation::layout::ShardKey;
 use crate::machine::require;
 use crate::pools::{Decision, Reachability, Route};
-use crate::routing::Node;
 
 /// The data to create the actor of an attempt.
 #[derive(Clone)]
 pub(in crate::actors) struct StepSeed {
     /// When the run has reached the step. `None`: the attempt is not live, or the cluster lacks version 4.
     pub(in crate::actors) entered_at: Option<Timestamp>,
-    pub(in crate::actors) node: Node,
-    pub(in crate::actors) workflow: Addr<RunActor>,
+    pub(in crate::actors) node: ActorNode,
+    pub(in crate::actors) parent: Arc<dyn ParentRun>,
     pub(in crate::actors) task: TaskId,
     pub(in crate::actors) instance: Instance,
     /// The term in which this coordinator leads the run's shard.
@@ -50,6 +50,15 @@ pub(in crate::actors) struct StepSeed {
     /// When the end of the previous step was received. The metric for the overhead of a step starts
     /// here.
     pub(in crate::actors) since: Option<tokio::time::Instant>,
+}
+
+impl StepSeed {
+    pub(super) fn describe(&self) -> Reply<Option<AttemptDetails>> {
+        self.parent.describe(DescribeAttempt {
+            instance: self.instance.clone(),
+            attempt: self.task.attempt,
+        })
+    }
 }
 
 /// Tells the actor of a gang the address of one of its tasks. The reply is the addresses of all tasks by rank, or nothing if
@@ -133,11 +142,7 @@ async fn build(
     if incarnation > 1 {
         // Reports of the previous incarnation may have changed the state of the attempt.
         seed.node.metrics().restarted("step");
-        let ask = DescribeAttempt {
-            instance: seed.instance.clone(),
-            attempt: seed.task.attempt,
-        };
-        match seed.workflow.send(ask).await? {
+        match seed.describe().await? {
             Some(details) => {
                 place = details.place;
                 kill = details.kill;
@@ -352,7 +357,7 @@ impl StepActor {
         self.since = None;
         let node = &self.seed.node;
         let claims = Claim::of_attempt(&self.seed.task, &self.seed.limits, node.now());
-        let slots = Hold::take(node, claims);
+        let slots = Hold::take(node, node.lines(), claims);
         let taken = slots.taken().into_actor(self);
         ctx.spawn(taken.map(|(), actor, ctx| {
             if actor.state.needs_enqueue() {
@@ -527,7 +532,7 @@ impl StepActor {
             let host = host.clone();
             self.update_progress(|progress| progress.host = Some(host));
         }
-        let report = self.seed.workflow.send(Report { input });
+        let report = self.seed.parent.report(input);
         // The replies are handled in the order of the reports: the run replies in this order, and
         // the context polls its futures in the order in which they were spawned.
         ctx.spawn(

@@ -16,7 +16,7 @@ use tracing::warn;
 use super::actor::{KillStep, StepSeed};
 use super::lineage;
 use crate::actors::control;
-use crate::actors::messages::{DescribeAttempt, Report, ReportError};
+use crate::actors::messages::ReportError;
 use crate::actors::submit::submit;
 use crate::admission::Submission;
 use crate::catalog::limits::{Claim, Hold};
@@ -65,7 +65,7 @@ impl Actor for ChildRunActor {
         ctx.spawn(work.into_actor(self).map(|(), _, ctx| ctx.stop()));
         if self.incarnation > 1 {
             // The previous incarnation may have received the kill request.
-            let details = self.seed.workflow.send(describe(&self.seed));
+            let details = self.seed.describe();
             ctx.spawn(details.into_actor(self).map(|details, actor, ctx| {
                 if matches!(details, Ok(Some(details)) if details.kill) {
                     actor.kill(ctx);
@@ -103,7 +103,7 @@ impl ChildRunActor {
             };
             let reason = format!("its parent {} was stopped", seed.task);
             // A user can force the cancellation later, while the child runs its cleanup steps.
-            while let Ok(Some(details)) = seed.workflow.send(describe(&seed)).await {
+            while let Ok(Some(details)) = seed.describe().await {
                 let cancelled = match details.is_forced {
                     true => control::force_cancel(&seed.node, &run, &reason).await,
                     false => control::cancel(&seed.node, &run, &reason).await,
@@ -122,18 +122,11 @@ impl ChildRunActor {
     }
 }
 
-pub(super) fn describe(seed: &StepSeed) -> DescribeAttempt {
-    DescribeAttempt {
-        instance: seed.instance.clone(),
-        attempt: seed.task.attempt,
-    }
-}
-
 /// Returns the id of the child run, and the submission that starts a new one. If the submission has another id, the attempt
 /// continues an earlier run. `None`: the attempt has ended, or it was failed because its
 /// definition is invalid.
 async fn submission(seed: &StepSeed) -> Option<(RunId, Submission)> {
-    let details = seed.workflow.send(describe(seed)).await.ok()??;
+    let details = seed.describe().await.ok()??;
     let spec = match details.spec {
         Ok(spec) => *spec,
         Err(failure) => {
@@ -196,7 +189,7 @@ async fn submission(seed: &StepSeed) -> Option<(RunId, Submission)> {
 /// Takes the limits of the attempt, and releases them when the child run has ended.
 async fn run_with_limits(seed: StepSeed, mut killed: watch::Receiver<bool>) {
     let claims = Claim::of_attempt(&seed.task, &seed.limits, seed.node.now());
-    let slots = Hold::take(&seed.node, claims);
+    let slots = Hold::take(&seed.node, seed.node.lines(), claims);
     let killed = async move { killed.wait_for(|killed| *killed).await.map(drop) };
     let has_started = tokio::select! {
         biased;
@@ -230,7 +223,7 @@ async fn has_child(seed: &StepSeed) -> bool {
 
 /// Submits a new child run, or retries an earlier one.
 async fn start(seed: &StepSeed, run: &RunId, submission: Submission) -> Result<(), EngineError> {
-    let Ok(Some(details)) = seed.workflow.send(describe(seed)).await else {
+    let Ok(Some(details)) = seed.describe().await else {
         return Ok(());
     };
     if submission.id.as_ref() != Some(run) {
@@ -289,7 +282,7 @@ async fn run_child(seed: &StepSeed) -> bool {
 
 /// Waits until the child run has ended.
 async fn wait_for(seed: &StepSeed, run: &RunId, last_step: Option<NodeId>) -> Outcome {
-    let details = seed.workflow.send(describe(seed)).await.ok().flatten();
+    let details = seed.describe().await.ok().flatten();
     let spec = details.and_then(|details| details.spec.ok());
     let wanted = spec.map(|spec| spec.outputs).unwrap_or_default();
     let key = ShardKey::run(run);
@@ -373,7 +366,7 @@ pub(super) async fn report_end(seed: &StepSeed, outcome: Outcome) {
 }
 
 pub(super) async fn report(seed: &StepSeed, input: Input) {
-    match seed.workflow.send(Report { input }).await {
+    match seed.parent.report(input).await {
         // If the run's actor stops, its supervisor stops this one.
         Ok(Ok(()) | Err(ReportError::NotCommitted)) | Err(_) => {}
         Ok(Err(ReportError::Rejected(reason))) => {

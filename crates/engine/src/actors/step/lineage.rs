@@ -6,6 +6,7 @@ use meson_core::ids::{Attempt, RunId, TaskId};
 use meson_core::run::{Input, RunState};
 use meson_core::trigger::CALLER_DEPTH;
 
+use crate::actors::ActorNode;
 use crate::actors::control::ChangeRun;
 use crate::actors::messages::Lineage;
 use crate::foundation::error::EngineError;
@@ -55,7 +56,7 @@ impl Lineage {
 }
 
 /// Retries a run that has failed or was cancelled.
-pub(super) async fn resume(node: &Node, run: &RunId) -> Result<(), EngineError> {
+pub(super) async fn resume(node: &ActorNode, run: &RunId) -> Result<(), EngineError> {
     let found = summary::find(node, run).await?;
     let Some(ended) =
         found.filter(|it| it.finished_at.is_some() && it.state != RunState::Succeeded.name())
@@ -66,7 +67,7 @@ pub(super) async fn resume(node: &Node, run: &RunId) -> Result<(), EngineError> 
         from: None,
         after: Some(ended.retries),
     };
-    node.call(
+    node.ask(
         &ShardKey::run(run),
         ChangeRun {
             run: run.clone(),

@@ -15,7 +15,7 @@ use meson_protocol::task::{StoreLocation, TaskPayload, WorkerTerms};
 
 use super::actor::StepActor;
 use super::events::Event;
-use crate::actors::messages::{AttemptDetails, DescribeAttempt};
+use crate::actors::messages::AttemptDetails;
 use crate::runs::trace_ids::traceparent;
 
 impl StepActor {
@@ -147,11 +147,7 @@ impl StepActor {
         ctx: &mut Context<Self>,
         then: impl FnOnce(&mut Self, AttemptDetails, &mut Context<Self>) + 'static,
     ) {
-        let describe = DescribeAttempt {
-            instance: self.seed.instance.clone(),
-            attempt: self.seed.task.attempt,
-        };
-        let details = self.seed.workflow.send(describe);
+        let details = self.seed.describe();
         ctx.spawn(
             details
                 .into_actor(self)

@@ -8,7 +8,7 @@ use meson_core::run::{AwaitedSignal, Input, Outcome};
 use tracing::warn;
 
 use super::actor::{KillStep, StepSeed};
-use super::child_run::{describe, report, report_end};
+use super::child_run::{report, report_end};
 use crate::catalog::signals::ReadSignals;
 use crate::foundation::layout::ShardKey;
 
@@ -76,7 +76,7 @@ impl Handler<KillStep> for SignalActor {
 
 /// Waits for the signal, and reports the end of the attempt.
 async fn wait(seed: StepSeed, mut signal: AwaitedSignal, restarted: bool) {
-    match seed.workflow.send(describe(&seed)).await {
+    match seed.describe().await {
         // The earlier incarnation may have received the kill request.
         Ok(Some(details)) if restarted && details.kill => {
             return report_end(&seed, Outcome::Killed).await;

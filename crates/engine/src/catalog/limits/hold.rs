@@ -1,5 +1,6 @@
 //! Takes the limits of an attempt or a run, and releases them.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use meson_core::automation::limits::LimitChange;
@@ -8,7 +9,7 @@ use tracing::warn;
 
 use super::calls::{ChangeLimit, ReadLimit};
 use super::claim::Claim;
-use super::lines::Place;
+use super::lines::{Lines, Place};
 use crate::foundation::layout::ShardKey;
 use crate::routing::Node;
 
@@ -31,15 +32,15 @@ type Released = oneshot::Receiver<()>;
 
 impl Hold {
     /// Begins to take these slots, in this order.
-    pub(crate) fn take(node: &Node, claims: Vec<Claim>) -> Self {
+    pub(crate) fn take(node: &Node, lines: &Arc<Lines>, claims: Vec<Claim>) -> Self {
         let (has_taken, taken) = watch::channel(claims.is_empty());
         let (release, released) = oneshot::channel();
-        let node = node.clone();
+        let (node, lines) = (node.clone(), Arc::clone(lines));
         if !claims.is_empty() {
             tokio::spawn(async move {
                 tokio::select! {
                     () = node.closed() => {}
-                    () = hold(&node, &claims, &has_taken, released) => {}
+                    () = hold(&node, &lines, &claims, &has_taken, released) => {}
                 }
             });
         }
@@ -70,13 +71,14 @@ impl Hold {
 
 async fn hold(
     node: &Node,
+    lines: &Lines,
     claims: &[Claim],
     has_taken: &watch::Sender<bool>,
     mut released: Released,
 ) {
     for (taken, claim) in claims.iter().enumerate() {
         let place = tokio::select! {
-            place = node.lines().enter(claim) => place,
+            place = lines.enter(claim) => place,
             released = &mut released => return leave(node, &claims[..taken], released.is_ok()).await,
         };
         // Must not be interrupted: a release could overtake the request.
@@ -118,7 +120,7 @@ async fn join(node: &Node, claim: &Claim) -> bool {
 async fn wait(node: &Node, claim: &Claim, place: &Place<'_>) {
     loop {
         let mut call = ReadLimit::now(&claim.limit);
-        let permit = node.lines().waiting_call();
+        let permit = place.waiting_call();
         // After a restart, a request in the line may have slots already. So the first read does not wait.
         if place.knows_limit() {
             call.holder.clone_from(&claim.request.holder);

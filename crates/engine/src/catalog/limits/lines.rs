@@ -49,11 +49,6 @@ pub(super) struct Place<'l> {
 }
 
 impl Lines {
-    /// Returns the permission for a call that waits. `None`: too many calls wait already.
-    pub(super) fn waiting_call(&self) -> Option<SemaphorePermit<'_>> {
-        self.calls.try_acquire().ok()
-    }
-
     /// Waits until the request is admitted.
     pub(super) async fn enter<'l>(&'l self, claim: &'l Claim) -> Place<'l> {
         let (sender, woken) = oneshot::channel();
@@ -76,6 +71,11 @@ impl Lines {
 }
 
 impl Place<'_> {
+    /// Returns the permission for a call that waits. `None`: too many calls wait already.
+    pub(super) fn waiting_call(&self) -> Option<SemaphorePermit<'_>> {
+        self.lines.calls.try_acquire().ok()
+    }
+
     /// Returns whether a request of this line has read the stored limit.
     pub(super) fn knows_limit(&self) -> bool {
         let waiting = self.lines.by_limit.get(self.limit);

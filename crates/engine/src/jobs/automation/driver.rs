@@ -21,10 +21,10 @@ use tracing::warn;
 
 use super::agenda::Agenda;
 use super::store::Snapshot;
+use crate::actors::{ActorLeader, ActorNode};
 use crate::foundation::error::EngineError;
 use crate::machine::{Change, Reader, version_of};
 use crate::routing::inbox::{Caller, Request};
-use crate::routing::{Leader, Node};
 
 /// Pause after an error.
 const RETRY: Duration = Duration::from_secs(1);
@@ -39,7 +39,7 @@ const DECISION_BYTES: usize = 3 << 20;
 
 pub(super) type Answering = BoxFuture<'static, Result<Answer, EngineError>>;
 type Answered = Result<(Subject, Result<Answer, EngineError>), JoinError>;
-type Ask = fn(Leader, Subject, Question) -> Answering;
+type Ask = fn(ActorLeader, Subject, Question) -> Answering;
 
 /// What waits for a decision.
 enum Origin {
@@ -48,8 +48,8 @@ enum Origin {
 }
 
 /// Runs until the engine shuts down.
-pub(super) async fn run(node: Node, shard: Shard, ask: Ask) {
-    let lead = |leader: Leader| async move {
+pub(super) async fn run(node: ActorNode, shard: Shard, ask: Ask) {
+    let lead = |leader: ActorLeader| async move {
         let mut inbox = leader.node.inboxes().receive(leader.shard.id()).await;
         let Err(error) = Driver::new(&leader, ask).lead(&mut inbox).await;
         warn!(shard = %leader.shard.id(), %error, "cannot run schedules, triggers and limits, trying again");
@@ -63,11 +63,12 @@ pub(super) async fn run(node: Node, shard: Shard, ask: Ask) {
         }
         tokio::time::sleep(RETRY).await;
     };
-    node.while_leading(&shard, lead).await;
+    node.while_leading(&shard, |it| lead(node.clone().lead(it)))
+        .await;
 }
 
 struct Driver<'l> {
-    leader: &'l Leader,
+    leader: &'l ActorLeader,
     ask: Ask,
     ready: VecDeque<(Origin, Input)>,
     agenda: Agenda,
@@ -85,7 +86,7 @@ struct Batch {
 }
 
 impl<'l> Driver<'l> {
-    fn new(leader: &'l Leader, ask: Ask) -> Self {
+    fn new(leader: &'l ActorLeader, ask: Ask) -> Self {
         Self {
             leader,
             ask,

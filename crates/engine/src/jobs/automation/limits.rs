@@ -3,14 +3,14 @@
 use futures::future::join_all;
 use tracing::{info, warn};
 
+use crate::actors::ActorNode;
 use crate::actors::calls::attempts::HasEnded;
 use crate::catalog::limits::Holder;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
-use crate::routing::Node;
 use crate::runs::summary;
 
-pub(super) async fn gone(node: &Node, limit: &str, holders: Vec<String>) -> Vec<String> {
+pub(super) async fn gone(node: &ActorNode, limit: &str, holders: Vec<String>) -> Vec<String> {
     let mut gone = Vec::new();
     // At the same time, because each holder in a lost region takes the whole time limit.
     let answers = join_all(holders.iter().map(|holder| is_gone(node, holder))).await;
@@ -27,11 +27,11 @@ pub(super) async fn gone(node: &Node, limit: &str, holders: Vec<String>) -> Vec<
     gone
 }
 
-async fn is_gone(node: &Node, holder: &str) -> Result<bool, EngineError> {
+async fn is_gone(node: &ActorNode, holder: &str) -> Result<bool, EngineError> {
     match Holder::read(holder) {
         Some(Holder::Attempt(task)) => {
             let key = ShardKey::run(&task.run);
-            node.call(&key, HasEnded { task }).await
+            node.ask(&key, HasEnded { task }).await
         }
         Some(Holder::Run(run, retries)) => {
             let run = summary::find(node, &run).await?;

@@ -25,20 +25,20 @@ pub(crate) mod workflows;
 
 use meson_core::automation::{Answer, Question, Subject};
 
+use crate::actors::{ActorLeader, ActorNode};
 use crate::foundation::error::EngineError;
-use crate::routing::{Leader, Node};
 
 /// Starts the drivers. They run until the engine shuts down.
-pub(crate) fn start(node: &Node) {
+pub(crate) fn start(node: &ActorNode) {
     for shard in node.consensus().shards() {
-        let shard = shard.clone();
-        node.supervise("run schedules, triggers and limits", move |node| {
-            driver::run(node, shard.clone(), answer)
+        let (shard, actors) = (shard.clone(), node.clone());
+        node.supervise("run schedules, triggers and limits", move |_| {
+            driver::run(actors.clone(), shard.clone(), answer)
         });
     }
 }
 
-fn answer(leader: Leader, subject: Subject, question: Question) -> driver::Answering {
+fn answer(leader: ActorLeader, subject: Subject, question: Question) -> driver::Answering {
     Box::pin(async move {
         let (node, name) = (&leader.node, &subject.name);
         Ok::<_, EngineError>(match question {

@@ -6,16 +6,18 @@ use meson_core::owner::Owner;
 use tracing::warn;
 
 use super::schedules::Registered;
-use crate::actors::control;
 use crate::actors::submit::submit;
+use crate::actors::{ActorLeader, ActorNode, control};
 use crate::admission::Submission;
 use crate::foundation::error::{EngineError, ErrorKind};
-use crate::routing::Leader;
 use crate::runs::ids::{generation, keyed_run_id};
 use crate::runs::summary;
 
 /// Returns why a run cannot be started, if trying again would not help.
-pub(super) async fn start(leader: &Leader, starts: &Starts) -> Result<Option<String>, EngineError> {
+pub(super) async fn start(
+    leader: &ActorLeader,
+    starts: &Starts,
+) -> Result<Option<String>, EngineError> {
     // A coordinator without contact to the majority must not start runs: another one leads by now.
     leader.read().await?;
     let Starts {
@@ -29,17 +31,19 @@ pub(super) async fn start(leader: &Leader, starts: &Starts) -> Result<Option<Str
             "cannot start a run: version {version} is deleted"
         )));
     };
-    let problems = try_join_all(runs.iter().map(|run| start_one(&workflow, owner, run))).await?;
+    let start = |run| start_one(&leader.node, &workflow, owner, run);
+    let problems = try_join_all(runs.iter().map(start)).await?;
     let problem = problems.into_iter().flatten().next();
     Ok(problem.inspect(|error| warn!(workflow = name, error, "cannot start a run")))
 }
 
 async fn start_one(
+    node: &ActorNode,
     workflow: &Registered<'_>,
     owner: &Owner,
     start: &Start,
 ) -> Result<Option<String>, EngineError> {
-    let (node, definition) = (workflow.node, &*workflow.version.definition);
+    let definition = &*workflow.version.definition;
     let mut submission = Submission {
         generation: Some(generation(node)),
         bundle: workflow.version.entry.bundle.clone(),

@@ -46,6 +46,7 @@ use tokio::time::Instant;
 use self::runs::LastSweep;
 pub(crate) use self::runs::{Delete, DeleteRun, active_parent};
 pub(crate) use self::search::IsIdle;
+use crate::actors::cleanup::CleanupQueue;
 use crate::catalog::results;
 use crate::cluster::Cluster;
 use crate::foundation::error::EngineError;
@@ -58,8 +59,8 @@ use crate::routing::{Leader, Node, ShardCall};
 const FIRST_SEARCH: Duration = Duration::from_secs(3_600);
 
 /// Starts the tasks of this module. They run until the engine shuts down.
-pub(crate) fn start(node: &Node) {
-    let receivers = node.cleanup().take_receivers();
+pub(crate) fn start(node: &Node, logs: &CleanupQueue) {
+    let receivers = logs.take_receivers();
     if let (Some((ended, short)), Some(stores)) = (receivers, &node.options().stores) {
         let (store, ended) = (stores.clone(), Arc::new(Mutex::new(ended)));
         node.supervise("merge logs", move |node| {
@@ -85,7 +86,7 @@ async fn run(node: Node) {
         let is_interval = tokio::select! {
             () = node.closed() => return,
             _ = interval.tick() => true,
-            () = node.cleanup().next_work() => false,
+            () = node.retention_work().notified() => false,
         };
         if let Some(problem) = is_interval.then(|| node.disk().problem()).flatten() {
             tracing::warn!("{problem}");

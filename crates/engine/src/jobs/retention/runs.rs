@@ -60,7 +60,7 @@ impl ShardCall for DeleteRun {
         }];
         match Delete(items).serve(leader.clone()).await?[..] {
             [Deleted::All | Deleted::Part] => {
-                leader.node.cleanup().report_work();
+                leader.node.retention_work().notify_one();
                 Ok(())
             }
             _ => Err(is_active(run)),

@@ -18,13 +18,14 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use meson_consensus::{Shard, ShardId};
+use meson_consensus::Shard;
 use meson_core::ids::{Instance, RunId};
 use meson_core::run::view;
 use meson_core::units::{self, Timestamp};
 use tracing::warn;
 
 use self::spans::RunTrace;
+use crate::actors::Untraced;
 use crate::foundation::error::EngineError;
 use crate::foundation::options::Traces;
 use crate::machine::Reader;
@@ -40,36 +41,28 @@ const PAGE: usize = 256;
 /// Maximum number of runs that a new leader reads at once. It reads the others after their next event.
 const MAX_RUNS: usize = 5_000;
 
-/// Reports that events of a run were committed.
-pub(crate) fn run_changed(node: &Node, shard: ShardId, run: &RunId) {
-    if node.options().traces.is_some() {
-        let mut changed = node.untraced().entry(shard).or_default();
-        changed.insert(run.clone());
-    }
-}
-
 /// Starts the followers of all shards. They run until the engine shuts down.
-pub(crate) fn start(node: &Node) {
+pub(crate) fn start(node: &Node, untraced: &Untraced) {
     let Some(traces) = &node.options().traces else {
         return;
     };
     for shard in node.consensus().shards() {
-        let (shard, traces) = (shard.clone(), traces.clone());
+        let (shard, traces, untraced) = (shard.clone(), traces.clone(), untraced.clone());
         node.supervise("trace runs", move |node| {
-            follow(node, shard.clone(), traces.clone())
+            follow(node, shard.clone(), traces.clone(), untraced.clone())
         });
     }
 }
 
 /// Follows the runs of a shard while this coordinator leads it.
-async fn follow(node: Node, shard: Shard, traces: Traces) {
+async fn follow(node: Node, shard: Shard, traces: Traces, untraced: Untraced) {
     let lead = |leader| {
         let follower = Follower {
             leader,
             traces: &traces,
             runs: BTreeMap::new(),
         };
-        follower.lead()
+        follower.lead(&untraced)
     };
     node.while_leading(&shard, lead).await;
 }
@@ -89,7 +82,7 @@ struct Followed<'f> {
 
 impl Follower<'_> {
     /// Runs until this coordinator no longer leads the shard.
-    async fn lead(mut self) {
+    async fn lead(mut self, untraced: &Untraced) {
         let mut changed = self.unreported().await.unwrap_or_else(|error| {
             warn!(shard = %self.leader.shard.id(), %error, "cannot find runs to trace");
             BTreeSet::new()
@@ -106,7 +99,7 @@ impl Follower<'_> {
             self.runs
                 .retain(|_, run| run.trace.ended().is_none_or(|ended| ended >= since));
             tokio::time::sleep(CHECK).await;
-            let next = self.leader.node.untraced().remove(&self.leader.shard.id());
+            let next = untraced.remove(&self.leader.shard.id());
             changed = next.map_or_else(BTreeSet::new, |(_, runs)| runs);
         }
     }

@@ -18,10 +18,11 @@ use self::step::{
 };
 use super::Engine;
 use super::iterations::parse_iteration;
+use crate::actors::{ActorLeader, ActorNode};
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::foundation::options::DRILL;
-use crate::routing::{Leader, Node, ShardCall, shard_call};
+use crate::routing::{ShardCall, shard_call};
 use crate::runs::summary::STUCK;
 
 /// Steps of a run that are explained together.
@@ -44,7 +45,7 @@ impl Engine {
             step: step.to_owned(),
             iteration: parse_iteration(ShowStep::ACTION, iteration)?,
         };
-        let mut status = self.node.call(&ShardKey::run(run), call).await?;
+        let mut status = self.node.ask(&ShardKey::run(run), call).await?;
         let pause = status.paused.take();
         let mut explanation = self.with_broker(status).await;
         if let Some(pause) = pause {
@@ -63,7 +64,7 @@ impl Engine {
             run: run.clone(),
             limit: MAX_STEPS,
         };
-        let found = self.node.call(&ShardKey::run(run), call).await?;
+        let found = self.node.ask(&ShardKey::run(run), call).await?;
         if let Some(slot) = found.slot {
             let waits = self.explain_claims(&[slot]).await;
             let text = |(summary, holders): (String, Vec<Reason>)| {
@@ -176,7 +177,7 @@ impl Engine {
             pool: pool.clone(),
             task,
         };
-        match self.node.call(&key, call).await {
+        match self.node.ask(&key, call).await {
             // The summary already explains the outage of the pool.
             Ok(Some(waiting)) if lost => explanation.reasons = waiting.reasons,
             _ if lost => {}
@@ -294,10 +295,10 @@ shard_call! {
     } -> StepStatus;
 }
 
-impl ShardCall for ShowStep {
+impl ShardCall<ActorLeader> for ShowStep {
     const ACTION: &'static str = "explain the step";
 
-    async fn serve(self, leader: Leader) -> Result<StepStatus, EngineError> {
+    async fn serve(self, leader: ActorLeader) -> Result<StepStatus, EngineError> {
         let (node, run) = (&leader.node, &self.run);
         let reader = leader.read().await?;
         let header = reader.existing_header(run)?;
@@ -322,10 +323,10 @@ shard_call! {
     } -> UnfinishedSteps;
 }
 
-impl ShardCall for ShowUnfinished {
+impl ShardCall<ActorLeader> for ShowUnfinished {
     const ACTION: &'static str = "explain the run";
 
-    async fn serve(self, leader: Leader) -> Result<UnfinishedSteps, EngineError> {
+    async fn serve(self, leader: ActorLeader) -> Result<UnfinishedSteps, EngineError> {
         let (node, run) = (&leader.node, &self.run);
         let reader = leader.read().await?;
         if let Some(stuck) = reader.stuck(run)? {
@@ -347,7 +348,7 @@ impl ShardCall for ShowUnfinished {
 
 /// Returns a function that finds the pool of an attempt.
 fn pool_of(
-    node: &Node,
+    node: &ActorNode,
     run: &RunId,
     plan: &Plan,
 ) -> impl Fn(&Step, &IterPath, &StepRecord) -> PoolStatus {
@@ -381,10 +382,10 @@ shard_call! {
     } -> Option<Box<Waiting>>;
 }
 
-impl ShardCall for ExplainWaiting {
+impl ShardCall<ActorLeader> for ExplainWaiting {
     const ACTION: &'static str = "ask the broker why an attempt waits";
 
-    async fn serve(self, leader: Leader) -> Result<Option<Box<Waiting>>, EngineError> {
+    async fn serve(self, leader: ActorLeader) -> Result<Option<Box<Waiting>>, EngineError> {
         let Some(broker) = leader.node.brokers().current(&self.pool) else {
             return Ok(None);
         };
