@@ -5,10 +5,11 @@
 //! | layer | subject |
 //! |---|---|
 //! | `service` | [`Engine`], the interface for the HTTP API and for other coordinators |
-//! | `automation` | drives schedules, triggers, signals, limits and notifications |
-//! | `reshape` | changes the nodes, groups and replicas of the cluster |
-//! | `retention` | deletes expired and unused data |
-//! | `runs` | the actors of runs and attempts, and calls to the leader of a shard |
+//! | `jobs` | schedules and triggers, changes of the shape, retention, traces |
+//! | `actors` | the guardian of a shard, and the actors of runs and attempts |
+//! | `admission` | from a submission to the header of a run |
+//! | `catalog`, `runs` | what outlives a run; ids and reads of stored runs |
+//! | `routing` | calls to the leader of a shard |
 //! | `pools` | the brokers of all pools, and the choice between pools |
 //! | `cluster` | the other coordinators, and the leaders of shards |
 //! | [`machine`] | the replicated state machine of a shard |

@@ -1,35 +1,20 @@
 //! Creates runs, for users and for steps that run another workflow.
 
-use std::collections::BTreeMap;
-use std::time::Duration;
-
 use bytes::Bytes;
-use meson_core::automation::schedules::BY_SCHEDULE;
-use meson_core::definition::{Automation, StepKind};
-use meson_core::ids::{NodeId, RunId};
-use meson_core::params::{ParamError, bind};
-use meson_core::run::{Plan, RunHeader};
-use meson_core::units::Timestamp;
+use meson_core::ids::RunId;
+use meson_core::run::RunHeader;
 use meson_core::version::ClusterVersion;
 
 use super::messages::{ActorMissing, RunCreated};
 use super::{ActorLeader, ActorNode};
-use crate::admission::{Submission, accept, residency};
-use crate::catalog::copies::{Copier, files_in, files_in_json};
-use crate::catalog::{bundles, profiles, secrets, signals};
-use crate::foundation::error::{EngineError, similar};
+use crate::admission::{NewRun, Submission};
+use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
-use crate::machine::{Command, Response, digests_in, require, version_of};
+use crate::machine::{Command, Response, version_of};
 use crate::routing::{ShardCall, shard_call};
-use crate::runs::earlier;
-use crate::runs::ids::generate_id;
 
 /// Attempts to create a run with a generated id. Two collisions of 60 random bits do not happen.
 const ID_ATTEMPTS: usize = 3;
-/// The limit for [`RunHeader::code`], because each list of runs reads their headers.
-const MAX_CODE_BYTES: usize = 64 << 10;
-/// A submission waits this long for the second copies of its files.
-const COPY_WITHIN: Duration = Duration::from_secs(600);
 
 /// Creates a run and returns its id. When this returns, the run is durable. A repeated submission
 /// with the same id has no effect and returns the same result.
@@ -48,152 +33,23 @@ pub(crate) async fn submit(node: &ActorNode, submission: Submission) -> Result<R
 }
 
 async fn create(node: &ActorNode, submission: Submission) -> Result<RunId, EngineError> {
-    let Submission {
-        id,
-        generation,
-        mut definition,
-        params,
-        bundle,
-        force,
-        owner,
-        parent,
-        version,
-        tags,
-        scheduled_at,
-        started_by,
-        pause_before,
-        mut from,
-        mut code,
-    } = submission;
-    definition.remove_callees();
-    // A called workflow has the residency of its caller already.
-    if parent.is_none() {
-        let owner = owner.as_ref().unwrap_or(&definition.owner).clone();
-        residency::confine(node, &mut definition, &owner)?;
-    }
-    let (bytes, digest, plan) = accept(node, definition).await?;
-    let definition = plan.definition();
-    if let Some(shard) = node.shard_at(&ShardKey::cluster()) {
-        require(&shard, definition.needs()).await?;
-    }
-    let params = bind(definition, params).map_err(|error| match error {
-        ParamError::TooLarge { bytes } => EngineError::TooLarge {
-            what: "the parameters",
-            bytes,
-            limit: meson_core::params::MAX_BYTES,
-            remedy: "pass large data as an artifact",
-        },
-        other => EngineError::Rejected {
-            workflow: definition.name.clone(),
-            problems: vec![other.to_string()],
-        },
-    })?;
-    let breakpoints = breakpoints(&plan, &pause_before)?;
-    bundles::check(node, bundle.as_deref()).await?;
-    let run_owner = owner.as_ref().unwrap_or(&definition.owner);
-    secrets::check(node, definition, run_owner).await?;
-    if let Some(origin) = from.as_mut().filter(|_| parent.is_none()) {
-        if let Some(shard) = node.shard_at(&ShardKey::cluster()) {
-            require(&shard, ClusterVersion::V4).await?;
-        }
-        earlier::admit(node, origin, definition, run_owner).await?;
-    }
-    if serde_json::to_vec(&code).is_ok_and(|it| it.len() > MAX_CODE_BYTES) {
-        code.clear();
-    }
-    let learned = profiles::learned(node, definition, run_owner).await;
-    let waits = definition
-        .steps()
-        .any(|(_, it)| it.options.dynamic || matches!(it.kind, StepKind::Signal { .. }));
-    let signals_before = match waits {
-        true => signals::newest(node).await,
-        false => BTreeMap::new(),
-    };
-    let new_id = || {
-        generate_id(
-            node,
-            &definition.name,
-            &definition.region,
-            definition.replication,
-        )
-    };
-    let is_generated = id.is_none();
-    let mut id = id.map_or_else(new_id, Ok)?;
+    let (is_generated, generation) = (submission.id.is_none(), submission.generation);
+    let mut run = NewRun::check(node, submission).await?;
+    run.find_references(node).await?;
+    run.learn(node).await;
     for _ in 0..ID_ATTEMPTS {
-        let now = node.now();
-        let mut header = RunHeader::new(id.clone(), definition, &digest, params.clone(), now);
-        header.bundle.clone_from(&bundle);
-        header.force = force;
-        header.from.clone_from(&from);
-        header.code.clone_from(&code);
-        header.learned.clone_from(&learned);
-        header.parent = parent.as_ref().map(ToString::to_string);
-        header.version = version;
-        header.tags.clone_from(&tags);
-        header.scheduled_at = scheduled_at;
-        header.started_by.clone_from(&started_by);
-        // Runs that are not of a registered workflow start at once.
-        header.max_runs = version.and(definition.automation.max_runs);
-        header.due_at = version.and_then(|_| deadline(&header, &definition.automation));
-        header.breakpoints.clone_from(&breakpoints);
-        header.signals_before.clone_from(&signals_before);
-        let mut steps = definition.steps();
-        header.dates_children =
-            steps.any(|(_, it)| it.options.dynamic || matches!(it.kind, StepKind::Workflow { .. }));
-        if let Some(owner) = &owner {
-            header.owner.clone_from(owner);
-        }
-        residency::admit(node, definition, &id).await?;
-        if let Some(copier) = Copier::of(node, definition, &header).filter(|_| parent.is_none()) {
-            let mut files = files_in(&params);
-            files.extend(files_in_json(&bytes));
-            let in_store = bundle
-                .iter()
-                .filter(|_| !definition.residency.is_anywhere());
-            files.extend(in_store.flat_map(|it| digests_in(it.as_bytes())));
-            copier.copy_within(&files, COPY_WITHIN).await?;
-        }
+        run.place(node).await?;
         let call = CreateRun {
-            header: Box::new(header),
-            definition: bytes.clone(),
+            header: Box::new(run.header.clone()),
+            definition: run.definition.clone(),
             generation,
         };
-        match node.ask(&ShardKey::run(&id), call).await {
-            Ok(()) => return Ok(id),
-            Err(error) if error.code() == "run_exists" && is_generated => id = new_id()?,
-            Err(error) => return Err(error),
+        match node.ask(&ShardKey::run(&run.header.id), call).await {
+            Err(error) if error.code() == "run_exists" && is_generated => run.draw_id(node)?,
+            created => return created.map(|()| run.header.id),
         }
     }
-    Err(EngineError::RunExists { run: id })
-}
-
-/// Returns when a new run should have ended. `None`: its workflow has no deadline.
-fn deadline(header: &RunHeader, automation: &Automation) -> Option<Timestamp> {
-    // A backfill starts runs for times in the past. They would all be late.
-    let is_scheduled = header.started_by.as_deref() == Some(BY_SCHEDULE);
-    let nominal = header.scheduled_at.filter(|_| is_scheduled);
-    let start = nominal.unwrap_or(header.created_at);
-    automation.deadline.map(|deadline| start.after(deadline))
-}
-
-/// Returns the steps with these names.
-fn breakpoints(plan: &Plan, names: &[String]) -> Result<Vec<NodeId>, EngineError> {
-    let find = |name: &String| {
-        let unknown = || {
-            let known = plan.definition().steps();
-            let similar = similar(name, known.map(|(_, step)| step.name.as_str()));
-            EngineError::BadInput {
-                action: "set a breakpoint",
-                reason: format!("the workflow has no step {name:?}"),
-                remedy: match similar.is_empty() {
-                    true => "list the steps with `mesonctl check FILE`".to_owned(),
-                    false => format!("did you mean {}?", similar.join(" or ")),
-                },
-            }
-        };
-        plan.step_named(name).ok_or_else(unknown)
-    };
-    names.iter().map(find).collect()
+    Err(EngineError::RunExists { run: run.header.id })
 }
 
 shard_call! {

@@ -7,10 +7,9 @@ use meson_core::definition::{Definition, NodeKind, StepKind};
 use meson_core::run::Plan;
 use meson_core::version::ClusterVersion;
 
+use crate::cluster::Cluster;
 use crate::foundation::error::EngineError;
-use crate::foundation::layout::ShardKey;
-use crate::machine::{digest_of, require, to_bytes};
-use crate::routing::Node;
+use crate::machine::{digest_of, to_bytes};
 
 /// Fails if a client has chosen the bundle of a called workflow. With a digest, it could read the files of a private owner.
 pub(crate) fn refuse_bundles(nodes: &[meson_core::definition::Node]) -> Result<(), EngineError> {
@@ -37,14 +36,12 @@ pub(crate) fn refuse_bundles(nodes: &[meson_core::definition::Node]) -> Result<(
 
 /// Checks a definition, and returns it as [`validate`] does. Below cluster version 3, it replaces its graphs.
 pub(crate) async fn accept(
-    node: &Node,
+    node: &Cluster,
     mut definition: Definition,
 ) -> Result<(Bytes, String, Arc<Plan>), EngineError> {
     refuse_bundles(&definition.nodes)?;
-    if definition.has_optional_params()
-        && let Some(shard) = node.shard_at(&ShardKey::cluster())
-    {
-        match require(&shard, ClusterVersion::V4).await {
+    if definition.has_optional_params() {
+        match node.require(ClusterVersion::V4).await {
             // These parameters are then required, as in release 0.3.
             Err(EngineError::ClusterVersion { .. }) => {
                 for param in &mut definition.params {
@@ -62,8 +59,7 @@ pub(crate) async fn accept(
         return Err(EngineError::Rejected { workflow, problems });
     }
     if definition.has_graphs()
-        && let Some(shard) = node.shard_at(&ShardKey::cluster())
-        && let Err(error) = require(&shard, ClusterVersion::V3).await
+        && let Err(error) = node.require(ClusterVersion::V3).await
     {
         let is_old = matches!(error, EngineError::ClusterVersion { .. });
         return match is_old.then(|| definition.without_graphs()) {
@@ -76,7 +72,7 @@ pub(crate) async fn accept(
 
 /// Checks a definition. Returns it as bytes, with their digest, and as a plan. The plan is cached.
 fn validate(
-    node: &Node,
+    node: &Cluster,
     definition: Definition,
 ) -> Result<(Bytes, String, Arc<Plan>), EngineError> {
     let bytes = Bytes::from(to_bytes(&definition)?);

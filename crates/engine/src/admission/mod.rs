@@ -1,9 +1,18 @@
-//! Checks new runs.
+//! Turns a [`Submission`] into the header of a run. The leaders that a stage waits for can be in another region.
+//!
+//! | stage | waits for | without an answer |
+//! |---|---|---|
+//! | [`NewRun::check`] | no other node | |
+//! | [`NewRun::find_references`] | the leaders of the bundle, the secrets and the earlier run, if it has them | fails |
+//! | [`NewRun::learn`] | all leaders for `auto` resources; those of the first group for signals | continues after seconds |
+//! | [`NewRun::place`] | the leader of the topology, for the first confined run of a group; a second store for a global run | fails |
 
 mod definition;
 pub(crate) mod dynamic;
 pub(crate) mod residency;
+mod stages;
 mod submission;
 
 pub(crate) use self::definition::{accept, refuse_bundles};
+pub(crate) use self::stages::NewRun;
 pub(crate) use self::submission::Submission;

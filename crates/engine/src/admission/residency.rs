@@ -8,6 +8,7 @@ use meson_core::residency::Residency;
 use meson_core::version::ClusterVersion;
 
 use crate::catalog::topology::Committed;
+use crate::cluster::Cluster;
 use crate::cluster::shape::outsider;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::{Group, ShardKey};
@@ -18,7 +19,7 @@ use crate::routing::{Leader, Node, ShardCall, shard_call};
 /// Maximum number of confined owners.
 const MAX_OWNERS: usize = 1_000;
 
-fn rejected(definition: &Definition, problem: String) -> EngineError {
+pub(super) fn rejected(definition: &Definition, problem: String) -> EngineError {
     EngineError::Rejected {
         workflow: definition.name.clone(),
         problems: vec![problem],
@@ -27,7 +28,7 @@ fn rejected(definition: &Definition, problem: String) -> EngineError {
 
 /// Gives a definition the residency that its runs have with this owner.
 pub(crate) fn confine(
-    node: &Node,
+    node: &Cluster,
     definition: &mut Definition,
     owner: &Owner,
 ) -> Result<(), EngineError> {
@@ -36,7 +37,7 @@ pub(crate) fn confine(
 }
 
 /// Returns the members. A coordinator that runs alone has no region in its record.
-pub(crate) fn members(node: &Node) -> Members {
+pub(crate) fn members(node: &Cluster) -> Members {
     let mut members = node.consensus().members().borrow().clone();
     if let Some(own) = members
         .get_mut(&node.consensus().node_id())
@@ -48,7 +49,7 @@ pub(crate) fn members(node: &Node) -> Members {
 }
 
 /// Returns the problem of a residency with a region that the cluster does not have, with a remedy.
-pub(crate) fn unknown_region(node: &Node, residency: &Residency) -> Option<String> {
+pub(crate) fn unknown_region(node: &Cluster, residency: &Residency) -> Option<String> {
     let known = members(node)
         .into_values()
         .map(|it| it.region)
@@ -65,7 +66,7 @@ pub(crate) fn unknown_region(node: &Node, residency: &Residency) -> Option<Strin
 
 /// Returns a node outside of the residency that has replicas of an object's group, or can get them.
 fn node_outside(
-    node: &Node,
+    node: &Cluster,
     topology: &Topology,
     key: &ShardKey,
     residency: &Residency,
@@ -94,7 +95,7 @@ fn node_outside(
 
 /// Returns why the shards of a run would take its data out of the residency, with a remedy.
 fn shard_problem(
-    node: &Node,
+    node: &Cluster,
     topology: &Topology,
     run: &RunId,
     residency: &Residency,
@@ -107,7 +108,7 @@ fn shard_problem(
 }
 
 /// Returns the same for the pools of the steps. The broker of a pool gets the inputs and outputs of its steps.
-fn step_problem(node: &Node, definition: &Definition, run: &RunId) -> Option<String> {
+fn step_problem(node: &Cluster, definition: &Definition, run: &RunId) -> Option<String> {
     let residency = &definition.residency;
     let of_pool = |pool: &str| {
         node.data_place(&node.region_of(pool), residency).err().or_else(|| {
@@ -130,7 +131,11 @@ fn step_problem(node: &Node, definition: &Definition, run: &RunId) -> Option<Str
 }
 
 /// Fails if the cluster cannot keep a run with this id in the residency of its definition.
-pub(crate) fn check(node: &Node, definition: &Definition, run: &RunId) -> Result<(), EngineError> {
+pub(crate) fn check(
+    node: &Cluster,
+    definition: &Definition,
+    run: &RunId,
+) -> Result<(), EngineError> {
     let residency = &definition.residency;
     if residency.is_anywhere() || node.options().is_one_machine {
         return Ok(());
@@ -143,7 +148,7 @@ pub(crate) fn check(node: &Node, definition: &Definition, run: &RunId) -> Result
 
 /// Checks a new run, and makes sure that no later change takes its group out of its regions. Only the first such run of a group
 /// waits for another region.
-pub(crate) async fn admit(
+pub(super) async fn admit(
     node: &Node,
     definition: &Definition,
     run: &RunId,

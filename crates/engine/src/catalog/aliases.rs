@@ -48,7 +48,8 @@ fn entry_name(owner: &Owner, alias: &str) -> String {
     format!("{}/{alias}/", owner.key())
 }
 
-/// Returns the versions of an owner's alias, the present one first. Each has its own digest, because a later artifact can have its id.
+/// Asks the leader for the versions of an owner's alias, the present one first.
+/// Each has its own digest, because a later artifact can have its id.
 pub(crate) async fn history(
     node: &Node,
     owner: &Owner,

@@ -6,6 +6,7 @@
 use bytes::Bytes;
 use meson_artifacts::{Area, Located};
 
+use crate::cluster::Cluster;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::{Command, Response, digest_of};
@@ -53,7 +54,7 @@ pub(crate) async fn put(node: &Node, digest: &str, bytes: Bytes) -> Result<(), E
     Ok(())
 }
 
-/// Fails if the bundle does not exist.
+/// Asks the leader, and fails if the bundle does not exist.
 pub(crate) async fn check(node: &Node, digest: Option<&str>) -> Result<(), EngineError> {
     match digest {
         Some(digest) if !exists(node, digest).await? => Err(EngineError::BundleNotFound {
@@ -63,11 +64,12 @@ pub(crate) async fn check(node: &Node, digest: Option<&str>) -> Result<(), Engin
     }
 }
 
-/// Returns whether a bundle is stored completely.
+/// Asks the leader, and then the stores, whether a bundle is complete.
 pub(crate) async fn exists(node: &Node, digest: &str) -> Result<bool, EngineError> {
     Ok(is_in_shard(node, digest).await? || confined(node, digest).await?.is_some())
 }
 
+/// Asks only the leader.
 pub(crate) async fn is_in_shard(node: &Node, digest: &str) -> Result<bool, EngineError> {
     let call = HasBundle {
         digest: digest.to_owned(),
@@ -76,7 +78,7 @@ pub(crate) async fn is_in_shard(node: &Node, digest: &str) -> Result<bool, Engin
 }
 
 /// Finds the bundle of a confined workflow. It is in the store of its region, because all regions have the shards of bundles.
-pub(crate) async fn confined(node: &Node, digest: &str) -> Result<Option<Located>, EngineError> {
+pub(crate) async fn confined(node: &Cluster, digest: &str) -> Result<Option<Located>, EngineError> {
     let has_regions = node.stores().iter().any(|it| !it.region.is_empty());
     let (Some(stores), Ok(digest), true) = (&node.options().stores, digest.parse(), has_regions)
     else {

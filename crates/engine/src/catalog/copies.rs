@@ -11,10 +11,10 @@ use meson_core::run::RunHeader;
 use serde_json::Value;
 use tokio::time::timeout;
 
+use crate::cluster::Cluster;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::digests_in;
-use crate::routing::Node;
 
 /// Files that are copied at a time.
 const PARALLEL: usize = 16;
@@ -22,7 +22,7 @@ const PARALLEL: usize = 16;
 /// Copies files for one run.
 #[derive(Clone)]
 pub(crate) struct Copier {
-    node: Node,
+    node: Cluster,
     stores: Stores,
     area: String,
 }
@@ -43,7 +43,7 @@ pub(crate) fn files_in_json(json: &[u8]) -> BTreeSet<Digest> {
 
 impl Copier {
     /// Returns `None` if the run needs no copies. A called workflow is as global as the shards that it shares with its caller.
-    pub(crate) fn of(node: &Node, definition: &Definition, header: &RunHeader) -> Option<Self> {
+    pub(crate) fn of(node: &Cluster, definition: &Definition, header: &RunHeader) -> Option<Self> {
         let stores = node
             .options()
             .stores

@@ -1,4 +1,9 @@
-//! The objects that outlive a run.
+//! The objects that outlive a run. They are in the first group of shards, whose leaders can be in any region.
+//!
+//! The first argument of a read states what it needs:
+//!
+//! * [`Node`](crate::routing::Node), and each call: the leader. The read has all acknowledged changes, and fails without a majority.
+//! * [`Cluster`](crate::cluster::Cluster) or [`Reader`](crate::machine::Reader): only the local replica, which can lag.
 
 pub(crate) mod aliases;
 pub(crate) mod artifacts;

@@ -22,14 +22,14 @@ impl Entry for OwnerEntry {
 }
 
 /// Returns the settings in a replica of the cluster's shard.
-pub(crate) fn stored(reader: &Reader) -> Result<Owners, EngineError> {
+pub(crate) fn in_replica(reader: &Reader) -> Result<Owners, EngineError> {
     let all = reader.entries::<OwnerEntry>("", None, usize::MAX)?;
     let all = all.into_iter().map(|it| (it.name.into(), it.value.0));
     Ok(Owners(all.collect()))
 }
 
 /// Returns the settings with all changes that were acknowledged before this call.
-pub(crate) async fn read(node: &Node) -> Result<Owners, EngineError> {
+pub(crate) async fn from_leader(node: &Node) -> Result<Owners, EngineError> {
     // Release 0.2 does not know the call. The replica of one shard may lag, so any shard counts.
     for shard in node.shared_shards() {
         if version_of(shard).await.ok() >= Some(ClusterVersion::V3) {
@@ -47,7 +47,7 @@ impl ShardCall for ReadOwners {
     const ACTION: &'static str = "read the settings of owners";
 
     async fn serve(self, leader: Leader) -> Result<Owners, EngineError> {
-        stored(&leader.read().await?)
+        in_replica(&leader.read().await?)
     }
 }
 
@@ -75,7 +75,7 @@ impl ShardCall for ChangeOwner {
         loop {
             let reader = leader.read().await?;
             let known = reader.entry::<OwnerEntry>(&owner)?;
-            if known.is_none() && stored(&reader)?.0.len() >= MAX_OWNERS {
+            if known.is_none() && in_replica(&reader)?.0.len() >= MAX_OWNERS {
                 return Err(EngineError::BadInput {
                     action: Self::ACTION,
                     reason: format!("{MAX_OWNERS} owners have settings"),

@@ -37,7 +37,8 @@ impl ShardCall for ReadProfiles {
     }
 }
 
-/// Returns the profiles of a workflow's steps by owner, and the shards without a reply. `owner` leaves out other owners.
+/// Asks all leaders for the profiles of a workflow's steps, by owner. Also returns the shards without a reply.
+/// `owner` leaves out other owners.
 pub(crate) async fn read(
     node: &Node,
     workflow: &str,
@@ -72,7 +73,7 @@ pub(crate) async fn read(
     Ok((merged.collect(), missing))
 }
 
-/// Returns the past resource usage of the steps with `auto` resources. Shards that do not reply in
+/// Asks all leaders for the past resource usage of the steps with `auto` resources. Shards that do not reply in
 /// time are left out.
 pub(crate) async fn learned(
     node: &Node,

@@ -45,7 +45,7 @@ impl Entry for SealedEntry {
     const TABLE: &'static str = "sealed/";
 }
 
-/// Checks that the secrets of a workflow exist, and that its steps may use them. `owner` is the owner
+/// Asks the leader whether the secrets of a workflow exist, and its steps may use them. `owner` is the owner
 /// of its runs.
 pub(crate) async fn check(
     node: &Node,

@@ -20,7 +20,7 @@ use crate::routing::{Leader, Node, ShardCall, shard_call};
 /// How long a new run waits for the newest signal of a shard. An election is shorter.
 const NEWEST_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Returns the number of the newest signal in each shard that is reachable and has cluster version 3.
+/// Asks for the number of the newest signal in each shard whose leader is reachable and has cluster version 3.
 pub(crate) async fn newest(node: &Node) -> BTreeMap<u16, u64> {
     let read = node.shared_shards().iter().map(|shard| async {
         require(shard, ClusterVersion::V3).await.ok()?;
@@ -67,7 +67,9 @@ impl ShardCall for SendSignal {
             id: self.id,
             by: self.by,
             values: self.values,
-            audience: owners::read(&leader.node).await?.audience(&self.owner),
+            audience: owners::from_leader(&leader.node)
+                .await?
+                .audience(&self.owner),
             owner: Some(self.owner),
         };
         match leader.decide(Input::Signal(self.name, signal)).await? {

@@ -19,8 +19,6 @@
 //! * [`recovery`]: decides how shards continue after the loss of their majority.
 //! * [`stores`]: selects the store for the data of a region.
 //! * [`collector`]: metrics of the log, the disk and the network.
-//!
-//! May import [`foundation`](crate::foundation) and [`machine`].
 
 pub mod bootstrap;
 mod collector;
@@ -44,6 +42,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use meson_consensus::{ConsensusNode, NodeId, Shard, ShardId};
 use meson_core::residency::Residency;
 use meson_core::units::Timestamp;
+use meson_core::version::ClusterVersion;
 use meson_protocol::token::ClusterSecret;
 use rand::distr::{Distribution, StandardUniform};
 use rand::rngs::StdRng;
@@ -58,6 +57,7 @@ use self::stall::DiskState;
 use self::topology::Known;
 use crate::foundation::coordinators::Coordinators;
 use crate::foundation::disk::Disk;
+use crate::foundation::error::EngineError;
 use crate::foundation::layout::{Layout, ShardKey};
 use crate::foundation::metrics::Metrics;
 use crate::foundation::options::{EngineLimits, EngineOptions, EngineTiming};
@@ -217,6 +217,14 @@ impl Cluster {
     /// Returns the shard that stores `key`. `None`: this node must restart to open it.
     pub(crate) fn shard_at(&self, key: &ShardKey) -> Option<Shard> {
         self.inner.consensus.shard(self.shard_of(key))
+    }
+
+    /// Fails if the cluster version in this node's replica is too low.
+    pub(crate) async fn require(&self, needs: ClusterVersion) -> Result<(), EngineError> {
+        match self.shard_at(&ShardKey::cluster()) {
+            Some(shard) => machine::require(&shard, needs).await,
+            None => Ok(()),
+        }
     }
 
     /// Returns the region that should lead a shard. `None`: any region may.

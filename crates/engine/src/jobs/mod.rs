@@ -1,4 +1,4 @@
-//! Background jobs.
+//! Background jobs. Each works for the shards that this coordinator leads, or for its actors.
 
 pub(crate) mod automation;
 pub(crate) mod reshape;

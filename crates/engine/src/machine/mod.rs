@@ -20,8 +20,6 @@
 //! [`Response::Refused`]. If a replica cannot read a command, or a record that the command changes,
 //! the replica stops. If it skipped the command, its state would differ from the other replicas.
 //!
-//! May import [`foundation`](crate::foundation).
-//!
 //! # Add a command, an event or a field
 //!
 //! During an upgrade, coordinators of two releases work together. So a leader must not propose data

@@ -19,8 +19,6 @@
 //!
 //! Nothing here is durable. If a stream breaks, step actors send their requests again, and the task
 //! id identifies them.
-//!
-//! May import [`foundation`](crate::foundation) and [`cluster`](crate::cluster).
 
 pub(crate) mod broker_connection;
 mod directory;

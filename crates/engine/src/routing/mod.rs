@@ -7,6 +7,7 @@
 //! ```
 //!
 //! To add a call, declare it with [`shard_call!`] next to the code that uses it, and implement [`ShardCall`].
+//! If it needs actors, implement `ShardCall<ActorLeader>`, and send it with `ActorNode::ask`.
 //!
 //! A call is repeated until a leader has answered or its time limit is over. So all calls must be
 //! idempotent: runs have ids, and bundles and artifacts have names.

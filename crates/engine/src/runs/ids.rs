@@ -12,6 +12,7 @@ use meson_core::version::ClusterVersion;
 use sha2::{Digest, Sha256};
 
 use super::summary;
+use crate::cluster::Cluster;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::{ID_ALPHABET, Layout, ShardKey, TAG_BYTES};
 use crate::machine::{Change, Generation, version_of};
@@ -24,7 +25,7 @@ const SEEN_WITHIN: Duration = Duration(3_600_000);
 
 /// Generates the id of a new run. It selects a shard that fits the region and the replication.
 pub(crate) fn generate_id(
-    node: &Node,
+    node: &Cluster,
     workflow: &str,
     region: &str,
     replication: Replication,
@@ -49,7 +50,7 @@ pub(crate) fn generate_id(
 }
 
 /// Returns the generation of the layout. Read it before you derive an id, and pass it with the submission.
-pub(crate) fn generation(node: &Node) -> usize {
+pub(crate) fn generation(node: &Cluster) -> usize {
     node.topology().layout.generation()
 }
 

@@ -1,4 +1,4 @@
-//! Runs as they are stored.
+//! Runs as they are stored: their ids, and reads that need the leader but no actor.
 
 pub(crate) mod attempts;
 pub(crate) mod earlier;

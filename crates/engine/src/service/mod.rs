@@ -27,8 +27,6 @@
 //!
 //! A read needs two places: a method of [`Engine`], and the implementation of its
 //! [`ShardCall`](crate::routing::ShardCall), which is usually in the same file.
-//!
-//! May import all other layers.
 
 mod aliases;
 mod answer;

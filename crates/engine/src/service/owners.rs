@@ -21,7 +21,7 @@ impl Engine {
     /// # Errors
     /// The shard of the cluster is unavailable.
     pub async fn owners(&self) -> Result<Owners, EngineError> {
-        owners::read(&self.node).await
+        owners::from_leader(&self.node).await
     }
 
     /// Changes the settings of an owner.

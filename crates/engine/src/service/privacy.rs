@@ -33,7 +33,7 @@ impl Engine {
     pub async fn owners_here(&self) -> Result<Owners, EngineError> {
         match self.node.shard_at(&ShardKey::cluster()) {
             Some(shard) if stored_version(&shard).await?.is_some() => {
-                owners::stored(&Reader::local(&shard).await?)
+                owners::in_replica(&Reader::local(&shard).await?)
             }
             _ => self.owners().await,
         }

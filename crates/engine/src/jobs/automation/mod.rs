@@ -10,8 +10,6 @@
 //! * [`schedules`], [`triggers`], [`limits`], [`notifications`], [`outbox`]: answer the questions of the feature with
 //!   the same name. They decide nothing.
 //! * [`workflows`]: calls that change registered workflows.
-//!
-//! May import [`runs`](crate::runs) and the layers below it.
 
 mod agenda;
 mod driver;

@@ -98,7 +98,7 @@ pub(super) async fn facts(
         (known, _) => known.clone(),
     };
     let owners = match &source {
-        Some(source) if source.owner != owner => owners::read(node).await?,
+        Some(source) if source.owner != owner => owners::from_leader(node).await?,
         _ => Owners::default(),
     };
     Ok(EventFacts {

@@ -12,8 +12,6 @@
 //! * [`requests`]: begins, shows and cancels a change.
 //! * [`driver`]: carries it out. [`members`]: the calls to the leaders of shards.
 //! * [`erasure`]: deletes the data of the replicas that this node has lost.
-//!
-//! May import [`runs`](crate::runs) and the layers below it.
 
 mod driver;
 mod erasure;

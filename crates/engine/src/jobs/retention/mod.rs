@@ -19,8 +19,6 @@
 //! object, and the state machine deletes the object only if it is still in this state. So a command
 //! may be repeated, and may come from an old leader. After a crash, the next round continues: it
 //! starts from marks in the replicated state.
-//!
-//! May import all layers except [`service`](crate::service).
 
 pub(crate) mod backups;
 mod checkpoints;

@@ -23,7 +23,7 @@ Step = dict[str, Any]
 _CODE = (".py", ".R", ".r", ".sh", ".jar", ".scala", ".so", ".ipynb", ".md", " (installed)")
 # The report of a change names up to this many files or variables.
 _NAMED = 4
-# See `MAX_CODE_BYTES` in crates/engine/src/runs/submit.rs. The remaining steps depend on the whole bundle.
+# See `MAX_CODE_BYTES` in crates/engine/src/admission/stages.rs. The remaining steps depend on the whole bundle.
 _MAX_BYTES = 60_000
 _PARAMETERS = "(parameters "
 _SHELL_VARIABLE = re.compile(rb"\$\{?([A-Za-z_]\w*)")

@@ -1,0 +1,180 @@
+//! The stages from a submission to the header of a run.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use meson_core::automation::schedules::BY_SCHEDULE;
+use meson_core::definition::{Automation, StepKind};
+use meson_core::ids::{NodeId, RunId};
+use meson_core::params::{ParamError, bind};
+use meson_core::run::{Plan, RunHeader};
+use meson_core::units::Timestamp;
+use meson_core::version::ClusterVersion;
+
+use super::residency::{self, rejected};
+use super::{Submission, accept};
+use crate::catalog::copies::{Copier, files_in, files_in_json};
+use crate::catalog::{bundles, profiles, secrets, signals};
+use crate::cluster::Cluster;
+use crate::foundation::error::{EngineError, similar};
+use crate::machine::digests_in;
+use crate::routing::Node;
+use crate::runs::earlier;
+use crate::runs::ids::generate_id;
+
+/// The limit for [`RunHeader::code`], because each list of runs reads their headers.
+const MAX_CODE_BYTES: usize = 64 << 10;
+/// A submission waits this long for the second copies of its files.
+const COPY_WITHIN: Duration = Duration::from_secs(600);
+
+/// A run that is not committed yet.
+pub(crate) struct NewRun {
+    pub(crate) header: RunHeader,
+    /// As JSON.
+    pub(crate) definition: Bytes,
+    plan: Arc<Plan>,
+}
+
+impl NewRun {
+    /// Checks the definition and the parameters, and begins the header.
+    pub(crate) async fn check(node: &Cluster, mut new: Submission) -> Result<Self, EngineError> {
+        let owner = new.owner.unwrap_or_else(|| new.definition.owner.clone());
+        new.definition.remove_callees();
+        // A called workflow has the residency of its caller already.
+        if new.parent.is_none() {
+            residency::confine(node, &mut new.definition, &owner)?;
+        }
+        let (bytes, digest, plan) = accept(node, new.definition).await?;
+        let definition = plan.definition();
+        node.require(definition.needs()).await?;
+        let params = bind(definition, new.params).map_err(|it| bad_params(definition, it))?;
+        if serde_json::to_vec(&new.code).is_ok_and(|it| it.len() > MAX_CODE_BYTES) {
+            new.code.clear();
+        }
+        let id = new.id.map_or_else(|| new_id(node, definition), Ok)?;
+        let header = RunHeader {
+            owner,
+            bundle: new.bundle,
+            force: new.force,
+            from: new.from,
+            code: new.code,
+            parent: new.parent.as_ref().map(ToString::to_string),
+            version: new.version,
+            tags: new.tags,
+            scheduled_at: new.scheduled_at,
+            started_by: new.started_by,
+            // Runs that are not of a registered workflow start at once.
+            max_runs: new.version.and(definition.automation.max_runs),
+            breakpoints: breakpoints(&plan, &new.pause_before)?,
+            dates_children: may_have(definition, |it| matches!(it, StepKind::Workflow { .. })),
+            ..RunHeader::new(id, definition, digest, params, node.now())
+        };
+        Ok(Self {
+            header,
+            definition: bytes,
+            plan,
+        })
+    }
+
+    /// Fails unless the bundle, the secrets and the earlier run exist, and the owner may use them.
+    pub(crate) async fn find_references(&mut self, node: &Node) -> Result<(), EngineError> {
+        let (header, definition) = (&mut self.header, self.plan.definition());
+        bundles::check(node, header.bundle.as_deref()).await?;
+        secrets::check(node, definition, &header.owner).await?;
+        if let (Some(origin), None) = (&mut header.from, &header.parent) {
+            node.require(ClusterVersion::V4).await?;
+            earlier::admit(node, origin, definition, &header.owner).await?;
+        }
+        Ok(())
+    }
+
+    /// Adds the resource usage of earlier runs, and the signals that came before this one.
+    pub(crate) async fn learn(&mut self, node: &Node) {
+        let (header, definition) = (&mut self.header, self.plan.definition());
+        header.learned = profiles::learned(node, definition, &header.owner).await;
+        if may_have(definition, |it| matches!(it, StepKind::Signal { .. })) {
+            header.signals_before = signals::newest(node).await;
+        }
+    }
+
+    /// Dates the run, confines the shards of its id, and makes the second copies of its files.
+    pub(crate) async fn place(&mut self, node: &Node) -> Result<(), EngineError> {
+        let (header, definition) = (&mut self.header, self.plan.definition());
+        header.created_at = node.now();
+        header.due_at = header.version.and(deadline(header, &definition.automation));
+        residency::admit(node, definition, &header.id).await?;
+        if let (Some(copier), None) = (Copier::of(node, definition, header), &header.parent) {
+            let mut files = files_in(&header.params);
+            files.extend(files_in_json(&self.definition));
+            // Other bundles are replicated state.
+            if !definition.residency.is_anywhere() {
+                files.extend(
+                    header
+                        .bundle
+                        .iter()
+                        .flat_map(|it| digests_in(it.as_bytes())),
+                );
+            }
+            copier.copy_within(&files, COPY_WITHIN).await?;
+        }
+        Ok(())
+    }
+
+    /// Replaces a generated id that is taken. The run must then be placed again.
+    pub(crate) fn draw_id(&mut self, node: &Cluster) -> Result<(), EngineError> {
+        self.header.id = new_id(node, self.plan.definition())?;
+        Ok(())
+    }
+}
+
+fn new_id(node: &Cluster, of: &Definition) -> Result<RunId, EngineError> {
+    generate_id(node, &of.name, &of.region, of.replication)
+}
+
+/// Returns whether a run can have a step of this kind. A dynamic function can call any kind.
+fn may_have(definition: &Definition, is_kind: fn(&StepKind) -> bool) -> bool {
+    let mut steps = definition.steps();
+    steps.any(|(_, it)| it.options.dynamic || is_kind(&it.kind))
+}
+
+fn bad_params(definition: &Definition, error: ParamError) -> EngineError {
+    match error {
+        ParamError::TooLarge { bytes } => EngineError::TooLarge {
+            what: "the parameters",
+            bytes,
+            limit: meson_core::params::MAX_BYTES,
+            remedy: "pass large data as an artifact",
+        },
+        other => rejected(definition, other.to_string()),
+    }
+}
+
+/// Returns when a new run should have ended. `None`: its workflow has no deadline.
+fn deadline(header: &RunHeader, automation: &Automation) -> Option<Timestamp> {
+    // A backfill starts runs for times in the past. They would all be late.
+    let is_scheduled = header.started_by.as_deref() == Some(BY_SCHEDULE);
+    let nominal = header.scheduled_at.filter(|_| is_scheduled);
+    let start = nominal.unwrap_or(header.created_at);
+    automation.deadline.map(|deadline| start.after(deadline))
+}
+
+/// Returns the steps with these names.
+fn breakpoints(plan: &Plan, names: &[String]) -> Result<Vec<NodeId>, EngineError> {
+    let find = |name: &String| {
+        let unknown = || {
+            let known = plan.definition().steps();
+            let similar = similar(name, known.map(|(_, step)| step.name.as_str()));
+            EngineError::BadInput {
+                action: "set a breakpoint",
+                reason: format!("the workflow has no step {name:?}"),
+                remedy: match similar.is_empty() {
+                    true => "list the steps with `mesonctl check FILE`".to_owned(),
+                    false => format!("did you mean {}?", similar.join(" or ")),
+                },
+            }
+        };
+        plan.step_named(name).ok_or_else(unknown)
+    };
+    names.iter().map(find).collect()
+}
