@@ -1,4 +1,4 @@
-//! Lists the files of `sdk/python/src` and `sdk/r` for `src/library.rs`, so that they become part of `meson-executor`.
+//! Lists the files of `sdk/python/src` and `sdk/r` for `src/setup/library.rs`, so that they become part of `meson-executor`.
 //! `mesonctl` uses this script too.
 
 use std::path::{Path, PathBuf};

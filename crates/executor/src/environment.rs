@@ -12,9 +12,9 @@ use meson_protocol::report::MAIN;
 use meson_protocol::task::{THREADS, TaskPayload};
 use serde_json::{Value, json};
 
+use crate::attempt::layout::{Layout, METRICS, NOTICE, SAVE};
+use crate::attempt::render::{LocalArtifacts, Quoting, as_file, render, to_text, with_files};
 use crate::failure::TaskFailure;
-use crate::layout::{Layout, METRICS, NOTICE, SAVE};
-use crate::render::{LocalArtifacts, Quoting, as_file, render, to_text, with_files};
 
 /// Values for variables that are not set in the environment of the executor.
 const DEFAULTS: [(&str, &str); 2] = [

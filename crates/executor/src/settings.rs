@@ -18,7 +18,7 @@ pub struct Settings {
     pub sandbox: PathBuf,
     /// The executor exits after this time without a task (`MESON_EXECUTOR_IDLE_SECS`).
     pub idle: Duration,
-    /// A [kept process](crate::reuse) ends after this time without an attempt (`MESON_EXECUTOR_KEEP_SECS`). Zero: every
+    /// A [kept process](crate::runtimes::reuse) ends after this time without an attempt (`MESON_EXECUTOR_KEEP_SECS`). Zero: every
     /// attempt starts cold.
     pub keep: Duration,
     /// The folder for downloaded bundles and artifacts (`MESON_CACHE_DIR`). By default, it is in the sandbox. Several
@@ -151,7 +151,7 @@ impl Settings {
         })
     }
 
-    /// Returns the folder with the [library](crate::library) for steps.
+    /// Returns the folder with the [library](crate::setup::library) for steps.
     pub fn library(&self) -> PathBuf {
         self.sandbox.join("lib")
     }

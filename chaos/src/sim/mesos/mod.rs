@@ -14,7 +14,7 @@ use std::{
 use meson_core::ids::TaskId;
 use meson_executor::adapters::mesos::machine::{self, Action, Machine, SHORT};
 use meson_executor::adapters::wire::Stamp;
-use meson_executor::outcome::Outcome;
+use meson_executor::attempt::outcome::Outcome;
 use meson_mesos::{
     executor::{self as api, Call, Update},
     scheduler::{self, Subscribe},

@@ -2,7 +2,7 @@
 
 use meson_core::ids::TaskId;
 use meson_executor::adapters::mesos::machine::Input;
-use meson_executor::outcome::Outcome;
+use meson_executor::attempt::outcome::Outcome;
 use meson_protocol::task::TaskResult;
 
 use super::{DELAY, Event, Mesos};

@@ -1,8 +1,8 @@
 //! Drives the real [`Window`] of a simulated worker.
 
 use meson_executor::adapters::mesos::machine::Input;
-use meson_executor::outcome::Outcome;
-use meson_executor::window::Window;
+use meson_executor::attempt::outcome::Outcome;
+use meson_executor::worker::window::Window;
 use meson_mesos::types::TaskId as MesosTaskId;
 use meson_protocol::task::TaskResult;
 use meson_protocol::worker::{WorkerAnswer, WorkerRequest};

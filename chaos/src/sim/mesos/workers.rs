@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use meson_core::ids::TaskId;
 use meson_executor::adapters::mesos::machine::Input;
-use meson_executor::outcome::Outcome;
+use meson_executor::attempt::outcome::Outcome;
 use meson_mesos::types::{ContainerId, TaskId as MesosTaskId};
 use meson_protocol::{
     task::{TaskPayload, TaskResult},

@@ -10,12 +10,12 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::timeout;
 
 use super::wire;
+use crate::adapters::tasks::{Output, Tasks};
+use crate::attempt::outcome::Outcome;
+use crate::attempt::runner::{DEFAULT_GRACE, TaskEvent};
 use crate::failure::TaskFailure;
-use crate::logs::{FINISH_WITHIN, RETRY_FOR};
-use crate::outcome::Outcome;
-use crate::runner::{DEFAULT_GRACE, TaskEvent};
 use crate::task::Context;
-use crate::tasks::{Output, Tasks};
+use crate::telemetry::logs::{FINISH_WITHIN, RETRY_FOR};
 
 /// An attempt that this job has claimed.
 #[derive(Debug)]

@@ -11,11 +11,11 @@ use meson_protocol::pod::{EndState, PodEnd, PodResult};
 use meson_protocol::task::TaskPayload;
 
 use super::job::ClaimedTask;
-use crate::coordinators::Coordinators;
-use crate::messages;
-use crate::runner::TaskEvent;
+use crate::attempt::runner::TaskEvent;
+use crate::client::coordinators::Coordinators;
+use crate::client::uploads::Outputs;
 use crate::task::Context;
-use crate::uploads::Outputs;
+use crate::worker::messages;
 
 /// Kubernetes reads the message from this file.
 const TERMINATION_MESSAGE: &str = "/dev/termination-log";

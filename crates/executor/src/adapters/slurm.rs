@@ -16,8 +16,8 @@ use tokio::time::{Instant, interval_at};
 
 use super::job::ClaimedTask;
 use super::wire::{self, Stamp};
-use crate::retry::Retry;
-use crate::runner::TaskEvent;
+use crate::attempt::runner::TaskEvent;
+use crate::client::retry::Retry;
 use crate::task::Context;
 
 /// If the file system refuses a status update, writing is repeated for this time.

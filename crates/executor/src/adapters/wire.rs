@@ -10,9 +10,9 @@ use meson_mesos::types::{
 use meson_protocol::pod::EndState;
 use meson_protocol::task::{Started, TaskPayload};
 
+use crate::attempt::outcome::Outcome;
 use crate::failure::TaskFailure;
-use crate::outcome::Outcome;
-use crate::storage::now;
+use crate::setup::storage::now;
 
 /// The id and the time of a status update. No decision depends on that time.
 #[derive(Debug, Clone, Copy, PartialEq)]

@@ -6,7 +6,7 @@
 //! task of its session, to the task named by `MESON_TASK` in its environment, or to the task in which it was seen
 //! before.
 //!
-//! A process that the executor [keeps](crate::reuse) is a task here too. It is idle while it runs no attempt.
+//! A process that the executor [keeps](crate::runtimes::reuse) is a task here too. It is idle while it runs no attempt.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

@@ -1,4 +1,4 @@
-//! The end of a process whose parent is a [template](crate::reuse::template), and not the executor.
+//! The end of a process whose parent is a [template](crate::runtimes::reuse::template), and not the executor.
 //!
 //! The template writes the end to a pipe. The kernel kills the process if the executor closes this pipe. If the template
 //! dies first, the process becomes a child of the executor.

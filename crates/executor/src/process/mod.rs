@@ -37,8 +37,8 @@ use tokio::signal::unix::{Signal as SignalStream, SignalKind, signal};
 use tokio::time::{Instant, sleep, timeout};
 use usage::UsageMeter;
 
+use crate::attempt::runner::{EndCause, StopSignal, Supervised};
 use crate::failure::Exit;
-use crate::runner::{EndCause, StopSignal, Supervised};
 
 /// If processes do not end within this time after SIGKILL, the executor continues without them.
 const KILL_WITHIN: Duration = Duration::from_secs(10);

@@ -20,13 +20,13 @@ use tokio::net::UnixListener;
 use super::handover::Handover;
 use super::results::Results;
 use super::{Attempt, collect, inputs};
-use crate::coordinators::{LONGEST_PAUSE, REQUEST_TIMEOUT, short_body};
+use crate::attempt::folder::Folder;
+use crate::attempt::layout::{EXCEPTION, Layout, SOCKET};
+use crate::attempt::render::with_files;
+use crate::client::coordinators::{LONGEST_PAUSE, REQUEST_TIMEOUT, short_body};
+use crate::client::retry::Retry;
 use crate::failure::TaskFailure;
-use crate::folder::Folder;
-use crate::layout::{EXCEPTION, Layout, SOCKET};
-use crate::render::with_files;
-use crate::retry::Retry;
-use crate::secrets::Secrets;
+use crate::setup::secrets::Secrets;
 
 /// The name of the input for a download.
 const FETCHED: &str = "results";

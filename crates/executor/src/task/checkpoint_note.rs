@@ -10,8 +10,8 @@ use meson_protocol::files::open_file;
 use meson_protocol::task::CHECKPOINT_NOTE as NAME;
 use serde::{Deserialize, Serialize};
 
-use crate::curve_names::CurveNames;
-use crate::metrics::SavedCurves;
+use crate::telemetry::curve_names::CurveNames;
+use crate::telemetry::metrics::SavedCurves;
 
 const MAX_BYTES: u64 = 256 << 20;
 

@@ -13,15 +13,15 @@ use meson_protocol::task::{SaveTraining, StoredCheckpoint, TrainingState};
 
 use super::retention::remove_old;
 use super::{Attempt, checkpoint_note};
-use crate::coordinators::{Coordinators, REQUEST_TIMEOUT, short_body};
-use crate::downloads::Inputs;
+use crate::attempt::folder::Folder;
+use crate::attempt::layout::CHECKPOINT;
+use crate::client::coordinators::{Coordinators, REQUEST_TIMEOUT, short_body};
+use crate::client::downloads::Inputs;
+use crate::client::retry::Retry;
+use crate::client::uploads::Outputs;
 use crate::failure::TaskFailure;
-use crate::folder::Folder;
-use crate::layout::CHECKPOINT;
-use crate::metrics::SavedCurves;
-use crate::retry::Retry;
-use crate::storage::blocking;
-use crate::uploads::Outputs;
+use crate::setup::storage::blocking;
+use crate::telemetry::metrics::SavedCurves;
 
 /// A commit is repeated for this time while no coordinator answers, like the upload of an output.
 const RETRY_FOR: Duration = Duration::from_secs(90 * 60);

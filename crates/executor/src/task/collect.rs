@@ -13,11 +13,11 @@ use serde_json::Value;
 
 use super::results::Results;
 use super::{Attempt, external, file_order, workdir};
+use crate::attempt::layout::Layout;
 use crate::environment::variable;
 use crate::failure::TaskFailure;
-use crate::layout::Layout;
-use crate::outputs::{self, MAX_FILE_BYTES};
-use crate::secrets::Secrets;
+use crate::setup::secrets::Secrets;
+use crate::task::outputs::{self, MAX_FILE_BYTES};
 
 /// Returns the outputs and artifacts by name. Fails if one is missing or too large, contains a secret, or cannot be stored.
 pub(super) async fn outputs(

@@ -8,9 +8,9 @@ use meson_core::run::LaunchKind;
 use meson_protocol::shell;
 
 use super::Attempt;
+use crate::attempt::render::{LocalArtifacts, Quoting, render};
 use crate::failure::TaskFailure;
-use crate::render::{LocalArtifacts, Quoting, render};
-use crate::secrets::Secrets;
+use crate::setup::secrets::Secrets;
 
 /// The key of an output for which the executor reads a version: `{"$external": URL}`.
 pub(super) const KEY: &str = "$external";

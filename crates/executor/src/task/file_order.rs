@@ -12,7 +12,7 @@ use meson_core::run::LaunchSpec;
 use serde_json::Value;
 
 use crate::failure::TaskFailure;
-use crate::storage::{blocking, now};
+use crate::setup::storage::{blocking, now};
 
 /// A larger folder is a data set, whose steps must not pay for each file.
 const MAX_ENTRIES: usize = 1_000;

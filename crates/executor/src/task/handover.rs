@@ -11,13 +11,13 @@ use serde_json::{Value, json};
 
 use super::retention::remove_old;
 use super::{Attempt, prepare};
-use crate::docker::ContainerUser;
+use crate::attempt::folder::Folder;
+use crate::attempt::layout::Layout;
+use crate::attempt::render::FILE_KEY;
 use crate::failure::TaskFailure;
-use crate::folder::Folder;
-use crate::layout::Layout;
-use crate::outputs;
-use crate::render::FILE_KEY;
-use crate::storage::blocking;
+use crate::runtimes::docker::ContainerUser;
+use crate::setup::storage::blocking;
+use crate::task::outputs;
 
 /// The folder for one transfer. It is deleted with this value.
 pub(super) struct Handover {
@@ -105,7 +105,7 @@ fn copy(container: &Layout, given: &Path, folder: &Path) -> io::Result<(PathBuf,
     let target = folder.join(name);
     match Folder::open(&parent.entry(name)) {
         Ok(inner) => inner.copy_to(&target, given)?,
-        Err(_) => crate::folder::copy_file(&parent.entry(name), &target)?,
+        Err(_) => crate::attempt::folder::copy_file(&parent.entry(name), &target)?,
     }
     Ok((source, target))
 }

@@ -10,16 +10,16 @@ use meson_core::expression::ArtifactRef;
 use meson_core::run::{LaunchKind, LaunchSpec};
 
 use super::{Attempt, external, file_order, parts};
-use crate::downloads::Inputs;
+use crate::attempt::render::{LocalArtifacts, key};
+use crate::client::downloads::Inputs;
+use crate::client::meter::Direction;
 use crate::failure::TaskFailure;
-use crate::meter::Direction;
-use crate::metrics::SavedCurves;
 use crate::process::sys::can_protect_folders;
-use crate::python;
-use crate::render::{LocalArtifacts, key};
-use crate::reuse::Python;
-use crate::secrets::Secrets;
-use crate::storage::{SHARED_FROM_BYTES, blocking, now, open_directly};
+use crate::runtimes::reuse::Python;
+use crate::setup::python;
+use crate::setup::secrets::Secrets;
+use crate::setup::storage::{SHARED_FROM_BYTES, blocking, now, open_directly};
+use crate::telemetry::metrics::SavedCurves;
 
 /// Each shared input needs an open file, and a mount if the step runs as root.
 const MAX_SHARED: usize = 64;
@@ -247,7 +247,7 @@ impl Provided {
             if !storage.keeps(data.bytes) {
                 return download(path.clone()).await.map(|()| path);
             }
-            let wanted = data.wanted(&crate::downloads::scope(attempt.payload));
+            let wanted = data.wanted(&crate::client::downloads::scope(attempt.payload));
             let cached = storage.cache.get_with(&wanted, now(), &download).await?;
             let only_reads = only_reads(&attempt.payload.spec, cached.path(), false);
             self.place(cached, data.bytes, only_reads, path).await

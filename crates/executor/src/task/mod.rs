@@ -6,7 +6,7 @@
 //!    The `watchdog` notices if the step hangs.
 //! 3. `collect` reads the outputs, and `results` stores their files. `workdir` keeps or names the other `written` files.
 //!
-//! The worker sends [`TaskEvent`](crate::runner::TaskEvent)s. After the last one, `Ended`, none of its processes is
+//! The worker sends [`TaskEvent`](crate::attempt::runner::TaskEvent)s. After the last one, `Ended`, none of its processes is
 //! left.
 
 mod calls;
@@ -20,6 +20,7 @@ mod inputs;
 mod launch;
 mod line_endings;
 mod notice;
+pub mod outputs;
 mod parts;
 pub mod prepare;
 mod program;
@@ -48,26 +49,26 @@ use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 use self::inputs::Provided;
 use self::training::{Interruption, Training};
 use self::workdir::Workdir;
-use crate::changes::{Changes, WRITTEN};
-use crate::coordinators::{Clients, Coordinators};
+use crate::attempt::changes::{Changes, WRITTEN};
+use crate::attempt::layout::Layout;
+use crate::attempt::outcome::Outcome;
+use crate::attempt::progress::{ProgressFile, READ_EVERY};
+use crate::attempt::render::LocalArtifacts;
+use crate::attempt::runner::{EndCause, EventSender, RunResult, StopSignal};
+use crate::client::coordinators::{Clients, Coordinators};
 use crate::failure::{MAYBE_OUT_OF_MEMORY, TaskFailure, from_exit};
-use crate::gang;
-use crate::gpus::Claim;
-use crate::layout::Layout;
-use crate::logs::Logs;
-use crate::outcome::Outcome;
 use crate::process::children::ChildProcesses;
 use crate::process::memory::MemoryLimiter;
-use crate::progress::{ProgressFile, READ_EVERY};
-use crate::render::LocalArtifacts;
-use crate::report::Report;
-use crate::reuse::Reuse;
-use crate::reuse::files::Files;
-use crate::reuse::warm::Home;
-use crate::runner::{EndCause, EventSender, RunResult, StopSignal};
-use crate::secrets::Secrets;
+use crate::runtimes::reuse::Reuse;
+use crate::runtimes::reuse::files::Files;
+use crate::runtimes::reuse::warm::Home;
 use crate::settings::Settings;
-use crate::storage::Storage;
+use crate::setup::gang;
+use crate::setup::gpus::Claim;
+use crate::setup::secrets::Secrets;
+use crate::setup::storage::Storage;
+use crate::telemetry::logs::Logs;
+use crate::telemetry::report::Report;
 
 pub use program::Inherited;
 pub use retention::Retention;

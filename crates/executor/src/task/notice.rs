@@ -12,8 +12,8 @@ use nix::fcntl::AT_FDCWD;
 use nix::sys::stat::{UtimensatFlags, utimensat};
 use nix::sys::time::TimeSpec;
 
-use crate::folder::Folder;
-use crate::layout::NOTICE;
+use crate::attempt::folder::Folder;
+use crate::attempt::layout::NOTICE;
 
 const TARGET: &str = ".notice";
 const NEW: &str = ".notice.new";

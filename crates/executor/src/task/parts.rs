@@ -13,8 +13,8 @@ use meson_core::expression::ArtifactRef;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
+use crate::attempt::render::{FILE_KEY, key, replace_files};
 use crate::failure::TaskFailure;
-use crate::render::{FILE_KEY, key, replace_files};
 
 /// The JSON in the folder of a long value with files. Their paths are relative to the folder.
 const IN_FOLDER: &str = "value.meson.json";

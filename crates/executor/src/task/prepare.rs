@@ -12,15 +12,15 @@ use nix::unistd::Uid;
 
 use super::inputs::{Provided, folders, provide};
 use super::{Attempt, checkpoints};
-use crate::docker::ContainerUser;
+use crate::attempt::layout::{EXCEPTION, Layout, SOCKET};
+use crate::attempt::render::{as_file, with_paths};
 use crate::environment::{input_file, long_values, values_file};
 use crate::failure::TaskFailure;
-use crate::layout::{EXCEPTION, Layout, SOCKET};
-use crate::python::IMPORT_PATH;
-use crate::render::{as_file, with_paths};
-use crate::reuse::Python;
-use crate::secrets::Secrets;
-use crate::storage::blocking;
+use crate::runtimes::docker::ContainerUser;
+use crate::runtimes::reuse::Python;
+use crate::setup::python::IMPORT_PATH;
+use crate::setup::secrets::Secrets;
+use crate::setup::storage::blocking;
 
 pub(super) fn no_folder(folder: &Path, error: &io::Error) -> TaskFailure {
     TaskFailure::infrastructure(format!(

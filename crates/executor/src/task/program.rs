@@ -11,16 +11,16 @@ use meson_core::run::{LaunchKind, LaunchSpec};
 use meson_protocol::shell;
 
 use super::Context;
+use crate::attempt::layout::Layout;
+use crate::attempt::render::{LocalArtifacts, Quoting, render};
 use crate::environment;
 use crate::failure::TaskFailure;
-use crate::layout::Layout;
-use crate::library;
-use crate::logs::capture::Log;
 use crate::process::{Program, which};
-use crate::python;
-use crate::render::{LocalArtifacts, Quoting, render};
+use crate::runtimes::spark::{self, find::Spark};
 use crate::settings::Settings;
-use crate::spark::{self, find::Spark};
+use crate::setup::library;
+use crate::setup::python;
+use crate::telemetry::logs::capture::Log;
 
 type Env = BTreeMap<String, String>;
 

@@ -8,10 +8,10 @@ use meson_core::text::without_middle;
 use meson_protocol::files::open_file;
 
 use super::Attempt;
+use crate::attempt::folder::Folder;
+use crate::attempt::layout::REASON;
 use crate::failure::{Exit, TaskFailure, from_exit};
-use crate::folder::Folder;
-use crate::layout::REASON;
-use crate::secrets::Secrets;
+use crate::setup::secrets::Secrets;
 
 const MAX_FILE_BYTES: u64 = 1 << 20;
 /// The line must fit into the end of the log that a message keeps.

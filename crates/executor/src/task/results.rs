@@ -10,11 +10,11 @@ use meson_core::units::Bytes;
 use nix::unistd::Uid;
 
 use super::Attempt;
-use crate::downloads::scope;
+use crate::attempt::layout::Layout;
+use crate::client::downloads::scope;
+use crate::client::uploads::Outputs;
 use crate::failure::TaskFailure;
-use crate::layout::Layout;
-use crate::storage::{SHARED_FROM_BYTES, now, open_directly};
-use crate::uploads::Outputs;
+use crate::setup::storage::{SHARED_FROM_BYTES, now, open_directly};
 
 /// The stored files of an attempt.
 pub(super) struct Results<'a> {

@@ -13,10 +13,10 @@ use meson_artifacts::remove_folder;
 use meson_core::run::LaunchKind;
 use meson_protocol::task::TaskPayload;
 
-use crate::layout::Layout;
-use crate::reuse::Python;
-use crate::reuse::files::{Files, Keeps};
-use crate::storage::{SHARED_FROM_BYTES, blocking};
+use crate::attempt::layout::Layout;
+use crate::runtimes::reuse::Python;
+use crate::runtimes::reuse::files::{Files, Keeps};
+use crate::setup::storage::{SHARED_FROM_BYTES, blocking};
 
 /// The folders of this number of ended tasks are kept, so that users can inspect them.
 const KEPT_TASKS: usize = 200;

@@ -6,8 +6,8 @@ use std::time::Duration;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
 use super::Attempt;
+use crate::attempt::runner::{DEFAULT_GRACE, EndCause, StopSignal, Supervised, wait_for};
 use crate::process::usage::SAMPLE_EVERY;
-use crate::runner::{DEFAULT_GRACE, EndCause, StopSignal, Supervised, wait_for};
 
 /// The pause between two events with the resource usage of an attempt.
 const USAGE_EVERY: Duration = Duration::from_secs(5);

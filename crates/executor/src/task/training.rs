@@ -22,14 +22,14 @@ use tokio_util::sync::CancellationToken;
 use super::checkpoints::{Snapshot, tell};
 use super::watchdog::Watchdog;
 use super::{Attempt, notice};
-use crate::changes::CREATED;
+use crate::attempt::changes::CREATED;
+use crate::attempt::folder::Folder;
+use crate::attempt::layout::{NOTICE_FOLLOWS, SAVE};
+use crate::attempt::masking::Masker;
+use crate::attempt::runner::{DEFAULT_GRACE, StopSignal};
 use crate::failure::TaskFailure;
-use crate::folder::Folder;
-use crate::layout::{NOTICE_FOLLOWS, SAVE};
-use crate::masking::Masker;
-use crate::metrics::{Metrics, SavedCurves};
-use crate::runner::{DEFAULT_GRACE, StopSignal};
-use crate::storage::{blocking, now};
+use crate::setup::storage::{blocking, now};
+use crate::telemetry::metrics::{Metrics, SavedCurves};
 
 /// The time that a step gets for its last checkpoint.
 const NOTICE_TIME: Duration = Duration::from_secs(30);

@@ -1,4 +1,4 @@
-//! Runs an attempt in the [warm process](crate::reuse::warm) of its step.
+//! Runs an attempt in the [warm process](crate::runtimes::reuse::warm) of its step.
 
 use std::io;
 
@@ -6,11 +6,11 @@ use meson_protocol::task::Started;
 
 use super::Attempt;
 use super::supervisor::Supervisor;
+use crate::attempt::runner::{EndCause, RunResult, Supervised};
 use crate::failure::Exit;
 use crate::process::Program;
-use crate::reuse::channel::Answer;
-use crate::reuse::warm::{Home, Request, WarmProcess};
-use crate::runner::{EndCause, RunResult, Supervised};
+use crate::runtimes::reuse::channel::Answer;
+use crate::runtimes::reuse::warm::{Home, Request, WarmProcess};
 
 /// Runs an attempt until its function has returned, or all its processes have ended.
 ///

@@ -12,12 +12,12 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Attempt;
-use crate::coordinators::REQUEST_TIMEOUT;
+use crate::attempt::folder::Folder;
+use crate::attempt::layout::{METRICS, STACKS};
+use crate::attempt::masking::Masker;
+use crate::client::coordinators::REQUEST_TIMEOUT;
 use crate::failure::truncate;
-use crate::folder::Folder;
-use crate::layout::{METRICS, STACKS};
-use crate::masking::Masker;
-use crate::stacks;
+use crate::telemetry::stacks;
 
 /// Shorter steps send no heartbeat. The pauses then grow with the age of the step.
 const FIRST_PAUSE: Duration = Duration::from_secs(2);

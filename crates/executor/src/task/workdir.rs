@@ -13,10 +13,10 @@ use serde::Deserialize;
 use super::Attempt;
 use super::retention::remove_old;
 use super::written::{self, Files, Roots};
+use crate::attempt::masking::Masker;
+use crate::attempt::render::{LocalArtifacts, Quoting, as_file, render};
 use crate::failure::TaskFailure;
-use crate::masking::Masker;
-use crate::render::{LocalArtifacts, Quoting, as_file, render};
-use crate::storage::blocking;
+use crate::setup::storage::blocking;
 
 /// The variable with the [`Settings`] of a step, as JSON.
 const VARIABLE: &str = "MESON_WORKDIR";

@@ -21,11 +21,11 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 
 use self::machine::{Action, Input, Machine, SHORT};
 use super::wire::Stamp;
-use crate::logs::FINISH_WITHIN;
-use crate::retry::Retry;
-use crate::runner::{TaskEvent, wait_until};
+use crate::adapters::tasks::{Output, Tasks};
+use crate::attempt::runner::{TaskEvent, wait_until};
+use crate::client::retry::Retry;
 use crate::task::Context;
-use crate::tasks::{Output, Tasks};
+use crate::telemetry::logs::FINISH_WITHIN;
 
 /// The pause between two heartbeats while tasks run.
 const HEARTBEAT_EVERY: Duration = Duration::from_secs(5);

@@ -1,6 +1,6 @@
 """What `forks` and `warm` share: their socket to the executor, and the start of an attempt in a running process.
 
-Each message is a line of JSON. crates/executor/src/reuse has the other side.
+Each message is a line of JSON. crates/executor/src/runtimes/reuse has the other side.
 """
 
 from __future__ import annotations

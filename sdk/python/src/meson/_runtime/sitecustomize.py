@@ -1,7 +1,7 @@
 """Lets each Python process of a step report its stacks, and the first one its exception.
 
 The executor copies this file to a folder in PYTHONPATH, so Python runs it at its start. That can be a Python
-that is too old for `meson`. Both reports are files next to $MESON_SAVE; see crates/executor/src/layout.rs.
+that is too old for `meson`. Both reports are files next to $MESON_SAVE; see crates/executor/src/attempt/layout.rs.
 """
 
 import _signal  # type: ignore[import-not-found]

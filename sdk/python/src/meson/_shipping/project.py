@@ -23,7 +23,7 @@ from .modules import Finder, Module
 from .reach import Reach
 from .reads import Reads
 
-# The file with the folders that the executor adds to PYTHONPATH. See crates/executor/src/python.rs.
+# The file with the folders that the executor adds to PYTHONPATH. See crates/executor/src/setup/python.rs.
 _IMPORT_PATH = ".meson-path"
 _OUTSIDE = ".meson-modules"
 # Files in which a project may name its code, like `_target_: models.Net`.

@@ -21,9 +21,9 @@ use meson_mesos::types::{Data, TaskId, TaskInfo, TaskState, TaskStatus};
 use meson_protocol::task::{Started, TaskPayload};
 
 use crate::adapters::wire::{self, Stamp};
+use crate::attempt::outcome::Outcome;
+use crate::attempt::runner::DEFAULT_GRACE;
 use crate::failure::TaskFailure;
-use crate::outcome::Outcome;
-use crate::runner::DEFAULT_GRACE;
 
 /// Tasks that take longer report that they start and run.
 pub const SHORT: Duration = Duration::from_millis(20);

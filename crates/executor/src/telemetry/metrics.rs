@@ -1,0 +1,252 @@
+//! The metrics of an attempt: the lines of `MESON_METRICS`, and the scalars in event files of TensorBoard.
+//!
+//! All values go to a stream beside the logs. Their [`Summary`] is uploaded whenever it has changed.
+
+use std::cell::LazyCell;
+use std::collections::BTreeSet;
+use std::fmt::Write;
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use meson_protocol::curves::{MAX_METRICS, MAX_NAME_BYTES, Point, Summary, parse_line};
+use meson_protocol::files::open_file;
+use meson_protocol::task::SaveTraining;
+
+use crate::attempt::folder::Folder;
+use crate::attempt::layout::{Layout, METRICS};
+use crate::attempt::masking::Masker;
+use crate::client::coordinators::Coordinators;
+use crate::telemetry::curve_names::CurveNames;
+use crate::telemetry::logs::Logs;
+use crate::telemetry::logs::capture::Log;
+use crate::telemetry::scores::Scores;
+use crate::telemetry::tensorboard::EventFiles;
+
+/// If this file exists, the step logs the names in its event files too, but at other steps.
+const SEPARATE: &str = "metrics.separate";
+/// The size of one read. No line may be longer.
+const READ_BYTES: usize = 64 << 10;
+/// A summary is sent again later if its upload takes longer.
+const SEND_WITHIN: Duration = Duration::from_secs(5);
+
+/// What a checkpoint keeps of the metrics.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct SavedCurves {
+    pub(crate) names: CurveNames,
+    /// The newest step of the metric of a trial.
+    pub(crate) step: Option<i64>,
+}
+
+pub(crate) struct Metrics {
+    training: Arc<Folder>,
+    /// The bytes of `MESON_METRICS` that were read.
+    offset: u64,
+    /// The folders with event files.
+    roots: [PathBuf; 2],
+    events: EventFiles,
+    values: Values,
+}
+
+struct Values {
+    /// Of a trial: the metric of its search.
+    metric: Option<String>,
+    scores: Scores,
+    /// See [`SavedCurves::step`].
+    step: Option<i64>,
+    summary: Summary,
+    has_changed: bool,
+    /// The lines for `stream` since the last flush.
+    lines: String,
+    stream: Log,
+    stderr: Log,
+    masker: Masker,
+    /// The kinds of problems that the log has named.
+    noted: BTreeSet<&'static str>,
+}
+
+impl Values {
+    fn add(&mut self, name: &str, point: Point) {
+        if let Some(curve) = self.summary.0.get_mut(name) {
+            curve.add(point);
+            self.has_changed = true;
+            let _ = writeln!(self.lines, "{} {name} {:?}", point.0, point.1);
+            if self.metric.as_deref() == Some(name) {
+                self.scores.add(point);
+                if self
+                    .step
+                    .replace(point.0)
+                    .is_some_and(|last| point.0 < last)
+                {
+                    self.note("back", || format!("the step of {name:?} went back, and the search counts only higher steps; continue from the saved epoch"));
+                }
+            }
+            return;
+        }
+        let clean = self.masker.mask(name).replace(char::is_control, " ");
+        if clean.len() > MAX_NAME_BYTES {
+            self.note("name", || {
+                format!("a metric is left out: its name has more than {MAX_NAME_BYTES} bytes")
+            });
+        } else if self.summary.0.len() >= MAX_METRICS && !self.summary.0.contains_key(&clean) {
+            self.note("count", || format!("the metric {clean:?} and further ones are left out: a step has at most {MAX_METRICS}"));
+        } else {
+            self.summary.0.entry(clean.clone()).or_default();
+            self.add(&clean, point);
+        }
+    }
+
+    fn flush(&mut self) {
+        if !self.lines.is_empty() {
+            self.stream
+                .append(std::mem::take(&mut self.lines).as_bytes());
+        }
+    }
+
+    /// Names the first problem of each kind in the log.
+    fn note(&mut self, kind: &'static str, text: impl FnOnce() -> String) {
+        if self.noted.insert(kind) {
+            self.stderr.note(&text());
+        }
+    }
+}
+
+impl Metrics {
+    /// `now` is the start of the step.
+    pub(crate) fn new(
+        training: Arc<Folder>,
+        layout: &Layout,
+        logs: &Logs,
+        masker: Masker,
+        now: SystemTime,
+        SavedCurves { names, step }: SavedCurves,
+        metric: Option<String>,
+    ) -> Self {
+        let since = now
+            .duration_since(SystemTime::UNIX_EPOCH)
+            .unwrap_or_default();
+        Self {
+            training,
+            offset: 0,
+            roots: [layout.work(), layout.checkpoint()],
+            // Some writers round the time down.
+            events: EventFiles::new(since.as_secs() as f64, names),
+            values: Values {
+                metric,
+                step,
+                scores: Scores::default(),
+                summary: Summary::default(),
+                has_changed: false,
+                lines: String::new(),
+                stream: logs.metrics.clone(),
+                stderr: logs.stderr.clone(),
+                masker,
+                noted: BTreeSet::new(),
+            },
+        }
+    }
+
+    /// Returns the state for a checkpoint.
+    pub(crate) fn save(&mut self) -> SavedCurves {
+        let values = &mut self.values;
+        if let Some(metric) = values.metric.clone().filter(|_| values.step.is_none()) {
+            values.note("no score", || {
+                format!("the search cannot compare this trial until it logs {metric:?}")
+            });
+        }
+        SavedCurves {
+            names: self.events.names.clone(),
+            step: values.step,
+        }
+    }
+
+    /// Reads everything that the step has written since the last call. Blocks the thread.
+    pub(crate) fn read(&mut self) {
+        if let Err(error) = self.read_lines()
+            && error.kind() != io::ErrorKind::NotFound
+        {
+            self.values
+                .note("file", || format!("cannot read $MESON_METRICS: {error}"));
+        }
+        for root in &self.roots {
+            self.events.search(root);
+        }
+        let is_separate =
+            LazyCell::new(|| self.training.entry(SEPARATE).symlink_metadata().is_ok());
+        let is_damaged = self.events.read(|name, point| match *is_separate {
+            true => self.values.add(&format!("tensorboard/{name}"), point),
+            false => self.values.add(name, point),
+        });
+        if is_damaged {
+            self.values.note("event", || {
+                "a damaged record in an event file of TensorBoard is left out".to_owned()
+            });
+        }
+        self.values.flush();
+    }
+
+    fn read_lines(&mut self) -> io::Result<()> {
+        let file = open_file(&self.training.entry(METRICS))?;
+        let (size, mut block) = (file.metadata()?.len(), vec![0; READ_BYTES]);
+        if size < self.offset {
+            self.offset = 0;
+        }
+        while self.offset < size {
+            let count = file.read_at(&mut block, self.offset)?;
+            let end = match block[..count].iter().rposition(|it| *it == b'\n') {
+                Some(last) => last + 1,
+                None if count == READ_BYTES => count,
+                None => break,
+            };
+            self.offset += end as u64;
+            for line in String::from_utf8_lossy(&block[..end])
+                .lines()
+                .filter(|it| !it.trim().is_empty())
+            {
+                match parse_line(line) {
+                    Some((name, point)) => self.values.add(name, point),
+                    None => self.values.note("line", || {
+                        format!(
+                            "the line {:?} of $MESON_METRICS is left out; write a whole number, a name and a value, like `3 loss 0.4`",
+                            &line[..line.floor_char_boundary(80)]
+                        )
+                    }),
+                }
+            }
+            self.values.flush();
+        }
+        Ok(())
+    }
+
+    /// Returns a request with the scores of a trial since the last call.
+    pub(crate) fn take_scores(&mut self) -> SaveTraining {
+        match self.values.metric {
+            Some(_) => self.values.scores.take(),
+            None => SaveTraining::default(),
+        }
+    }
+
+    /// Uploads the summary if it has changed, and returns the number of sent bytes.
+    pub(crate) async fn upload(&mut self, coordinators: &Coordinators) -> usize {
+        let body = self
+            .values
+            .has_changed
+            .then(|| self.values.summary.encode());
+        let Some(Ok(body)) = body.map(|it| it.map(bytes::Bytes::from)) else {
+            return 0;
+        };
+        let path = format!("/v1/tasks/{}/curves", coordinators.task());
+        let sent = coordinators.request(SEND_WITHIN, |client, url| {
+            client.put(format!("{url}{path}")).body(body.clone())
+        });
+        // A coordinator of release 0.2 refuses it.
+        self.values.has_changed = sent.await.is_err();
+        body.len()
+    }
+
+    pub(crate) fn is_uploaded(&self) -> bool {
+        !self.values.has_changed
+    }
+}

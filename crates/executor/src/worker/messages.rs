@@ -1,0 +1,31 @@
+//! Sends the progress and the usage of an attempt over HTTP, where no resource manager passes them on.
+
+use meson_protocol::task::{ExecutorMessage, TaskPayload};
+use tokio::sync::mpsc;
+
+use crate::client::coordinators::{Clients, Coordinators, REQUEST_TIMEOUT};
+
+/// Messages that wait to be sent. Others are dropped.
+const MESSAGES: usize = 4;
+
+/// Sends messages to the coordinators until the returned sender is dropped.
+pub(crate) fn sender(
+    http: &Clients,
+    attempt: &TaskPayload,
+) -> Option<mpsc::Sender<ExecutorMessage>> {
+    let coordinators = Coordinators::of(http, attempt, &attempt.spec.task.to_string()).ok()?;
+    let (sender, mut messages) = mpsc::channel::<ExecutorMessage>(MESSAGES);
+    tokio::spawn(async move {
+        let path = format!("/v1/tasks/{}/messages", coordinators.task());
+        while let Some(message) = messages.recv().await {
+            let Ok(body) = message.encode() else { continue };
+            let sent = coordinators.request(REQUEST_TIMEOUT, |client, url| {
+                client.post(format!("{url}{path}")).body(body.clone())
+            });
+            if let Err(error) = sent.await {
+                tracing::debug!(error, "cannot send a message to a coordinator");
+            }
+        }
+    });
+    Some(sender)
+}
