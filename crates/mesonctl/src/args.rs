@@ -103,12 +103,12 @@ pub(crate) enum Command {
         #[arg(long, value_name = "STEP")]
         pause_before: Vec<String>,
         #[command(flatten)]
-        from: crate::takeover::FromArgs,
+        from: crate::commands::runs::takeover::FromArgs,
         #[command(flatten)]
-        script: Box<crate::script_args::ScriptArgs>,
+        script: Box<crate::commands::workflows::script_args::ScriptArgs>,
     },
     /// Download the files that a command has written, or another output that is a file or folder.
-    Fetch(crate::script_args::FetchArgs),
+    Fetch(crate::commands::workflows::script_args::FetchArgs),
     /// Run one step of a workflow file alone, and print its log and its outputs.
     Step(StepArgs),
     /// Register a new version of a workflow, with its schedule.
@@ -154,7 +154,7 @@ pub(crate) enum Command {
         #[arg(long, default_value_t = 20)]
         limit: usize,
         #[command(flatten)]
-        ranking: crate::ranking_args::Ranking,
+        ranking: crate::commands::runs::ranking_args::Ranking,
     },
     /// Show the state of a run and of its steps.
     Status {
@@ -221,9 +221,9 @@ pub(crate) enum Command {
         step: Option<String>,
     },
     /// Show the stacks of the running Python steps of a run. The steps continue.
-    Stacks(crate::stacks::StacksArgs),
+    Stacks(crate::commands::runs::stacks::StacksArgs),
     /// Download the newest checkpoint of a step that has not succeeded.
-    Checkpoint(crate::checkpoint::CheckpointArgs),
+    Checkpoint(crate::commands::data::checkpoint::CheckpointArgs),
     /// Show what a run has reserved, how much of that it has not used, and the price.
     Cost {
         /// Run id, short id or `last`.
@@ -346,7 +346,7 @@ pub(crate) enum Command {
     /// Show what uses the store of artifacts, checkpoints and logs, and free unused data.
     Store {
         #[command(subcommand)]
-        command: Option<crate::store::StoreCommand>,
+        command: Option<crate::commands::data::store::StoreCommand>,
     },
     /// Show and manage pools: the Kubernetes namespaces, Slurm partitions and Mesos clusters that run tasks.
     Pool {

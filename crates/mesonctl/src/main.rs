@@ -2,99 +2,25 @@
 //!
 //! `main` parses the arguments and calls one function for each command. Imports point down this list:
 //!
-//! * [`script`]: runs a command without a workflow file. [`fetch`]: downloads its files.
-//! * [`workflow`]: checks and submits workflows. [`step`]: runs one step alone. [`registry`]: registered workflows. [`watch`]: follows a
-//!   run. [`profile`]: resource usage of recent runs. [`runs`]: lists runs, and changes many at once.
-//!   [`status`]: a run and its steps. [`pause`]: pauses runs and skips steps. [`failures`]: failed iterations by cause. [`logs`],
-//!   [`aliases`], [`artifacts`], [`explain`], [`stacks`]. [`training`]: metrics and cost.
-//! * [`run_names`]: short ids. [`waiting`], [`activity`]: what a run does while a command waits. [`store`]: its usage.
-//! * [`compile`]: compiles workflow files, with the help of [`python`]. [`arguments`]: values of parameters. [`shell`]: the
-//!   variables for steps on this machine.
-//! * [`takeover`]: `run --from`. [`checkpoint`]: downloads a checkpoint.
-//! * [`limits`], [`secrets`]: objects that workflows share. [`owners`]: their settings. [`gates`]: signals and approvals.
-//! * [`cluster`], [`pool`], [`tokens`], [`backup`], [`certs`], [`chaos`]: commands for operators.
-//! * [`login`]: gets a token through OpenID Connect.
-//! * [`target`]: finds the cluster that a command addresses. [`local`]: a coordinator on this machine.
-//!   [`contexts`]: saved clusters.
-//! * [`show`]: output as tables or JSON. [`usage`]: resource usage as text. [`values`]: outputs as text. [`errors`]: errors of
-//!   steps in one line. [`table`], [`terminal`]: the layout for the width of the terminal.
-//! * [`whose`]: the owners of the token.
-//! * [`client`]: HTTP requests with retries on other coordinators. [`connection`]: TLS and connection errors.
-//!   [`replies`]: one error message from the replies of several coordinators. [`paths`]: URL paths.
-//! * [`args`]: command-line definitions. [`confirm`]: questions to the user. [`clock`]. [`failure`]: errors and exit codes.
+//! * [`args`]: the list of commands.
+//! * [`commands`]: the arguments and the code of each.
+//! * [`api`]: HTTP requests with retries on other coordinators. [`output`]: tables, JSON and questions.
+//! * [`clock`]. [`failure`]: errors and exit codes.
 
-mod activity;
-mod aliases;
+mod api;
 mod args;
-mod arguments;
-mod artifacts;
-mod backup;
-mod certs;
-mod chaos;
-mod checkpoint;
-mod client;
 mod clock;
-mod cluster;
-mod code;
 #[cfg(test)]
 #[path = "../../../docs/reference/commands.rs"]
+mod command_reference;
 mod commands;
-mod compile;
-mod confirm;
-mod connection;
-mod contexts;
-mod errors;
-mod explain;
 mod failure;
-mod failures;
-mod fetch;
-mod gates;
-mod limits;
-mod local;
-mod log_order;
-mod login;
-mod logs;
-mod members;
-mod owners;
-mod paths;
-mod pause;
-mod pool;
-mod profile;
-mod python;
-mod ranking;
-mod ranking_args;
+mod output;
 #[cfg(test)]
 #[path = "../../../docs/reference/generate.rs"]
 mod reference;
-mod registry;
-mod replies;
-mod run_names;
-mod runs;
-mod script;
-mod script_args;
-mod secrets;
-mod shape;
-mod shell;
-mod show;
 #[cfg(test)]
 mod snapshots;
-mod stacks;
-mod status;
-mod step;
-mod store;
-mod table;
-mod takeover;
-mod target;
-mod terminal;
-mod tokens;
-mod training;
-mod transfers;
-mod usage;
-mod values;
-mod waiting;
-mod watch;
-mod whose;
-mod workflow;
 
 use std::io::IsTerminal;
 use std::process::ExitCode;
@@ -104,11 +30,20 @@ use clap::{CommandFactory, Parser};
 use meson_protocol::api::{CancelRun, EventView, RetryRun, RunDetail, RunRetried, Verdict};
 use serde_json::Value;
 
+use crate::api::client::Client;
+use crate::api::paths::run_path;
 use crate::args::{Cli, Command, PoolCommand};
-use crate::client::Client;
+use crate::commands::access::{contexts, local, login, target, tokens};
+use crate::commands::admin::{backup, certs, chaos, cluster, limits, owners, pool, secrets};
+use crate::commands::data::{aliases, artifacts, checkpoint, fetch, store};
+use crate::commands::runs;
+use crate::commands::runs::Action;
+use crate::commands::runs::{
+    explain, gates, logs, run_names, stacks, status, takeover, training, watch,
+};
+use crate::commands::workflows::{pause, profile, registry, script, step, workflow};
 use crate::failure::Failure;
-use crate::paths::run_path;
-use crate::runs::Action;
+use crate::output::show;
 
 fn main() -> ExitCode {
     let cli = Cli::parse();
@@ -424,6 +359,10 @@ mod tests {
 
     #[test]
     fn cli_reference_matches_mesonctl() {
-        reference::check("cli.md", "mesonctl", &commands::describe(Cli::command()));
+        reference::check(
+            "cli.md",
+            "mesonctl",
+            &command_reference::describe(Cli::command()),
+        );
     }
 }

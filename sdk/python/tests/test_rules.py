@@ -188,7 +188,8 @@ def test_constants_match_the_examples(it):
 
 
 def test_mesonctl_counts_the_same_files_as_code():
-    assert (*in_rust("mesonctl/src/code.rs:CODE"), " (installed)") == import_module("meson._shipping.code")._CODE
+    code = in_rust("mesonctl/src/commands/workflows/compile/code.rs:CODE")
+    assert (*code, " (installed)") == import_module("meson._shipping.code")._CODE
 
 
 def test_reserved_words_and_brackets_match_the_examples():

@@ -7,8 +7,12 @@ use serde_json::Value;
 
 use meson_protocol::api::RunDetail;
 
-use crate::status::{self, Loops};
-use crate::{aliases, explain, pool, profile, show, terminal, training};
+use crate::commands::admin::pool;
+use crate::commands::data::aliases;
+use crate::commands::runs::status::{self, Loops};
+use crate::commands::runs::{explain, training};
+use crate::commands::workflows::profile;
+use crate::output::{show, terminal};
 
 pub(crate) fn answer<T: DeserializeOwned>(name: &str) -> T {
     let all: Value = serde_json::from_str(include_str!("answers.json")).expect("it is JSON");

@@ -1,5 +1,6 @@
-"""Compiles for `mesonctl`, which runs this with the interpreter of the user. See crates/mesonctl/src/python.rs.
+"""Compiles for `mesonctl`, which runs this with the interpreter of the user.
 
+See crates/mesonctl/src/commands/workflows/compile/python.rs.
 The folder has the file `request`. This writes `answer`, or `error` with a message.
 """
 

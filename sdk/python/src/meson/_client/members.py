@@ -1,6 +1,6 @@
 """Remembers the coordinators of a context, so that it still works after its first ones were replaced.
 
-crates/mesonctl/src/members.rs uses the same file and the same rules.
+crates/mesonctl/src/api/members.rs uses the same file and the same rules.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Prints what a run has taken over from an earlier one. crates/mesonctl/src/takeover.rs does the same."""
+"""Prints what a run has taken over from an earlier one. crates/mesonctl/src/commands/runs/takeover.rs does the same."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The workflow of `mesonctl run -- COMMAND`. crates/mesonctl/src/script_args.rs describes the request."""
+"""The workflow of `mesonctl run -- COMMAND`. crates/mesonctl/src/commands/workflows/script_args.rs is the request."""
 
 from __future__ import annotations
 

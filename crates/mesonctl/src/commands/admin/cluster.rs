@@ -1,0 +1,166 @@
+//! `mesonctl cluster`: shows the cluster, and changes its members and leaders.
+
+use std::time::Duration;
+
+use meson_protocol::api::{
+    ClusterView, DrainNode, JoinNode, ReshapeOptions, TransferShard, UpgradedCluster,
+};
+use serde_json::Value;
+
+use crate::api::client::Client;
+use crate::args::ClusterCommand;
+use crate::commands::admin::{pool, shape};
+use crate::failure::Failure;
+use crate::output::{show, terminal};
+
+/// Time limit for adding a node, which first receives a copy of all data. The coordinator ends the request
+/// earlier if the copy makes no progress.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
+const DRAIN_POLL: Duration = Duration::from_millis(200);
+/// Together 20 seconds.
+const DRAIN_POLLS: u32 = 100;
+
+pub(crate) async fn run(
+    command: ClusterCommand,
+    client: &Client,
+    json: bool,
+) -> Result<(), Failure> {
+    // Scripts use the exit code.
+    let report = |text: String| {
+        if !json {
+            println!("{text}");
+        }
+    };
+    match command {
+        ClusterCommand::Status => {
+            let cluster: ClusterView = client.get("/v1/cluster", &[]).await?;
+            let pools = pool::list(client).await?;
+            let mut all = serde_json::to_value(&cluster).unwrap_or_default();
+            all["pools"] = serde_json::to_value(&pools).unwrap_or_default();
+            return show::print(json, &all, |_| {
+                format!(
+                    "{}{}\n\n{}",
+                    show::cluster(&cluster),
+                    remarks(&cluster),
+                    pool::text(&pools)
+                )
+            });
+        }
+        ClusterCommand::Shape => return shape::print(client, json).await,
+        ClusterCommand::Apply {
+            file,
+            dry_run,
+            unconfine,
+            no_wait,
+        } => {
+            return shape::apply(
+                client,
+                &file,
+                ReshapeOptions { dry_run, unconfine },
+                !no_wait,
+                json,
+            )
+            .await;
+        }
+        ClusterCommand::Cancel => {
+            let _: Value = client.delete("/v1/cluster/shape/change").await?;
+            report("no change is in progress any more".to_owned());
+        }
+        ClusterCommand::Upgrade => {
+            let upgraded: UpgradedCluster = client.post("/v1/cluster/upgrade", &()).await?;
+            return show::print(json, &upgraded, |upgraded| {
+                format!(
+                    "the upgrade is finished: cluster version {}",
+                    upgraded.version
+                )
+            });
+        }
+        ClusterCommand::Transfer { shard, node } => {
+            let path = format!("/v1/cluster/shards/{shard}/transfer");
+            let _: Value = client.post(&path, &TransferShard { to: node }).await?;
+            report(format!("node {node} leads shard {shard}"));
+        }
+        ClusterCommand::Drain { node, off } => {
+            let path = format!("/v1/cluster/nodes/{node}/drain");
+            let _: Value = client.post(&path, &DrainNode { on: !off }).await?;
+            if off {
+                report(format!("node {node} can lead shards again"));
+            } else {
+                wait_until_drained(client, node).await?;
+                report(format!("node {node} leads no shards: you can stop it"));
+            }
+        }
+        ClusterCommand::Join {
+            node,
+            addr,
+            http,
+            region,
+            zone,
+        } => {
+            let member = JoinNode {
+                addr,
+                http,
+                region,
+                zone,
+            };
+            // Selects a coordinator that responds, because the slow request is not retried elsewhere.
+            let _: ClusterView = client.get("/v1/cluster", &[]).await?;
+            let slow = client.for_slow_requests(JOIN_TIMEOUT)?;
+            let _: Value = slow.put_json(&node_path(node), &member).await?;
+            report(format!("node {node} is a member of all its shards"));
+        }
+        ClusterCommand::Remove { node } => {
+            let cluster: ClusterView = client.get("/v1/cluster", &[]).await?;
+            // Other nodes get copies of its replicas first.
+            let copies = cluster.groups.iter().any(|it| it.replicas.is_some());
+            let slow = copies
+                .then(|| client.for_slow_requests(JOIN_TIMEOUT))
+                .transpose()?;
+            let _: Value = slow
+                .as_ref()
+                .unwrap_or(client)
+                .delete(&node_path(node))
+                .await?;
+            report(format!(
+                "node {node} is removed: stop it, and do not use its number again"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the progress of a change, and the problems of the shape.
+fn remarks(cluster: &ClusterView) -> String {
+    let change = cluster.change.iter().map(|change| {
+        let problem = change.problem.iter().map(|it| format!("\nwaiting: {it}"));
+        format!(
+            "the shape is changing: {}{}",
+            shape::step(change),
+            String::from_iter(problem)
+        )
+    });
+    let all = change.chain(cluster.problems.iter().cloned());
+    terminal::wrap(&String::from_iter(all.map(|it| format!("\n\n{it}"))))
+}
+
+async fn wait_until_drained(client: &Client, node: u64) -> Result<(), Failure> {
+    for _ in 0..DRAIN_POLLS {
+        let cluster: ClusterView = client.get("/v1/cluster", &[]).await?;
+        if cluster
+            .shards
+            .iter()
+            .all(|shard| shard.leader != Some(node))
+        {
+            return Ok(());
+        }
+        tokio::time::sleep(DRAIN_POLL).await;
+    }
+    Err(Failure::unreachable(format!(
+        "node {node} still leads shards, because no other node can lead them now; check `mesonctl \
+         cluster status`"
+    )))
+}
+
+fn node_path(node: u64) -> String {
+    format!("/v1/cluster/nodes/{node}")
+}

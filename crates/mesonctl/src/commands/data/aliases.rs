@@ -1,0 +1,151 @@
+//! `mesonctl alias`: movable names for versions of artifacts.
+
+use meson_core::alias;
+use meson_core::owner::Owner;
+use meson_protocol::api::{AliasVersion, AliasView, SetAlias};
+use serde_json::Value;
+
+use crate::api::client::Client;
+use crate::api::paths::segment;
+use crate::api::whose;
+use crate::args::AliasCommand;
+use crate::failure::Failure;
+use crate::output::show;
+
+/// Runs `command`, by default `list`.
+pub(crate) async fn run(
+    command: Option<AliasCommand>,
+    client: &Client,
+    json: bool,
+) -> Result<(), Failure> {
+    match command.unwrap_or(AliasCommand::List) {
+        AliasCommand::List => show::print(json, &all(client).await?, |all| list(all)),
+        AliasCommand::History { alias, owner } => {
+            show::print(json, &find(client, &alias, owner).await?, history)
+        }
+        AliasCommand::Set { alias, id, owner } => {
+            set(client, &alias, SetAlias { id, owner }, "", json).await
+        }
+        AliasCommand::Back { alias, owner } => {
+            let found = find_to_change(client, &alias, owner).await?;
+            let previous = found.history.into_iter().nth(1);
+            let previous = previous
+                .ok_or_else(|| Failure::input(format!("{alias} has had no other version")))?;
+            let (id, owner) = (previous.id, Some(found.owner));
+            set(
+                client,
+                &alias,
+                SetAlias { id, owner },
+                &format!("?digest={}", previous.digest),
+                json,
+            )
+            .await
+        }
+        AliasCommand::Delete { alias, owner } => {
+            let owner = find_to_change(client, &alias, owner).await?.owner;
+            let path = format!(
+                "{}?owner={}",
+                path(&alias)?,
+                crate::commands::data::artifacts::escape(&owner)
+            );
+            let answer: Value = client.delete(&path).await?;
+            show::print(json, &answer, |_| format!("{alias} is deleted"))
+        }
+    }
+}
+
+fn path(name: &str) -> Result<String, Failure> {
+    match alias::split(name) {
+        Some(_) => Ok(format!("/v1/aliases/{}", segment(name)?)),
+        None => Err(Failure::input(format!(
+            "{name:?} is not an alias; {}",
+            alias::REMEDY
+        ))),
+    }
+}
+
+async fn all(client: &Client) -> Result<Vec<AliasView>, Failure> {
+    client.get("/v1/aliases", &[]).await
+}
+
+async fn find(client: &Client, alias: &str, owner: Option<Owner>) -> Result<AliasView, Failure> {
+    let mut found = all(client).await?;
+    found.retain(|it| it.alias == alias && owner.as_ref().is_none_or(|owner| it.owner == *owner));
+    if found.len() > 1 {
+        let own = whose::session(client).await?.owners;
+        if let Some(first) = own
+            .iter()
+            .find(|own| found.iter().any(|it| it.owner == **own))
+        {
+            found.retain(|it| it.owner == *first);
+        }
+    }
+    match (found.pop(), found.is_empty()) {
+        (Some(found), true) => Ok(found),
+        (Some(_), false) => Err(Failure::input(format!(
+            "several owners have the alias {alias}; choose one with --owner"
+        ))),
+        (None, _) => Err(Failure::input(format!(
+            "there is no alias {alias}; `mesonctl alias` lists them"
+        ))),
+    }
+}
+
+/// A token with owners changes the alias of another owner only if the command names that owner.
+async fn find_to_change(
+    client: &Client,
+    alias: &str,
+    owner: Option<Owner>,
+) -> Result<AliasView, Failure> {
+    let found = find(client, alias, owner.clone()).await?;
+    let own = whose::session(client).await?.owners;
+    match owner.is_some() || own.is_empty() || own.contains(&found.owner) {
+        true => Ok(found),
+        false => Err(Failure::input(format!(
+            "cannot change {alias}: only another owner has this alias; if you mean that one, add --owner {:?}",
+            found.owner
+        ))),
+    }
+}
+
+async fn set(
+    client: &Client,
+    alias: &str,
+    request: SetAlias,
+    query: &str,
+    json: bool,
+) -> Result<(), Failure> {
+    let answer: Value = client.put_json(&(path(alias)? + query), &request).await?;
+    show::print(json, &answer, |_| format!("{alias} is {}", request.id))
+}
+
+fn row(version: &AliasVersion) -> [String; 3] {
+    let at = version
+        .at
+        .get(..19)
+        .unwrap_or(&version.at)
+        .replace('T', " ");
+    [version.id.clone(), at, version.by.clone()]
+}
+
+pub(crate) fn list(all: &[AliasView]) -> String {
+    if all.is_empty() {
+        return "no aliases; set one with `mesonctl alias set model@champion ID`".to_owned();
+    }
+    let mut table = show::table(&["ALIAS", "OWNER", "VERSION", "SINCE (UTC)", "SET BY"]);
+    for alias in all {
+        let names = [alias.alias.clone(), alias.owner.to_string()];
+        table.add_row(
+            names
+                .into_iter()
+                .chain(alias.history.iter().take(1).flat_map(row)),
+        );
+    }
+    table.to_string()
+}
+
+fn history(alias: &AliasView) -> String {
+    let mut table = show::table(&["VERSION", "SINCE (UTC)", "SET BY"]);
+    table.add_rows(alias.history.iter().map(row));
+    table.to_string()
+}

@@ -1,0 +1,7 @@
+//! Commands for stored files.
+
+pub(crate) mod aliases;
+pub(crate) mod artifacts;
+pub(crate) mod checkpoint;
+pub(crate) mod fetch;
+pub(crate) mod store;

@@ -1,0 +1,102 @@
+//! Signals, and steps that wait for a decision.
+
+use std::collections::BTreeMap;
+
+use meson_core::owner::Owner;
+use meson_protocol::api::{ApprovalView, DecideApproval, Page, SendSignal, SignalSent};
+use serde_json::Value;
+
+use crate::api::client::Client;
+use crate::api::paths::{run_path, valid_name};
+use crate::args::Decided;
+use crate::failure::Failure;
+use crate::output::show;
+use crate::output::table::Cell;
+
+/// Reads a value as JSON, or as text if it is not JSON.
+pub(crate) fn value(text: &str) -> Value {
+    serde_json::from_str(text).unwrap_or_else(|_| Value::String(text.to_owned()))
+}
+
+pub(crate) async fn signal(
+    client: &Client,
+    name: &str,
+    values: &[(String, String)],
+    owner: Option<Owner>,
+    json: bool,
+) -> Result<(), Failure> {
+    let values: BTreeMap<String, Value> = values
+        .iter()
+        .map(|(name, text)| (name.clone(), value(text)))
+        .collect();
+    let request = SendSignal {
+        // A repeated request sends no second signal.
+        id: Some(format!("{:032x}", rand::random::<u128>())),
+        values,
+        owner,
+    };
+    let path = format!("/v1/signals/{}", valid_name(name)?);
+    let sent: SignalSent = client.post(&path, &request).await?;
+    show::print(json, &sent, |sent| format!("signal {} is sent", sent.name))
+}
+
+pub(crate) async fn decide(
+    client: &Client,
+    step: Decided,
+    request: DecideApproval,
+    json: bool,
+) -> Result<(), Failure> {
+    let Decided { run, step, .. } = step;
+    let path = format!("{}/steps/{}/decision", run_path(&run)?, valid_name(&step)?);
+    let answer: Value = client.post(&path, &request).await?;
+    show::print(json, &answer, |_| match &request.choice {
+        Some(choice) => format!("{step} of run {run} continues with {choice}"),
+        None => format!("the decision about {step} of run {run} is stored"),
+    })
+}
+
+pub(crate) async fn list(client: &Client, json: bool) -> Result<(), Failure> {
+    let query = [("partial", "true".to_owned())];
+    let page: Page<ApprovalView> = client.get("/v1/approvals", &query).await?;
+    show::warn_missing_shards("approvals", &page.missing);
+    show::print(json, &page, |page| table(&page.items))
+}
+
+fn table(approvals: &[ApprovalView]) -> String {
+    if approvals.is_empty() {
+        return "no step waits for a decision".to_owned();
+    }
+    let mut table = show::table(&["RUN", "STEP", "ITERATION", "QUESTION", "CHOICES", "SINCE"]);
+    for approval in approvals {
+        table.add_row([
+            Cell::new(&approval.run),
+            Cell::new(&approval.step),
+            Cell::new(approval.iteration.as_deref().unwrap_or_default()),
+            Cell::new(&approval.message),
+            Cell::new(approval.choices.join(", ")),
+            Cell::new(&approval.since),
+        ]);
+    }
+    table.to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn value_of_a_signal_is_json_or_text() {
+        let read = ["3", "true", "[1]", "2026-11-01", "\"7\"", ""].map(value);
+        let expected = [
+            json!(3),
+            json!(true),
+            json!([1]),
+            json!("2026-11-01"),
+            json!("7"),
+            json!(""),
+        ];
+        assert_eq!(read, expected);
+    }
+}

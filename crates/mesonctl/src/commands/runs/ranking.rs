@@ -1,0 +1,318 @@
+//! `mesonctl runs` with settings and logged metrics, and the same figures for a version of an artifact.
+
+use std::cmp::Ordering;
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures::{StreamExt, TryStreamExt};
+use meson_protocol::api::{ArtifactView, Page, RunScores, RunSummary, ScoreView};
+use serde::Serialize;
+use serde_json::Value;
+
+use crate::api::client::Client;
+use crate::commands::runs::ranking_args::Ranking;
+use crate::commands::runs::{self, RunFilter};
+use crate::failure::Failure;
+use crate::output::table::Cell;
+use crate::output::{show, values};
+
+/// A ranking covers this many of the newest runs, unless `--limit` is higher.
+const RANKED: usize = 1_000;
+/// Number of runs that are read at the same time.
+const PARALLEL: usize = 16;
+/// The setting with the command line of `mesonctl run -- COMMAND`.
+const COMMAND: &str = "command";
+
+#[derive(Serialize)]
+struct Row {
+    #[serde(flatten)]
+    run: RunSummary,
+    #[serde(flatten)]
+    figures: RunScores,
+}
+
+impl Row {
+    /// Returns the scores with a name like `loss` or `train.loss`.
+    fn named(&self, name: &str) -> Vec<&ScoreView> {
+        let all = self.figures.scores.iter();
+        all.filter(|it| it.name == name || full_name(it) == name)
+            .collect()
+    }
+}
+
+impl Ranking {
+    pub(crate) fn is_wanted(&self) -> bool {
+        self.metrics || self.metric().is_some()
+    }
+
+    fn metric(&self) -> Option<&str> {
+        self.lowest.as_deref().or(self.highest.as_deref())
+    }
+
+    fn best(&self, score: &ScoreView) -> Option<f64> {
+        if self.lowest.is_some() {
+            score.min
+        } else {
+            score.max
+        }
+    }
+
+    pub(crate) async fn print(
+        &self,
+        client: &Client,
+        filter: &RunFilter,
+        limit: usize,
+        json: bool,
+    ) -> Result<(), Failure> {
+        let covered = self.metric().map_or(limit, |_| limit.max(RANKED));
+        let Page {
+            items,
+            mut next,
+            missing,
+        } = runs::list(client, filter, covered, true).await?;
+        show::warn_missing_shards("runs", &missing);
+        let rows = futures::stream::iter(items).map(|run| read(client, run));
+        let mut items: Vec<Row> = rows.buffered(PARALLEL).try_collect().await?;
+        let loops = BTreeSet::from_iter(items.iter().flat_map(|it| &it.figures.omitted));
+        for step in loops {
+            eprintln!(
+                "note: step {step} has no single score in some runs; `mesonctl metrics RUN` shows its iterations"
+            );
+        }
+        if let Some(metric) = self.metric().filter(|_| !items.is_empty()) {
+            if next.take().is_some() {
+                eprintln!(
+                    "warning: the ranking covers the newest {covered} runs; narrow it with --workflow or --where"
+                );
+            }
+            self.sort(&mut items, metric)?;
+        }
+        let settings = Vec::from_iter(items.iter().map(|it| flat(&it.figures.settings)));
+        items.truncate(limit);
+        show::print(
+            json,
+            &Page {
+                items,
+                next,
+                missing,
+            },
+            |page| self.table(&page.items, &settings),
+        )
+    }
+
+    /// Puts the best run first. Runs without a finite value are last.
+    fn sort(&self, rows: &mut [Row], metric: &str) -> Result<(), Failure> {
+        let problem = match rows.iter().map(|it| it.named(metric).len()).max() {
+            Some(1) => None,
+            Some(0) | None => Some("none of these runs has a score with this name"),
+            Some(_) => Some("several steps log it"),
+        };
+        if let Some(problem) = problem {
+            let names = Vec::from_iter(names(rows).iter().map(|it| format!("{it:?}")));
+            let remedy = match names.is_empty() {
+                true => "log it with meson.log()".to_owned(),
+                false => format!("use one of {}", names.join(", ")),
+            };
+            return Err(Failure::input(format!(
+                "cannot rank by {metric:?}: {problem}; {remedy}"
+            )));
+        }
+        let value = |row: &Row| {
+            let score = row.named(metric).pop()?;
+            if self.last {
+                score.last
+            } else {
+                self.best(score)
+            }
+        };
+        rows.sort_by(|a, b| order(value(a), value(b), self.lowest.is_some()));
+        Ok(())
+    }
+
+    /// `settings` has those of the rows, and then those of the worse runs. A value that all good runs share is of interest.
+    fn table(&self, rows: &[Row], settings: &[BTreeMap<String, Value>]) -> String {
+        if rows.is_empty() {
+            return "no runs".to_owned();
+        }
+        let mut others = if self.metrics {
+            names(rows)
+        } else {
+            BTreeSet::new()
+        };
+        others.retain(|it| Some(it.as_str()) != self.metric());
+        let mut titles = vec!["RUN", "STATE"];
+        if self.metric().is_some() {
+            titles.extend([
+                if self.lowest.is_some() {
+                    "LOWEST"
+                } else {
+                    "HIGHEST"
+                },
+                "LAST",
+            ]);
+        }
+        titles.extend(others.iter().map(String::as_str));
+        titles.push("PARAMETERS");
+        let mut table = show::table(&titles);
+        for (row, own) in rows.iter().zip(settings) {
+            let cell = |name: &str, is_best: bool| {
+                let value = row
+                    .named(name)
+                    .pop()
+                    .map(|it| if is_best { self.best(it) } else { it.last });
+                Cell::new(value.map(number).unwrap_or_default())
+            };
+            let mut cells = vec![
+                Cell::new(&row.run.id),
+                show::state_cell(&row.run.state, &row.run.state),
+            ];
+            if let Some(metric) = self.metric() {
+                cells.extend([cell(metric, true), cell(metric, false)]);
+            }
+            cells.extend(others.iter().map(|name| cell(name, false)));
+            let mut own = own.clone();
+            own.retain(|name, value| {
+                settings.len() == 1 || settings.iter().any(|it| it.get(name) != Some(&*value))
+            });
+            let flags = own_flags(&own, settings);
+            own.retain(|name, _| name != COMMAND || flags.is_empty());
+            cells.push(Cell::new(
+                format!("{flags} {}", values::outputs(&own, false)).trim(),
+            ));
+            table.add_row(cells);
+        }
+        table.to_string()
+    }
+}
+
+/// Returns the parts of a run's command that not all commands have. A part begins at a word like `--lr` or `lr=1`.
+fn own_flags(own: &BTreeMap<String, Value>, all: &[BTreeMap<String, Value>]) -> String {
+    let parts = |settings: &BTreeMap<String, Value>| {
+        let words = Vec::from_iter(settings.get(COMMAND)?.as_str()?.split(' '));
+        let is_flag =
+            |it: &str| it.contains('=') || (it.starts_with('-') && it.parse::<f64>().is_err());
+        Some(Vec::from_iter(
+            words
+                .chunk_by(|_, next| !is_flag(next))
+                .map(|it| it.join(" ")),
+        ))
+    };
+    let mut own = parts(own).unwrap_or_default();
+    own.retain(|part| all.iter().filter_map(parts).any(|it| !it.contains(part)));
+    own.join(" ")
+}
+
+fn order(a: Option<f64>, b: Option<f64>, is_ascending: bool) -> Ordering {
+    match (a, b) {
+        (Some(a), Some(b)) if is_ascending => a.total_cmp(&b),
+        (Some(a), Some(b)) => b.total_cmp(&a),
+        _ => b.is_some().cmp(&a.is_some()),
+    }
+}
+
+async fn read(client: &Client, run: RunSummary) -> Result<Row, Failure> {
+    let figures = match client
+        .get(&format!("/v1/runs/{}/scores", run.id), &[])
+        .await
+    {
+        // The run may have been deleted since the list was read.
+        Err(failure @ Failure::Input(_)) => RunScores {
+            missing: Some(failure.reason().to_owned()),
+            ..RunScores::default()
+        },
+        found => found?,
+    };
+    if let Some(missing) = &figures.missing {
+        eprintln!("warning: {missing}");
+    }
+    Ok(Row { run, figures })
+}
+
+fn full_name(score: &ScoreView) -> String {
+    format!("{}.{}", score.step, score.name)
+}
+
+/// Returns the names of all metrics. A name has its step if several steps of one run log it.
+fn names(rows: &[Row]) -> BTreeSet<String> {
+    let mut shared = BTreeSet::new();
+    for row in rows {
+        let mut seen = BTreeSet::new();
+        shared.extend(
+            row.figures
+                .scores
+                .iter()
+                .map(|it| &it.name)
+                .filter(|it| !seen.insert(*it)),
+        );
+    }
+    let name = |it: &ScoreView| {
+        if shared.contains(&it.name) {
+            full_name(it)
+        } else {
+            it.name.clone()
+        }
+    };
+    rows.iter()
+        .flat_map(|it| &it.figures.scores)
+        .map(name)
+        .collect()
+}
+
+/// Replaces dicts and dataclasses by their fields, with names like `optimizer.lr`.
+fn flat(settings: &BTreeMap<String, Value>) -> BTreeMap<String, Value> {
+    let mut left = Vec::from_iter(settings.iter().map(|(name, value)| (name.clone(), value)));
+    let mut found = BTreeMap::new();
+    while let Some((name, value)) = left.pop() {
+        let before = left.len();
+        let fields = value
+            .as_object()
+            .into_iter()
+            .flatten()
+            .filter(|(key, _)| !key.starts_with('$'));
+        left.extend(fields.map(|(key, field)| (format!("{name}.{key}"), field)));
+        if left.len() == before {
+            found.insert(name, value.clone());
+        }
+    }
+    found
+}
+
+fn number(value: Option<f64>) -> String {
+    value.map_or_else(|| "NaN".to_owned(), values::digits)
+}
+
+/// Returns lines with the settings and the scores of the run that has produced a version. Empty: the run cannot be read.
+pub(crate) async fn of_version(
+    client: &Client,
+    ArtifactView { run, task, .. }: &ArtifactView,
+) -> String {
+    let found: Option<RunScores> = client
+        .try_get(
+            &format!("/v1/runs/{run}/scores?task={task}"),
+            client.timeout(),
+        )
+        .await;
+    let RunScores {
+        settings, scores, ..
+    } = found.unwrap_or_default();
+    let mut text = String::new();
+    if !settings.is_empty() {
+        text += &format!(
+            "\n  parameters: {}",
+            values::outputs(&flat(&settings), false)
+        );
+    }
+    if !scores.is_empty() {
+        let mut table = show::table(&["STEP", "METRIC", "LAST", "LOWEST", "HIGHEST"]).named_by(2);
+        table.add_rows(scores.into_iter().map(|it| {
+            [
+                it.step,
+                it.name,
+                number(it.last),
+                number(it.min),
+                number(it.max),
+            ]
+        }));
+        text += &format!("\n\n{table}");
+    }
+    text
+}

@@ -1,0 +1,69 @@
+//! Finds the run that a short id or `last` names. `_client/run_names.py` has the same rules.
+
+use serde_json::{Value, json};
+
+use crate::api::client::Client;
+use crate::api::paths::run_path;
+use crate::api::whose;
+use crate::commands::runs::{RunFilter, list};
+use crate::failure::Failure;
+
+/// A generated id has at least this many characters after the name of its workflow.
+const GENERATED: usize = 12;
+/// A short id has at least this many of them.
+const SHORTEST: usize = 4;
+/// Runs that the error about an ambiguous id names.
+const NAMED: usize = 5;
+
+/// Returns the full id. A run with exactly this id comes first, unless it has another owner: users can choose ids.
+pub(crate) async fn resolve(client: &Client, name: &str) -> Result<String, Failure> {
+    let (path, end) = (run_path(name)?, name.rsplit('-').next().unwrap_or(name));
+    let has_workflow = end != name;
+    if end.len() < SHORTEST || name.contains('.') || (has_workflow && end.len() >= GENERATED) {
+        return Ok(name.to_owned());
+    }
+    let foreign = match client.get::<Value>(&path, &[]).await {
+        Err(Failure::Input(_)) => None,
+        found => match whose::is_own(client, found?["owner"].as_str().unwrap_or_default()).await? {
+            true => return Ok(name.to_owned()),
+            false => Some(name.to_owned()),
+        },
+    };
+    if name == "last" {
+        return last(client).await;
+    }
+    let (start, rest) = (
+        if has_workflow { '^' } else { '-' },
+        GENERATED.saturating_sub(end.len()),
+    );
+    let condition = format!("id.contains('{name}') && id.matches('{start}{name}[^-]{{{rest},}}$')");
+    let mut found = ids(client, condition, NAMED).await?;
+    found.extend(foreign);
+    match &found[..] {
+        // The command reports the missing run.
+        [] => Ok(name.to_owned()),
+        [only] => Ok(only.clone()),
+        several => Err(Failure::input(format!(
+            "cannot choose a run: {name} is short for {}; use more characters",
+            several.join(", ")
+        ))),
+    }
+}
+
+async fn last(client: &Client) -> Result<String, Failure> {
+    let session = whose::session(client).await?;
+    let token = json!(Some(session.name).filter(|it| !it.is_empty()));
+    let found = ids(client, format!("started_by == {token} && !called"), 1)
+        .await?
+        .pop();
+    found.ok_or_else(|| Failure::input("cannot find your last run: you have not started one with this token; `mesonctl runs` lists all runs"))
+}
+
+async fn ids(client: &Client, condition: String, limit: usize) -> Result<Vec<String>, Failure> {
+    let filter = RunFilter {
+        condition: Some(condition),
+        ..RunFilter::default()
+    };
+    let found = list(client, &filter, limit, false).await?.items;
+    Ok(found.iter().map(|it| it.id.to_string()).collect())
+}

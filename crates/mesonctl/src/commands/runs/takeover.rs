@@ -1,0 +1,94 @@
+//! `mesonctl run --from`: continues the work of an earlier run with new code.
+
+use std::time::Duration;
+
+use meson_core::run::RunCode;
+use meson_core::version::ClusterVersion;
+use meson_protocol::api::{ClusterView, RunDetail, SubmitRun};
+use tokio::time::{Instant, sleep};
+
+use crate::api::client::Client;
+use crate::failure::Failure;
+
+/// A submission waits this long for the first step that has to run.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+#[derive(Debug, Default, clap::Args)]
+pub(crate) struct FromArgs {
+    /// Take over the results of unchanged steps from this ended run, and the checkpoints of unfinished ones.
+    #[arg(long, value_name = "RUN", conflicts_with = "force")]
+    pub(crate) from: Option<String>,
+    /// With --from: take a checkpoint even if the inputs of its step have changed, as for more epochs.
+    #[arg(long, requires = "from")]
+    keep_checkpoints: bool,
+}
+
+impl FromArgs {
+    /// Adds the earlier run to a request, and the digests that a later run compares. Earlier releases refuse both.
+    pub(crate) async fn add_to(
+        &self,
+        client: &Client,
+        request: &mut SubmitRun,
+        code: RunCode,
+    ) -> Result<(), Failure> {
+        if self.from.is_none() && code.is_empty() {
+            return Ok(());
+        }
+        let cluster: ClusterView = client.get("/v1/cluster", &[]).await?;
+        if cluster.version.is_some_and(|it| it >= ClusterVersion::V4.0) {
+            request.code = code;
+        } else if self.from.is_some() {
+            return Err(Failure::input(
+                "cannot use --from: the cluster needs version 4 for it; ask its operator to run `mesonctl cluster upgrade`",
+            ));
+        }
+        let from = self.from.as_deref().map(str::parse).transpose();
+        request.from = from.map_err(|error| {
+            Failure::input(format!(
+                "cannot use --from: {error}; `mesonctl runs` lists the ids"
+            ))
+        })?;
+        request.keep_checkpoints = self.keep_checkpoints;
+        Ok(())
+    }
+}
+
+/// Prints the decisions of a new run, up to the first step that has to run.
+pub(crate) async fn print_start(client: &Client, run: &str) {
+    let (path, start) = (format!("/v1/runs/{run}"), Instant::now());
+    while let Some(detail) = client.try_get::<RunDetail>(&path, PATIENCE).await {
+        let has_task =
+            !detail.taken_over.is_empty() && detail.live.iter().any(|it| it.host.is_some());
+        if has_task || detail.run.finished_at.is_some() || start.elapsed() >= PATIENCE {
+            return detail.taken_over.iter().for_each(|it| eprintln!("{it}"));
+        }
+        sleep(Duration::from_millis(50)).await;
+    }
+}
+
+/// Returns the end of a run's status: what it has taken over, and how to continue after its failure.
+pub(crate) fn text(detail: &RunDetail) -> String {
+    let mut parts = vec![detail.taken_over.join("\n")];
+    if detail.run.state == "failed" {
+        parts.push(format!(
+            "to continue with corrected code: {}",
+            command(&detail.run.id)
+        ));
+    }
+    parts.retain(|it| !it.is_empty());
+    parts
+        .iter()
+        .flat_map(|it| ["\n\n".to_owned(), crate::output::terminal::wrap(it)])
+        .collect()
+}
+
+pub(crate) fn note_retry(run: &str) {
+    eprintln!(
+        "a retry runs the old code; to use changed code: {}",
+        command(run)
+    );
+}
+
+fn command(run: &str) -> String {
+    format!("repeat your `mesonctl run` with `--from {run}`")
+}

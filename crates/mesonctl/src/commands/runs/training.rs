@@ -1,0 +1,165 @@
+//! `mesonctl metrics` and `mesonctl cost`.
+
+use meson_core::run::view::{RunCost, StepCost};
+use meson_protocol::api::{CurveView, RunCurves, RunDetail};
+
+use crate::api::client::Client;
+use crate::api::paths::segment;
+use crate::failure::Failure;
+use crate::output::show;
+use crate::output::values::digits;
+
+const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
+/// The number of bars in a curve.
+const WIDTH: usize = 16;
+
+pub(crate) async fn metrics(
+    client: &Client,
+    run: &str,
+    step: Option<String>,
+    json: bool,
+) -> Result<(), Failure> {
+    let path = format!("/v1/runs/{}", segment(run)?);
+    // The curves of an unknown run are empty.
+    let detail: RunDetail = client.get(&path, &[]).await?;
+    let steps = detail.run.steps.iter();
+    let chosen = steps.filter(|it| step.as_ref().is_none_or(|name| *name == it.name));
+    for elsewhere in chosen.filter_map(show::called_run) {
+        eprintln!("{elsewhere}");
+    }
+    let query = Vec::from_iter(step.map(|step| ("step", step)));
+    let found: RunCurves = client.get(&format!("{path}/curves"), &query).await?;
+    if let Some(missing) = &found.missing {
+        eprintln!("warning: {missing}");
+    }
+    show::print(json, &found, curves)
+}
+
+pub(crate) async fn cost(client: &Client, run: &str, json: bool) -> Result<(), Failure> {
+    let found: RunCost = client
+        .get(&format!("/v1/runs/{}/cost", segment(run)?), &[])
+        .await?;
+    show::print(json, &found, costs)
+}
+
+pub(crate) fn curves(found: &RunCurves) -> String {
+    if found.curves.is_empty() {
+        return "no metrics; a step logs them with meson.log(), or in the file $MESON_METRICS"
+            .to_owned();
+    }
+    let titles = [
+        "STEP", "METRIC", "CURVE", "LAST", "LOWEST", "HIGHEST", "NAN/INF",
+    ];
+    let mut table = show::table(&titles).named_by(2);
+    table.add_rows(found.curves.iter().map(curve));
+    match found.omitted {
+        0 => table.to_string(),
+        more => format!("{table}\nand {more} more steps or iterations"),
+    }
+}
+
+fn curve(curve: &CurveView) -> [String; 7] {
+    let extreme = |values: &[f64], of: fn(f64, f64) -> f64| values.iter().copied().reduce(of);
+    let (low, high) = (
+        extreme(&curve.values, f64::min),
+        extreme(&curve.values, f64::max),
+    );
+    let bar = |part: &[f64]| {
+        let share = (extreme(part, f64::max)? - low?) / (high? - low?).max(f64::MIN_POSITIVE);
+        BARS.get((share * (BARS.len() - 1) as f64).round() as usize)
+    };
+    let parts = curve
+        .values
+        .chunks(curve.values.len().div_ceil(WIDTH).max(1));
+    let number = |value: Option<f64>| value.map_or_else(|| "NaN".to_owned(), digits);
+    let step = match curve.iteration.as_str() {
+        "" => curve.step.clone(),
+        iteration => format!("{}[{iteration}]", curve.step),
+    };
+    let name = curve.name.replace(char::is_control, " ");
+    [
+        step,
+        name,
+        parts.filter_map(bar).collect(),
+        number(curve.last),
+        number(low),
+        number(high),
+        match curve.not_finite {
+            0 => String::new(),
+            count => count.to_string(),
+        },
+    ]
+}
+
+pub(crate) fn costs(found: &RunCost) -> String {
+    if found.steps.is_empty() {
+        return "the run has launched nothing".to_owned();
+    }
+    let mut table = show::table(&["STEP", "CPU HOURS", "GIB HOURS", "GPU HOURS", "COST"]);
+    let each = found.steps.iter();
+    table.add_rows(each.map(|it| cost_row(&it.step, std::slice::from_ref(it))));
+    if found.steps.len() > 1 {
+        table.add_row(cost_row("all steps", &found.steps));
+    }
+    let total = match found.cost.zip(found.unused_cost) {
+        Some((all, unused)) => format!(
+            "the run costs {}, and {} of that was unused",
+            amount(all),
+            amount(unused)
+        ),
+        None => "its pools have no prices; an operator sets them in [pool.prices]".to_owned(),
+    };
+    format!("{table}\nin parentheses: the share that was reserved and not used\n{total}")
+}
+
+/// Returns the sums of these steps.
+fn cost_row(name: &str, steps: &[StepCost]) -> [String; 5] {
+    let cell = |of: fn(&StepCost) -> (f64, f64)| {
+        let all: f64 = steps.iter().map(|it| of(it).0).sum();
+        let unused: f64 = steps.iter().map(|it| of(it).1).sum();
+        match all > 0.0 {
+            true => format!("{} ({:.0}%)", amount(all), unused / all * 100.0),
+            false => String::new(),
+        }
+    };
+    [
+        name.to_owned(),
+        cell(|it| (it.reserved.cpu, it.unused.cpu)),
+        cell(|it| (it.reserved.mem_gib, it.unused.mem_gib)),
+        cell(|it| (it.reserved.gpu, it.unused.gpu)),
+        cell(|it| it.cost.zip(it.unused_cost).unwrap_or_default()),
+    ]
+}
+
+/// Returns hours or money without an exponent.
+fn amount(value: f64) -> String {
+    match value {
+        0.0 => "0".to_owned(),
+        ..0.0001 => "<0.0001".to_owned(),
+        ..1.0 => format!("{value:.4}"),
+        _ => format!("{value:.2}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_name_and_count_of_nan_stay_in_their_row() {
+        let mut found: RunCurves = crate::snapshots::answer("curves");
+        found.curves[0].name = "validation/mean_average_precision".to_owned();
+        found.curves[0].values = (0..16).map(f64::from).collect();
+        found.curves[0].not_finite = 3;
+        crate::output::terminal::WIDTH.set(Some(80));
+        let text = curves(&found);
+        let row = text.lines().nth(1).unwrap();
+        assert!(row.contains("precision") && row.ends_with(" 3"), "{text}");
+    }
+
+    #[test]
+    fn amounts_keep_their_cents_and_have_no_exponent() {
+        let shown = [0.0, 7.472e-5, 0.012_34, 12_345.678].map(amount);
+        assert_eq!(shown, ["0", "<0.0001", "0.0123", "12345.68"]);
+    }
+}

@@ -1,0 +1,112 @@
+//! The values of `--param`. `name=@path` passes a file or a folder.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use meson_artifacts::{Links, PendingUpload};
+use meson_core::definition::{Definition, Param, ParamType};
+use meson_core::expression::ArtifactRef;
+use meson_core::units::Bytes;
+use serde_json::Value;
+
+use crate::api::client::Client;
+use crate::api::transfers::{place_of, upload_known};
+use crate::failure::Failure;
+
+#[derive(Default)]
+pub(crate) struct Arguments {
+    /// Texts, which the coordinator converts to the types of the parameters, and references to files.
+    pub(crate) values: BTreeMap<String, Value>,
+    files: Vec<PendingUpload>,
+}
+
+impl Arguments {
+    /// Adds the values of the command line to `defaults`. `params` are those of the workflow.
+    pub(crate) async fn read(
+        given: &[(String, String)],
+        params: &[Param],
+        defaults: &BTreeMap<String, Value>,
+    ) -> Result<Self, Failure> {
+        let mut all = Self {
+            values: defaults.clone(),
+            files: Vec::new(),
+        };
+        for (name, text) in given {
+            let param = params.iter().find(|param| param.name == *name);
+            let value = match text.strip_prefix('@').map(Path::new).zip(param) {
+                Some((path, param)) => all.file(param, path).await?,
+                None => None,
+            };
+            let value = value.unwrap_or_else(|| text.clone().into());
+            all.values.insert(name.clone(), value);
+        }
+        Ok(all)
+    }
+
+    /// Returns the value for `@path`. `None`: it is a text, like `@alice`.
+    async fn file(&mut self, param: &Param, path: &Path) -> Result<Option<Value>, Failure> {
+        let (name, shown) = (&param.name, path.display());
+        match (param.kind, path.exists()) {
+            (ParamType::Any, true) => {
+                let content = read(path).await?;
+                let (blob, full) = (
+                    content.blob(),
+                    std::path::absolute(path).unwrap_or_default(),
+                );
+                self.files.push(content);
+                let file = full.file_name().map(|it| it.to_string_lossy().into_owned());
+                let reference = ArtifactRef {
+                    name: file.unwrap_or_else(|| name.clone()),
+                    digest: blob.digest.to_string(),
+                    bytes: Bytes(blob.bytes),
+                    directory: blob.is_directory(),
+                };
+                return Ok(Some(reference.to_value()));
+            }
+            (ParamType::Any, false) => {
+                eprintln!("warning: there is no file {shown}, so {name} gets the text @{shown}");
+            }
+            (ParamType::String, true) => eprintln!(
+                "warning: {name} is a string, so it gets the text @{shown}; to pass the file, give the parameter the type \
+                 \"any\", or pathlib.Path in Python"
+            ),
+            (ParamType::String, false) => {}
+            _ => {
+                let text = std::fs::read_to_string(path).map_err(|error| {
+                    Failure::input(format!(
+                        "cannot read the value of {name} from {shown}: {error}"
+                    ))
+                })?;
+                let text = text.trim_start_matches('\u{feff}').trim();
+                // A list can have a line for each item.
+                let is_lines = text.contains('\n') && !text.starts_with('[');
+                return Ok(Some(match is_lines {
+                    true => text
+                        .lines()
+                        .map(str::trim)
+                        .filter(|it| !it.is_empty())
+                        .collect(),
+                    false => text.into(),
+                }));
+            }
+        }
+        Ok(None)
+    }
+
+    pub(crate) async fn upload(
+        &self,
+        client: &Client,
+        definition: &Definition,
+    ) -> Result<(), Failure> {
+        for file in &self.files {
+            upload_known(client, file, &place_of(definition)).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Computes the digest of a file or folder.
+pub(crate) async fn read(path: &Path) -> Result<PendingUpload, Failure> {
+    let content = PendingUpload::read(path, Links::FollowOutside).await;
+    content.map_err(|error| Failure::input(error.to_string()))
+}

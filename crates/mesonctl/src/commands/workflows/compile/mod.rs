@@ -1,0 +1,281 @@
+//! Compiles a workflow file, in the workflow language or in Python, and uploads its files.
+
+pub(crate) mod arguments;
+pub(crate) mod code;
+pub(crate) mod python;
+
+use std::collections::BTreeMap;
+use std::io::IsTerminal;
+use std::path::{Path, PathBuf};
+
+use meson_artifacts::Digest;
+use meson_artifacts::bundle::{self, Packing};
+use meson_core::definition::{Definition, Step, StepKind};
+use meson_core::run::RunCode;
+use meson_core::version::ClusterVersion;
+use meson_dsl::{Compiled, History, Options, Warning, compile_path};
+use meson_protocol::api::ClusterView;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use crate::api::client::Client;
+use crate::commands::workflows::compile::python::Answer;
+use crate::commands::workflows::profile;
+use crate::failure::Failure;
+
+/// Width of compiler messages, in columns.
+const WIDTH: usize = 100;
+
+/// A compiled workflow file.
+pub(crate) struct Workflow {
+    pub(crate) definition: Definition,
+    /// The paths in the bundle.
+    pub(crate) files: Vec<PathBuf>,
+    pub(crate) warnings: Vec<Warning>,
+    /// Values for parameters that the command line does not set.
+    pub(crate) params: BTreeMap<String, Value>,
+    source: Source,
+}
+
+pub(crate) struct Uploaded {
+    /// The digest of the bundle, or `None` for a workflow without files.
+    pub(crate) bundle: Option<String>,
+    /// The digests that `--from` compares.
+    pub(crate) code: RunCode,
+}
+
+/// Where the files of a workflow are.
+enum Source {
+    Folder(PathBuf),
+    /// Python has packed them.
+    Packed {
+        bundle: PathBuf,
+        uploads: Vec<PathBuf>,
+        code: RunCode,
+        _folder: TempDir,
+    },
+}
+
+/// Returns the file and the name of the workflow, if the argument is like `pipeline.py` or `pipeline.py:train`.
+pub(crate) fn python_file(file: &Path) -> Option<(&str, Option<&str>)> {
+    let text = file.to_str()?;
+    match text.rsplit_once(':') {
+        Some((file, name)) if file.ends_with(".py") => Some((file, Some(name))),
+        _ => text.ends_with(".py").then_some((text, None)),
+    }
+}
+
+/// Compiles for one run with these parameters. `None`: for any run.
+pub(crate) async fn compile(
+    client: &Client,
+    file: &Path,
+    params: Option<&[(String, String)]>,
+) -> Result<Workflow, Failure> {
+    if let Some((file, name)) = python_file(file).filter(|(file, _)| !is_language(file)) {
+        let answer = python::ask(&json!({ "file": file, "workflow": name, "params": params }))?;
+        let workflow = answer.map(packed).ok_or_else(|| {
+            Failure::input(format!(
+                "cannot compile {file}: there is no python3, version 3.9 or later, in the PATH; activate the environment of your project"
+            ))
+        })?;
+        return validated(workflow);
+    }
+    let compiled = compile_language(client, file).await?;
+    let folder = file.parent().filter(|it| !it.as_os_str().is_empty());
+    let folder = folder.unwrap_or(Path::new("."));
+    let is_python = |file: &PathBuf| file.extension().is_some_and(|end| end == "py");
+    if compiled.files.iter().any(is_python) || installs_packages(&compiled.definition) {
+        let request = json!({
+            "folder": folder.to_string_lossy(),
+            "definition": compiled.definition,
+            "files": compiled.files.iter().map(|it| it.to_string_lossy()).collect::<Vec<_>>(),
+            "listed": compiled.listed.iter().map(|it| it.to_string_lossy()).collect::<Vec<_>>(),
+        });
+        if let Some(answer) = python::ask(&request)? {
+            let warnings = compiled.warnings;
+            return Ok(Workflow {
+                warnings,
+                ..packed(answer)
+            });
+        }
+        eprintln!(
+            "warning: without python3 in the PATH, mesonctl finds only modules beside the scripts, and ignores changes of \
+             local packages"
+        );
+    }
+    Ok(Workflow {
+        definition: compiled.definition,
+        files: compiled.files,
+        warnings: compiled.warnings,
+        params: BTreeMap::new(),
+        source: Source::Folder(folder.to_owned()),
+    })
+}
+
+/// Returns whether a file with the ending of Python is in the workflow language, which has no imports.
+fn is_language(file: &str) -> bool {
+    let text = std::fs::read_to_string(file).unwrap_or_default();
+    let starts = |word: &str| text.lines().any(|line| line.starts_with(word));
+    text.contains("workflow(") && !starts("import ") && !starts("from ")
+}
+
+fn installs_packages(definition: &Definition) -> bool {
+    definition.steps().any(|(_, step)| match &step.kind {
+        StepKind::Workflow { definition, .. } => installs_packages(definition),
+        _ => step
+            .inputs
+            .contains_key(meson_core::definition::PYTHON_ENVIRONMENT),
+    })
+}
+
+pub(crate) fn packed((answer, folder): (Answer, TempDir)) -> Workflow {
+    Workflow {
+        definition: answer.definition,
+        files: answer.files,
+        warnings: Vec::new(),
+        params: answer.params,
+        source: Source::Packed {
+            bundle: answer.bundle,
+            uploads: answer.uploads,
+            code: answer.code,
+            _folder: folder,
+        },
+    }
+}
+
+/// Returns a definition that the cluster can read. Coordinators of release 0.2 do not know graphs.
+pub(crate) async fn readable(
+    client: &Client,
+    definition: Definition,
+) -> Result<Definition, Failure> {
+    if !definition.has_graphs() {
+        return Ok(definition);
+    }
+    let cluster: ClusterView = client.get("/v1/cluster", &[]).await?;
+    if cluster.version.is_none_or(|it| it >= ClusterVersion::V3.0) {
+        return Ok(definition);
+    }
+    eprintln!(
+        "warning: some steps wait longer than necessary, because the cluster needs version 3 for graphs; ask its operator to run `mesonctl cluster upgrade`"
+    );
+    Ok(definition.without_graphs())
+}
+
+/// Checks the definition as a coordinator does.
+pub(crate) fn validated(workflow: Workflow) -> Result<Workflow, Failure> {
+    let Err(problems) = meson_core::validate::validate(&workflow.definition) else {
+        return Ok(workflow);
+    };
+    let lines = problems.iter().map(|problem| format!("\n  - {problem}"));
+    let (name, lines) = (&workflow.definition.name, lines.collect::<String>());
+    Err(Failure::input(format!("invalid workflow {name}:{lines}")))
+}
+
+/// If a step requests no resources, compiles the file again with the memory usage of earlier runs, so that the compiler
+/// can warn about steps that need more than the default.
+async fn compile_language(client: &Client, file: &Path) -> Result<Compiled, Failure> {
+    let compiled = compile_with(file, History::default(), None)?;
+    let requests_resources = |(_, step): (_, &Step)| step.resources.stated || !step.kind.has_task();
+    if compiled.definition.steps().all(requests_resources) {
+        return Ok(compiled);
+    }
+    let peak_mem = profile::peak_memory(client, &compiled.definition.name).await;
+    if peak_mem.is_empty() {
+        return Ok(compiled);
+    }
+    compile_with(file, History { peak_mem }, None)
+}
+
+fn compile_with(
+    file: &Path,
+    history: History,
+    params: Option<BTreeMap<String, Value>>,
+) -> Result<Compiled, Failure> {
+    let options = Options {
+        params,
+        history,
+        ..Options::default()
+    };
+    let color = std::io::stderr().is_terminal();
+    compile_path(file, &options)
+        .map_err(|diagnostics| Failure::Diagnostics(diagnostics.render(color, WIDTH)))
+}
+
+pub(crate) fn warn(warnings: &[Warning]) {
+    let color = std::io::stderr().is_terminal();
+    for warning in warnings {
+        eprintln!("{}", warning.render(color, WIDTH));
+    }
+}
+
+impl Workflow {
+    /// Refuses parameters that the workflow does not accept.
+    pub(crate) fn check(
+        &self,
+        file: &Path,
+        params: &BTreeMap<String, Value>,
+    ) -> Result<(), Failure> {
+        let Err(error) = meson_core::params::bind(&self.definition, params.clone()) else {
+            return Ok(());
+        };
+        if python_file(file).is_none() {
+            // The compiler shows the place in the file.
+            compile_with(file, History::default(), Some(params.clone()))?;
+        }
+        Err(Failure::input(error.to_string()))
+    }
+
+    /// Uploads the files. `place` is the query that selects their store.
+    pub(crate) async fn upload(
+        &self,
+        client: &Client,
+        place: &[(&'static str, String)],
+    ) -> Result<Uploaded, Failure> {
+        // A coordinator of an earlier release would ignore the new fields, and store confined data anywhere.
+        if self.definition.needs() >= ClusterVersion::V4 {
+            let cluster: ClusterView = client.get("/v1/cluster", &[]).await?;
+            if cluster.version.is_some_and(|it| it < ClusterVersion::V4.0) {
+                return Err(Failure::input(
+                    "cannot use the workflow: the cluster needs version 4 for one of its features, such as `residency` or a search over names with dots or dashes; ask its operator to run `mesonctl cluster upgrade`",
+                ));
+            }
+        }
+        let failed =
+            |error: String| Failure::input(format!("cannot pack the workflow's files: {error}"));
+        let bytes = match &self.source {
+            Source::Packed {
+                bundle, uploads, ..
+            } => {
+                for file in uploads {
+                    let content = arguments::read(file).await?;
+                    crate::api::transfers::upload_known(client, &content, place).await?;
+                }
+                std::fs::read(bundle).map_err(|error| failed(error.to_string()))?
+            }
+            Source::Folder(folder) => {
+                let packed = bundle::pack(folder, &self.files, Packing::Gzip);
+                packed
+                    .map_err(|error| failed(error.to_string()))?
+                    .1
+                    .to_vec()
+            }
+        };
+        let code = match &self.source {
+            Source::Packed { code, .. } => code.clone(),
+            Source::Folder(_) if self.files.is_empty() => RunCode::new(),
+            Source::Folder(_) => {
+                let files = bundle::digests(&bytes).map_err(|error| failed(error.to_string()))?;
+                crate::commands::workflows::compile::code::describe(&self.definition, &files)
+            }
+        };
+        if self.files.is_empty() {
+            return Ok(Uploaded { bundle: None, code });
+        }
+        let digest = Digest::of(&bytes).to_string();
+        client
+            .put(&format!("/v1/bundles/{digest}"), place, bytes)
+            .await?;
+        let bundle = Some(digest);
+        Ok(Uploaded { bundle, code })
+    }
+}

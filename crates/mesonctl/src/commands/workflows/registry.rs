@@ -1,0 +1,441 @@
+//! Registered workflows: deploy, list, compare versions, schedules and backfills.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use meson_artifacts::bundle;
+use meson_core::definition::Definition;
+use meson_protocol::api::{
+    BackfillStarted, DeployWorkflow, PauseWorkflow, ScheduleTimes, StartBackfill, VersionDetail,
+    VersionView, WorkflowDeployed, WorkflowView,
+};
+use serde_json::{Value, json};
+use similar::TextDiff;
+
+use crate::api::client::Client;
+use crate::api::paths::{segment, workflow_path};
+use crate::api::transfers::place_of;
+use crate::args::{BackfillArgs, ScheduleCommand, WorkflowCommand};
+use crate::commands::workflows::compile::{compile, warn};
+use crate::commands::workflows::shell::Shell;
+use crate::failure::Failure;
+use crate::output::show;
+use crate::output::table::Cell;
+
+/// Workflows per request.
+const PAGE: usize = 200;
+/// The number of first and last times that `backfill` prints.
+const SHOWN_TIMES: usize = 10;
+
+/// Prints one line, or with `json` the response of the server.
+fn confirm(json: bool, response: &Value, line: String) -> Result<(), Failure> {
+    show::print(json, response, |_| line)
+}
+
+pub(crate) async fn deploy(
+    client: &Client,
+    file: &Path,
+    note: String,
+    json: bool,
+) -> Result<(), Failure> {
+    let compiled = compile(client, file, None).await?;
+    warn(&compiled.warnings);
+    let path = workflow_path(&compiled.definition.name)?;
+    Shell::of(client).await?.give_to_all(&compiled.definition)?;
+    let mut place = place_of(&compiled.definition);
+    place.push(("workflow", compiled.definition.name.clone()));
+    let bundle = compiled.upload(client, &place).await?.bundle;
+    let request = DeployWorkflow {
+        definition: crate::commands::workflows::compile::readable(client, compiled.definition)
+            .await?,
+        bundle,
+        note,
+    };
+    let deployed: WorkflowDeployed = client.put_json(&path, &request).await?;
+    for warning in &deployed.warnings {
+        eprintln!("warning: {warning}");
+    }
+    show::print(json, &deployed, |deployed| {
+        let WorkflowDeployed {
+            workflow, version, ..
+        } = deployed;
+        let state = if deployed.is_new {
+            "deployed"
+        } else {
+            "unchanged"
+        };
+        let next = deployed.next_run.as_ref();
+        let next = next.map_or_else(String::new, |next| format!(", next run {next}"));
+        format!("{workflow}@{version} {state}{next}")
+    })
+}
+
+/// Returns the definition of a version. `None`: the current one.
+pub(crate) async fn definition(
+    client: &Client,
+    name: &str,
+    version: Option<u32>,
+) -> Result<Definition, Failure> {
+    let path = workflow_path(name)?;
+    let current: WorkflowView = client.get(&path, &[]).await?;
+    let path = format!("{path}/versions/{}", version.unwrap_or(current.version));
+    let detail: VersionDetail = client.get(&path, &[]).await?;
+    Ok(Definition {
+        owner: current.owner,
+        ..detail.definition
+    })
+}
+
+/// Reads all registered workflows.
+async fn all(client: &Client) -> Result<Vec<WorkflowView>, Failure> {
+    let page = client.list("/v1/workflows", &[], PAGE, usize::MAX).await?;
+    show::warn_missing_shards("recent runs", &page.missing);
+    Ok(page.items)
+}
+
+pub(crate) async fn list(client: &Client, json: bool) -> Result<(), Failure> {
+    show::print(json, &all(client).await?, |workflows| table(workflows))
+}
+
+fn table(workflows: &[WorkflowView]) -> String {
+    if workflows.is_empty() {
+        return "no workflows; register one with `mesonctl deploy FILE`".to_owned();
+    }
+    let mut table = show::table(&[
+        "WORKFLOW",
+        "VERSION",
+        "RECENT RUNS",
+        "NEXT RUN",
+        "OWNER",
+        "",
+    ]);
+    for workflow in workflows {
+        let next = workflow
+            .schedule
+            .as_ref()
+            .and_then(|it| it.next_run.clone());
+        table.add_row([
+            Cell::new(&workflow.name),
+            Cell::new(workflow.version),
+            Cell::new(recent(workflow)),
+            Cell::new(next.unwrap_or_default()),
+            Cell::new(&workflow.owner),
+            Cell::new(remark(workflow)),
+        ]);
+    }
+    table.to_string()
+}
+
+/// The states of the newest runs as symbols, the oldest first.
+fn recent(workflow: &WorkflowView) -> String {
+    let runs = workflow.recent.iter().rev();
+    runs.map(|run| show::mark(&run.state)).collect()
+}
+
+/// Returns what a user should know first about a workflow.
+fn remark(workflow: &WorkflowView) -> String {
+    let pause = workflow.paused.as_ref().map(|it| match it.note.as_str() {
+        "" => "paused".to_owned(),
+        note => format!("paused: {note}"),
+    });
+    let problem = workflow.problem.as_ref();
+    let problem = problem.map(|problem| format!("cannot start: {problem}"));
+    Vec::from_iter(pause.into_iter().chain(problem)).join("; ")
+}
+
+pub(crate) async fn run(
+    command: WorkflowCommand,
+    client: &Client,
+    json: bool,
+) -> Result<(), Failure> {
+    match command {
+        WorkflowCommand::Show { name } => {
+            let view: WorkflowView = client.get(&workflow_path(&name)?, &[]).await?;
+            show::print(json, &view, details)
+        }
+        WorkflowCommand::Versions { name } => {
+            let path = format!("{}/versions", workflow_path(&name)?);
+            let versions: Vec<VersionView> = client.get(&path, &[]).await?;
+            show::print(json, &versions, |versions| version_table(versions))
+        }
+        WorkflowCommand::Diff { name, from, to } => diff(client, &name, from, to, json).await,
+        WorkflowCommand::Delete { name } => {
+            let response = client.delete(&workflow_path(&name)?).await?;
+            confirm(json, &response, format!("workflow {name} is deleted"))
+        }
+    }
+}
+
+fn details(workflow: &WorkflowView) -> String {
+    let mut lines = vec![format!("{}@{}", workflow.name, workflow.version)];
+    let mut add = |name: &str, value: &str| {
+        if !value.is_empty() {
+            lines.push(format!("  {name:<10} {value}"));
+        }
+    };
+    add("about", &workflow.doc);
+    add("owner", workflow.owner.as_str());
+    add("deployed", &workflow.deployed_at);
+    if let Some(schedule) = &workflow.schedule {
+        add("schedule", &schedule.times);
+        add("overlap", &schedule.overlap);
+        add("next run", schedule.next_run.as_deref().unwrap_or_default());
+        if let Some(omitted) = &schedule.omitted {
+            let reason = match &*omitted.reason {
+                "overlap" => "the previous run was still running",
+                _ => "no coordinator could start it in time",
+            };
+            add("omitted", &format!("{}, because {reason}", omitted.time));
+        }
+    }
+    for trigger in &workflow.triggers {
+        add("starts", &trigger.to_string());
+    }
+    for backfill in &workflow.backfills {
+        let text = format!(
+            "{} to {}: {} of {} started, {} running",
+            backfill.from, backfill.to, backfill.started, backfill.total, backfill.running
+        );
+        add("backfill", &text);
+    }
+    add("remark", &remark(workflow));
+    for run in &workflow.recent {
+        let mark = show::mark(&run.state);
+        lines.push(format!(
+            "  {mark} {} {} {}",
+            run.id, run.state, run.created_at
+        ));
+    }
+    lines.join("\n")
+}
+
+fn version_table(versions: &[VersionView]) -> String {
+    let mut table = show::table(&["VERSION", "DEPLOYED", "AUTHOR", "NOTE"]);
+    for version in versions {
+        table.add_row([
+            Cell::new(version.version),
+            Cell::new(&version.deployed_at),
+            Cell::new(&version.author),
+            Cell::new(&version.note),
+        ]);
+    }
+    table.to_string()
+}
+
+/// Shows what changed between two versions: the definition and the files. By default compares the
+/// newest version with the one before it.
+async fn diff(
+    client: &Client,
+    name: &str,
+    from: Option<u32>,
+    to: Option<u32>,
+    json: bool,
+) -> Result<(), Failure> {
+    let path = format!("{}/versions", workflow_path(name)?);
+    let versions: Vec<VersionView> = client.get(&path, &[]).await?;
+    let numbers: Vec<u32> = versions.iter().map(|version| version.version).collect();
+    let to = to.or_else(|| numbers.first().copied()).unwrap_or(1);
+    let from = from.or_else(|| numbers.iter().copied().find(|number| *number < to));
+    let Some(from) = from else {
+        return Err(Failure::input(format!(
+            "workflow {name} has only one version; deploy another one first"
+        )));
+    };
+    let mut texts = Vec::new();
+    for number in [from, to] {
+        let version: VersionDetail = client.get(&format!("{path}/{number}"), &[]).await?;
+        texts.push(Texts::read(client, &version).await?);
+    }
+    let differences = texts[0].differences(&texts[1], from, to);
+    show::print(
+        json,
+        &json!({ "from": from, "to": to, "diff": differences }),
+        |_| match differences.is_empty() {
+            true => format!("versions {from} and {to} are equal"),
+            false => differences.clone(),
+        },
+    )
+}
+
+/// The definition and the unpacked files of a version.
+struct Texts {
+    definition: String,
+    files: tempfile::TempDir,
+}
+
+impl Texts {
+    async fn read(client: &Client, version: &VersionDetail) -> Result<Self, Failure> {
+        let failed = |error: String| Failure::input(format!("cannot compare the files: {error}"));
+        let files = tempfile::tempdir().map_err(|error| failed(error.to_string()))?;
+        if let Some(digest) = &version.version.bundle {
+            let workflow = segment(&version.definition.name)?;
+            let path = format!("/v1/bundles/{digest}?workflow={workflow}");
+            let bytes = client.read(&path).await?;
+            bundle::unpack(&bytes, files.path()).map_err(|error| failed(error.to_string()))?;
+        }
+        let definition = serde_json::to_string_pretty(&version.definition);
+        Ok(Self {
+            definition: definition.map_err(|error| failed(error.to_string()))?,
+            files,
+        })
+    }
+
+    /// Returns the paths of all files, relative to the folder of the workflow.
+    fn paths(&self) -> BTreeSet<PathBuf> {
+        let mut found = BTreeSet::new();
+        let mut open = vec![self.files.path().to_owned()];
+        while let Some(folder) = open.pop() {
+            for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
+                let path = entry.path();
+                if path.is_dir() {
+                    open.push(path);
+                } else if let Ok(relative) = path.strip_prefix(self.files.path()) {
+                    found.insert(relative.to_owned());
+                }
+            }
+        }
+        found
+    }
+
+    fn text(&self, file: &Path) -> String {
+        let bytes = std::fs::read(self.files.path().join(file)).unwrap_or_default();
+        String::from_utf8(bytes).unwrap_or_else(|error| {
+            let digest = meson_artifacts::Digest::of(error.as_bytes());
+            format!("binary file {digest}\n")
+        })
+    }
+
+    fn differences(&self, other: &Self, from: u32, to: u32) -> String {
+        let mut pairs = vec![(
+            "definition".to_owned(),
+            self.definition.clone(),
+            other.definition.clone(),
+        )];
+        for file in self.paths().union(&other.paths()) {
+            let name = file.display().to_string();
+            pairs.push((name, self.text(file), other.text(file)));
+        }
+        let changed = pairs.iter().filter(|(_, old, new)| old != new);
+        changed
+            .map(|(name, old, new)| {
+                TextDiff::from_lines(old, new)
+                    .unified_diff()
+                    .header(
+                        &format!("{name} (version {from})"),
+                        &format!("{name} (version {to})"),
+                    )
+                    .to_string()
+            })
+            .collect()
+    }
+}
+
+pub(crate) async fn schedule(
+    command: ScheduleCommand,
+    client: &Client,
+    json: bool,
+) -> Result<(), Failure> {
+    match command {
+        ScheduleCommand::List => {
+            let mut workflows = all(client).await?;
+            workflows.retain(|workflow| workflow.schedule.is_some());
+            show::print(json, &workflows, |workflows| schedule_table(workflows))
+        }
+        ScheduleCommand::Next { name, limit } => {
+            let path = format!("{}/schedule", workflow_path(&name)?);
+            let query = [("limit", limit.to_string())];
+            let times: ScheduleTimes = client.get(&path, &query).await?;
+            show::print(json, &times, |times| match times.next.is_empty() {
+                true => format!("workflow {name} has no schedule"),
+                false => times.next.join("\n"),
+            })
+        }
+        ScheduleCommand::Pause { name, note } => pause(client, &name, note, json).await,
+        ScheduleCommand::Resume { name } => resume(client, &name, json).await,
+    }
+}
+
+fn schedule_table(workflows: &[WorkflowView]) -> String {
+    if workflows.is_empty() {
+        return "no workflow has a schedule".to_owned();
+    }
+    let mut table = show::table(&[
+        "WORKFLOW", "SCHEDULE", "NEXT RUN", "LAST RUN", "OVERLAP", "",
+    ]);
+    for workflow in workflows {
+        let Some(schedule) = &workflow.schedule else {
+            continue;
+        };
+        table.add_row([
+            Cell::new(&workflow.name),
+            Cell::new(&schedule.times),
+            Cell::new(schedule.next_run.as_deref().unwrap_or_default()),
+            Cell::new(schedule.last_run.as_deref().unwrap_or_default()),
+            Cell::new(&schedule.overlap),
+            Cell::new(remark(workflow)),
+        ]);
+    }
+    table.to_string()
+}
+
+pub(crate) async fn pause(
+    client: &Client,
+    name: &str,
+    note: String,
+    json: bool,
+) -> Result<(), Failure> {
+    let path = format!("{}/pause", workflow_path(name)?);
+    let response = client.post(&path, &PauseWorkflow { note }).await?;
+    confirm(json, &response, format!("workflow {name} is paused"))
+}
+
+pub(crate) async fn resume(client: &Client, name: &str, json: bool) -> Result<(), Failure> {
+    let path = format!("{}/resume", workflow_path(name)?);
+    let response = client.post(&path, &json!({})).await?;
+    confirm(
+        json,
+        &response,
+        format!("workflow {name} starts runs again"),
+    )
+}
+
+pub(crate) async fn backfill(
+    client: &Client,
+    backfill: BackfillArgs,
+    json: bool,
+) -> Result<(), Failure> {
+    let BackfillArgs {
+        name,
+        from,
+        to,
+        max_parallel,
+        stop,
+    } = backfill;
+    let path = format!("{}/backfills", workflow_path(&name)?);
+    let (Some(from), Some(to)) = (from, to) else {
+        debug_assert!(stop, "clap requires --from and --to without --stop");
+        let response = client.delete(&path).await?;
+        return confirm(
+            json,
+            &response,
+            format!("the backfills of {name} are stopped"),
+        );
+    };
+    let request = StartBackfill {
+        from,
+        to,
+        max_parallel,
+    };
+    let started: BackfillStarted = client.post(&path, &request).await?;
+    show::print(json, &started, |started| {
+        let mut lines = started.times.clone();
+        if lines.len() > SHOWN_TIMES + 1 {
+            let (first, more) = (SHOWN_TIMES / 2, lines.len() - SHOWN_TIMES);
+            lines.splice(first..first + more, [format!("… {more} more times")]);
+        }
+        lines.push(format!(
+            "the backfill has started; see `mesonctl workflow show {name}`"
+        ));
+        lines.join("\n")
+    })
+}

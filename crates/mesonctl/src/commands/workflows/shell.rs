@@ -1,0 +1,47 @@
+//! Gives the steps on this machine the environment variables of this process; see [`meson_protocol::shell`].
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use meson_core::definition::{Definition, StepKind};
+use meson_protocol::api::ClusterView;
+use meson_protocol::shell::{self, Receiver};
+
+use crate::api::client::Client;
+use crate::failure::Failure;
+
+/// `None`: the coordinator is not `mesond dev`.
+pub(crate) struct Shell(Option<PathBuf>);
+
+impl Shell {
+    /// Also finds the coordinator that answers, which then gets all uploads.
+    pub(crate) async fn of(client: &Client) -> Result<Self, Failure> {
+        let cluster: ClusterView = client.get("/v1/cluster", &[]).await?;
+        Ok(Self(cluster.shells.map(PathBuf::from)))
+    }
+
+    /// Gives the variables to all runs of a workflow, and of the workflows in it, that have none of their own.
+    pub(crate) fn give_to_all(&self, definition: &Definition) -> Result<(), Failure> {
+        for (_, step) in definition.steps() {
+            if let StepKind::Workflow { definition, .. } = &step.kind {
+                self.give_to_all(definition)?;
+            }
+        }
+        self.give(Receiver::Workflow(&definition.name))
+    }
+
+    pub(crate) fn give(&self, receiver: Receiver<'_>) -> Result<(), Failure> {
+        let Some(folder) = &self.0 else {
+            return Ok(());
+        };
+        let texts = std::env::vars_os()
+            .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
+        let variables: BTreeMap<_, _> = texts.filter(|(name, _)| shell::is_passed(name)).collect();
+        shell::write(folder, receiver, &variables).map_err(|error| {
+            let folder = folder.display();
+            Failure::input(format!(
+                "cannot write the variables for the steps to {folder}: {error}"
+            ))
+        })
+    }
+}

@@ -1,0 +1,241 @@
+//! `mesonctl check` and `mesonctl run`: compiles a workflow here, and submits it with its files.
+
+use std::collections::BTreeMap;
+use std::io::IsTerminal;
+use std::path::Path;
+
+use meson_core::definition::Replication;
+use meson_dsl::{DrawOptions, RENAMED_ARGUMENT, Warning};
+use meson_protocol::api::{RunAccepted, StartRun, SubmitRun};
+use meson_protocol::shell::Receiver;
+use serde_json::json;
+
+use crate::api::client::Client;
+use crate::api::paths::workflow_path;
+use crate::api::transfers::place_of;
+use crate::commands::runs::takeover::FromArgs;
+use crate::commands::runs::watch;
+use crate::commands::workflows::compile::arguments::Arguments;
+use crate::commands::workflows::compile::{Workflow, compile, python_file, warn};
+use crate::commands::workflows::registry;
+use crate::commands::workflows::shell::Shell;
+use crate::failure::Failure;
+use crate::output::{show, terminal};
+
+#[derive(Default)]
+pub(crate) struct SubmitOptions {
+    pub(crate) wait: bool,
+    pub(crate) force: bool,
+    pub(crate) json: bool,
+    pub(crate) tags: BTreeMap<String, String>,
+    pub(crate) key: Option<String>,
+    /// Steps before which the run pauses.
+    pub(crate) pause_before: Vec<String>,
+    pub(crate) from: FromArgs,
+}
+
+/// Compiles a file, and reads the values of its parameters.
+pub(crate) async fn prepare(
+    client: &Client,
+    file: &Path,
+    params: &[(String, String)],
+) -> Result<(Workflow, Arguments), Failure> {
+    let workflow = compile(client, file, Some(params)).await?;
+    let arguments = Arguments::read(params, &workflow.definition.params, &workflow.params).await?;
+    workflow.check(file, &arguments.values)?;
+    Ok((workflow, arguments))
+}
+
+pub(crate) async fn check(
+    client: &Client,
+    file: &Path,
+    params: &[(String, String)],
+    json: bool,
+) -> Result<(), Failure> {
+    let compiled = match params {
+        [] => compile(client, file, None).await?,
+        _ => prepare(client, file, params).await?.0,
+    };
+    if json {
+        // A file that an earlier release has accepted without warnings keeps its empty list.
+        let is_renamed = |warning: &Warning| warning.code == RENAMED_ARGUMENT;
+        let (renamed, others): (Vec<_>, Vec<_>) =
+            compiled.warnings.into_iter().partition(is_renamed);
+        warn(&renamed);
+        let warnings: Vec<String> = others.iter().map(ToString::to_string).collect();
+        let files: Vec<String> = compiled
+            .files
+            .iter()
+            .map(|file| file.display().to_string())
+            .collect();
+        let all =
+            json!({ "definition": compiled.definition, "files": files, "warnings": warnings });
+        return show::print(true, &all, |_| String::new());
+    }
+    let options = DrawOptions {
+        color: std::io::stdout().is_terminal(),
+        width: terminal::width().unwrap_or(0),
+    };
+    println!(
+        "{}",
+        meson_dsl::draw(&compiled.definition, &options).trim_end()
+    );
+    warn(&compiled.warnings);
+    Ok(())
+}
+
+/// Starts a run of a workflow file, or of a registered workflow like `train` or `train@3`.
+pub(crate) async fn start(
+    client: &Client,
+    workflow: &str,
+    params: &[(String, String)],
+    options: SubmitOptions,
+) -> Result<(), Failure> {
+    let file = Path::new(workflow);
+    if file.is_file()
+        || workflow.ends_with(".star")
+        || workflow.contains('/')
+        || python_file(file).is_some()
+    {
+        return submit(client, file, params, options).await;
+    }
+    if options.from.from.is_some() {
+        return Err(Failure::input(format!(
+            "cannot use --from with {workflow}: it is not a file; name the workflow file with the new code"
+        )));
+    }
+    let (name, version) = match workflow.split_once('@') {
+        None => (workflow, None),
+        Some((name, version)) => {
+            let number = version.parse().map_err(|_| {
+                Failure::input(format!(
+                    "invalid version {version:?}: write a number, like {name}@3"
+                ))
+            })?;
+            (name, Some(number))
+        }
+    };
+    let path = format!("{}/runs", workflow_path(name)?);
+    let definition = match params.iter().any(|(_, text)| text.starts_with('@')) {
+        true => Some(registry::definition(client, name, version).await?),
+        false => None,
+    };
+    let known = definition.as_ref().map_or(&[][..], |it| &it.params);
+    let arguments = Arguments::read(params, known, &BTreeMap::new()).await?;
+    if let Some(definition) = &definition {
+        arguments.upload(client, definition).await?;
+    }
+    // Without a key, a repeated request after a lost response would start a second run.
+    let key = options.key.clone();
+    let request = StartRun {
+        version,
+        params: arguments.values,
+        force: options.force,
+        tags: options.tags.clone(),
+        key: Some(key.unwrap_or_else(|| format!("{:032x}", rand::random::<u128>()))),
+        pause_before: options.pause_before.clone(),
+    };
+    let shell = Shell::of(client).await?;
+    shell.give(Receiver::Workflow(name))?;
+    let accepted: RunAccepted = client.post(&path, &request).await?;
+    shell.give(Receiver::Run(&accepted.id))?;
+    report(client, &accepted, &options).await
+}
+
+async fn submit(
+    client: &Client,
+    file: &Path,
+    params: &[(String, String)],
+    options: SubmitOptions,
+) -> Result<(), Failure> {
+    let (compiled, arguments) = prepare(client, file, params).await?;
+    warn(&compiled.warnings);
+    let accepted = send(client, compiled, arguments, &options).await?;
+    report(client, &accepted, &options).await
+}
+
+/// Starts a run of a compiled workflow.
+pub(crate) async fn send(
+    client: &Client,
+    compiled: Workflow,
+    arguments: Arguments,
+    options: &SubmitOptions,
+) -> Result<RunAccepted, Failure> {
+    // The client gets the run id first, so that it can repeat the submission without starting a second run.
+    let definition = &compiled.definition;
+    let replication = match definition.replication {
+        Replication::Regional => "regional",
+        Replication::Global => "global",
+    };
+    let query = [
+        ("workflow", definition.name.clone()),
+        ("region", definition.region.clone()),
+        ("replication", replication.to_owned()),
+    ];
+    let id = match options.key {
+        Some(_) => None,
+        None => {
+            let RunAccepted { id } = client.get("/v1/run-id", &query).await?;
+            Some(id)
+        }
+    };
+    let shell = Shell::of(client).await?;
+    shell.give_to_all(definition)?;
+    if let Some(id) = &id {
+        shell.give(Receiver::Run(id))?;
+    }
+    let uploaded = compiled.upload(client, &place_of(definition)).await?;
+    arguments.upload(client, definition).await?;
+    let mut request = SubmitRun {
+        id,
+        params: arguments.values,
+        bundle: uploaded.bundle,
+        force: options.force,
+        tags: options.tags.clone(),
+        key: options.key.clone(),
+        pause_before: options.pause_before.clone(),
+        ..SubmitRun::new(
+            crate::commands::workflows::compile::readable(client, compiled.definition).await?,
+        )
+    };
+    options
+        .from
+        .add_to(client, &mut request, uploaded.code)
+        .await?;
+    let accepted: RunAccepted = client.post("/v1/runs", &request).await?;
+    if request.id.is_none() {
+        shell.give(Receiver::Run(&accepted.id))?;
+    }
+    if request.from.is_some() && !options.json {
+        crate::commands::runs::takeover::print_start(client, accepted.id.as_str()).await;
+    }
+    Ok(accepted)
+}
+
+/// Prints the id of a new run. With `--wait`, follows the run.
+pub(crate) async fn report(
+    client: &Client,
+    accepted: &RunAccepted,
+    options: &SubmitOptions,
+) -> Result<(), Failure> {
+    if !options.json && std::io::stderr().is_terminal() {
+        eprintln!("{}", client.page(accepted.id.as_str()));
+    }
+    if !options.wait {
+        if options.from.from.is_some() && !options.json {
+            eprintln!(
+                "`mesonctl status {}` shows what later steps reuse",
+                accepted.id
+            );
+        }
+        return show::print(options.json, accepted, |accepted| accepted.id.to_string());
+    }
+    if !options.json {
+        println!("{}", accepted.id);
+    }
+    let detail = watch::follow(client, accepted.id.as_str(), options.json, false).await?;
+    match detail.run.state.as_str() {
+        "succeeded" => Ok(()),
+        state => Err(Failure::RunFailed(format!("run {} {state}", accepted.id))),
+    }
+}

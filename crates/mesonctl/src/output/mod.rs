@@ -1,0 +1,9 @@
+//! Text, tables and questions for the user.
+
+pub(crate) mod confirm;
+pub(crate) mod errors;
+pub(crate) mod show;
+pub(crate) mod table;
+pub(crate) mod terminal;
+pub(crate) mod usage;
+pub(crate) mod values;
