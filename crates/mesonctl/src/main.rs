@@ -1,14 +1,13 @@
 //! `mesonctl`: the command line of a Meson cluster, a client of its HTTP API.
 //!
-//! `main` parses the arguments and calls one function for each command. Imports point down this list:
+//! This file lists the commands and calls them. `docs/reference/cli.md` is generated from their help texts.
+//! Imports point down this list:
 //!
-//! * [`args`]: the list of commands.
 //! * [`commands`]: the arguments and the code of each.
 //! * [`api`]: HTTP requests with retries on other coordinators. [`output`]: tables, JSON and questions.
 //! * [`clock`]. [`failure`]: errors and exit codes.
 
 mod api;
-mod args;
 mod clock;
 #[cfg(test)]
 #[path = "../../../docs/reference/commands.rs"]
@@ -26,24 +25,195 @@ use std::io::IsTerminal;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use clap::{CommandFactory, Parser};
-use meson_protocol::api::{CancelRun, EventView, RetryRun, RunDetail, RunRetried, Verdict};
-use serde_json::Value;
+use clap::{CommandFactory, Parser, Subcommand};
+use meson_protocol::api::{RunDetail, Verdict};
 
 use crate::api::client::Client;
 use crate::api::paths::run_path;
-use crate::args::{Cli, Command, PoolCommand};
 use crate::commands::access::{contexts, local, login, target, tokens};
 use crate::commands::admin::{backup, certs, chaos, cluster, limits, owners, pool, secrets};
 use crate::commands::data::{aliases, artifacts, checkpoint, fetch, store};
-use crate::commands::runs;
-use crate::commands::runs::Action;
 use crate::commands::runs::{
-    explain, gates, logs, run_names, stacks, status, takeover, training, watch,
+    self, explain, gates, logs, run_names, stacks, status, training, watch,
 };
 use crate::commands::workflows::{pause, profile, registry, script, step, workflow};
 use crate::failure::Failure;
 use crate::output::show;
+
+/// Submit machine-learning workflows to a Meson cluster, follow them, and manage the cluster.
+///
+/// Exit codes: 0 success, 1 the run failed, 2 wrong input, 3 the cluster cannot be reached.
+#[derive(Parser)]
+#[command(name = "mesonctl", version, max_term_width = 100)]
+struct Cli {
+    #[command(flatten)]
+    connection: target::Connection,
+    /// Time limit for each request, in seconds. It includes retries on other coordinators.
+    #[arg(
+        long,
+        global = true,
+        help_heading = target::GLOBAL,
+        default_value_t = 30,
+        value_name = "SECONDS",
+        value_parser = clap::value_parser!(u64).range(1..=86_400)
+    )]
+    timeout: u64,
+    /// Print JSON instead of text.
+    #[arg(long, global = true, help_heading = target::GLOBAL)]
+    json: bool,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Subcommand)]
+enum Command {
+    /// Compile a workflow, report mistakes and draw its graph. Runs nothing.
+    Check(workflow::CheckArgs),
+    /// Start a run of a workflow file or of a registered workflow, and print the run's id. Or run a command, and follow its log.
+    Run(workflow::RunArgs),
+    /// Download the files that a command has written, or another output that is a file or folder.
+    Fetch(fetch::FetchArgs),
+    /// Run one step of a workflow file alone, and print its log and its outputs.
+    Step(step::StepArgs),
+    /// Register a new version of a workflow, with its schedule.
+    Deploy(registry::DeployArgs),
+    /// List registered workflows.
+    Workflows,
+    /// Show, compare and delete registered workflows.
+    Workflow {
+        #[command(subcommand)]
+        command: registry::WorkflowCommand,
+    },
+    /// Show and pause the schedules of workflows.
+    Schedule {
+        #[command(subcommand)]
+        command: registry::ScheduleCommand,
+    },
+    /// Start runs for times of a workflow's schedule in the past. Times that have a run get no second one.
+    Backfill(registry::BackfillArgs),
+    /// Show and set concurrency limits: how many slots steps can take with `limits = {"NAME": 1}`.
+    Limit {
+        #[command(subcommand)]
+        command: limits::LimitCommand,
+    },
+    /// List runs, newest first.
+    Runs(runs::RunsArgs),
+    /// Show the state of a run and of its steps.
+    Status(status::StatusArgs),
+    /// Print the output of a run's steps: standard output and standard error.
+    Logs(logs::LogsArgs),
+    /// Explain why a step, or every unfinished step of a run, is not running.
+    Explain(explain::ExplainArgs),
+    /// Compare the resources that steps requested with those that they used, and suggest values.
+    Profile(profile::ProfileArgs),
+    /// Show the curves of the metrics that the steps of a run have logged.
+    Metrics(training::MetricsArgs),
+    /// Show the stacks of the running Python steps of a run. The steps continue.
+    Stacks(stacks::StacksArgs),
+    /// Download the newest checkpoint of a step that has not succeeded.
+    Checkpoint(checkpoint::CheckpointArgs),
+    /// Show what a run has reserved, how much of that it has not used, and the price.
+    Cost(training::CostArgs),
+    /// List and move aliases like `model@champion`. Each names one version of an artifact.
+    Alias {
+        #[command(subcommand)]
+        command: Option<aliases::AliasCommand>,
+    },
+    /// Cancel runs and kill their tasks.
+    Cancel(runs::CancelArgs),
+    /// Pause a run: running steps continue, and no others start.
+    Pause(pause::PauseArgs),
+    /// End the pause of a run.
+    Resume {
+        #[command(flatten)]
+        target: pause::PauseTarget,
+    },
+    /// Skip a step that is not running. A failed run then continues after the step with `retry`.
+    Skip(pause::SkipArgs),
+    /// Retry finished runs: the steps that did not succeed, or everything from a step on. Also resumes stuck
+    /// runs.
+    Retry(runs::RetryArgs),
+    /// Delete a finished run with its history and logs. Its artifacts are kept.
+    Delete(runs::DeleteArgs),
+    /// List all events of a run.
+    History(runs::HistoryArgs),
+    /// Send a signal to waiting steps, and to workflows that it triggers.
+    Signal(gates::SignalArgs),
+    /// List the steps that wait for a decision.
+    Approvals,
+    /// Approve a step that waits for a decision.
+    Approve(gates::ApproveArgs),
+    /// Reject a step that waits for a decision. The step fails.
+    Reject {
+        #[command(flatten)]
+        step: gates::Decided,
+    },
+    /// List, show and download artifacts.
+    Artifacts {
+        #[command(subcommand)]
+        command: Option<artifacts::ArtifactCommand>,
+    },
+    /// Show what uses the store of artifacts, checkpoints and logs, and free unused data.
+    Store {
+        #[command(subcommand)]
+        command: Option<store::StoreCommand>,
+    },
+    /// Show and manage pools: the Kubernetes namespaces, Slurm partitions and Mesos clusters that run tasks.
+    Pool {
+        #[command(subcommand)]
+        command: Option<pool::PoolCommand>,
+    },
+    /// Back up the cluster's state into a new folder, while the cluster runs. Restore it with `mesond
+    /// restore`.
+    Backup(backup::BackupArgs),
+    /// Inject faults into a cluster under load, and check the promises of Meson.
+    ///
+    /// Starts its own cluster on this machine, unless `--faults` is given. Exit codes: 0 all promises were kept, 1 a promise
+    /// was broken, 2 the test could not be done, 3 `--scenario all` has skipped a scenario.
+    Chaos(Box<chaos::ChaosArgs>),
+    /// Show and manage coordinators and shards.
+    Cluster {
+        #[command(subcommand)]
+        command: cluster::ClusterCommand,
+    },
+    /// Start and stop a coordinator on this machine. `run` and `step` start it if no cluster is configured.
+    Local {
+        #[command(subcommand)]
+        command: local::LocalCommand,
+    },
+    /// Sign on with OpenID Connect (SSO), and save the token in the context.
+    Login(login::Login),
+    /// Save the addresses of clusters, and switch between them.
+    Context {
+        #[command(subcommand)]
+        command: contexts::ContextCommand,
+    },
+    /// Create and inspect the certificates of coordinators. Needs no running cluster.
+    Certs {
+        #[command(subcommand)]
+        command: certs::CertsCommand,
+    },
+    /// Separate owners from each other: make them private or closed, and share their artifacts.
+    Owner {
+        #[command(subcommand)]
+        command: owners::OwnerCommand,
+    },
+    /// Create, list and revoke access tokens.
+    Token {
+        #[command(subcommand)]
+        command: tokens::TokenCommand,
+    },
+    /// Set, list and remove secrets: values that steps get as environment variables.
+    Secret {
+        #[command(subcommand)]
+        command: secrets::SecretCommand,
+    },
+    /// Print a completion script for your shell.
+    Completions {
+        /// Shell.
+        shell: clap_complete::Shell,
+    },
+}
 
 fn main() -> ExitCode {
     let cli = Cli::parse();
@@ -92,200 +262,88 @@ async fn run(mut cli: Cli) -> Result<(), Failure> {
         *run = run_names::resolve(&client()?, run).await?;
     }
     match cli.command {
-        Command::Check { file, params } => {
+        Command::Check(args) => {
             // The cluster only adds the memory usage of earlier runs. `check` works without it.
             let client = Client::new(&target()?, profile::TIMEOUT)?;
-            workflow::check(&client, &file, &params.params, json).await
+            workflow::check(&client, &args.file, &args.params.params, json).await
         }
-        Command::Run {
-            workflow,
-            params,
-            tags,
-            key,
-            wait,
-            force,
-            pause_before,
-            script,
-            from,
-        } => {
+        Command::Run(args) => {
             let mut options = workflow::SubmitOptions {
-                wait,
-                force,
-                pause_before,
-                from,
+                wait: args.wait,
+                force: args.force,
+                pause_before: args.pause_before,
+                from: args.from,
                 json,
-                tags: tags.into_iter().collect(),
-                key,
+                tags: args.tags.into_iter().collect(),
+                key: args.key,
             };
             local::start_if_needed(&target()?, timeout).await?;
             if let Some(run) = &mut options.from.from {
                 *run = run_names::resolve(&client()?, run).await?;
             }
+            let (workflow, script, params) = (args.workflow, args.script, args.params.params);
             let Some(workflow) = workflow.or(script::as_workflow(&client()?, &script).await?)
             else {
-                return Box::pin(script::run(&client()?, &script, &params.params, options)).await;
+                return Box::pin(script::run(&client()?, &script, &params, options)).await;
             };
-            workflow::start(&client()?, &workflow, &params.params, options).await
+            workflow::start(&client()?, &workflow, &params, options).await
         }
         Command::Fetch(args) => fetch::run(&client()?, args).await,
         Command::Step(args) => {
             local::start_if_needed(&target()?, timeout).await?;
             step::run(&client()?, args, json).await
         }
-        Command::Deploy { file, note } => registry::deploy(&client()?, &file, note, json).await,
+        Command::Deploy(args) => registry::deploy(&client()?, &args.file, args.note, json).await,
         Command::Workflows => registry::list(&client()?, json).await,
         Command::Workflow { command } => registry::run(command, &client()?, json).await,
         Command::Schedule { command } => registry::schedule(command, &client()?, json).await,
         Command::Backfill(backfill) => registry::backfill(&client()?, backfill, json).await,
         Command::Limit { command } => limits::run(command, &client()?, json).await,
-        Command::Runs {
-            workflow,
-            state,
-            condition,
-            limit,
-            ranking,
-        } => {
-            let filter = runs::RunFilter {
-                workflow,
-                state,
-                condition,
-            };
-            if ranking.is_wanted() {
-                return ranking.print(&client()?, &filter, limit, json).await;
-            }
-            let page = runs::list(&client()?, &filter, limit, true).await?;
-            show::warn_missing_shards("runs", &page.missing);
-            show::print(json, &page, show::runs)
-        }
-        Command::Status {
-            run,
-            watch,
-            verbose,
-        } => {
+        Command::Runs(args) => runs::print(&client()?, args, json).await,
+        Command::Status(args) => {
             let client = client()?;
-            if watch {
+            if args.watch {
                 if !json && std::io::stderr().is_terminal() {
-                    eprintln!("{}", client.page(&run));
+                    eprintln!("{}", client.page(&args.run));
                 }
-                return watch::follow(&client, &run, json, verbose).await.map(drop);
+                return watch::follow(&client, &args.run, json, args.verbose)
+                    .await
+                    .map(drop);
             }
-            let detail: RunDetail = client.get(&run_path(&run)?, &[]).await?;
-            status::print(&client, &detail, json, verbose).await
+            let detail: RunDetail = client.get(&run_path(&args.run)?, &[]).await?;
+            status::print(&client, &detail, json, args.verbose).await
         }
-        Command::Logs {
-            run,
-            step,
-            iteration,
-            attempt,
-            stream,
-            follow,
-            search,
-            errors,
-        } => {
-            let filter = logs::LogFilter {
-                step,
-                iteration,
-                attempt,
-                stream,
-            };
-            let errors = errors.then(|| ("errors", "true".to_owned()));
-            if let Some(pattern) = search.map(|text| ("text", text)).or(errors) {
-                return logs::search(&client()?, &run, &filter, pattern, json).await;
-            }
-            match follow {
-                true => logs::follow(&client()?, &run, &filter).await,
-                false => logs::print(&client()?, &run, &filter, false).await,
-            }
-        }
-        Command::Explain {
-            run,
-            step,
-            iteration,
-            verbose,
-        } => match step {
-            None => explain::print_run(&client()?, &run, json, verbose).await,
-            Some(step) => {
-                explain::print_step(&client()?, &run, &step, iteration, json, verbose).await
-            }
-        },
-        Command::Metrics { run, step } => training::metrics(&client()?, &run, step, json).await,
+        Command::Logs(args) => logs::run(&client()?, args, json).await,
+        Command::Explain(args) => explain::print(&client()?, args, json).await,
+        Command::Metrics(args) => training::metrics(&client()?, &args.run, args.step, json).await,
         Command::Stacks(args) => stacks::print(&client()?, args, json).await,
         Command::Checkpoint(args) => checkpoint::fetch(&client()?, args, json).await,
-        Command::Cost { run } => training::cost(&client()?, &run, json).await,
+        Command::Cost(args) => training::cost(&client()?, &args.run, json).await,
         Command::Alias { command } => aliases::run(command, &client()?, json).await,
-        Command::Profile { workflow, owner } => {
-            let profile = profile::fetch(&client()?, &workflow, owner).await?;
+        Command::Profile(args) => {
+            let profile = profile::fetch(&client()?, &args.workflow, args.owner).await?;
             show::warn_missing_shards("attempts", &profile.missing);
             show::print(json, &profile, profile::table)
         }
-        Command::Cancel {
-            run,
-            condition,
-            yes,
-            force,
-            reason,
-        } => {
-            let (client, request) = (client()?, CancelRun { force, reason });
-            let Some(run) = run else {
-                return runs::change_all(&client, Action::Cancel(request), condition, yes, json)
-                    .await;
-            };
-            let path = format!("{}/cancel", run_path(&run)?);
-            let answer: Value = client.post(&path, &request).await?;
-            show::print(json, &answer, |_| format!("run {run} is being cancelled"))
-        }
-        Command::Pause { target, note } => pause::pause(&client()?, target, note, json).await,
+        Command::Cancel(args) => runs::cancel(&client()?, args, json).await,
+        Command::Pause(args) => pause::pause(&client()?, args.target, args.note, json).await,
         Command::Resume { target } => pause::resume(&client()?, target, json).await,
-        Command::Skip {
-            run,
-            step,
-            iteration,
-        } => pause::skip(&client()?, &run, &step, iteration, json).await,
-        Command::Retry {
-            run,
-            from,
-            condition,
-            yes,
-        } => {
-            let client = client()?;
-            let Some(run) = run else {
-                return runs::change_all(&client, Action::Retry, condition, yes, json).await;
-            };
-            let path = format!("{}/retry", run_path(&run)?);
-            let answer: RunRetried = client.post(&path, &RetryRun { from, condition }).await?;
-            if !json {
-                takeover::note_retry(&run);
-            }
-            show::print(json, &answer, |answer| match answer.iterations {
-                Some(1) => format!("run {run} retries 1 iteration"),
-                Some(count) => format!("run {run} retries {count} iterations"),
-                None => format!("run {run} continues"),
-            })
+        Command::Skip(args) => {
+            pause::skip(&client()?, &args.run, &args.step, args.iteration, json).await
         }
-        Command::Delete {
-            run,
-            condition,
-            yes,
-        } => {
-            let Some(run) = run else {
-                return runs::change_all(&client()?, Action::Delete, condition, yes, json).await;
-            };
-            let answer: Value = client()?.delete(&run_path(&run)?).await?;
-            show::print(json, &answer, |_| format!("run {run} is deleted"))
+        Command::Retry(args) => runs::retry(&client()?, args, json).await,
+        Command::Delete(args) => runs::delete(&client()?, args, json).await,
+        Command::History(args) => {
+            let events = runs::history(&client()?, &args.run).await?;
+            show::print(json, &events, |events| show::history(events, args.verbose))
         }
-        Command::History { run, verbose } => {
-            let events = history(&client()?, &run).await?;
-            show::print(json, &events, |events| show::history(events, verbose))
+        Command::Signal(args) => {
+            gates::signal(&client()?, &args.name, &args.values, args.owner, json).await
         }
-        Command::Signal {
-            name,
-            values,
-            owner,
-        } => gates::signal(&client()?, &name, &values, owner, json).await,
         Command::Approvals => gates::list(&client()?, json).await,
-        Command::Approve { step, choice } => {
-            let request = step.request(Verdict::Approve, choice);
-            gates::decide(&client()?, step, request, json).await
+        Command::Approve(args) => {
+            let request = args.step.request(Verdict::Approve, args.choice);
+            gates::decide(&client()?, args.step, request, json).await
         }
         Command::Reject { step } => {
             let request = step.request(Verdict::Reject, None);
@@ -294,10 +352,10 @@ async fn run(mut cli: Cli) -> Result<(), Failure> {
         Command::Artifacts { command } => artifacts::run(command, &client()?, json).await,
         Command::Store { command } => store::run(command, &client()?, json).await,
         Command::Pool { command } => {
-            let command = command.unwrap_or(PoolCommand::List);
+            let command = command.unwrap_or(pool::PoolCommand::List);
             pool::run(command, &client()?, json).await
         }
-        Command::Backup { dir, partial } => backup::run(&client()?, &dir, partial, json).await,
+        Command::Backup(args) => backup::run(&client()?, &args.dir, args.partial, json).await,
         Command::Chaos(_) => unreachable!("`main` runs it"),
         Command::Cluster { command } => cluster::run(command, &client()?, json).await,
         Command::Token { command } => tokens::run(command, client, json).await,
@@ -318,36 +376,24 @@ async fn run(mut cli: Cli) -> Result<(), Failure> {
 /// Returns the argument that names a run.
 fn named_run(command: &mut Command) -> Option<&mut String> {
     match command {
-        Command::Status { run, .. }
-        | Command::Logs { run, .. }
-        | Command::Explain { run, .. }
-        | Command::Metrics { run, .. }
-        | Command::Cost { run }
-        | Command::Skip { run, .. }
-        | Command::History { run, .. } => Some(run),
-        Command::Cancel { run, .. } | Command::Retry { run, .. } | Command::Delete { run, .. } => {
-            run.as_mut()
-        }
-        Command::Pause { target, .. } | Command::Resume { target } => target.run.as_mut(),
+        Command::Status(args) => Some(&mut args.run),
+        Command::Logs(args) => Some(&mut args.run),
+        Command::Explain(args) => Some(&mut args.run),
+        Command::Metrics(args) => Some(&mut args.run),
+        Command::Cost(args) => Some(&mut args.run),
+        Command::Skip(args) => Some(&mut args.run),
+        Command::History(args) => Some(&mut args.run),
+        Command::Cancel(args) => args.run.as_mut(),
+        Command::Retry(args) => args.run.as_mut(),
+        Command::Delete(args) => args.run.as_mut(),
+        Command::Pause(args) => args.target.run.as_mut(),
+        Command::Resume { target } => target.run.as_mut(),
         Command::Fetch(args) => Some(&mut args.run),
         Command::Stacks(args) => Some(&mut args.run),
         Command::Checkpoint(args) => Some(&mut args.run),
-        Command::Approve { step, .. } | Command::Reject { step } => Some(&mut step.run),
+        Command::Approve(args) => Some(&mut args.step.run),
+        Command::Reject { step } => Some(&mut step.run),
         _ => None,
-    }
-}
-
-async fn history(client: &Client, run: &str) -> Result<Vec<EventView>, Failure> {
-    let path = format!("{}/events", run_path(run)?);
-    let mut all: Vec<EventView> = Vec::new();
-    loop {
-        let after = all.last().map_or(0, |event| event.seq);
-        let query = [("after", after.to_string()), ("limit", "1000".to_owned())];
-        let page: Vec<EventView> = client.get(&path, &query).await?;
-        if page.is_empty() {
-            return Ok(all);
-        }
-        all.extend(page);
     }
 }
 
@@ -356,6 +402,11 @@ mod tests {
     use clap::CommandFactory;
 
     use super::*;
+
+    #[test]
+    fn command_definitions_are_valid() {
+        Cli::command().debug_assert();
+    }
 
     #[test]
     fn cli_reference_matches_mesonctl() {

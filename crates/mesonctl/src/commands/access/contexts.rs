@@ -11,10 +11,34 @@ use serde::{Deserialize, Serialize};
 use crate::api::client::Client;
 use crate::api::connection::Target;
 use crate::api::paths::{user_folder, valid_name};
-use crate::args::ContextCommand;
 use crate::commands::access::tokens::OFFLINE_LIFETIME;
 use crate::failure::Failure;
 use crate::output::show;
+
+#[derive(clap::Subcommand)]
+pub(crate) enum ContextCommand {
+    /// Save --url, --ca and --token, or their environment variables, under a name. The first saved context
+    /// becomes the current one.
+    Add {
+        /// Context name.
+        name: String,
+        /// Save an admin token for one day, created from the cluster's secret in this file.
+        #[arg(long, value_name = "FILE")]
+        secret: Option<PathBuf>,
+    },
+    /// Make a saved context the current one.
+    Use {
+        /// Context name.
+        name: String,
+    },
+    /// List saved contexts. `*` marks the current one.
+    List,
+    /// Delete a saved context.
+    Remove {
+        /// Context name.
+        name: String,
+    },
+}
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -16,7 +16,6 @@ use tokio::time::{Instant, sleep};
 
 use crate::api::connection::{self, LOCAL, Target};
 use crate::api::paths::user_folder;
-use crate::args::LocalCommand;
 use crate::failure::Failure;
 
 /// The file with the URL of the coordinator, if another user has the usual port. The package for Python reads it too.
@@ -28,6 +27,18 @@ const NOTICE: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(50);
 /// Number of log lines in the error if the coordinator does not start.
 const LINES: usize = 5;
+
+#[derive(clap::Subcommand)]
+pub(crate) enum LocalCommand {
+    /// Start the coordinator, unless it is running.
+    Start {
+        /// Run steps as jobs in this Slurm partition, until `mesonctl local stop`.
+        #[arg(long, value_name = "PARTITION")]
+        slurm: Option<String>,
+    },
+    /// Stop the coordinator that `mesonctl` has started. Steps on this machine end, and start again with it. Slurm jobs continue.
+    Stop,
+}
 
 pub(crate) async fn run(command: LocalCommand, timeout: Duration) -> Result<(), Failure> {
     let local = Local::new(|name| std::env::var(name).ok());

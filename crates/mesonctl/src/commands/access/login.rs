@@ -4,7 +4,7 @@
 //! machine, and the provider needs no second registration for the command line.
 
 use std::io::{BufRead, Read};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use meson_protocol::api::{
@@ -13,15 +13,27 @@ use meson_protocol::api::{
 
 use crate::api::client::Client;
 use crate::api::connection::Target;
-use crate::args::{Connection, Login};
 use crate::commands::access::contexts::Contexts;
 use crate::commands::access::target;
 use crate::failure::Failure;
 use crate::output::show;
 
+#[derive(clap::Args)]
+pub(crate) struct Login {
+    /// Name of the provider, if the cluster has several for people.
+    #[arg(long, value_name = "NAME", conflicts_with = "id_token_file")]
+    pub(crate) provider: Option<String>,
+    /// Sign on as a job, with the ID token in this file. `-` is the standard input.
+    #[arg(long, value_name = "FILE", value_hint = clap::ValueHint::FilePath)]
+    pub(crate) id_token_file: Option<PathBuf>,
+    /// Print the token instead of saving it.
+    #[arg(long)]
+    pub(crate) print: bool,
+}
+
 pub(crate) async fn run(
     login: Login,
-    flags: &Connection,
+    flags: &target::Connection,
     file: &Path,
     timeout: Duration,
     json: bool,

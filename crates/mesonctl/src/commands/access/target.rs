@@ -4,10 +4,43 @@ use std::path::{Path, PathBuf};
 
 use crate::api::connection::Target;
 use crate::api::members::Members;
-use crate::args::Connection;
 use crate::commands::access::contexts::Contexts;
 use crate::commands::access::local;
 use crate::failure::Failure;
+
+/// Heading of the options that all commands have.
+pub(crate) const GLOBAL: &str = "Global options";
+
+/// How to reach the cluster. The module `target` reads the environment variables, not clap, because a
+/// context has precedence over some of them.
+#[derive(clap::Args, Clone, Debug, Default)]
+pub(crate) struct Connection {
+    /// URLs of coordinators; the first one that answers is used [env: MESON_URL=] [default:
+    /// http://127.0.0.1:7070].
+    #[arg(
+        long,
+        global = true,
+        help_heading = GLOBAL,
+        value_delimiter = ',',
+        value_name = "URL,URL…"
+    )]
+    pub(crate) url: Vec<String>,
+    /// CA certificate of the cluster, `ca.pem` [env: MESON_CA=].
+    #[arg(
+        long,
+        global = true,
+        help_heading = GLOBAL,
+        value_name = "FILE",
+        value_hint = clap::ValueHint::FilePath
+    )]
+    pub(crate) ca: Option<PathBuf>,
+    /// Access token [env: MESON_TOKEN=].
+    #[arg(long, global = true, help_heading = GLOBAL, value_name = "TOKEN")]
+    pub(crate) token: Option<String>,
+    /// Use the cluster that was saved under this name by `mesonctl context add` [env: MESON_CONTEXT=].
+    #[arg(long, global = true, help_heading = GLOBAL, value_name = "NAME")]
+    pub(crate) context: Option<String>,
+}
 
 /// Returns the cluster from the first of these that is set: `--url`, `--context`, `MESON_URL`,
 /// `MESON_CONTEXT`, the current context, this machine.

@@ -1,7 +1,9 @@
 //! Access tokens of the HTTP API: create, list, revoke.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::str::FromStr;
 
+use meson_core::owner::Owner;
 use meson_core::units::{Duration, Timestamp};
 use meson_protocol::api::{CreateToken, Role, TokenView};
 use meson_protocol::token::NamedToken;
@@ -10,7 +12,6 @@ use serde_json::Value;
 
 use crate::api::client::Client;
 use crate::api::paths::valid_name;
-use crate::args::{Lifetime, NewToken, TokenCommand};
 use crate::clock;
 use crate::failure::Failure;
 use crate::output::show;
@@ -19,6 +20,78 @@ const LIFETIME: Lifetime = Lifetime::days(90);
 /// Lifetime of tokens that are created from the cluster's secret. They are for the first steps and for
 /// emergencies.
 pub(crate) const OFFLINE_LIFETIME: Lifetime = Lifetime::days(1);
+
+#[derive(clap::Subcommand)]
+pub(crate) enum TokenCommand {
+    /// Create a token and print it. It cannot be shown again.
+    Create(NewToken),
+    /// List tokens.
+    List {
+        /// List the tokens that people and jobs got with a sign-on, instead of those that admins created.
+        #[arg(long)]
+        sign_on: bool,
+    },
+    /// Revoke a token immediately.
+    Revoke {
+        /// Token name.
+        name: String,
+    },
+}
+
+#[derive(clap::Args)]
+pub(crate) struct NewToken {
+    /// Permissions: viewer, author, operator or admin. Each role includes the ones before it.
+    #[arg(long)]
+    pub(crate) role: Role,
+    /// Owner whose runs an author may submit, cancel and retry. If it is private, a viewer needs it too. Can be
+    /// repeated. Runs without an owner get the first one.
+    #[arg(long = "owner", value_name = "OWNER")]
+    pub(crate) owners: Vec<Owner>,
+    /// Lifetime: like `12h` or `90d`, or `never` [default: 90d; 1d with --secret].
+    #[arg(long, value_name = "TIME")]
+    pub(crate) expires: Option<Lifetime>,
+    /// Name, for `token list` and the audit log. Default: the role and a random number.
+    #[arg(long)]
+    pub(crate) name: Option<String>,
+    /// Create an admin token from the cluster's secret in this file. Needs no running coordinator.
+    #[arg(long, value_name = "FILE", value_hint = clap::ValueHint::FilePath)]
+    pub(crate) secret: Option<PathBuf>,
+}
+
+const DAY_SECONDS: u64 = 86_400;
+
+/// Lifetime of a token.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Lifetime {
+    Never,
+    Seconds(u64),
+}
+
+impl Lifetime {
+    pub(crate) const fn days(days: u64) -> Self {
+        Self::Seconds(days * DAY_SECONDS)
+    }
+}
+
+impl FromStr for Lifetime {
+    type Err = String;
+
+    /// Accepts at most ten years.
+    fn from_str(text: &str) -> Result<Self, String> {
+        if text == "never" {
+            return Ok(Self::Never);
+        }
+        let units = [("m", 60), ("h", 3_600), ("d", DAY_SECONDS)];
+        let seconds = units.iter().find_map(|(unit, seconds)| {
+            let number = text.strip_suffix(unit)?.parse::<u64>().ok()?;
+            number
+                .checked_mul(*seconds)
+                .filter(|seconds| (1..=3650 * DAY_SECONDS).contains(seconds))
+        });
+        let invalid = || format!("invalid time {text:?}: write 30m, 12h, 90d or never");
+        seconds.map(Self::Seconds).ok_or_else(invalid)
+    }
+}
 
 /// The only output that contains the token itself.
 #[derive(Serialize)]
@@ -150,4 +223,20 @@ fn table(tokens: &[TokenView]) -> String {
         rows.add_row(row);
     }
     rows.to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lifetimes_need_a_unit() {
+        let read = |text: &str| text.parse::<Lifetime>();
+        assert_eq!(read("90d"), Ok(Lifetime::days(90)));
+        assert_eq!(read("12h"), Ok(Lifetime::Seconds(43_200)));
+        assert_eq!(read("never"), Ok(Lifetime::Never));
+        for wrong in ["", "d", "90", "0d", "-1d", "99999999999999999d", "3 d"] {
+            assert!(read(wrong).is_err(), "{wrong}");
+        }
+    }
 }

@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::Write;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use futures::StreamExt;
 use meson_protocol::api::ClusterView;
@@ -11,6 +11,16 @@ use meson_protocol::backup::{MANIFEST, Manifest, NO_REPLICA, Part, digests, file
 use crate::api::client::Client;
 use crate::clock;
 use crate::failure::Failure;
+
+#[derive(clap::Args)]
+pub(crate) struct BackupArgs {
+    /// Folder to create.
+    #[arg(value_hint = clap::ValueHint::DirPath)]
+    pub(crate) dir: PathBuf,
+    /// Continue if shards have no leader: copy a surviving replica, or leave the shard out.
+    #[arg(long)]
+    pub(crate) partial: bool,
+}
 
 /// Deletes the folder of a backup that has failed.
 struct Unfinished<'p>(&'p Path);

@@ -1,7 +1,9 @@
 //! `mesonctl certs`: creates and shows certificates of coordinators. Works on files only, without a cluster.
 
+use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
+use std::str::FromStr;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use meson_certs::{
@@ -10,12 +12,93 @@ use meson_certs::{
 };
 use serde::Serialize;
 
-use crate::args::{CertsCommand, Nodes};
 use crate::clock;
 use crate::failure::Failure;
 use crate::output::show;
 
 const DAY: Duration = Duration::from_secs(86_400);
+
+#[derive(clap::Subcommand)]
+pub(crate) enum CertsCommand {
+    /// Create the certificate authority and the secret of a new cluster. Existing files are kept.
+    ///
+    /// Coordinators issue and renew their own certificates from the folder `coordinators`.
+    Init {
+        /// Folder for the certificate authority.
+        #[arg(value_hint = clap::ValueHint::DirPath)]
+        dir: PathBuf,
+        /// Cluster name: a-z, 0-9 and `-`.
+        #[arg(long, value_name = "NAME")]
+        cluster: String,
+        /// File with the cluster's secret; created if it does not exist. Default: `secret` in DIR.
+        #[arg(long, value_name = "FILE", value_hint = clap::ValueHint::FilePath, conflicts_with = "nodes")]
+        secret: Option<PathBuf>,
+        /// Issue a certificate for each of these nodes instead, like `1,2,3` or `1-3`. You renew them yourself,
+        /// and the HTTP API cannot use them.
+        #[arg(long, value_name = "NUMBERS", value_parser = Nodes::from_str)]
+        nodes: Option<Nodes>,
+        /// Lifetime of the certificates of --nodes, in days.
+        #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=3650))]
+        days: u32,
+    },
+    /// Issue a new certificate for one node. Replaces the old one in DIR.
+    Issue {
+        /// Folder of the certificate authority.
+        #[arg(value_hint = clap::ValueHint::DirPath)]
+        dir: PathBuf,
+        /// Node number.
+        #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
+        node: u64,
+        /// Lifetime of the certificate, in days.
+        #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=3650))]
+        days: u32,
+    },
+    /// Show the certificates in a folder, and when they expire.
+    Show {
+        /// Folder of the certificate authority or of a node.
+        #[arg(value_hint = clap::ValueHint::DirPath)]
+        dir: PathBuf,
+    },
+}
+
+/// Node numbers in ascending order, without duplicates.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Nodes(pub(crate) Vec<u64>);
+
+/// Rejects ranges that are probably a typing mistake.
+const MAX_NODES: u64 = 1000;
+
+impl FromStr for Nodes {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let number = |part: &str| {
+            part.trim().parse::<u64>().map_err(|_| {
+                format!("invalid node number {part:?}: write numbers like 1,2,3 or 1-3")
+            })
+        };
+        let mut numbers = BTreeSet::new();
+        for part in text.split(',') {
+            let (first, last) = match part.split_once('-') {
+                Some((first, last)) => (number(first)?, number(last)?),
+                None => (number(part)?, number(part)?),
+            };
+            if first > last {
+                return Err(format!(
+                    "invalid range {part:?}: write the smaller number first"
+                ));
+            }
+            if first == 0 {
+                return Err("invalid node number 0: node numbers start at 1".to_owned());
+            }
+            if last - first >= MAX_NODES {
+                return Err(format!("{part:?} is more than {MAX_NODES} nodes"));
+            }
+            numbers.extend(first..=last);
+        }
+        Ok(Self(numbers.into_iter().collect()))
+    }
+}
 
 pub(crate) fn run(command: CertsCommand, json: bool) -> Result<(), Failure> {
     let now = clock::now();
@@ -419,5 +502,25 @@ mod tests {
             other.contains("of cluster \"prod\", not of \"test\""),
             "{other}"
         );
+    }
+
+    #[test]
+    fn node_numbers_accept_lists_and_ranges() {
+        let nodes = |text: &str| text.parse::<Nodes>();
+        assert_eq!(nodes("1,2,3"), Ok(Nodes(vec![1, 2, 3])));
+        assert_eq!(nodes("1-3,2, 7"), Ok(Nodes(vec![1, 2, 3, 7])));
+        for wrong in [
+            "",
+            "one",
+            "1,",
+            "3-1",
+            "1-",
+            "-1",
+            "1-99999999999",
+            "0",
+            "0-2",
+        ] {
+            assert!(nodes(wrong).is_err(), "{wrong}");
+        }
     }
 }

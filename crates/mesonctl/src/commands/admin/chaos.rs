@@ -1,16 +1,32 @@
 //! `mesonctl chaos`: decides which cluster gets the faults. [`meson_harness`] does the rest.
 
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use meson_harness::command::{self, Place};
 use meson_harness::staging::{Faults, Staging};
 
-use crate::args::{ChaosArgs, Connection};
 use crate::commands::access::{contexts, target};
 use crate::failure::Failure;
 use crate::output::confirm::confirm;
 
-pub(crate) fn run(args: &ChaosArgs, flags: &Connection, json: bool) -> Result<ExitCode, Failure> {
+#[derive(clap::Args)]
+pub(crate) struct ChaosArgs {
+    #[command(flatten)]
+    pub(crate) options: meson_harness::command::Options,
+    /// Test the staging cluster at --url. The file has the commands that begin and end each fault.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["config", "scenario", "bin", "previous", "shipped_timing", "list"])]
+    pub(crate) faults: Option<PathBuf>,
+    /// Run the commands of --faults without a question.
+    #[arg(long, requires = "faults")]
+    pub(crate) yes: bool,
+}
+
+pub(crate) fn run(
+    args: &ChaosArgs,
+    flags: &target::Connection,
+    json: bool,
+) -> Result<ExitCode, Failure> {
     let place = match &args.faults {
         None if flags.url.is_empty() && flags.context.is_none() => Place::Here(None),
         None => {

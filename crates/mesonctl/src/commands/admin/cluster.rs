@@ -1,5 +1,6 @@
 //! `mesonctl cluster`: shows the cluster, and changes its members and leaders.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use meson_protocol::api::{
@@ -8,7 +9,6 @@ use meson_protocol::api::{
 use serde_json::Value;
 
 use crate::api::client::Client;
-use crate::args::ClusterCommand;
 use crate::commands::admin::{pool, shape};
 use crate::failure::Failure;
 use crate::output::{show, terminal};
@@ -19,6 +19,71 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
 const DRAIN_POLL: Duration = Duration::from_millis(200);
 /// Together 20 seconds.
 const DRAIN_POLLS: u32 = 100;
+
+#[derive(clap::Subcommand)]
+pub(crate) enum ClusterCommand {
+    /// Show coordinators, shards and pools.
+    Status,
+    /// Print the nodes and the groups of shards, in the form that `apply` reads.
+    Shape,
+    /// Give the cluster the nodes and the groups of shards in a file, while it works. The change continues without this command.
+    Apply {
+        /// A configuration of mesond, or only its tables `cluster.member` and `cluster.group`.
+        file: PathBuf,
+        /// Print the moves, and change nothing.
+        #[arg(long)]
+        dry_run: bool,
+        /// Let replicas with confined runs leave their regions, and retire a region whose store has confined files.
+        #[arg(long)]
+        unconfine: bool,
+        /// Return when the change has begun.
+        #[arg(long, conflicts_with = "dry_run")]
+        no_wait: bool,
+    },
+    /// End the change that `apply` has begun. Its finished moves stay.
+    Cancel,
+    /// Move the leadership of a shard to another coordinator.
+    Transfer {
+        /// Shard number.
+        shard: u16,
+        /// Node number of the coordinator.
+        node: u64,
+    },
+    /// Finish an upgrade, when all coordinators run the new release. Afterwards no coordinator can go back to
+    /// the previous release.
+    Upgrade,
+    /// Move all shard leadership off a coordinator before you stop it. A restart ends the drain.
+    Drain {
+        /// Node number of the coordinator.
+        node: u64,
+        /// End the drain without a restart.
+        #[arg(long)]
+        off: bool,
+    },
+    /// Add a coordinator that runs with `join = true`. It first copies all data; --timeout does not limit
+    /// that.
+    Join {
+        /// Node number. Use one that this cluster never had.
+        node: u64,
+        /// Address for other coordinators, as in the new node's configuration.
+        #[arg(long, value_name = "HOST:PORT")]
+        addr: String,
+        /// URL of its HTTP API.
+        #[arg(long, value_name = "URL", default_value = "")]
+        http: String,
+        /// Region of the coordinator. Default: the one in its configuration.
+        #[arg(long, default_value = "")]
+        region: String,
+        /// Zone of the coordinator within its region.
+        #[arg(long, default_value = "")]
+        zone: String,
+    },
+    /// Remove a coordinator permanently. No other coordinator can use its node number.
+    Remove {
+        /// Node number of the coordinator.
+        node: u64,
+    },
+}
 
 pub(crate) async fn run(
     command: ClusterCommand,

@@ -5,7 +5,6 @@ use serde_json::Value;
 
 use crate::api::client::Client;
 use crate::api::paths::valid_name;
-use crate::args::LimitCommand;
 use crate::failure::Failure;
 use crate::output::show;
 use crate::output::table::Cell;
@@ -14,6 +13,25 @@ use crate::output::table::Cell;
 const PAGE: usize = 200;
 /// Holders that the table names.
 const NAMED: usize = 3;
+
+#[derive(clap::Subcommand)]
+pub(crate) enum LimitCommand {
+    /// Create a limit, or change its number of slots. Steps that have slots keep them.
+    Set {
+        /// Limit name.
+        name: String,
+        /// Number of slots. With 0, no step can take the limit.
+        #[arg(value_name = "N", value_parser = clap::value_parser!(u32).range(0..=1000))]
+        slots: u32,
+    },
+    /// List limits with the steps and runs that hold them.
+    List,
+    /// Delete a limit. Steps that need it wait until it is created again.
+    Remove {
+        /// Limit name.
+        name: String,
+    },
+}
 
 fn path(limit: &str) -> Result<String, Failure> {
     Ok(format!("/v1/limits/{}", valid_name(limit)?))

@@ -8,9 +8,32 @@ use serde_json::Value;
 
 use crate::api::client::Client;
 use crate::api::paths::segment;
-use crate::args::OwnerCommand;
 use crate::failure::Failure;
 use crate::output::show;
+
+#[derive(clap::Subcommand)]
+pub(crate) enum OwnerCommand {
+    /// List the owners that have other settings than the default ones.
+    List,
+    /// Change the settings of an owner. Those that you leave out stay as they are.
+    #[command(group = clap::ArgGroup::new("settings").required(true).multiple(true))]
+    Set {
+        /// Owner name.
+        name: String,
+        /// Keep its data from the viewers and authors of other owners. Needs the role operator.
+        #[arg(long, group = "settings", value_name = "true|false", num_args = 0..=1, default_missing_value = "true")]
+        private: Option<bool>,
+        /// Exchange signals and ends of runs only with the owners that it shares with. A private owner is always closed.
+        #[arg(long, group = "settings", value_name = "true|false", num_args = 0..=1, default_missing_value = "true")]
+        closed: Option<bool>,
+        /// Owners that get its artifacts and files, and exchange events with it even if it is closed. Replaces the list; without a value, empties it.
+        #[arg(long, group = "settings", value_name = "OWNER,OWNER…", num_args = 0..=1, value_delimiter = ',')]
+        shares_with: Option<Vec<Owner>>,
+        /// Keep the data of its new runs and uploads in these regions. Without a value, allows all regions. Needs the role operator.
+        #[arg(long, group = "settings", value_name = "REGION,REGION…", num_args = 0..=1, default_missing_value = "")]
+        residency: Option<meson_core::residency::Residency>,
+    },
+}
 
 pub(crate) async fn run(command: OwnerCommand, client: &Client, json: bool) -> Result<(), Failure> {
     match command {

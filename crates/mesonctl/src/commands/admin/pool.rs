@@ -4,13 +4,32 @@ use meson_protocol::api::PoolView;
 use serde_json::json;
 
 use crate::api::client::Client;
-use crate::args::PoolCommand;
 use crate::failure::Failure;
 use crate::output::confirm::confirm;
 use crate::output::{show, terminal};
 
 /// Maximum number of unreachable agents that are listed by name.
 const MAX_HOSTS: usize = 10;
+
+#[derive(clap::Subcommand)]
+pub(crate) enum PoolCommand {
+    /// Show all pools with their state, waiting and running tasks, and problems. This is the default.
+    List,
+    /// Resume launches that were paused after too many agents or tasks were lost.
+    Release {
+        /// Pool name.
+        pool: String,
+    },
+    /// Kill all tasks of a pool and register it again with its resource manager, for example after a change
+    /// of `credential`. The killed steps start again, without using their retries.
+    Reset {
+        /// Pool name.
+        pool: String,
+        /// Do not ask for confirmation.
+        #[arg(long)]
+        yes: bool,
+    },
+}
 
 pub(crate) async fn run(command: PoolCommand, client: &Client, json: bool) -> Result<(), Failure> {
     match command {

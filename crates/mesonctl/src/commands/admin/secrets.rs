@@ -4,17 +4,37 @@
 use std::io::{IsTerminal, Read};
 
 use console::Term;
+use meson_core::owner::Owner;
 use meson_protocol::api::{SecretView, SetSecret};
 use serde_json::Value;
 
 use crate::api::client::Client;
 use crate::api::paths::valid_name;
-use crate::args::SecretCommand;
 use crate::failure::Failure;
 use crate::output::show;
 
 /// Maximum number of bytes to read. The coordinator refuses values of this size.
 const MAX_BYTES: u64 = 1 << 20;
+
+#[derive(clap::Subcommand)]
+pub(crate) enum SecretCommand {
+    /// Set the value of a secret, from standard input or a prompt. The next attempts get the new value.
+    Set {
+        /// Secret name.
+        name: String,
+        /// Owner of the steps that may use the secret. With "", all steps may. Default: the first owner of
+        /// your token, or all steps if it has none.
+        #[arg(long)]
+        owner: Option<Owner>,
+    },
+    /// List secrets, without their values.
+    List,
+    /// Remove a secret. Steps that use it fail from now on.
+    Remove {
+        /// Secret name.
+        name: String,
+    },
+}
 
 pub(crate) async fn run(
     command: SecretCommand,

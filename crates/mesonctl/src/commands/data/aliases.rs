@@ -8,9 +8,48 @@ use serde_json::Value;
 use crate::api::client::Client;
 use crate::api::paths::segment;
 use crate::api::whose;
-use crate::args::AliasCommand;
 use crate::failure::Failure;
 use crate::output::show;
+
+#[derive(clap::Subcommand)]
+pub(crate) enum AliasCommand {
+    /// List all aliases with their versions. This is the default.
+    List,
+    /// Show the versions that an alias has named, the present one first.
+    History {
+        /// The name of the artifact, `@`, and a name.
+        alias: String,
+        /// Owner of the alias, if it is not the only or the first one of your token.
+        #[arg(long)]
+        owner: Option<Owner>,
+    },
+    /// Let an alias name a version. This starts the workflows with its trigger.
+    Set {
+        /// The name of the artifact, `@`, and a name.
+        alias: String,
+        /// Artifact id.
+        id: String,
+        /// Owner of the alias, if it is not the only or the first one of your token.
+        #[arg(long)]
+        owner: Option<Owner>,
+    },
+    /// Let an alias name its previous version again.
+    Back {
+        /// The name of the artifact, `@`, and a name.
+        alias: String,
+        /// Owner of the alias, if it is not the only or the first one of your token.
+        #[arg(long)]
+        owner: Option<Owner>,
+    },
+    /// Delete an alias with its history. Retention can then delete its versions.
+    Delete {
+        /// The name of the artifact, `@`, and a name.
+        alias: String,
+        /// Owner of the alias, if it is not the only or the first one of your token.
+        #[arg(long)]
+        owner: Option<Owner>,
+    },
+}
 
 /// Runs `command`, by default `list`.
 pub(crate) async fn run(

@@ -11,12 +11,69 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use crate::api::client::Client;
 use crate::api::paths::{owner_query, valid_name};
 use crate::api::{transfers, whose};
-use crate::args::ArtifactCommand;
 use crate::failure::Failure;
 use crate::output::show;
 
 /// Artifacts per request.
 const PAGE: usize = 1_000;
+
+#[derive(clap::Subcommand)]
+pub(crate) enum ArtifactCommand {
+    /// List artifacts with the run and step that created them.
+    List {
+        /// Show only artifacts with this name.
+        name: Option<String>,
+    },
+    /// Show one artifact.
+    Show {
+        /// Artifact name.
+        name: String,
+        /// Artifact id.
+        id: String,
+        /// Owner of the artifact, if several owners use this name and id. Default: an owner of your token.
+        #[arg(long)]
+        owner: Option<Owner>,
+    },
+    /// Download an artifact. After an interruption, the same command continues.
+    Fetch {
+        /// Artifact name.
+        name: String,
+        /// Artifact id, or an alias like `@champion`.
+        id: String,
+        /// Owner of the artifact, if several owners use this name and id. Default: an owner of your token.
+        #[arg(long)]
+        owner: Option<Owner>,
+        /// File or folder to create. Default: the artifact's name, in the current folder.
+        #[arg(long, value_name = "PATH", value_hint = clap::ValueHint::AnyPath)]
+        to: Option<PathBuf>,
+        /// Download only this file or subfolder of a folder. Its name is then the default of --to.
+        #[arg(long, value_name = "PATH")]
+        file: Option<PathBuf>,
+    },
+    /// Delete an artifact. Its content stays in the store while a run or an alias refers to it.
+    Delete {
+        /// Artifact name.
+        name: String,
+        /// Artifact id.
+        id: String,
+        /// Owner of the artifact, if several owners use this name and id.
+        #[arg(long)]
+        owner: Option<Owner>,
+    },
+    /// Upload a file or folder as an artifact. Sends only the chunks that the store does not have.
+    Put {
+        /// Artifact name.
+        name: String,
+        /// Artifact id. An artifact with this name and id is replaced.
+        id: String,
+        /// File or folder to upload.
+        #[arg(value_hint = clap::ValueHint::AnyPath)]
+        path: PathBuf,
+        /// Owner of the artifact. Default: the first owner of your token.
+        #[arg(long)]
+        owner: Option<Owner>,
+    },
+}
 
 /// Runs `command`, by default `list`.
 pub(crate) async fn run(

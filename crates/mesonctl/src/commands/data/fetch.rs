@@ -11,7 +11,6 @@ use serde_json::Value;
 use crate::api::client::Client;
 use crate::api::paths::{run_path, valid_name};
 use crate::commands::data::artifacts;
-use crate::commands::workflows::script_args::FetchArgs;
 use crate::commands::workflows::step;
 use crate::failure::Failure;
 
@@ -19,6 +18,23 @@ use crate::failure::Failure;
 const FOLDER: &str = "meson-files";
 /// The steps that install packages have this name, perhaps with a number.
 const PACKAGES: &str = meson_core::definition::PYTHON_ENVIRONMENT;
+
+#[derive(clap::Args)]
+pub(crate) struct FetchArgs {
+    /// Id of the run.
+    pub(crate) run: String,
+    /// Name of the step. By default, the only one with files, apart from loops.
+    pub(crate) step: Option<String>,
+    /// Iteration or trial of the step, like `3`.
+    #[arg(long, requires = "step")]
+    pub(crate) iteration: Option<String>,
+    /// Name of the output, if the step has several with files.
+    #[arg(long, value_name = "NAME")]
+    pub(crate) output: Option<String>,
+    /// Path to create. By default, one in the folder `meson-files`, which git ignores.
+    #[arg(long, value_name = "PATH")]
+    pub(crate) to: Option<PathBuf>,
+}
 
 pub(crate) async fn run(client: &Client, args: FetchArgs) -> Result<(), Failure> {
     let RunDetail { run, .. } = client.get(&run_path(&args.run)?, &[]).await?;

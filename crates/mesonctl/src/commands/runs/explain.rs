@@ -12,6 +12,28 @@ use crate::failure::Failure;
 use crate::output::show::{self, clock, mark};
 use crate::output::{errors, terminal};
 
+#[derive(clap::Args)]
+pub(crate) struct ExplainArgs {
+    /// Run id, short id or `last`.
+    pub(crate) run: String,
+    /// Step name. Default: all unfinished steps.
+    step: Option<String>,
+    /// Iteration of a loop, like `3`, or `2-17` in nested loops.
+    #[arg(long, requires = "step")]
+    iteration: Option<String>,
+    /// Also show the states of Mesos.
+    #[arg(short, long)]
+    verbose: bool,
+}
+
+pub(crate) async fn print(client: &Client, args: ExplainArgs, json: bool) -> Result<(), Failure> {
+    let (run, verbose) = (&args.run, args.verbose);
+    match args.step {
+        None => print_run(client, run, json, verbose).await,
+        Some(step) => print_step(client, run, &step, args.iteration, json, verbose).await,
+    }
+}
+
 pub(crate) async fn print_run(
     client: &Client,
     id: &str,

@@ -3,15 +3,68 @@
 use std::collections::BTreeMap;
 
 use meson_core::owner::Owner;
-use meson_protocol::api::{ApprovalView, DecideApproval, Page, SendSignal, SignalSent};
+use meson_protocol::api::{ApprovalView, DecideApproval, Page, SendSignal, SignalSent, Verdict};
 use serde_json::Value;
 
 use crate::api::client::Client;
 use crate::api::paths::{run_path, valid_name};
-use crate::args::Decided;
 use crate::failure::Failure;
 use crate::output::show;
 use crate::output::table::Cell;
+
+#[derive(clap::Args)]
+pub(crate) struct SignalArgs {
+    /// Signal name.
+    pub(crate) name: String,
+    /// Values of the signal. JSON values keep their type, everything else is text.
+    #[arg(value_name = "NAME=VALUE", value_parser = parameter)]
+    pub(crate) values: Vec<(String, String)>,
+    /// Owner that sends the signal. Default: the first owner of your token.
+    #[arg(long)]
+    pub(crate) owner: Option<Owner>,
+}
+
+#[derive(clap::Args)]
+pub(crate) struct ApproveArgs {
+    #[command(flatten)]
+    pub(crate) step: Decided,
+    /// One of the choices. Only needed if the step has several.
+    #[arg(long)]
+    pub(crate) choice: Option<String>,
+}
+
+/// The step of a decision.
+#[derive(clap::Args)]
+pub(crate) struct Decided {
+    /// Run id, short id or `last`.
+    pub(crate) run: String,
+    /// Step name.
+    pub(crate) step: String,
+    /// Iteration of a loop, like `3`, or `2-17` in nested loops.
+    #[arg(long)]
+    iteration: Option<String>,
+    /// Why, for other users.
+    #[arg(long, default_value = "")]
+    note: String,
+}
+
+impl Decided {
+    pub(crate) fn request(&self, verdict: Verdict, choice: Option<String>) -> DecideApproval {
+        DecideApproval {
+            verdict,
+            choice,
+            note: self.note.clone(),
+            iteration: self.iteration.clone(),
+        }
+    }
+}
+
+pub(crate) fn parameter(text: &str) -> Result<(String, String), String> {
+    match text.split_once('=') {
+        Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
+        _ => Err("write NAME=VALUE".to_owned()),
+    }
+}
 
 /// Reads a value as JSON, or as text if it is not JSON.
 pub(crate) fn value(text: &str) -> Value {
@@ -98,5 +151,12 @@ mod tests {
             json!(""),
         ];
         assert_eq!(read, expected);
+    }
+
+    #[test]
+    fn parameter_needs_a_name_and_splits_at_first_equals_sign() {
+        assert_eq!(parameter("a=b=c"), Ok(("a".to_owned(), "b=c".to_owned())));
+        assert_eq!(parameter("a="), Ok(("a".to_owned(), String::new())));
+        assert!(parameter("=b").is_err() && parameter("a").is_err());
     }
 }

@@ -19,6 +19,47 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Number of requests after the end of a run. The last lines can arrive shortly after it.
 const POLLS_AFTER_END: u32 = 2;
 
+#[derive(clap::Args)]
+pub(crate) struct LogsArgs {
+    /// Run id, short id or `last`.
+    pub(crate) run: String,
+    /// Step name. Default: all steps.
+    step: Option<String>,
+    /// Iteration of a loop, like `3`, or `2-17` in nested loops.
+    #[arg(long)]
+    iteration: Option<String>,
+    /// Attempt number. Default: the last attempt.
+    #[arg(long)]
+    attempt: Option<u32>,
+    /// Print only this stream.
+    #[arg(long, value_parser = ["stdout", "stderr"])]
+    stream: Option<String>,
+    /// Print new output as it arrives, until the run has ended.
+    #[arg(short, long)]
+    follow: bool,
+    /// Print only lines with this text, in upper or lower case.
+    #[arg(long, value_name = "TEXT", conflicts_with = "follow")]
+    search: Option<String>,
+    /// Print only lines that report errors.
+    #[arg(long, conflicts_with_all = ["follow", "search"])]
+    errors: bool,
+}
+
+pub(crate) async fn run(client: &Client, args: LogsArgs, json: bool) -> Result<(), Failure> {
+    let filter = LogFilter {
+        step: args.step,
+        iteration: args.iteration,
+        attempt: args.attempt,
+        stream: args.stream,
+    };
+    let errors = args.errors.then(|| ("errors", "true".to_owned()));
+    match args.search.map(|text| ("text", text)).or(errors) {
+        Some(pattern) => search(client, &args.run, &filter, pattern, json).await,
+        None if args.follow => follow(client, &args.run, &filter).await,
+        None => print(client, &args.run, &filter, false).await,
+    }
+}
+
 /// Selects logs of a run. `None` selects all, except for `attempt`.
 pub(crate) struct LogFilter {
     pub(crate) step: Option<String>,

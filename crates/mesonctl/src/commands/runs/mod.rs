@@ -1,4 +1,4 @@
-//! Lists runs, and cancels, retries or deletes all runs that match an expression.
+//! Commands for runs. This file lists runs and their events, and cancels, retries or deletes them.
 
 pub(crate) mod activity;
 pub(crate) mod explain;
@@ -7,7 +7,6 @@ pub(crate) mod gates;
 pub(crate) mod log_order;
 pub(crate) mod logs;
 pub(crate) mod ranking;
-pub(crate) mod ranking_args;
 pub(crate) mod run_names;
 pub(crate) mod stacks;
 pub(crate) mod status;
@@ -17,7 +16,7 @@ pub(crate) mod waiting;
 pub(crate) mod watch;
 
 use futures::StreamExt;
-use meson_protocol::api::{CancelRun, Page, RetryRun, RunSummary};
+use meson_protocol::api::{CancelRun, EventView, Page, RetryRun, RunRetried, RunSummary};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -33,6 +32,145 @@ const PAGE: usize = 1_000;
 const PARALLEL: usize = 16;
 /// Number of runs that are named before the confirmation.
 const NAMED: usize = 5;
+
+#[derive(clap::Args)]
+pub(crate) struct RunsArgs {
+    /// Show only runs of this workflow.
+    #[arg(long)]
+    workflow: Option<String>,
+    /// Show only runs in this state.
+    #[arg(long, value_parser = ["queued", "running", "paused", "succeeded", "failed", "cancelled", "stuck"])]
+    state: Option<String>,
+    /// Show only runs for which this expression is true, like `tags.team == 'ads' && seconds > 3600`.
+    #[arg(long = "where", value_name = "EXPRESSION")]
+    condition: Option<String>,
+    /// Maximum number of runs to show.
+    #[arg(long, default_value_t = 20)]
+    limit: usize,
+    #[command(flatten)]
+    ranking: ranking::Ranking,
+}
+
+pub(crate) async fn print(client: &Client, args: RunsArgs, json: bool) -> Result<(), Failure> {
+    let filter = RunFilter {
+        workflow: args.workflow,
+        state: args.state,
+        condition: args.condition,
+    };
+    if args.ranking.is_wanted() {
+        return args.ranking.print(client, &filter, args.limit, json).await;
+    }
+    let page = list(client, &filter, args.limit, true).await?;
+    show::warn_missing_shards("runs", &page.missing);
+    show::print(json, &page, show::runs)
+}
+
+#[derive(clap::Args)]
+pub(crate) struct CancelArgs {
+    /// Run id, short id or `last`.
+    #[arg(required_unless_present = "condition", conflicts_with = "condition")]
+    pub(crate) run: Option<String>,
+    /// Cancel all active runs for which this expression is true, like `workflow == 'train'`.
+    #[arg(long = "where", value_name = "EXPRESSION")]
+    condition: Option<String>,
+    /// Also kill cleanup steps, and start no further one.
+    #[arg(long)]
+    force: bool,
+    /// Do not ask for confirmation.
+    #[arg(long)]
+    yes: bool,
+    /// Reason, for the run's history.
+    #[arg(long, default_value = "")]
+    reason: String,
+}
+
+pub(crate) async fn cancel(client: &Client, args: CancelArgs, json: bool) -> Result<(), Failure> {
+    let (force, reason) = (args.force, args.reason);
+    let action = Action::Cancel(CancelRun { force, reason });
+    let Some(run) = args.run else {
+        return change_all(client, action, args.condition, args.yes, json).await;
+    };
+    let answer = action.apply(client, &run).await?;
+    show::print(json, &answer, |_| format!("run {run} is being cancelled"))
+}
+
+#[derive(clap::Args)]
+pub(crate) struct RetryArgs {
+    /// Run id, short id or `last`.
+    #[arg(required_unless_present = "condition")]
+    pub(crate) run: Option<String>,
+    /// Run this step and all steps after it again.
+    #[arg(long, value_name = "STEP", requires = "run")]
+    from: Option<String>,
+    /// With a run id: repeat only the iterations of a loop for which this expression is true, like `lr >
+    /// 0.1`. Without: retry all runs for which it is true, like `workflow == 'train'`.
+    #[arg(long = "where", value_name = "EXPRESSION")]
+    condition: Option<String>,
+    /// Do not ask for confirmation.
+    #[arg(long)]
+    yes: bool,
+}
+
+pub(crate) async fn retry(client: &Client, args: RetryArgs, json: bool) -> Result<(), Failure> {
+    let (from, condition) = (args.from, args.condition);
+    let Some(run) = args.run else {
+        return change_all(client, Action::Retry, condition, args.yes, json).await;
+    };
+    let path = format!("{}/retry", run_path(&run)?);
+    let answer: RunRetried = client.post(&path, &RetryRun { from, condition }).await?;
+    if !json {
+        takeover::note_retry(&run);
+    }
+    show::print(json, &answer, |answer| match answer.iterations {
+        Some(1) => format!("run {run} retries 1 iteration"),
+        Some(count) => format!("run {run} retries {count} iterations"),
+        None => format!("run {run} continues"),
+    })
+}
+
+#[derive(clap::Args)]
+pub(crate) struct DeleteArgs {
+    /// Run id, short id or `last`.
+    #[arg(required_unless_present = "condition", conflicts_with = "condition")]
+    pub(crate) run: Option<String>,
+    /// Delete all finished runs for which this expression is true, like `state == 'failed'`.
+    #[arg(long = "where", value_name = "EXPRESSION")]
+    condition: Option<String>,
+    /// Do not ask for confirmation.
+    #[arg(long)]
+    yes: bool,
+}
+
+pub(crate) async fn delete(client: &Client, args: DeleteArgs, json: bool) -> Result<(), Failure> {
+    let Some(run) = args.run else {
+        return change_all(client, Action::Delete, args.condition, args.yes, json).await;
+    };
+    let answer = Action::Delete.apply(client, &run).await?;
+    show::print(json, &answer, |_| format!("run {run} is deleted"))
+}
+
+#[derive(clap::Args)]
+pub(crate) struct HistoryArgs {
+    /// Run id, short id or `last`.
+    pub(crate) run: String,
+    /// Also show the states of Mesos.
+    #[arg(short, long)]
+    pub(crate) verbose: bool,
+}
+
+pub(crate) async fn history(client: &Client, run: &str) -> Result<Vec<EventView>, Failure> {
+    let path = format!("{}/events", run_path(run)?);
+    let mut all: Vec<EventView> = Vec::new();
+    loop {
+        let after = all.last().map_or(0, |event| event.seq);
+        let query = [("after", after.to_string()), ("limit", "1000".to_owned())];
+        let page: Vec<EventView> = client.get(&path, &query).await?;
+        if page.is_empty() {
+            return Ok(all);
+        }
+        all.extend(page);
+    }
+}
 
 /// Which runs to list.
 #[derive(Debug, Default)]

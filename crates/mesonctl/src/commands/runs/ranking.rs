@@ -9,7 +9,6 @@ use serde::Serialize;
 use serde_json::Value;
 
 use crate::api::client::Client;
-use crate::commands::runs::ranking_args::Ranking;
 use crate::commands::runs::{self, RunFilter};
 use crate::failure::Failure;
 use crate::output::table::Cell;
@@ -21,6 +20,22 @@ const RANKED: usize = 1_000;
 const PARALLEL: usize = 16;
 /// The setting with the command line of `mesonctl run -- COMMAND`.
 const COMMAND: &str = "command";
+
+#[derive(clap::Args)]
+pub(crate) struct Ranking {
+    /// Show the last value of each logged metric, and the parameters that differ.
+    #[arg(long)]
+    pub(crate) metrics: bool,
+    /// Rank the runs by the lowest value of this logged metric, like `val/loss`.
+    #[arg(long, value_name = "METRIC", group = "rank")]
+    pub(crate) lowest: Option<String>,
+    /// Rank the runs by the highest value of this logged metric.
+    #[arg(long, value_name = "METRIC", group = "rank")]
+    pub(crate) highest: Option<String>,
+    /// Rank by the last value of the metric, instead of its best one.
+    #[arg(long, requires = "rank")]
+    pub(crate) last: bool,
+}
 
 #[derive(Serialize)]
 struct Row {

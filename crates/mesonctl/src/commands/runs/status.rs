@@ -19,6 +19,18 @@ use crate::output::{errors, terminal, usage, values};
 /// Time limit for each request about loops. The rest of the output does not need them.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
+#[derive(clap::Args)]
+pub(crate) struct StatusArgs {
+    /// Run id, short id or `last`.
+    pub(crate) run: String,
+    /// Show progress until the run has ended.
+    #[arg(long)]
+    pub(crate) watch: bool,
+    /// Also show the shard, the states of Mesos, waiting iterations and complete outputs.
+    #[arg(short, long)]
+    pub(crate) verbose: bool,
+}
+
 /// What the view of a run does not have about its loops.
 #[derive(Default)]
 pub(crate) struct Loops {

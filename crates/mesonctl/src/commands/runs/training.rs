@@ -13,6 +13,20 @@ const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█']
 /// The number of bars in a curve.
 const WIDTH: usize = 16;
 
+#[derive(clap::Args)]
+pub(crate) struct MetricsArgs {
+    /// Run id, short id or `last`.
+    pub(crate) run: String,
+    /// Show only this step.
+    pub(crate) step: Option<String>,
+}
+
+#[derive(clap::Args)]
+pub(crate) struct CostArgs {
+    /// Run id, short id or `last`.
+    pub(crate) run: String,
+}
+
 pub(crate) async fn metrics(
     client: &Client,
     run: &str,

@@ -5,10 +5,39 @@ use serde_json::{Value, json};
 
 use crate::api::client::Client;
 use crate::api::paths::{run_path, valid_name};
-use crate::args::PauseTarget;
 use crate::commands::workflows::registry;
 use crate::failure::Failure;
 use crate::output::show;
+
+#[derive(clap::Args)]
+pub(crate) struct PauseArgs {
+    #[command(flatten)]
+    pub(crate) target: PauseTarget,
+    /// Why, for other users.
+    #[arg(long, default_value = "")]
+    pub(crate) note: String,
+}
+
+#[derive(clap::Args)]
+pub(crate) struct SkipArgs {
+    /// Run id, short id or `last`.
+    pub(crate) run: String,
+    /// Step name.
+    pub(crate) step: String,
+    /// Iteration of a loop, like `3`, or `2-17` in nested loops.
+    #[arg(long)]
+    pub(crate) iteration: Option<String>,
+}
+
+#[derive(clap::Args)]
+pub(crate) struct PauseTarget {
+    /// Run id, short id or `last`.
+    #[arg(required_unless_present = "workflow", conflicts_with = "workflow")]
+    pub(crate) run: Option<String>,
+    /// Registered workflow, instead of a run: a paused workflow starts no runs by itself.
+    #[arg(long, value_name = "NAME")]
+    pub(crate) workflow: Option<String>,
+}
 
 pub(crate) async fn pause(
     client: &Client,

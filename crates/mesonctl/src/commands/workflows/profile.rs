@@ -16,6 +16,15 @@ use crate::output::{show, terminal};
 /// Time limit of [`peak_memory`], which must not delay `mesonctl check` without a cluster.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(1);
 
+#[derive(clap::Args)]
+pub(crate) struct ProfileArgs {
+    /// Workflow name.
+    pub(crate) workflow: String,
+    /// Owner of the runs. Default: an owner of your token, or the one with the newest run.
+    #[arg(long)]
+    pub(crate) owner: Option<Owner>,
+}
+
 pub(crate) async fn fetch(
     client: &Client,
     workflow: &str,

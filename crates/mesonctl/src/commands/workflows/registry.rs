@@ -15,7 +15,6 @@ use similar::TextDiff;
 use crate::api::client::Client;
 use crate::api::paths::{segment, workflow_path};
 use crate::api::transfers::place_of;
-use crate::args::{BackfillArgs, ScheduleCommand, WorkflowCommand};
 use crate::commands::workflows::compile::{compile, warn};
 use crate::commands::workflows::shell::Shell;
 use crate::failure::Failure;
@@ -26,6 +25,99 @@ use crate::output::table::Cell;
 const PAGE: usize = 200;
 /// The number of first and last times that `backfill` prints.
 const SHOWN_TIMES: usize = 10;
+
+#[derive(clap::Args)]
+pub(crate) struct DeployArgs {
+    /// Workflow file, like `train.star`, `pipeline.py` or `pipeline.py:train`.
+    #[arg(value_hint = clap::ValueHint::FilePath)]
+    pub(crate) file: PathBuf,
+    /// What has changed, for the list of versions.
+    #[arg(long, default_value = "")]
+    pub(crate) note: String,
+}
+
+#[derive(clap::Subcommand)]
+pub(crate) enum WorkflowCommand {
+    /// Show a workflow with its schedule and its newest runs.
+    Show {
+        /// Workflow name.
+        name: String,
+    },
+    /// List the versions of a workflow.
+    Versions {
+        /// Workflow name.
+        name: String,
+    },
+    /// Show the differences between two versions: the definition and all files.
+    Diff {
+        /// Workflow name.
+        name: String,
+        /// Older version. Default: the one before the newer version.
+        from: Option<u32>,
+        /// Newer version. Default: the newest.
+        to: Option<u32>,
+    },
+    /// Delete a workflow with its versions and its schedule. Its runs are kept.
+    Delete {
+        /// Workflow name.
+        name: String,
+    },
+}
+
+#[derive(clap::Subcommand)]
+pub(crate) enum ScheduleCommand {
+    /// List all schedules with their next runs.
+    List,
+    /// Print the next times of a schedule.
+    Next {
+        /// Workflow name.
+        name: String,
+        /// Number of times.
+        #[arg(long, default_value_t = 10)]
+        limit: usize,
+    },
+    /// Start no more runs. `run` still works.
+    Pause {
+        /// Workflow name.
+        name: String,
+        /// Why, for other users.
+        #[arg(long, default_value = "")]
+        note: String,
+    },
+    /// Start runs again. Times during the pause get no runs.
+    Resume {
+        /// Workflow name.
+        name: String,
+    },
+}
+
+#[derive(clap::Args)]
+pub(crate) struct BackfillArgs {
+    /// Workflow name.
+    pub(crate) name: String,
+    /// First time, like `2026-12-01` or `2026-12-01T06:00:00Z`. A date is a day in the time zone of the schedule.
+    #[arg(
+        long,
+        value_name = "TIME",
+        required_unless_present = "stop",
+        requires = "to"
+    )]
+    pub(crate) from: Option<String>,
+    /// Last time. A date includes the whole day.
+    #[arg(
+        long,
+        value_name = "TIME",
+        required_unless_present = "stop",
+        requires = "from"
+    )]
+    pub(crate) to: Option<String>,
+    /// Maximum number of runs at the same time.
+    #[arg(long, default_value_t = 1, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1000))]
+    pub(crate) max_parallel: u32,
+    /// Start no more runs of the workflow's backfills.
+    #[arg(long, conflicts_with_all = ["from", "to"])]
+    pub(crate) stop: bool,
+}
 
 /// Prints one line, or with `json` the response of the server.
 fn confirm(json: bool, response: &Value, line: String) -> Result<(), Failure> {

@@ -1,6 +1,4 @@
-//! The arguments of `mesonctl run -- COMMAND`, which `meson._scripts.command` reads as JSON, and of `mesonctl fetch`.
-
-use std::path::PathBuf;
+//! The arguments of `mesonctl run -- COMMAND`, which `meson._scripts.command` reads as JSON.
 
 use clap::Args;
 use serde::Serialize;
@@ -68,21 +66,4 @@ pub(crate) struct ScriptArgs {
     /// Set another argument of the step or the search, like `timeout=2h` or `max_parallel=4`. Can be repeated.
     #[arg(long, value_name = "NAME=VALUE")]
     pub(crate) option: Vec<String>,
-}
-
-#[derive(Args)]
-pub(crate) struct FetchArgs {
-    /// Id of the run.
-    pub(crate) run: String,
-    /// Name of the step. By default, the only one with files, apart from loops.
-    pub(crate) step: Option<String>,
-    /// Iteration or trial of the step, like `3`.
-    #[arg(long, requires = "step")]
-    pub(crate) iteration: Option<String>,
-    /// Name of the output, if the step has several with files.
-    #[arg(long, value_name = "NAME")]
-    pub(crate) output: Option<String>,
-    /// Path to create. By default, one in the folder `meson-files`, which git ignores.
-    #[arg(long, value_name = "PATH")]
-    pub(crate) to: Option<PathBuf>,
 }

@@ -1,6 +1,7 @@
 //! `mesonctl step`: runs one step of a workflow file alone.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 use meson_core::alone;
 use meson_core::definition::Definition;
@@ -10,16 +11,34 @@ use serde_json::Value;
 
 use crate::api::client::Client;
 use crate::api::paths::{run_path, valid_name};
-use crate::args::StepArgs;
-use crate::commands::runs::gates::value;
+use crate::commands::runs::gates::{parameter, value};
 use crate::commands::runs::logs::{self, LogFilter};
 use crate::commands::runs::watch;
 use crate::commands::workflows::compile;
+use crate::commands::workflows::compile::arguments::Params;
 use crate::commands::workflows::workflow::{self, SubmitOptions};
 use crate::failure::Failure;
 
 /// Number of iterations in a response.
 const PAGE: usize = 1_000;
+
+#[derive(clap::Args)]
+pub(crate) struct StepArgs {
+    /// Workflow file, like `train.star`, `pipeline.py` or `pipeline.py:train`.
+    #[arg(value_hint = clap::ValueHint::FilePath)]
+    pub(crate) file: PathBuf,
+    /// Step name.
+    pub(crate) step: String,
+    /// Set a loop variable, like `region=eu`, or an output of an earlier step, like `split.rows=100`. JSON
+    /// values keep their type, everything else is text. Can be repeated.
+    #[arg(long, value_name = "NAME=VALUE", value_parser = parameter)]
+    pub(crate) set: Vec<(String, String)>,
+    /// Take all other outputs of earlier steps from this run.
+    #[arg(long, value_name = "RUN")]
+    pub(crate) from: Option<String>,
+    #[command(flatten)]
+    pub(crate) params: Params,
+}
 
 /// Runs the step, and prints its log and its outputs.
 pub(crate) async fn run(client: &Client, args: StepArgs, json: bool) -> Result<(), Failure> {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use meson_core::definition::Replication;
 use meson_dsl::{DrawOptions, RENAMED_ARGUMENT, Warning};
@@ -13,14 +13,52 @@ use serde_json::json;
 use crate::api::client::Client;
 use crate::api::paths::workflow_path;
 use crate::api::transfers::place_of;
+use crate::commands::runs::gates::parameter;
 use crate::commands::runs::takeover::FromArgs;
 use crate::commands::runs::watch;
-use crate::commands::workflows::compile::arguments::Arguments;
+use crate::commands::workflows::compile::arguments::{Arguments, Params};
 use crate::commands::workflows::compile::{Workflow, compile, python_file, warn};
 use crate::commands::workflows::registry;
 use crate::commands::workflows::shell::Shell;
 use crate::failure::Failure;
 use crate::output::{show, terminal};
+
+#[derive(clap::Args)]
+pub(crate) struct CheckArgs {
+    /// Workflow file, like `train.star`, `pipeline.py` or `pipeline.py:train`.
+    #[arg(value_hint = clap::ValueHint::FilePath)]
+    pub(crate) file: PathBuf,
+    #[command(flatten)]
+    pub(crate) params: Params,
+}
+
+#[derive(clap::Args)]
+pub(crate) struct RunArgs {
+    /// Workflow file, like `train.star` or `pipeline.py`, or the name of a registered workflow: `train` or `train@3`.
+    #[arg(value_name = "FILE|NAME[@VERSION]", value_hint = clap::ValueHint::FilePath, required_unless_present = "command")]
+    pub(crate) workflow: Option<String>,
+    #[command(flatten)]
+    pub(crate) params: Params,
+    /// Add a tag to the run, for filters. Can be repeated.
+    #[arg(long = "tag", value_name = "NAME=VALUE", value_parser = parameter)]
+    pub(crate) tags: Vec<(String, String)>,
+    /// Start at most one run with this idempotency key. A repeated command prints the id of the same run.
+    #[arg(long)]
+    pub(crate) key: Option<String>,
+    /// Wait until the run has ended, and exit with 1 if it did not succeed.
+    #[arg(long)]
+    pub(crate) wait: bool,
+    /// Run all steps, even if their artifacts exist already.
+    #[arg(long)]
+    pub(crate) force: bool,
+    /// Pause the run when it reaches this step. Can be repeated.
+    #[arg(long, value_name = "STEP")]
+    pub(crate) pause_before: Vec<String>,
+    #[command(flatten)]
+    pub(crate) from: FromArgs,
+    #[command(flatten)]
+    pub(crate) script: Box<super::script_args::ScriptArgs>,
+}
 
 #[derive(Default)]
 pub(crate) struct SubmitOptions {

@@ -11,7 +11,15 @@ use serde_json::Value;
 
 use crate::api::client::Client;
 use crate::api::transfers::{place_of, upload_known};
+use crate::commands::runs::gates::parameter;
 use crate::failure::Failure;
+
+#[derive(clap::Args)]
+pub(crate) struct Params {
+    /// Set a parameter of the workflow. `a,b` is a list, and `@PATH` a file or folder. Can be repeated.
+    #[arg(long = "param", short = 'p', value_name = "NAME=VALUE", value_parser = parameter)]
+    pub(crate) params: Vec<(String, String)>,
+}
 
 #[derive(Default)]
 pub(crate) struct Arguments {
