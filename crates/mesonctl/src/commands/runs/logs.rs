@@ -23,17 +23,8 @@ const POLLS_AFTER_END: u32 = 2;
 pub(crate) struct LogsArgs {
     /// Run id, short id or `last`.
     pub(crate) run: String,
-    /// Step name. Default: all steps.
-    step: Option<String>,
-    /// Iteration of a loop, like `3`, or `2-17` in nested loops.
-    #[arg(long)]
-    iteration: Option<String>,
-    /// Attempt number. Default: the last attempt.
-    #[arg(long)]
-    attempt: Option<u32>,
-    /// Print only this stream.
-    #[arg(long, value_parser = ["stdout", "stderr"])]
-    stream: Option<String>,
+    #[command(flatten)]
+    filter: LogFilter,
     /// Print new output as it arrives, until the run has ended.
     #[arg(short, long)]
     follow: bool,
@@ -46,12 +37,7 @@ pub(crate) struct LogsArgs {
 }
 
 pub(crate) async fn run(client: &Client, args: LogsArgs, json: bool) -> Result<(), Failure> {
-    let filter = LogFilter {
-        step: args.step,
-        iteration: args.iteration,
-        attempt: args.attempt,
-        stream: args.stream,
-    };
+    let filter = args.filter;
     let errors = args.errors.then(|| ("errors", "true".to_owned()));
     match args.search.map(|text| ("text", text)).or(errors) {
         Some(pattern) => search(client, &args.run, &filter, pattern, json).await,
@@ -60,12 +46,19 @@ pub(crate) async fn run(client: &Client, args: LogsArgs, json: bool) -> Result<(
     }
 }
 
-/// Selects logs of a run. `None` selects all, except for `attempt`.
+/// Selects logs of a run. `None` selects all, but only the last attempt of each iteration.
+#[derive(clap::Args, Debug, Default)]
 pub(crate) struct LogFilter {
+    /// Step name. Default: all steps.
     pub(crate) step: Option<String>,
+    /// Iteration of a loop, like `3`, or `2-17` in nested loops.
+    #[arg(long)]
     pub(crate) iteration: Option<String>,
-    /// `None`: the last attempt of each iteration.
+    /// Attempt number. Default: the last attempt.
+    #[arg(long)]
     pub(crate) attempt: Option<u32>,
+    /// Print only this stream.
+    #[arg(long, value_parser = ["stdout", "stderr"])]
     pub(crate) stream: Option<String>,
 }
 

@@ -35,15 +35,8 @@ const NAMED: usize = 5;
 
 #[derive(clap::Args)]
 pub(crate) struct RunsArgs {
-    /// Show only runs of this workflow.
-    #[arg(long)]
-    workflow: Option<String>,
-    /// Show only runs in this state.
-    #[arg(long, value_parser = ["queued", "running", "paused", "succeeded", "failed", "cancelled", "stuck"])]
-    state: Option<String>,
-    /// Show only runs for which this expression is true, like `tags.team == 'ads' && seconds > 3600`.
-    #[arg(long = "where", value_name = "EXPRESSION")]
-    condition: Option<String>,
+    #[command(flatten)]
+    filter: RunFilter,
     /// Maximum number of runs to show.
     #[arg(long, default_value_t = 20)]
     limit: usize,
@@ -52,11 +45,7 @@ pub(crate) struct RunsArgs {
 }
 
 pub(crate) async fn print(client: &Client, args: RunsArgs, json: bool) -> Result<(), Failure> {
-    let filter = RunFilter {
-        workflow: args.workflow,
-        state: args.state,
-        condition: args.condition,
-    };
+    let filter = args.filter;
     if args.ranking.is_wanted() {
         return args.ranking.print(client, &filter, args.limit, json).await;
     }
@@ -172,13 +161,17 @@ pub(crate) async fn history(client: &Client, run: &str) -> Result<Vec<EventView>
     }
 }
 
-/// Which runs to list.
-#[derive(Debug, Default)]
+/// Which runs to list. Code can give several states, separated by commas.
+#[derive(clap::Args, Debug, Default)]
 pub(crate) struct RunFilter {
+    /// Show only runs of this workflow.
+    #[arg(long)]
     pub(crate) workflow: Option<String>,
-    /// One or more states, separated by commas.
+    /// Show only runs in this state.
+    #[arg(long, value_parser = ["queued", "running", "paused", "succeeded", "failed", "cancelled", "stuck"])]
     pub(crate) state: Option<String>,
-    /// A CEL expression.
+    /// Show only runs for which this expression is true, like `tags.team == 'ads' && seconds > 3600`.
+    #[arg(long = "where", value_name = "EXPRESSION")]
     pub(crate) condition: Option<String>,
 }
 

@@ -103,12 +103,7 @@ pub(crate) async fn run(
 
 /// Prints the log until the run ends, and then its result. Only the log goes to the standard output.
 async fn follow(client: &Client, id: &str) -> Result<(), Failure> {
-    let all = LogFilter {
-        step: None,
-        iteration: None,
-        attempt: None,
-        stream: None,
-    };
+    let all = LogFilter::default();
     let mut shown = Vec::new();
     let mut log = Box::pin(logs::follow(client, id, &all));
     tokio::select! {

@@ -78,9 +78,7 @@ pub(crate) async fn run(client: &Client, args: StepArgs, json: bool) -> Result<(
         eprintln!("run {id}; if the step does not start: mesonctl explain {id}");
         let filter = LogFilter {
             step: Some(step.clone()),
-            iteration: None,
-            attempt: None,
-            stream: None,
+            ..LogFilter::default()
         };
         logs::follow(client, id, &filter).await?;
         client.get(&run_path(id)?, &[]).await?
