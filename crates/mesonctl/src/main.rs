@@ -80,22 +80,16 @@ enum Command {
     /// List registered workflows.
     Workflows,
     /// Show, compare and delete registered workflows.
-    Workflow {
-        #[command(subcommand)]
-        command: registry::WorkflowCommand,
-    },
+    #[command(subcommand)]
+    Workflow(registry::WorkflowCommand),
     /// Show and pause the schedules of workflows.
-    Schedule {
-        #[command(subcommand)]
-        command: registry::ScheduleCommand,
-    },
+    #[command(subcommand)]
+    Schedule(registry::ScheduleCommand),
     /// Start runs for times of a workflow's schedule in the past. Times that have a run get no second one.
     Backfill(registry::BackfillArgs),
     /// Show and set concurrency limits: how many slots steps can take with `limits = {"NAME": 1}`.
-    Limit {
-        #[command(subcommand)]
-        command: limits::LimitCommand,
-    },
+    #[command(subcommand)]
+    Limit(limits::LimitCommand),
     /// List runs, newest first.
     Runs(runs::RunsArgs),
     /// Show the state of a run and of its steps.
@@ -124,10 +118,7 @@ enum Command {
     /// Pause a run: running steps continue, and no others start.
     Pause(pause::PauseArgs),
     /// End the pause of a run.
-    Resume {
-        #[command(flatten)]
-        target: pause::PauseTarget,
-    },
+    Resume(pause::PauseTarget),
     /// Skip a step that is not running. A failed run then continues after the step with `retry`.
     Skip(pause::SkipArgs),
     /// Retry finished runs: the steps that did not succeed, or everything from a step on. Also resumes stuck
@@ -144,10 +135,7 @@ enum Command {
     /// Approve a step that waits for a decision.
     Approve(gates::ApproveArgs),
     /// Reject a step that waits for a decision. The step fails.
-    Reject {
-        #[command(flatten)]
-        step: gates::Decided,
-    },
+    Reject(gates::Decided),
     /// List, show and download artifacts.
     Artifacts {
         #[command(subcommand)]
@@ -172,42 +160,28 @@ enum Command {
     /// was broken, 2 the test could not be done, 3 `--scenario all` has skipped a scenario.
     Chaos(Box<chaos::ChaosArgs>),
     /// Show and manage coordinators and shards.
-    Cluster {
-        #[command(subcommand)]
-        command: cluster::ClusterCommand,
-    },
+    #[command(subcommand)]
+    Cluster(cluster::ClusterCommand),
     /// Start and stop a coordinator on this machine. `run` and `step` start it if no cluster is configured.
-    Local {
-        #[command(subcommand)]
-        command: local::LocalCommand,
-    },
+    #[command(subcommand)]
+    Local(local::LocalCommand),
     /// Sign on with OpenID Connect (SSO), and save the token in the context.
     Login(login::Login),
     /// Save the addresses of clusters, and switch between them.
-    Context {
-        #[command(subcommand)]
-        command: contexts::ContextCommand,
-    },
+    #[command(subcommand)]
+    Context(contexts::ContextCommand),
     /// Create and inspect the certificates of coordinators. Needs no running cluster.
-    Certs {
-        #[command(subcommand)]
-        command: certs::CertsCommand,
-    },
+    #[command(subcommand)]
+    Certs(certs::CertsCommand),
     /// Separate owners from each other: make them private or closed, and share their artifacts.
-    Owner {
-        #[command(subcommand)]
-        command: owners::OwnerCommand,
-    },
+    #[command(subcommand)]
+    Owner(owners::OwnerCommand),
     /// Create, list and revoke access tokens.
-    Token {
-        #[command(subcommand)]
-        command: tokens::TokenCommand,
-    },
+    #[command(subcommand)]
+    Token(tokens::TokenCommand),
     /// Set, list and remove secrets: values that steps get as environment variables.
-    Secret {
-        #[command(subcommand)]
-        command: secrets::SecretCommand,
-    },
+    #[command(subcommand)]
+    Secret(secrets::SecretCommand),
     /// Print a completion script for your shell.
     Completions {
         /// Shell.
@@ -295,10 +269,10 @@ async fn run(mut cli: Cli) -> Result<(), Failure> {
         }
         Command::Deploy(args) => registry::deploy(&client()?, &args.file, args.note, json).await,
         Command::Workflows => registry::list(&client()?, json).await,
-        Command::Workflow { command } => registry::run(command, &client()?, json).await,
-        Command::Schedule { command } => registry::schedule(command, &client()?, json).await,
+        Command::Workflow(command) => registry::run(command, &client()?, json).await,
+        Command::Schedule(command) => registry::schedule(command, &client()?, json).await,
         Command::Backfill(backfill) => registry::backfill(&client()?, backfill, json).await,
-        Command::Limit { command } => limits::run(command, &client()?, json).await,
+        Command::Limit(command) => limits::run(command, &client()?, json).await,
         Command::Runs(args) => runs::print(&client()?, args, json).await,
         Command::Status(args) => {
             let client = client()?;
@@ -327,7 +301,7 @@ async fn run(mut cli: Cli) -> Result<(), Failure> {
         }
         Command::Cancel(args) => runs::cancel(&client()?, args, json).await,
         Command::Pause(args) => pause::pause(&client()?, args.target, args.note, json).await,
-        Command::Resume { target } => pause::resume(&client()?, target, json).await,
+        Command::Resume(target) => pause::resume(&client()?, target, json).await,
         Command::Skip(args) => {
             pause::skip(&client()?, &args.run, &args.step, args.iteration, json).await
         }
@@ -345,7 +319,7 @@ async fn run(mut cli: Cli) -> Result<(), Failure> {
             let request = args.step.request(Verdict::Approve, args.choice);
             gates::decide(&client()?, args.step, request, json).await
         }
-        Command::Reject { step } => {
+        Command::Reject(step) => {
             let request = step.request(Verdict::Reject, None);
             gates::decide(&client()?, step, request, json).await
         }
@@ -357,14 +331,14 @@ async fn run(mut cli: Cli) -> Result<(), Failure> {
         }
         Command::Backup(args) => backup::run(&client()?, &args.dir, args.partial, json).await,
         Command::Chaos(_) => unreachable!("`main` runs it"),
-        Command::Cluster { command } => cluster::run(command, &client()?, json).await,
-        Command::Token { command } => tokens::run(command, client, json).await,
+        Command::Cluster(command) => cluster::run(command, &client()?, json).await,
+        Command::Token(command) => tokens::run(command, client, json).await,
         Command::Login(login) => login::run(login, &cli.connection, &contexts, timeout, json).await,
-        Command::Owner { command } => owners::run(command, &client()?, json).await,
-        Command::Secret { command } => secrets::run(command, &client()?, json).await,
-        Command::Local { command } => local::run(command, timeout).await,
-        Command::Context { command } => contexts::run(command, &contexts, target, json),
-        Command::Certs { command } => certs::run(command, json),
+        Command::Owner(command) => owners::run(command, &client()?, json).await,
+        Command::Secret(command) => secrets::run(command, &client()?, json).await,
+        Command::Local(command) => local::run(command, timeout).await,
+        Command::Context(command) => contexts::run(command, &contexts, target, json),
+        Command::Certs(command) => certs::run(command, json),
         Command::Completions { shell } => {
             let mut stdout = std::io::stdout();
             clap_complete::generate(shell, &mut Cli::command(), "mesonctl", &mut stdout);
@@ -387,20 +361,18 @@ fn named_run(command: &mut Command) -> Option<&mut String> {
         Command::Retry(args) => args.run.as_mut(),
         Command::Delete(args) => args.run.as_mut(),
         Command::Pause(args) => args.target.run.as_mut(),
-        Command::Resume { target } => target.run.as_mut(),
+        Command::Resume(target) => target.run.as_mut(),
         Command::Fetch(args) => Some(&mut args.run),
         Command::Stacks(args) => Some(&mut args.run),
         Command::Checkpoint(args) => Some(&mut args.run),
         Command::Approve(args) => Some(&mut args.step.run),
-        Command::Reject { step } => Some(&mut step.run),
+        Command::Reject(step) => Some(&mut step.run),
         _ => None,
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory;
-
     use super::*;
 
     #[test]
@@ -410,10 +382,7 @@ mod tests {
 
     #[test]
     fn cli_reference_matches_mesonctl() {
-        reference::check(
-            "cli.md",
-            "mesonctl",
-            &command_reference::describe(Cli::command()),
-        );
+        let text = command_reference::describe(Cli::command());
+        reference::check("cli.md", "mesonctl", &text);
     }
 }
