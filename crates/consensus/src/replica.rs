@@ -107,6 +107,7 @@ impl Host {
         };
         let compaction = Compaction {
             raft: raft.clone(),
+            progress: Arc::clone(&progress),
             log: log.info(),
             appended: log.durable(),
             snapshots: snapshots.clone(),

@@ -418,10 +418,13 @@ impl RaftNetworkV2<Types> for Peer {
                 }
             }
         };
-        tokio::select! {
+        let node = self.target.get();
+        self.progress.set_snapshot(node, snapshot.meta.last_log_id);
+        let sent = tokio::select! {
             closed = cancel => Err(StreamingError::Closed(closed)),
             sent = send => sent,
-        }
+        };
+        sent.inspect_err(|_| self.progress.set_snapshot(node, None))
     }
 }
 

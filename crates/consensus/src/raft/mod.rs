@@ -195,9 +195,9 @@ fn config(
         heartbeat_interval: heartbeat,
         election_timeout_min: shortest,
         election_timeout_max: longest,
-        // `compaction` requests snapshots, because it knows the sizes of log and state.
+        // `compaction` requests snapshots and purges, because it knows the sizes of log and state.
         snapshot_policy: openraft::SnapshotPolicy::Never,
-        max_in_snapshot_log_to_keep: options.snapshots.keep_entries,
+        max_in_snapshot_log_to_keep: u64::MAX,
         install_snapshot_timeout: millis(SNAPSHOT_PART_TIMEOUT),
         enable_elect: may_campaign,
         enable_pre_vote: Some(true),

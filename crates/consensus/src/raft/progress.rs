@@ -10,9 +10,12 @@
 //! A new leader does not know what a replica has acknowledged to the old one. So a copy that is restored during a
 //! change of the leader is not noticed.
 
-use std::sync::{
-    OnceLock,
-    atomic::{AtomicU64, Ordering},
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Mutex, OnceLock,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
 use openraft::{
@@ -21,7 +24,10 @@ use openraft::{
 };
 
 use super::ShardRaft;
-use crate::raft_types::{LogId, Types};
+use crate::{
+    raft_types::{LogId, Types},
+    store::lock,
+};
 
 type Metrics = openraft::alias::WatchReceiverOf<Types, openraft::metrics::RaftDataMetrics<Types>>;
 
@@ -31,6 +37,8 @@ pub(crate) struct ReplicaProgress {
     metrics: OnceLock<Metrics>,
     /// How many parts of snapshots the other replicas have received.
     snapshot_parts: AtomicU64,
+    /// The last entry of the snapshot that each replica is receiving.
+    snapshots: Mutex<BTreeMap<u64, Option<LogId>>>,
 }
 
 impl ReplicaProgress {
@@ -41,6 +49,22 @@ impl ReplicaProgress {
 
     pub(super) fn count_snapshot_part(&self) {
         self.snapshot_parts.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Notes the last entry of the snapshot that a replica receives. `None`: the transfer has failed.
+    pub(super) fn set_snapshot(&self, node: u64, last: Option<LogId>) {
+        lock(&self.snapshots).insert(node, last);
+    }
+
+    /// Returns whether this node leads, and waits for a replica to acknowledge a snapshot.
+    pub(crate) fn sends_snapshot(&self) -> bool {
+        let acknowledged = |node: &u64| {
+            let metrics = self.metrics.get()?.borrow_watched();
+            metrics.replication.as_ref()?.get(node).copied()
+        };
+        let mut snapshots = lock(&self.snapshots);
+        snapshots.retain(|node, last| acknowledged(node).is_some_and(|it| it < *last));
+        !snapshots.is_empty()
     }
 
     /// Returns a value that changes while a replica receives data.

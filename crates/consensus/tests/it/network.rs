@@ -104,6 +104,7 @@ impl Network for NodeNetwork {
     ) -> BoxFuture<'_, Result<Bytes, NetworkError>> {
         Box::pin(async move {
             if request.urgency == Urgency::Snapshot {
+                self.network.reach(self.node, target)?;
                 tokio::time::sleep(SNAPSHOT_DELAY).await;
             }
             let answer = self.network.reach(self.node, target)?.handle(request).await;

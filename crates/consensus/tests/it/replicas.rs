@@ -244,7 +244,7 @@ async fn leader_without_a_majority_shuts_down_during_a_write() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_is_behind_the_log_gets_a_snapshot() {
+async fn a_node_that_is_behind_a_busy_log_gets_one_snapshot() {
     let dir = TempDir::new().unwrap();
     let snapshots = SnapshotPolicy {
         every_entries: 20,
@@ -271,24 +271,28 @@ async fn a_node_that_is_behind_the_log_gets_a_snapshot() {
     })
     .await
     .expect("the log is purged");
+    let sent = || first.status().traffic.sent(MessageKind::Snapshot).bytes;
+    let before = sent();
     network.cut_off.lock().unwrap().clear();
     let late = &nodes[&behind].shards()[0];
     tokio::time::timeout(DEADLINE, async {
-        loop {
-            let view = late.read(Consistency::Stale).await.unwrap();
-            if view.scan_live(b"key-", None, 1_000).unwrap().len() == 100 {
-                break;
+        while nodes[&behind].status().io.snapshots_installed == 0 {
+            if sent() > before {
+                propose(shard, term, "set busy 1").await;
             }
-            drop(view);
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     })
     .await
-    .expect("the node catches up");
+    .expect("a snapshot arrives");
+    caught_up(&nodes[&behind], &first).await;
+    let view = late.read(Consistency::Stale).await.unwrap();
+    assert_eq!(view.scan_live(b"key-", None, 1_000).unwrap().len(), 100);
+    drop(view);
     let status = nodes[&behind].status();
-    assert!(status.io.snapshots_installed > 0);
+    assert_eq!(status.io.snapshots_installed, 1);
     let received = status.traffic.received(MessageKind::Snapshot).bytes;
-    let sent = first.status().traffic.sent(MessageKind::Snapshot).bytes;
+    let sent = sent();
     assert!(
         received > 1_000_000 && sent >= received,
         "{sent}, {received}"
