@@ -8,6 +8,7 @@ use serde_json::Value;
 use crate::api::client::Client;
 use crate::api::paths::segment;
 use crate::api::whose;
+use crate::commands::data::artifacts::escape;
 use crate::failure::Failure;
 use crate::output::show;
 
@@ -16,13 +17,7 @@ pub(crate) enum AliasCommand {
     /// List all aliases with their versions. This is the default.
     List,
     /// Show the versions that an alias has named, the present one first.
-    History {
-        /// The name of the artifact, `@`, and a name.
-        alias: String,
-        /// Owner of the alias, if it is not the only or the first one of your token.
-        #[arg(long)]
-        owner: Option<Owner>,
-    },
+    History(NamedAlias),
     /// Let an alias name a version. This starts the workflows with its trigger.
     Set {
         /// The name of the artifact, `@`, and a name.
@@ -34,21 +29,18 @@ pub(crate) enum AliasCommand {
         owner: Option<Owner>,
     },
     /// Let an alias name its previous version again.
-    Back {
-        /// The name of the artifact, `@`, and a name.
-        alias: String,
-        /// Owner of the alias, if it is not the only or the first one of your token.
-        #[arg(long)]
-        owner: Option<Owner>,
-    },
+    Back(NamedAlias),
     /// Delete an alias with its history. Retention can then delete its versions.
-    Delete {
-        /// The name of the artifact, `@`, and a name.
-        alias: String,
-        /// Owner of the alias, if it is not the only or the first one of your token.
-        #[arg(long)]
-        owner: Option<Owner>,
-    },
+    Delete(NamedAlias),
+}
+
+#[derive(clap::Args)]
+pub(crate) struct NamedAlias {
+    /// The name of the artifact, `@`, and a name.
+    alias: String,
+    /// Owner of the alias, if it is not the only or the first one of your token.
+    #[arg(long)]
+    owner: Option<Owner>,
 }
 
 /// Runs `command`, by default `list`.
@@ -59,13 +51,13 @@ pub(crate) async fn run(
 ) -> Result<(), Failure> {
     match command.unwrap_or(AliasCommand::List) {
         AliasCommand::List => show::print(json, &all(client).await?, |all| list(all)),
-        AliasCommand::History { alias, owner } => {
+        AliasCommand::History(NamedAlias { alias, owner }) => {
             show::print(json, &find(client, &alias, owner).await?, history)
         }
         AliasCommand::Set { alias, id, owner } => {
             set(client, &alias, SetAlias { id, owner }, "", json).await
         }
-        AliasCommand::Back { alias, owner } => {
+        AliasCommand::Back(NamedAlias { alias, owner }) => {
             let found = find_to_change(client, &alias, owner).await?;
             let previous = found.history.into_iter().nth(1);
             let previous = previous
@@ -80,13 +72,9 @@ pub(crate) async fn run(
             )
             .await
         }
-        AliasCommand::Delete { alias, owner } => {
+        AliasCommand::Delete(NamedAlias { alias, owner }) => {
             let owner = find_to_change(client, &alias, owner).await?.owner;
-            let path = format!(
-                "{}?owner={}",
-                path(&alias)?,
-                crate::commands::data::artifacts::escape(&owner)
-            );
+            let path = format!("{}?owner={}", path(&alias)?, escape(&owner));
             let answer: Value = client.delete(&path).await?;
             show::print(json, &answer, |_| format!("{alias} is deleted"))
         }
