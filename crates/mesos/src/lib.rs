@@ -15,7 +15,6 @@
 //! * [`recordio`]: the framing of event streams.
 //! * [`duration`], [`secret`]: durations as Mesos writes them; passwords that are never printed.
 
-mod backoff;
 pub mod client;
 pub mod duration;
 pub mod encoding;

@@ -20,7 +20,6 @@ mod masters;
 pub mod scheduler;
 mod stream;
 
-pub use crate::backoff::Backoff;
 pub use connection::{HttpClientError, Tls, http_client};
 pub use masters::{MasterFinder, Masters, MastersError, leader_changed};
 pub use stream::StreamError;

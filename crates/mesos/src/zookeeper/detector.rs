@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use meson_backoff::Backoff;
 use tokio::sync::watch;
 
 use super::election::{Leader, leader};
 use super::session::{Session, ZkError};
 use super::url::ZkUrl;
-use crate::backoff::Backoff;
 
 /// The session timeout of Mesos (`--zk_session_timeout`).
 const SESSION: Duration = Duration::from_secs(10);

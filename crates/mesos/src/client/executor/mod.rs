@@ -10,6 +10,7 @@ mod environment;
 use std::sync::Arc;
 use std::time::Duration;
 
+use meson_backoff::Backoff;
 use reqwest::{StatusCode, Url};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -19,7 +20,6 @@ use super::connection::{
     HttpClientError, Tls, chain, http_client, post, text_of, trusting_http_client,
 };
 use super::stream::{Events, StreamError};
-use crate::backoff::Backoff;
 use crate::encoding::Encoding;
 use crate::executor::{Call, Envelope, Event, Subscribe, Subscribed, Update};
 use crate::recordio::DEFAULT_MAX_RECORD_BYTES;

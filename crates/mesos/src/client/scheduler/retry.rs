@@ -4,10 +4,10 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use meson_backoff::Backoff;
 use tokio::time::Instant;
 
 use super::SchedulerOptions;
-use crate::client::Backoff;
 
 /// The state that a client keeps from one subscription to the next.
 #[derive(Debug)]

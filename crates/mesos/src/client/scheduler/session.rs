@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use futures::Stream;
+use meson_backoff::Backoff;
 use reqwest::{Response, StatusCode, Url};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use super::error::CallError;
 use super::{Client, STREAM_ID};
-use crate::client::Backoff;
 use crate::client::connection::{chain, retry_after, text_of};
 use crate::client::masters::leader_changed;
 use crate::client::stream::{Events, StreamError};
