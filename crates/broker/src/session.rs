@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use futures::StreamExt;
+use meson_backoff::Backoff;
 use tokio::sync::mpsc;
 use tracing::Instrument;
 
@@ -41,13 +42,13 @@ pub(crate) async fn keep_session_open(
     let pool = context.pool.clone();
     // Whether the stored id is invalid and has to be replaced.
     let mut replace = false;
-    let mut failures: u32 = 0;
+    let mut backoff = Backoff::new(PAUSE * 2, LONG_PAUSE);
     let mut last_error = String::new();
     loop {
         let (pause, reason) = match run_session(&context, &*manager, &broker, &mut replace).await {
             Ok(end) => {
                 last_error.clear();
-                failures = 0;
+                backoff.reset();
                 let reason = end.to_string();
                 let pause = match end {
                     SessionEnd::Replaced => {
@@ -75,9 +76,7 @@ pub(crate) async fn keep_session_open(
                 }
                 last_error.clone_from(&reason);
                 // The first attempts of a new leader may come a moment too early.
-                failures += 1;
-                let pause = (PAUSE * (1 << failures.min(6))).min(LONG_PAUSE);
-                (pause, reason)
+                (backoff.next_delay(), reason)
             }
         };
         if broker.send(SessionMessage::Ended(reason)).await.is_err() {

@@ -13,6 +13,7 @@ use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams};
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::core::Status;
 use kube::{Api, Client, Config, Error};
+use meson_backoff::Backoff;
 use meson_broker::manager::SessionError;
 use meson_core::ids::TaskId;
 use serde_json::json;
@@ -355,7 +356,7 @@ async fn patiently<T, F: Future<Output = Result<T, Error>>>(
     mut request: impl FnMut() -> F,
 ) -> Result<T, Error> {
     let end = Instant::now() + TRY_FOR;
-    let mut pause = PAUSE;
+    let mut backoff = Backoff::new(PAUSE, LONGEST_PAUSE);
     loop {
         let error = match once(request()).await {
             Ok(answer) => return Ok(answer),
@@ -369,13 +370,12 @@ async fn patiently<T, F: Future<Output = Result<T, Error>>>(
                 .map_or(0, |it| it.retry_after_seconds),
             _ => 0,
         };
-        let wait = pause.max(Duration::from_secs(asked.into()));
+        let wait = backoff.next_delay().max(Duration::from_secs(asked.into()));
         if Instant::now() + wait > end {
             return Err(error);
         }
         tracing::debug!(error = message(&error), "repeating a request to Kubernetes");
         sleep(wait.mul_f64(0.75 + rand::random::<f64>() / 2.0)).await;
-        pause = (pause * 2).min(LONGEST_PAUSE);
     }
 }
 

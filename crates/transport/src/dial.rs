@@ -7,13 +7,12 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::future::{Either, select};
 use futures::stream::FuturesUnordered;
+use meson_backoff::Backoff;
 use meson_certs::{PeerId, dns_name};
 use quinn::ConnectionError;
-use rand::rngs::StdRng;
-use rand::{RngExt, SeedableRng};
+use rand::RngExt;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::options::MeshTiming;
 use crate::peer::{OpenConnection, Peer, PeerConnection};
 use crate::shared::{Shared, State};
 use crate::tls;
@@ -46,7 +45,8 @@ async fn keep_connected(shared: Arc<Shared>, peer: Arc<Peer>, kind: ConnectionKi
     let slot = peer.connection(kind);
     let removed = peer.removed.clone();
     let keep = async {
-        let mut backoff = Backoff::new(&shared.timing, seed);
+        let mut backoff =
+            Backoff::with_jitter(shared.timing.backoff_min, shared.timing.backoff_max, seed);
         loop {
             if kind == ConnectionKind::Bulk {
                 slot.needed.notified().await;
@@ -237,58 +237,7 @@ async fn resolve(host: &str, local: SocketAddr) -> Result<SocketAddr, String> {
 /// Waits for the back-off time, or until the peer connects to this node.
 async fn wait_before_retry(slot: &PeerConnection, backoff: &mut Backoff) {
     tokio::select! {
-        () = sleep(backoff.next()) => {}
+        () = sleep(backoff.next_delay()) => {}
         () = slot.retry_now.notified() => backoff.reset(),
-    }
-}
-
-/// Exponential back-off, with jitter so that nodes do not dial at the same moments.
-struct Backoff {
-    min: Duration,
-    max: Duration,
-    current: Duration,
-    random: StdRng,
-}
-
-impl Backoff {
-    fn new(timing: &MeshTiming, seed: u64) -> Self {
-        Self {
-            min: timing.backoff_min,
-            max: timing.backoff_max,
-            current: timing.backoff_min,
-            random: StdRng::seed_from_u64(seed),
-        }
-    }
-
-    fn next(&mut self) -> Duration {
-        let wait = self.current.mul_f64(self.random.random_range(0.5..=1.0));
-        self.current = self.current.saturating_mul(2).min(self.max);
-        wait
-    }
-
-    fn reset(&mut self) {
-        self.current = self.min;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn backoff_doubles_up_to_the_maximum_until_reset() {
-        let timing = MeshTiming::default();
-        let mut backoff = Backoff::new(&timing, 7);
-        let mut expected = timing.backoff_min;
-        for _ in 0..20 {
-            let wait = backoff.next();
-            assert!(
-                wait <= expected && wait >= expected / 2,
-                "{wait:?} of {expected:?}"
-            );
-            expected = (expected * 2).min(timing.backoff_max);
-        }
-        backoff.reset();
-        assert!(backoff.next() <= timing.backoff_min);
     }
 }

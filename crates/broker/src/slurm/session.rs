@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::BoxStream;
+use meson_backoff::Backoff;
 use meson_core::clock::SharedClock;
 use meson_core::ids::TaskId;
 use meson_core::units::Timestamp;
@@ -69,7 +70,7 @@ pub(super) struct Driver {
     polling: bool,
     polled_at: Instant,
     next_poll: Instant,
-    poll_pause: Duration,
+    poll_pause: Backoff,
     next_nodes: Instant,
     /// Whether requests wait in the broker.
     has_demand: bool,
@@ -136,7 +137,7 @@ impl Driver {
             polling: false,
             polled_at: now,
             next_poll: now,
-            poll_pause: pool.poll,
+            poll_pause: Backoff::new(pool.poll, pool.poll * POLL_LATER),
             next_nodes: now,
             has_demand: false,
             reading: false,
@@ -204,7 +205,7 @@ impl Driver {
 
     /// Asks Slurm earlier than usual, because something has changed.
     fn poll_sooner(&mut self) {
-        self.poll_pause = self.context.pool.poll;
+        self.poll_pause.reset();
         let sooner = self.polled_at + self.context.pool.poll / POLL_SOONER;
         self.next_poll = self.next_poll.min(sooner.max(Instant::now()));
     }
@@ -237,8 +238,7 @@ impl Driver {
         self.polling = true;
         self.polled_at = now;
         let (slurm, pool) = (self.context.slurm.clone(), Arc::clone(&self.context.pool));
-        self.next_poll = now + self.poll_pause;
-        self.poll_pause = (self.poll_pause * 2).min(pool.poll * POLL_LATER);
+        self.next_poll = now + self.poll_pause.next_delay();
         let jobs = !self.attempts.is_empty();
         let nodes = self.next_nodes <= now && (self.has_demand || self.attempts.any_waits());
         if nodes {

@@ -11,11 +11,12 @@ use std::{
     time::Duration,
 };
 
+use meson_backoff::Backoff;
 use tokio::time::Instant;
 
 use crate::ids::NodeId;
 
-/// The longest pause, before [`Backoff::spread`] is added.
+/// The longest pause, before [`Pacer::spread`] is added.
 const LONGEST: Duration = Duration::from_secs(4);
 /// A candidate pauses when this many rounds of requests were late. Each further one doubles the pause.
 const FIRST_PAUSE: u32 = 2;
@@ -88,7 +89,7 @@ pub(super) struct Election {
 }
 
 /// Decides when one replica may start elections.
-pub(super) struct Backoff {
+pub(super) struct Pacer {
     /// Time between two calls of [`look`](Self::look).
     interval: Duration,
     /// Lengthens each pause by up to its own length, in 256ths, so that replicas do not start together.
@@ -99,7 +100,7 @@ pub(super) struct Backoff {
     pause: Duration,
 }
 
-impl Backoff {
+impl Pacer {
     pub(super) fn new(interval: Duration, node: NodeId, shard: usize) -> Self {
         let mixed = node.get().wrapping_mul(97).wrapping_add(shard as u64 * 157);
         Self {
@@ -139,7 +140,7 @@ impl Backoff {
         self.surplus = self.surplus.min(MOST_ROUNDS * round);
         let rounds = self.surplus / round;
         if late > 0 && rounds >= FIRST_PAUSE {
-            let pause = (self.interval * (1 << rounds)).min(LONGEST);
+            let pause = Backoff::new(self.interval, LONGEST).delay_after(rounds);
             self.pause = pause + pause * u32::from(self.spread) / 256;
         }
         self.pause.is_zero()
@@ -157,13 +158,13 @@ mod tests {
     };
 
     /// Returns the number of campaigns in a minute, if each gets these results.
-    fn campaigns(backoff: &mut Backoff, answered: u32, late: &[u64], silent: &[u64]) -> usize {
+    fn campaigns(pacer: &mut Pacer, answered: u32, late: &[u64], silent: &[u64]) -> usize {
         let silent = silent.iter().copied().map(NodeId::new).collect();
         let mut may = true;
         let looks = std::iter::repeat_with(|| {
             let late = late.iter().copied().map(NodeId::new).collect();
             let results = Some(Results { answered, late }).filter(|_| may);
-            let next = backoff.look(&results.unwrap_or_default(), &silent, NO_LEADER);
+            let next = pacer.look(&results.unwrap_or_default(), &silent, NO_LEADER);
             std::mem::replace(&mut may, next)
         });
         looks.take(600).filter(|it| *it).count()
@@ -171,7 +172,7 @@ mod tests {
 
     #[test]
     fn only_a_slow_majority_makes_a_candidate_pause() {
-        let new = || Backoff::new(LOOK, NodeId::new(1), 0);
+        let new = || Pacer::new(LOOK, NodeId::new(1), 0);
         assert!((10..20).contains(&campaigns(&mut new(), 0, &[2, 3, 4, 5], &[])));
         assert!(campaigns(&mut new(), 1, &[3, 4, 5], &[]) < 30);
         assert_eq!(campaigns(&mut new(), 2, &[4, 5], &[]), 600);
@@ -180,13 +181,13 @@ mod tests {
 
     #[test]
     fn new_leader_ends_the_pause() {
-        let mut backoff = Backoff::new(LOOK, NodeId::new(1), 0);
-        campaigns(&mut backoff, 0, &[2, 3, 4, 5], &[]);
+        let mut pacer = Pacer::new(LOOK, NodeId::new(1), 0);
+        campaigns(&mut pacer, 0, &[2, 3, 4, 5], &[]);
         let led = Election {
             leader: Some((2, 7)),
             ..NO_LEADER
         };
-        assert!(backoff.look(&Results::default(), &BTreeSet::new(), led));
-        assert_eq!((backoff.surplus, backoff.pause), (0, Duration::ZERO));
+        assert!(pacer.look(&Results::default(), &BTreeSet::new(), led));
+        assert_eq!((pacer.surplus, pacer.pause), (0, Duration::ZERO));
     }
 }

@@ -39,7 +39,7 @@ use tokio::{
 
 use super::{
     ReadBarrierError, ShardRaft,
-    campaign::{Backoff, Election},
+    campaign::{Election, Pacer},
     client::Peers,
     is_leader,
     membership::members,
@@ -246,7 +246,7 @@ impl Rest {
         self.others().iter().all(|node| !silent.contains(node))
     }
 
-    fn pace_elections(&self, backoff: &mut Backoff, silent: &BTreeSet<NodeId>) {
+    fn pace_elections(&self, pacer: &mut Pacer, silent: &BTreeSet<NodeId>) {
         let election = {
             let server = self.raft.server_metrics();
             let server = server.borrow_watched();
@@ -256,7 +256,7 @@ impl Rest {
                 leader: server.current_leader.map(|it| (it, term_of(&server))),
             }
         };
-        let may = backoff.look(&self.peers.ballots.take(), silent, election);
+        let may = pacer.look(&self.peers.ballots.take(), silent, election);
         let last = self.raft.data_metrics().borrow_watched().last_log;
         self.raft.runtime_config().elect(may && last >= self.erased);
     }
@@ -310,7 +310,7 @@ pub(crate) async fn keep(
     let mut looks = interval(pause);
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut last_entries = vec![None; shards().len()];
-    let mut backoffs = Vec::from_iter((0..shards().len()).map(|it| Backoff::new(pause, node, it)));
+    let mut pacers = Vec::from_iter((0..shards().len()).map(|it| Pacer::new(pause, node, it)));
     let mut distances = BTreeMap::new();
     let mut processes = BTreeMap::new();
     let mut invitations = JoinSet::new();
@@ -340,9 +340,9 @@ pub(crate) async fn keep(
             .into_iter()
             .map(|node| (node, network.received(node)));
         let silent = nodes.look(received);
-        for (shard, backoff) in shards.iter().zip(&mut backoffs) {
+        for (shard, pacer) in shards.iter().zip(&mut pacers) {
             shard.observe(&silent);
-            shard.pace_elections(backoff, &silent);
+            shard.pace_elections(pacer, &silent);
         }
         while invitations.try_join_next().is_some() {}
         if look % looks_in(QUIET) != 0 {

@@ -22,7 +22,7 @@ impl Retry {
     /// Creates a retry without a time limit. `longest` is the longest pause between two tries.
     pub fn new(longest: Duration) -> Self {
         Self {
-            backoff: Backoff::new(FIRST_PAUSE, longest, *SEED),
+            backoff: Backoff::with_jitter(FIRST_PAUSE, longest, *SEED),
             give_up_at: None,
         }
     }

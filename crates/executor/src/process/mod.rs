@@ -27,6 +27,7 @@ use cgroup::StepCgroup;
 use children::{ChildProcesses, exit_status};
 use forked::EndPipe;
 use memory::MemoryLimit;
+use meson_backoff::Backoff;
 use meson_protocol::task::Usage;
 use meson_protocol::token::Secret;
 use nix::sys::signal::{Signal, kill, killpg};
@@ -329,14 +330,13 @@ impl Supervised for StepProcess {
             // A stopped process runs its handler only when it continues.
             let _ = kill(Pid::from_raw(stat.pid), Signal::SIGCONT);
         }
-        let mut pause = Duration::from_millis(5);
+        let mut backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(100));
         while !self.members().await.is_empty() && Instant::now() < deadline {
             tokio::select! {
-                () = sleep(pause.min(deadline - Instant::now())) => {}
+                () = sleep(backoff.next_delay().min(deadline - Instant::now())) => {}
                 _ = self.child_ended.recv() => {}
                 grace = stop.requested() => deadline = deadline.min(Instant::now() + grace),
             }
-            pause = (pause * 2).min(Duration::from_millis(100));
         }
         self.kill_all().await;
     }

@@ -65,7 +65,7 @@ impl Detector {
 }
 
 async fn follow(url: ZkUrl, seed: u64, detection: watch::Sender<Detection>) {
-    let mut backoff = Backoff::new(FIRST_BACKOFF, MAX_BACKOFF, seed);
+    let mut backoff = Backoff::with_jitter(FIRST_BACKOFF, MAX_BACKOFF, seed);
     let mut first = seed;
     let mut last = String::new();
     loop {
@@ -76,7 +76,7 @@ async fn follow(url: ZkUrl, seed: u64, detection: watch::Sender<Detection>) {
         };
         first = first.wrapping_add(1);
         if connected {
-            backoff = Backoff::new(FIRST_BACKOFF, MAX_BACKOFF, seed);
+            backoff.reset();
             last.clear();
         }
         let error = error.to_string();

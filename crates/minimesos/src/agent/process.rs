@@ -17,6 +17,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use meson_backoff::Backoff;
 use nix::sys::signal::{self, Signal};
 use nix::unistd::{Gid, Pid, Uid};
 use tokio::io::Interest;
@@ -213,7 +214,7 @@ fn with_descendants(mut found: BTreeSet<i32>, among: &[Stat]) -> BTreeSet<i32> {
 /// that did not end, usually because they are in uninterruptible sleep.
 pub(crate) async fn kill_container(leader: Option<ProcessId>, directory: PathBuf) -> Vec<i32> {
     let deadline = Instant::now() + KILL_DEADLINE;
-    let mut pause = Duration::from_millis(1);
+    let mut backoff = Backoff::new(Duration::from_millis(1), Duration::from_millis(100));
     loop {
         let looked_at = directory.clone();
         let members = tokio::task::spawn_blocking(move || {
@@ -232,8 +233,7 @@ pub(crate) async fn kill_container(leader: Option<ProcessId>, directory: PathBuf
         if Instant::now() >= deadline {
             return members.into_iter().collect();
         }
-        tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(Duration::from_millis(100));
+        tokio::time::sleep(backoff.next_delay()).await;
     }
 }
 

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use futures::StreamExt;
+use meson_backoff::Backoff;
 use meson_mesos::client::{MasterFinder, leader_changed};
 use meson_mesos::recordio::Decoder;
 use meson_mesos::types::AgentId;
@@ -79,7 +80,7 @@ pub(crate) async fn run(
     events: mpsc::Sender<FromMaster>,
 ) {
     let masters = finder.masters().describe();
-    let mut backoff = BACKOFF_MIN;
+    let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
     loop {
         let mut registered = false;
         let error = match connect(&http, &finder, &events, &mut registered).await {
@@ -94,15 +95,14 @@ pub(crate) async fn run(
             }
             error if registered => {
                 warn!(%error, masters, "lost the connection to the master");
-                backoff = BACKOFF_MIN;
+                backoff.reset();
                 if events.send(FromMaster::Disconnected).await.is_err() {
                     return;
                 }
             }
             error => debug!(%error, masters, "cannot register with the master yet"),
         }
-        tokio::time::sleep(backoff).await;
-        backoff = (backoff * 2).min(BACKOFF_MAX);
+        tokio::time::sleep(backoff.next_delay()).await;
     }
 }
 

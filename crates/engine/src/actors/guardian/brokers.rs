@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use actix::prelude::*;
 use meson_actors::BoxError;
+use meson_backoff::Backoff;
 use meson_broker::{BrokerContext, BrokerHost, BrokerLink};
 use meson_consensus::{Shard, Term};
 use meson_core::ids::TaskId;
@@ -20,8 +21,8 @@ use crate::pools::LocalBroker;
 use crate::routing::{Leader, Node, ShardCall, shard_call};
 use crate::runs::attempts::IsWanted;
 
-/// The pause between two attempts to start a broker doubles this many times: from 50 ms to 100 s.
-const PAUSE_DOUBLINGS: u32 = 11;
+/// The pause between two attempts to start a broker grows by this factor: from 50 ms to 100 s.
+const PAUSE_GROWTH: u32 = 2048;
 
 impl Guardian {
     /// Starts the brokers of all pools that belong to this shard. If a change of the groups gives the shard other pools, the
@@ -80,7 +81,8 @@ impl Guardian {
             host: Arc::<Host>::clone(&host),
         };
         if let Err(error) = factory.start(&team.supervisor, context) {
-            let pause = self.node.timing().broker_retry * (1 << failures.min(PAUSE_DOUBLINGS));
+            let first = self.node.timing().broker_retry;
+            let pause = Backoff::new(first, first * PAUSE_GROWTH).delay_after(failures);
             error!(pool = %host.pool, %error, ?pause, "cannot start the pool's broker, trying again");
             ctx.run_later(pause, move |guardian, ctx| {
                 guardian.start_broker(host, failures + 1, ctx);

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use futures::future::try_join_all;
+use meson_backoff::Backoff;
 use meson_core::expression::ArtifactRef;
 use meson_core::ids::Instance;
 use meson_core::owner::Owner;
@@ -257,13 +258,12 @@ async fn retry<T, F>(action: &'static str, call: impl Fn() -> F) -> T
 where
     F: Future<Output = Result<T, EngineError>>,
 {
-    let mut pause = FIRST_RETRY;
+    let mut backoff = Backoff::new(FIRST_RETRY, MAX_RETRY);
     loop {
         match call().await {
             Ok(value) => return value,
             Err(error) => warn!(%error, "cannot {action}, trying again"),
         }
-        tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(MAX_RETRY);
+        tokio::time::sleep(backoff.next_delay()).await;
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use meson_actors::{BoxError, ChildSpec, Restart, Scope};
+use meson_backoff::Backoff;
 use meson_broker::BrokerLink;
 use meson_broker::messages::Signal;
 use meson_consensus::Term;
@@ -507,7 +508,8 @@ impl StepActor {
     /// keeps restarting, it does not receive the requests of all step actors each time.
     pub(super) fn use_broker_later(&mut self, ctx: &mut Context<Self>) {
         cancel(&mut self.broker_timer, ctx);
-        let pause = self.seed.node.timing().broker_retry * (1 << self.broker_losses.min(5));
+        let first = self.seed.node.timing().broker_retry;
+        let pause = Backoff::new(first, first * 32).delay_after(self.broker_losses);
         let timer = ctx.run_later(pause, |actor, ctx| {
             actor.use_broker(ctx);
         });

@@ -191,7 +191,8 @@ impl ExecutorClient {
             .environment
             .subscription_backoff_max
             .min(Duration::from_millis(500));
-        let mut backoff = Backoff::new(FIRST_BACKOFF, limit_between.max(FIRST_BACKOFF), inner.seed);
+        let mut backoff =
+            Backoff::with_jitter(FIRST_BACKOFF, limit_between.max(FIRST_BACKOFF), inner.seed);
         loop {
             let last = match self.try_subscribe(&body).await? {
                 Ok(subscribed) => return Ok(subscribed),

@@ -12,7 +12,6 @@ use super::SchedulerOptions;
 /// The state that a client keeps from one subscription to the next.
 #[derive(Debug)]
 pub(super) struct SubscribeRetry {
-    initial: Backoff,
     /// A subscription of at least this length resets the back-off. Also the wait after a rate
     /// limit.
     max_delay: Duration,
@@ -30,15 +29,15 @@ struct State {
 
 impl SubscribeRetry {
     pub(super) fn new(options: &SchedulerOptions) -> Self {
-        let initial = Backoff::new(options.first_backoff, options.max_backoff, options.seed);
+        let backoff =
+            Backoff::with_jitter(options.first_backoff, options.max_backoff, options.seed);
         Self {
             max_delay: options.max_backoff,
             state: Mutex::new(State {
-                backoff: initial.clone(),
+                backoff,
                 subscribed: None,
                 blocked_until: None,
             }),
-            initial,
         }
     }
 
@@ -52,7 +51,7 @@ impl SubscribeRetry {
         let wait = match state.subscribed.take() {
             Some(since) if now.duration_since(since) < self.max_delay => state.backoff.next_delay(),
             _ => {
-                state.backoff = self.initial.clone();
+                state.backoff.reset();
                 Duration::ZERO
             }
         };

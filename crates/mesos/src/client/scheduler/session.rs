@@ -84,7 +84,8 @@ impl Session {
             Err(source) => return Err(CallError::Encode { call: name, source }),
         };
         let started = Instant::now();
-        let mut backoff = Backoff::new(options.first_backoff, options.max_backoff, options.seed);
+        let mut backoff =
+            Backoff::with_jitter(options.first_backoff, options.max_backoff, options.seed);
         loop {
             let request = inner.client.post(inner.url.clone(), body.clone());
             let request = request
