@@ -65,7 +65,7 @@ impl Cgroup {
     /// Returns the used memory in bytes, without the page cache.
     pub fn resident(&self) -> Option<u64> {
         let key = if self.unified { "anon" } else { "total_rss" };
-        value_of(&super::procfs::read(self.folder.join("memory.stat"))?, key)
+        value_of(&meson_procfs::read(self.folder.join("memory.stat"))?, key)
     }
 
     /// Creates a cgroup for a step, with a limit of `bytes`. Returns `None` if this is not possible here.

@@ -14,6 +14,7 @@ use std::process::Child;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use meson_procfs::Stat;
 use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid, waitpid};
 use nix::unistd::Pid;
@@ -21,7 +22,6 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
 use super::cgroup::Cgroup;
-use super::procfs::{self, Stat};
 use super::usage::{SAMPLE_EVERY, UsageMeter};
 
 /// Pause after a sample, as a multiple of its duration.
@@ -109,7 +109,7 @@ impl ChildProcesses {
 
     /// Returns the running processes of the task with this first process.
     pub fn members(&self, first: i32) -> Vec<Stat> {
-        let all = procfs::snapshot();
+        let all = meson_procfs::snapshot();
         let mut members = self.state().members(first, &all);
         members.retain(|stat| !stat.dead);
         members
@@ -122,7 +122,7 @@ impl ChildProcesses {
             let stat = Stat::of(pid).filter(|it| !it.dead && Some(it.session) != first);
             stat.is_some_and(|it| state.tasks.contains_key(&it.session) || is_helper(&it))
         };
-        procfs::children_of_main_thread()
+        meson_procfs::children_of_main_thread()
             .into_iter()
             .any(|pid| !state.tasks.contains_key(&pid) && !is_of_other(pid))
     }
@@ -151,7 +151,7 @@ impl ChildProcesses {
     }
 
     fn sample(&self) {
-        let all = procfs::snapshot();
+        let all = meson_procfs::snapshot();
         let mut state = self.state();
         let busy = state.tasks.iter().filter(|(_, task)| !task.is_idle);
         let tasks: Vec<i32> = busy.map(|(first, _)| *first).collect();
@@ -193,7 +193,7 @@ impl ChildProcesses {
         }
         let children = self.clone();
         let killing = spawn_blocking(move || {
-            let all = procfs::snapshot();
+            let all = meson_procfs::snapshot();
             let state = children.state();
             if state.tasks.values().all(|it| it.is_idle) {
                 let mut orphans = state.orphans(&all, None);
@@ -201,7 +201,7 @@ impl ChildProcesses {
                     let kept = state.orphans(&all, Some(*first));
                     orphans.retain(|pid| !kept.contains(pid));
                 }
-                for stat in procfs::with_descendants(orphans, &all) {
+                for stat in meson_procfs::with_descendants(orphans, &all) {
                     let _ = kill(Pid::from_raw(stat.pid), Signal::SIGKILL);
                 }
             }
@@ -219,7 +219,7 @@ impl State {
         // The children of a template are other tasks.
         let is_other = |stat: &Stat| stat.pid != first && self.tasks.contains_key(&stat.pid);
         let all: Vec<Stat> = all.iter().filter(|it| !is_other(it)).copied().collect();
-        let members = procfs::with_descendants(roots, &all);
+        let members = meson_procfs::with_descendants(roots, &all);
         if let Some(task) = self.tasks.get_mut(&first) {
             task.known
                 .extend(members.iter().map(|stat| (stat.pid, stat.start_ticks)));
@@ -249,7 +249,9 @@ impl State {
             tasks.find(|(_, task)| matches(task)).map(|(pid, _)| *pid)
         };
         find(&|task| task.known.contains(&key))
-            .or_else(|| find(&|task| !stat.dead && procfs::has_variable(stat.pid, &task.variable)))
+            .or_else(|| {
+                find(&|task| !stat.dead && meson_procfs::has_variable(stat.pid, &task.variable))
+            })
             // If only one task runs, the orphan must belong to it.
             .or_else(|| {
                 let busy = self.tasks.values().filter(|it| !it.is_idle).count();

@@ -18,7 +18,6 @@ use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::{Pid, getppid};
 
 use super::cgroup;
-use super::procfs;
 use super::sys::fork_single_threaded;
 
 /// With this argument, the guard starts this program to remove containers.
@@ -108,9 +107,9 @@ fn reap(executor: Pid) -> Option<WaitStatus> {
 /// in the next round.
 fn kill_all() {
     loop {
-        let children = procfs::own_children();
+        let children = meson_procfs::own_children();
         if !children.is_empty() {
-            for stat in procfs::with_descendants(children, &procfs::snapshot()) {
+            for stat in meson_procfs::with_descendants(children, &meson_procfs::snapshot()) {
                 let _ = kill(Pid::from_raw(stat.pid), Signal::SIGKILL);
             }
         }

@@ -12,8 +12,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use meson_procfs::{Stat, proportional_memory};
+
 use super::cgroup::{Cgroup, OomKills, StepCgroup};
-use super::procfs::{Stat, proportional_memory};
 use crate::failure::Exit;
 
 /// The number of successive samples above the limit after which the executor stops a step. Short peaks are allowed.

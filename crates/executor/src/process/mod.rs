@@ -1,7 +1,7 @@
 //! Processes of steps. Each step runs in its own session. All its descendants are killed when it ends.
 //!
 //! * [`guard`]: the parent of the executor, which kills the remaining processes if the executor dies.
-//! * [`children`]: all child processes, and their tasks. It reads them from [`procfs`].
+//! * [`children`]: all child processes, and their tasks. It reads them from [`meson_procfs`].
 //! * [`usage`]: memory and processor time. [`memory`]: memory limits, enforced with [`cgroup`] if possible.
 //! * [`sys`]: system calls between fork and exec.
 
@@ -10,7 +10,6 @@ pub mod children;
 mod forked;
 pub mod guard;
 pub mod memory;
-pub mod procfs;
 pub mod sys;
 pub mod usage;
 
@@ -28,12 +27,12 @@ use children::{ChildProcesses, exit_status};
 use forked::EndPipe;
 use memory::MemoryLimit;
 use meson_backoff::Backoff;
+use meson_procfs::{Stat, peak_memory};
 use meson_protocol::task::Usage;
 use meson_protocol::token::Secret;
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::sys::wait::{WaitStatus, waitpid};
 use nix::unistd::{Pid, Uid};
-use procfs::{Stat, peak_memory};
 use tokio::signal::unix::{Signal as SignalStream, SignalKind, signal};
 use tokio::time::{Instant, sleep, timeout};
 use usage::UsageMeter;
@@ -197,7 +196,7 @@ impl StepProcess {
     /// Starts the measurements for another attempt in an idle process. `was_quiet`: its peak has not risen since the last call.
     pub fn begin_attempt(&mut self, was_quiet: bool) {
         if !was_quiet {
-            procfs::reset_peak_memory(self.pid);
+            meson_procfs::reset_peak_memory(self.pid);
         }
         self.children.begin_attempt(self.pid);
         self.memory.begin_attempt();
@@ -205,7 +204,7 @@ impl StepProcess {
 
     /// Returns the memory of the first process without its mapped files.
     pub fn private_bytes(&self) -> u64 {
-        procfs::anonymous_memory(self.pid).unwrap_or(0)
+        meson_procfs::anonymous_memory(self.pid).unwrap_or(0)
     }
 
     /// Waits until the first process has ended. Its descendants may still run.
@@ -266,7 +265,7 @@ impl StepProcess {
     /// Samples the first process and its descendants now. Returns their memory.
     pub fn sample_all(&self) -> u64 {
         self.children
-            .sample_task(self.pid, &procfs::family(self.pid))
+            .sample_task(self.pid, &meson_procfs::family(self.pid))
     }
 
     /// Sends SIGKILL until all processes have ended. Returns how many there were at the beginning.

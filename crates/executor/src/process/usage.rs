@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
+use meson_procfs::{Stat, TICKS_PER_SECOND, memory, proportional_memory};
 use meson_protocol::task::Usage;
-
-use super::procfs::{Stat, TICKS_PER_SECOND, memory, proportional_memory};
 
 /// The pause between two samples.
 pub const SAMPLE_EVERY: Duration = Duration::from_millis(250);

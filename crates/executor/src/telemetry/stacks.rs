@@ -8,6 +8,7 @@ use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::time::Duration;
 
+use meson_procfs::Stat;
 use meson_protocol::files::open_file;
 use meson_protocol::heartbeat::MAX_STACKS_BYTES;
 use nix::sys::signal::{Signal, kill};
@@ -16,7 +17,6 @@ use tokio::time::{Instant, sleep};
 
 use crate::attempt::folder::Folder;
 use crate::attempt::layout::STACKS;
-use crate::process::procfs::{self, Stat};
 use crate::setup::storage::blocking;
 
 /// A process has finished when the file has not grown for this time.
@@ -66,7 +66,7 @@ fn holders(identity: (u64, u64)) -> Vec<Stat> {
         fs::read_link(entry.path()).is_ok_and(|it| it.ends_with(STACKS))
             && fs::metadata(entry.path()).is_ok_and(|it| (it.dev(), it.ino()) == identity)
     };
-    let mut all = procfs::snapshot();
+    let mut all = meson_procfs::snapshot();
     all.retain(|it| {
         it.pid != getpid().as_raw()
             && fs::read_dir(format!("/proc/{}/fd", it.pid))

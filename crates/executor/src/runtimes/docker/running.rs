@@ -18,7 +18,6 @@ use tokio_util::task::AbortOnDropHandle;
 use super::{Container, REMOVE, connect, engine_failure, image};
 use crate::attempt::runner::{EndCause, RunResult, StopSignal, Supervised};
 use crate::failure::{Exit, TaskFailure};
-use crate::process::procfs;
 use crate::process::usage::{SAMPLE_EVERY, UsageMeter};
 use crate::telemetry::logs::Logs;
 
@@ -180,7 +179,7 @@ impl Supervised for Running {
 
     async fn sample(&mut self) {
         if let Some(pid) = self.pid {
-            let sample = move || procfs::with_descendants([pid], &procfs::snapshot());
+            let sample = move || meson_procfs::with_descendants([pid], &meson_procfs::snapshot());
             let members = tokio::task::spawn_blocking(sample).await;
             self.meter.sample(&members.unwrap_or_default());
         }

@@ -6,10 +6,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use meson_core::resources::Resources;
+use meson_procfs::machine_memory;
 use tokio::time::{Instant, sleep_until};
 
 use super::Key;
-use crate::process::procfs::machine_memory;
 
 const MAX_PROCESSES: usize = 64;
 /// Without a limit for the executor, idle processes may use the memory of the machine divided by this.

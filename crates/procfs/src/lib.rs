@@ -113,7 +113,7 @@ pub fn family(pid: i32) -> Vec<Stat> {
 }
 
 /// Reads a file of the kernel. It has no size, so `fs::read_to_string` would begin with many small reads.
-pub(super) fn read(path: impl AsRef<Path>) -> Option<String> {
+pub fn read(path: impl AsRef<Path>) -> Option<String> {
     let (mut file, mut buffer) = (fs::File::open(path).ok()?, [0; 4096]);
     let mut bytes = Vec::new();
     loop {
