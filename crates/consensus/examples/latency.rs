@@ -38,17 +38,8 @@ fn percentiles(mut times: Vec<Duration>) -> String {
 
 /// Returns the CPU time of this process, from `/proc/self/stat`.
 fn cpu() -> Result<Duration, Box<dyn std::error::Error>> {
-    let stat = std::fs::read_to_string("/proc/self/stat")?;
-    let fields: Vec<&str> = stat
-        .rsplit(')')
-        .next()
-        .unwrap_or_default()
-        .split_whitespace()
-        .collect();
-    let ticks: u64 = [11, 12]
-        .iter()
-        .filter_map(|at| fields.get(*at)?.parse::<u64>().ok())
-        .sum();
+    let stat = meson_procfs::Stat::of(std::process::id().cast_signed());
+    let ticks = stat.ok_or("cannot read /proc/self/stat")?.cpu_ticks;
     Ok(Duration::from_millis(ticks * 10))
 }
 

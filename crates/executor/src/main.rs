@@ -170,13 +170,10 @@ impl Job {
         settings.in_pod = self.in_pod;
         settings.task_folder = (!self.in_pod).then(|| self.folder.clone());
         // Slurm's name of a node may be unknown in the network.
-        let hostname = std::fs::read_to_string("/proc/sys/kernel/hostname");
+        let host = meson_procfs::hostname().unwrap_or_else(|| self.host.clone());
         let claim = Claim::Job {
             job: self.id,
-            host: hostname
-                .as_deref()
-                .map_or(self.host.as_str(), str::trim)
-                .to_owned(),
+            host,
             incarnation: instance.clone(),
         };
         fork_guard(&instance)?;

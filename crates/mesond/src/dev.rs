@@ -257,17 +257,7 @@ fn processors() -> usize {
 }
 
 fn memory_mib() -> u64 {
-    std::fs::read_to_string("/proc/meminfo")
-        .ok()
-        .and_then(|text| {
-            text.lines()
-                .next()?
-                .split_whitespace()
-                .nth(1)?
-                .parse::<u64>()
-                .ok()
-        })
-        .map_or(4096, |kib| kib / 1024)
+    meson_procfs::machine_memory().map_or(4096, |bytes| bytes >> 20)
 }
 
 /// Each agent offers the whole machine, so that one step can use it. The broker limits the sums of processors and memory.

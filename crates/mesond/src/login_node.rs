@@ -59,12 +59,11 @@ pub(crate) async fn pool(
 /// It listens on all interfaces, because only the nodes know which address that name has for them.
 pub(crate) fn open_to_jobs(config: &mut Config, data: &Path) -> anyhow::Result<()> {
     let port = port(&data.join("port"))?;
-    let host = std::fs::read_to_string("/proc/sys/kernel/hostname")
-        .context("cannot read the name of this machine")?;
+    let host = meson_procfs::hostname().context("cannot read the name of this machine")?;
     config.for_jobs = Some(SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)));
     let http = &mut config.http;
     http.tls = Tls::Cluster { names: Vec::new() };
-    http.advertise = vec![format!("https://{}:{port}", host.trim())];
+    http.advertise = vec![format!("https://{host}:{port}")];
     http.run_page = Some(format!("http://{}/runs/{{run}}", http.listen));
     Ok(())
 }

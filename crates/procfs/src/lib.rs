@@ -7,6 +7,8 @@ use std::io::Read;
 use std::path::Path;
 use std::sync::LazyLock;
 
+use procfs_core::FromRead;
+
 /// Fields of `/proc/PID/stat`: <https://man7.org/linux/man-pages/man5/proc_pid_stat.5.html>.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Stat {
@@ -27,23 +29,16 @@ pub struct Stat {
 pub const TICKS_PER_SECOND: u64 = 100;
 
 impl Stat {
-    pub fn parse(pid: i32, text: &str) -> Option<Self> {
-        // The name of the program is in parentheses. It may contain spaces and parentheses itself.
-        let fields: Vec<&str> = text
-            .rsplit_once(')')?
-            .1
-            .split_ascii_whitespace()
-            .take(20)
-            .collect();
-        let number = |index: usize| fields.get(index)?.parse::<u64>().ok();
+    fn parse(line: &[u8]) -> Option<Self> {
+        let stat = procfs_core::process::Stat::from_read(line).ok()?;
         Some(Self {
-            pid,
-            dead: matches!(*fields.first()?, "Z" | "X" | "x"),
-            parent: fields.get(1)?.parse().ok()?,
-            group: fields.get(2)?.parse().ok()?,
-            session: fields.get(3)?.parse().ok()?,
-            cpu_ticks: number(11)? + number(12)? + number(13)? + number(14)?,
-            start_ticks: number(19)?,
+            pid: stat.pid,
+            dead: matches!(stat.state, 'Z' | 'X' | 'x'),
+            parent: stat.ppid,
+            group: stat.pgrp,
+            session: stat.session,
+            cpu_ticks: (stat.utime + stat.stime).saturating_add_signed(stat.cutime + stat.cstime),
+            start_ticks: stat.starttime,
         })
     }
 
@@ -53,7 +48,7 @@ impl Stat {
         let mut line = [0; 1024];
         let mut file = fs::File::open(format!("/proc/{pid}/stat")).ok()?;
         let length = file.read(&mut line).ok()?;
-        Self::parse(pid, &String::from_utf8_lossy(&line[..length]))
+        Self::parse(&line[..length])
     }
 }
 
@@ -72,7 +67,7 @@ pub fn snapshot() -> Vec<Stat> {
 /// Returns the pids of the children of this process, including zombies. Faster than [`snapshot`].
 pub fn own_children() -> Vec<i32> {
     children("self").unwrap_or_else(|| {
-        let own = nix::unistd::getpid().as_raw();
+        let own = std::process::id().cast_signed();
         snapshot()
             .into_iter()
             .filter(|stat| stat.parent == own)
@@ -204,6 +199,12 @@ pub fn machine_memory() -> Option<u64> {
     kib(&read("/proc/meminfo")?, "MemTotal:")
 }
 
+/// Returns the name of this machine.
+pub fn hostname() -> Option<String> {
+    Some(read("/proc/sys/kernel/hostname")?.trim().to_owned())
+}
+
+/// Finds one size. `procfs_core` would copy all lines into a map, several times for each attempt.
 fn kib(text: &str, key: &str) -> Option<u64> {
     let line = text.lines().find_map(|line| line.strip_prefix(key))?;
     let number: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
@@ -215,9 +216,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn program_names_may_contain_parentheses() {
-        let text = "7 (a) b (c)) S 3 7 5 0 -1 0 0 0 0 0 1 2 3 4 20 0 1 0 4242 9000 17 0";
-        let stat = Stat::parse(7, text).unwrap();
+    fn program_names_may_contain_any_bytes() {
+        let text = b"7 (a) \xff (c)) S 3 7 5 0 -1 0 0 0 0 0 1 2 3 4 20 0 1 0 4242 9000 17 0";
+        let stat = Stat::parse(&[&text[..], &b" 0".repeat(27)].concat()).unwrap();
         assert_eq!((stat.parent, stat.group, stat.session), (3, 7, 5));
         assert_eq!((stat.cpu_ticks, stat.start_ticks), (10, 4242));
         assert!(!stat.dead);
@@ -249,7 +250,7 @@ mod tests {
         let pid = i32::try_from(child.id()).unwrap();
         assert!(own_children().contains(&pid));
         let all = snapshot();
-        let own = nix::unistd::getpid().as_raw();
+        let own = std::process::id().cast_signed();
         assert!(
             with_descendants([own], &all)
                 .iter()
@@ -262,10 +263,13 @@ mod tests {
 
     #[test]
     fn memory_is_read_from_both_files() {
-        let own = nix::unistd::getpid().as_raw();
+        let own = std::process::id().cast_signed();
+        let filled = std::hint::black_box(vec![1_u8; 64 << 20]);
+        assert!(memory(own).unwrap().own >= filled.len() as u64);
         assert!(peak_memory(own).unwrap() > 1 << 20);
         assert!(proportional_memory(own).unwrap() > 1 << 16);
-        assert_eq!(kib("VmHWM:\t    1234 kB\n", "VmHWM:"), Some(1234 << 10));
+        let text = "VmRSS:\t 2200 kB\nVmHWM:\t    1234 kB\n";
+        assert_eq!(kib(text, "VmHWM:"), Some(1234 << 10));
         assert_eq!(kib("VmHWM:\t?\n", "VmHWM:"), None);
     }
 }

@@ -12,6 +12,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use procfs_core::process::MountInfo;
+use procfs_core::{FromBufRead, ProcessCGroups};
+
 /// Without a limit, the kernel reports a greater value.
 const NO_LIMIT: u64 = 1 << 60;
 /// The kernel refuses to delete a cgroup for a moment after its last process has ended.
@@ -169,40 +172,26 @@ impl Drop for StepCgroup {
 
 /// Finds the folder of the memory controller in the texts of `/proc/self/cgroup` and `/proc/self/mountinfo`.
 fn locate(groups: &str, mounts: &str) -> Option<Cgroup> {
-    let path_of = |wanted: &dyn Fn(&str) -> bool| {
-        groups.lines().find_map(|line| {
-            let mut fields = line.splitn(3, ':').skip(1);
-            let controllers = fields.next()?;
-            wanted(controllers).then(|| fields.next())?
-        })
-    };
-    let first = path_of(&|controllers| controllers.split(',').any(|name| name == "memory"));
-    let (path, unified) = match first {
-        Some(path) => (path, false),
-        None => (path_of(&str::is_empty)?, true),
-    };
-    let (root, mount) = mounts.lines().find_map(|line| {
-        let (before, after) = line.split_once(" - ")?;
-        let mut kind = after.split(' ');
-        let is = match kind.next()? {
-            "cgroup2" => unified,
-            "cgroup" => {
-                let options = kind.nth(1)?;
-                !unified && options.split(',').any(|option| option == "memory")
-            }
-            _ => false,
-        };
-        let fields: Vec<&str> = before.split(' ').collect();
-        is.then_some((*fields.get(3)?, *fields.get(4)?))
+    let groups = ProcessCGroups::from_buf_read(groups.as_bytes()).ok()?.0;
+    let v1 = groups
+        .iter()
+        .find(|it| it.controllers.iter().any(|name| name == "memory"));
+    let group = v1.or_else(|| groups.iter().find(|it| it.controllers.is_empty()))?;
+    let unified = v1.is_none();
+    let mut mounts = mounts.lines().flat_map(MountInfo::from_line);
+    let mount = mounts.find(|it| match it.fs_type.as_str() {
+        "cgroup2" => unified,
+        "cgroup" => !unified && it.super_options.contains_key("memory"),
+        _ => false,
     })?;
     // In a container, only a part of the hierarchy is mounted.
-    let below = Path::new(path).strip_prefix(root).ok()?;
+    let below = Path::new(&group.pathname).strip_prefix(&mount.root).ok()?;
     // With v2, Mesos puts the processes of a container into `leaf`, and its limit on the parent.
     let parent = below
         .parent()
         .filter(|_| unified && below.ends_with("leaf"));
     Some(Cgroup {
-        folder: Path::new(mount).join(parent.unwrap_or(below)),
+        folder: mount.mount_point.join(parent.unwrap_or(below)),
         unified,
     })
 }

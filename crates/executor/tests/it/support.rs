@@ -179,11 +179,7 @@ fn handler(state: Arc<Mutex<CoordinatorState>>) -> Handler {
 
 /// Returns whether a process runs. A zombie does not.
 pub(crate) fn alive(pid: i32) -> bool {
-    std::fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| {
-        !stat
-            .rsplit_once(')')
-            .is_some_and(|(_, rest)| rest.trim_start().starts_with('Z'))
-    })
+    meson_procfs::Stat::of(pid).is_some_and(|stat| !stat.dead)
 }
 
 /// Waits for a pid that a process writes to a file.

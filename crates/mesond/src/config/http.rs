@@ -124,9 +124,7 @@ impl Http {
 
     /// Returns the host names and IP addresses of this node for its certificate, without duplicates.
     pub(crate) fn names(&self) -> Vec<String> {
-        // Only Linux has this file. On other systems the configuration must contain the host name.
-        let own = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-        let own = Some(own.trim().to_owned()).filter(|own| !own.is_empty());
+        let own = meson_procfs::hostname().filter(|own| !own.is_empty());
         let local = ["localhost", "127.0.0.1", "::1"].map(str::to_owned);
         let mut names = self.hosts();
         names.extend(own.into_iter().chain(local));

@@ -214,12 +214,7 @@ fn usable(total: u64, system: u64) -> u64 {
 }
 
 fn memory_mb() -> Option<u64> {
-    let text = std::fs::read_to_string("/proc/meminfo").ok()?;
-    let line = text
-        .lines()
-        .find_map(|line| line.strip_prefix("MemTotal:"))?;
-    let kilobytes: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
-    Some(kilobytes / 1024)
+    Some(meson_procfs::machine_memory()? >> 20)
 }
 
 fn disk_mb(path: &Path) -> Option<u64> {

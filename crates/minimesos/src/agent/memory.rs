@@ -4,22 +4,22 @@
 //! method a process can exceed its limit for a tenth of a second.
 
 use std::collections::HashMap;
-use std::fs;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use meson_mesos::types::ContainerId;
+use meson_procfs::{Stat, memory, proportional_memory, snapshot};
 use tokio::sync::mpsc;
 use tokio::time::MissedTickBehavior;
 use tracing::warn;
 
-use super::process::{Stat, all, session_members};
+use super::process::session_members;
 use super::state::Input;
 use super::state::records::ProcessId;
 
 /// The time between two measurements.
 const INTERVAL: Duration = Duration::from_millis(100);
-const KB_PER_MB: f64 = 1024.0;
+const BYTES_PER_MB: f64 = 1024.0 * 1024.0;
 
 #[derive(Debug, Clone, Copy, Default)]
 struct Limit {
@@ -99,7 +99,7 @@ async fn measure(table: Weak<Table>, inputs: mpsc::Sender<Input>) {
 
 /// Returns the containers above their limit, with the memory that they use in MB.
 fn excesses(limits: Vec<(ContainerId, ProcessId, f64)>) -> Vec<(ContainerId, f64)> {
-    let processes = all();
+    let processes = snapshot();
     limits
         .into_iter()
         .filter_map(|(id, leader, limit_mb)| {
@@ -113,50 +113,12 @@ fn excesses(limits: Vec<(ContainerId, ProcessId, f64)>) -> Vec<(ContainerId, f64
 /// per process. The exact one is only made if the fast one is above the limit.
 fn used_mb(leader: ProcessId, processes: &[Stat], limit_mb: f64) -> f64 {
     let members = session_members(leader, processes);
-    let sum = |file: &str, fields: &[&str]| -> f64 {
-        members
-            .iter()
-            .filter_map(|pid| fs::read_to_string(format!("/proc/{pid}/{file}")).ok())
-            .map(|text| kilobytes(&text, fields) / KB_PER_MB)
-            .sum()
+    let sum = |bytes: fn(i32) -> Option<u64>| {
+        members.iter().filter_map(|it| bytes(it.pid)).sum::<u64>() as f64 / BYTES_PER_MB
     };
-    let quick = sum("status", &["RssAnon:", "RssShmem:"]);
+    let quick = sum(|pid| Some(memory(pid)?.own));
     if quick <= limit_mb {
         return quick;
     }
-    sum("smaps_rollup", &["Pss_Anon:", "Pss_Shmem:"])
-}
-
-/// Adds up some fields of a file in `/proc`, with lines such as `RssAnon:  148 kB`.
-fn kilobytes(text: &str, fields: &[&str]) -> f64 {
-    text.lines()
-        .filter_map(|line| {
-            let mut words = line.split_whitespace();
-            let name = words.next()?;
-            fields.contains(&name).then(|| words.next()?.parse().ok())?
-        })
-        .map(|kb: u32| f64::from(kb))
-        .sum()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_requested_fields_are_summed() {
-        let text = "VmRSS:\t 2200 kB\nRssAnon:\t 148 kB\nRssFile:\t 2052 kB\nRssShmem:\t 2 kB\n";
-        assert_eq!(kilobytes(text, &["RssAnon:", "RssShmem:"]), 150.0);
-        assert_eq!(kilobytes("", &["RssAnon:"]), 0.0);
-    }
-
-    #[test]
-    fn used_memory_is_measured() {
-        let own = ProcessId::of(i32::try_from(std::process::id()).unwrap()).unwrap();
-        let filled = vec![1_u8; 64 << 20];
-        let text = fs::read_to_string(format!("/proc/{}/status", own.pid)).unwrap();
-        let used = kilobytes(&text, &["RssAnon:"]) / KB_PER_MB;
-        assert!(used >= 64.0, "{used}");
-        assert_eq!(filled[filled.len() / 2], 1);
-    }
+    sum(proportional_memory)
 }

@@ -7,10 +7,9 @@
 //! that have the container's `MESOS_DIRECTORY` in their environment. This includes daemons that
 //! have moved to another session.
 
-use std::collections::BTreeSet;
 use std::ffi::CString;
-use std::fs::{self, File};
-use std::io::{self, Read};
+use std::fs::File;
+use std::io;
 use std::os::fd::OwnedFd;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -18,6 +17,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use meson_backoff::Backoff;
+use meson_procfs::{Stat, has_variable, snapshot, with_descendants};
 use nix::sys::signal::{self, Signal};
 use nix::unistd::{Gid, Pid, Uid};
 use tokio::io::Interest;
@@ -29,59 +29,6 @@ use super::state::records::ProcessId;
 /// How long the processes of a container can take to end after SIGKILL.
 const KILL_DEADLINE: Duration = Duration::from_secs(10);
 
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Stat {
-    pid: i32,
-    dead: bool,
-    parent: i32,
-    group: i32,
-    session: i32,
-    start_ticks: u64,
-}
-
-fn parse_stat(pid: i32, text: &str) -> Option<Stat> {
-    // The program name is in parentheses and can itself contain blanks and parentheses. All needed
-    // fields come after the last one.
-    let fields: Vec<&str> = text.rsplit_once(')')?.1.split_whitespace().collect();
-    Some(Stat {
-        pid,
-        dead: matches!(*fields.first()?, "Z" | "X" | "x"),
-        parent: fields.get(1)?.parse().ok()?,
-        group: fields.get(2)?.parse().ok()?,
-        session: fields.get(3)?.parse().ok()?,
-        start_ticks: fields.get(19)?.parse().ok()?,
-    })
-}
-
-fn stat(pid: i32) -> Option<Stat> {
-    // One call reads the line. `fs::read_to_string` needs six, for each of maybe thousands of processes.
-    let mut line = [0; 1024];
-    let mut file = File::open(format!("/proc/{pid}/stat")).ok()?;
-    let length = file.read(&mut line).ok()?;
-    parse_stat(pid, &String::from_utf8_lossy(&line[..length]))
-}
-
-/// Returns all visible processes of this machine.
-pub(super) fn all() -> Vec<Stat> {
-    let Ok(entries) = fs::read_dir("/proc") else {
-        return Vec::new();
-    };
-    entries
-        .flatten()
-        .filter_map(|entry| entry.file_name().to_str()?.parse().ok())
-        .filter_map(stat)
-        .collect()
-}
-
-fn has_variable(pid: i32, marker: &str) -> bool {
-    let Ok(environ) = fs::read(format!("/proc/{pid}/environ")) else {
-        return false;
-    };
-    environ
-        .split(|&byte| byte == 0)
-        .any(|variable| variable == marker.as_bytes())
-}
-
 /// The environment variable that all processes of a container inherit.
 fn marker(directory: &Path) -> String {
     format!("MESOS_DIRECTORY={}", directory.display())
@@ -90,7 +37,7 @@ fn marker(directory: &Path) -> String {
 impl ProcessId {
     /// Returns the process that has this pid now.
     pub(crate) fn of(pid: i32) -> Option<Self> {
-        stat(pid).map(|stat| Self {
+        Stat::of(pid).map(|stat| Self {
             pid,
             start_ticks: stat.start_ticks,
         })
@@ -98,7 +45,7 @@ impl ProcessId {
 
     /// Whether the process is running. Zombies are not.
     pub(crate) fn is_alive(&self) -> bool {
-        stat(self.pid).is_some_and(|stat| !stat.dead && stat.start_ticks == self.start_ticks)
+        Stat::of(self.pid).is_some_and(|stat| !stat.dead && stat.start_ticks == self.start_ticks)
     }
 
     /// Waits until the process has ended, even if it is not a child of this agent.
@@ -136,7 +83,7 @@ fn watched(fd: OwnedFd) -> io::Result<AsyncFd<OwnedFd>> {
 /// Finds the first process of a container by its environment, if its pid was never saved.
 pub(crate) fn find_leader(directory: &Path) -> Option<ProcessId> {
     let marker = marker(directory);
-    all()
+    snapshot()
         .into_iter()
         .filter(|stat| !stat.dead && stat.session == stat.pid && has_variable(stat.pid, &marker))
         .min_by_key(|stat| (stat.start_ticks, stat.pid))
@@ -147,9 +94,9 @@ pub(crate) fn find_leader(directory: &Path) -> Option<ProcessId> {
 }
 
 /// Returns the live processes of a container.
-fn members(leader: Option<ProcessId>, directory: &Path) -> BTreeSet<i32> {
+fn members(leader: Option<ProcessId>, directory: &Path) -> Vec<Stat> {
     let marker = marker(directory);
-    let processes = all();
+    let processes = snapshot();
     let since = leader.map_or(0, |leader| leader.start_ticks);
     // Once a session has ended, its number may belong to another one.
     let session = leader.filter(|leader| {
@@ -166,48 +113,31 @@ fn members(leader: Option<ProcessId>, directory: &Path) -> BTreeSet<i32> {
     let found = candidates
         .iter()
         .filter(|stat| {
-            session.is_some_and(|leader| stat.belongs_to(leader)) || has_variable(stat.pid, &marker)
+            session.is_some_and(|leader| belongs_to(stat, leader))
+                || has_variable(stat.pid, &marker)
         })
-        .map(|stat| stat.pid)
-        .collect();
+        .map(|stat| stat.pid);
     with_descendants(found, &candidates)
 }
 
-impl Stat {
-    fn belongs_to(&self, leader: ProcessId) -> bool {
-        self.session == leader.pid || self.group == leader.pid
-    }
+fn belongs_to(stat: &Stat, leader: ProcessId) -> bool {
+    stat.session == leader.pid || stat.group == leader.pid
 }
 
 /// Returns the processes in the session of `leader` and their descendants. This is cheaper than
 /// [`members`] and used for frequent checks.
-pub(super) fn session_members(leader: ProcessId, processes: &[Stat]) -> BTreeSet<i32> {
+pub(super) fn session_members(leader: ProcessId, processes: &[Stat]) -> Vec<Stat> {
     let led = processes
         .iter()
         .any(|stat| stat.pid == leader.pid && stat.start_ticks == leader.start_ticks);
     if !led {
-        return BTreeSet::new();
+        return Vec::new();
     }
     let found = processes
         .iter()
-        .filter(|stat| !stat.dead && stat.belongs_to(leader))
-        .map(|stat| stat.pid)
-        .collect();
+        .filter(|stat| !stat.dead && belongs_to(stat, leader))
+        .map(|stat| stat.pid);
     with_descendants(found, processes)
-}
-
-fn with_descendants(mut found: BTreeSet<i32>, among: &[Stat]) -> BTreeSet<i32> {
-    loop {
-        let children: Vec<i32> = among
-            .iter()
-            .filter(|stat| found.contains(&stat.parent) && !found.contains(&stat.pid))
-            .map(|stat| stat.pid)
-            .collect();
-        if children.is_empty() {
-            return found;
-        }
-        found.extend(children);
-    }
 }
 
 /// Kills all processes of a container and waits until they have ended. Returns the pids of those
@@ -219,9 +149,9 @@ pub(crate) async fn kill_container(leader: Option<ProcessId>, directory: PathBuf
         let looked_at = directory.clone();
         let members = tokio::task::spawn_blocking(move || {
             let members = members(leader, &looked_at);
-            for &pid in &members {
+            for stat in &members {
                 // A process that has already ended is fine.
-                let _ = signal::kill(Pid::from_raw(pid), Signal::SIGKILL);
+                let _ = signal::kill(Pid::from_raw(stat.pid), Signal::SIGKILL);
             }
             members
         })
@@ -231,7 +161,7 @@ pub(crate) async fn kill_container(leader: Option<ProcessId>, directory: PathBuf
             return Vec::new();
         }
         if Instant::now() >= deadline {
-            return members.into_iter().collect();
+            return members.iter().map(|stat| stat.pid).collect();
         }
         tokio::time::sleep(backoff.next_delay()).await;
     }
@@ -355,21 +285,12 @@ mod tests {
 
     async fn until_written(file: &Path) {
         for _ in 0..30_000 {
-            if fs::metadata(file).is_ok_and(|meta| meta.len() > 0) {
+            if std::fs::metadata(file).is_ok_and(|meta| meta.len() > 0) {
                 return;
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         panic!("{} stayed empty", file.display());
-    }
-
-    #[test]
-    fn program_names_may_contain_parentheses() {
-        let text = "7 (a) b (c)) S 3 7 5 0 -1 0 0 0 0 0 0 0 0 0 20 0 1 0 4242 0";
-        let stat = parse_stat(7, text).unwrap();
-        assert_eq!((stat.parent, stat.group, stat.session), (3, 7, 5));
-        assert_eq!(stat.start_ticks, 4242);
-        assert!(!stat.dead);
     }
 
     #[tokio::test]
@@ -392,7 +313,7 @@ mod tests {
         until_written(&directory.path().join("daemon")).await;
         until_written(&directory.path().join("ready")).await;
         assert_eq!(find_leader(directory.path()), Some(id));
-        let daemon = fs::read_to_string(directory.path().join("daemon")).unwrap();
+        let daemon = std::fs::read_to_string(directory.path().join("daemon")).unwrap();
         let daemon = ProcessId::of(daemon.trim().parse().unwrap()).unwrap();
         assert!(daemon.is_alive());
 

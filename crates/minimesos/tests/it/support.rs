@@ -134,10 +134,9 @@ impl Agent {
     /// their environment.
     pub(crate) fn processes(&self) -> Vec<u32> {
         let needle = format!("MESOS_DIRECTORY={}", self.work_dir.display());
-        let mut found: Vec<u32> = std::fs::read_dir("/proc")
-            .unwrap()
-            .flatten()
-            .filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok())
+        let mut found: Vec<u32> = meson_procfs::snapshot()
+            .iter()
+            .map(|stat| stat.pid.cast_unsigned())
             .filter(|pid| {
                 std::fs::read(format!("/proc/{pid}/environ")).is_ok_and(|environ| {
                     environ
