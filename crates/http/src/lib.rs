@@ -1,4 +1,4 @@
-//! Decides which HTTP requests go through a proxy.
+//! Creates HTTP clients, and decides which requests go through a proxy.
 //!
 //! The variables `HTTP_PROXY`, `HTTPS_PROXY`, `ALL_PROXY` and `NO_PROXY` apply as in reqwest, with one addition:
 //! a request to this machine never goes through a proxy. The proxy would send it to its own machine.
@@ -13,8 +13,11 @@ use reqwest::{ClientBuilder, NoProxy, Proxy};
 /// The names and addresses of this machine, in the format of `NO_PROXY`.
 pub const LOOPBACK: &str = "localhost,localhost.,127.0.0.0/8,::1,::ffff:127.0.0.0/104,0.0.0.0,::";
 
-/// Returns the builder for every HTTP client that may use a proxy.
+/// Returns the builder for every HTTP client. One that must not use a proxy adds `no_proxy()`.
+#[expect(clippy::disallowed_methods, reason = "this is the one builder")]
 pub fn client_builder() -> ClientBuilder {
+    // reqwest needs a TLS provider, even for plain HTTP. An error means that one is installed.
+    let _ = rustls::crypto::ring::default_provider().install_default();
     let proxies = Proxies::from_env();
     let http = proxies.http.and_then(|url| Proxy::http(url).ok());
     let https = proxies.https.and_then(|url| Proxy::https(url).ok());

@@ -199,7 +199,6 @@ mod tests {
     }
 
     fn targets(targets: &[(&str, &[&str])]) -> Targets {
-        let _ = rustls::crypto::ring::default_provider().install_default();
         let target = |(name, command): &(&str, &[&str])| {
             let mut words = command.iter().map(|word| (*word).to_owned());
             let address = Address::Command {
@@ -211,7 +210,7 @@ mod tests {
         };
         Targets {
             targets: targets.iter().map(target).collect(),
-            client: Client::new(),
+            client: meson_http::client_builder().build().unwrap(),
             cluster: "test".to_owned(),
             run_page: Some("https://meson.example/runs/{run}".to_owned()),
         }

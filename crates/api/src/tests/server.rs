@@ -48,7 +48,6 @@ pub(super) fn secret() -> ClusterSecret {
 
 impl Server {
     pub(super) async fn start(tokens: bool) -> Self {
-        let _ = rustls::crypto::ring::default_provider().install_default();
         let folder = tempfile::tempdir().unwrap();
         let options = Options::single(ClusterId::new("test"), NodeId::new(1), 2);
         let data = folder.path().join("shards");
@@ -82,7 +81,7 @@ impl Server {
         Self {
             engine,
             url: format!("http://{}", api.addr()),
-            client: reqwest::Client::new(),
+            client: meson_http::client_builder().build().unwrap(),
             node,
             api,
             logs,

@@ -73,7 +73,7 @@ async fn blobs_in_s3_are_restored() {
 async fn signed_requests_need_no_credentials(store: &BlobStore) {
     let content = noise(300_000, 77);
     let digest = Digest::of(&content);
-    let http = reqwest::Client::builder().no_proxy().build().unwrap();
+    let http = meson_http::client_builder().no_proxy().build().unwrap();
     let put = store.signed_put(&digest, 300_000).await.unwrap().unwrap();
     let request = put
         .headers

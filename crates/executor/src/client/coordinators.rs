@@ -41,8 +41,6 @@ impl Clients {
     /// # Errors
     /// The system does not allow HTTP clients.
     pub fn new() -> Result<Self, reqwest::Error> {
-        // An error means that a provider is installed already.
-        let _ = rustls::crypto::ring::default_provider().install_default();
         // The image of a container may have no certificate authorities. Then this client trusts none.
         let system = builder()
             .build()

@@ -401,7 +401,6 @@ mod tests {
     }
 
     async fn get(urls: &[String], limit: Duration) -> Result<serde_json::Value, Failure> {
-        let _ = rustls::crypto::ring::default_provider().install_default();
         let target = Target {
             urls: urls.to_vec(),
             ..Target::default()

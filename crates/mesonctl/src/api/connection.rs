@@ -190,7 +190,6 @@ mod tests {
 
     #[test]
     fn invalid_ca_certificate_or_token_is_an_input_error() {
-        let _ = rustls::crypto::ring::default_provider().install_default();
         let bad = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
         for (ca, token, word) in [
             (Some("nothing"), None, "ca.pem"),

@@ -346,7 +346,6 @@ mod tests {
         });
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, vec![7; BYTES]).unwrap();
-        let _ = rustls::crypto::ring::default_provider().install_default();
         let client = Client::new(&target, LIMIT).unwrap();
         let stored = upload(&client, file.path(), None).await.unwrap();
         assert_eq!(stored.digest, Digest::of(&vec![7; BYTES]));

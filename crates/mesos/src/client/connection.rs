@@ -61,9 +61,7 @@ fn builder(
     connect_timeout: Duration,
     tls: Option<&Tls>,
 ) -> Result<reqwest::ClientBuilder, HttpClientError> {
-    // Fails if a provider is already installed, which is fine.
-    let _ = rustls::crypto::ring::default_provider().install_default();
-    let mut client = reqwest::Client::builder()
+    let mut client = meson_http::client_builder()
         .http1_only()
         .no_proxy()
         .tcp_nodelay(true)

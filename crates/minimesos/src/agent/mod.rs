@@ -97,13 +97,6 @@ pub enum AgentError {
     Signals(io::Error),
 }
 
-/// Installs the TLS implementation, unless one is installed. HTTP clients need it, even for plain
-/// HTTP.
-pub(crate) fn install_crypto_provider() {
-    // The error only means that one is already installed.
-    let _ = rustls::crypto::ring::default_provider().install_default();
-}
-
 /// A running agent.
 struct Running {
     control: mpsc::Sender<Control>,
@@ -112,7 +105,6 @@ struct Running {
 
 /// Starts an agent. It registers, and finds its executors again, in the background.
 async fn start(mut options: AgentOptions) -> Result<Running, AgentError> {
-    install_crypto_provider();
     let masters: Masters = options.master_url.parse()?;
     let http = http_client(CONNECT_TIMEOUT, options.tls.as_ref())?;
     let finder = MasterFinder::new(masters, options.tls.is_some(), 0);

@@ -7,7 +7,7 @@ use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::support::{DEADLINE, Scheduler, master};
+use crate::support::{DEADLINE, Scheduler, http, master};
 
 /// The paths that accept requests.
 const PATHS: &[&str] = &[
@@ -29,14 +29,14 @@ fn drawn<S: Strategy>(strategy: &S, count: usize) -> Vec<S::Value> {
 }
 
 async fn is_well(url: &str) {
-    let answer = reqwest::get(format!("{url}/health")).await.unwrap();
+    let answer = http().get(format!("{url}/health")).send().await.unwrap();
     assert_eq!(answer.status(), 200);
 }
 
 #[actix_rt::test]
 async fn garbage_bodies_are_rejected() {
     let master = master().await;
-    let http = reqwest::Client::new();
+    let http = http();
     let bytes = prop::collection::vec(any::<u8>(), 0..300);
     let json = "[\\[\\]{}\":,a-z0-9 ]{0,200}".prop_map(String::into_bytes);
     let bodies = drawn(&prop_oneof![bytes, json], 40);
@@ -99,7 +99,7 @@ async fn invalid_http_closes_only_its_own_connection() {
 #[actix_rt::test]
 async fn too_large_bodies_are_rejected_early() {
     let master = master().await;
-    let http = reqwest::Client::new();
+    let http = http();
     let body = vec![b' '; (32 << 20) + 1];
     let request = http
         .post(format!("{}/api/v1/scheduler", master.url()))

@@ -16,7 +16,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tokio::time::timeout;
 
-use crate::support::{Agent, DEADLINE, custom, until};
+use crate::support::{Agent, DEADLINE, custom, http, until};
 
 /// Long enough for a slow machine.
 const SESSION: &str = "--zk_session_timeout=5secs";
@@ -316,9 +316,8 @@ async fn masters_without_zookeeper_do_not_lead() {
     zookeeper.kill();
     let zk = format!("--zk={}", zookeeper.url());
     let master = Master::start(folder.path(), "only", &[&zk]).await;
-    let _ = rustls::crypto::ring::default_provider().install_default();
     let url = format!("http://127.0.0.1:{}/api/v1/scheduler", master.port);
-    let answer = reqwest::Client::new().post(url).send().await.unwrap();
+    let answer = http().post(url).send().await.unwrap();
     assert_eq!(answer.status(), 503);
     assert_eq!(answer.text().await.unwrap(), "No leader elected");
     let client = client(&zookeeper.url());

@@ -14,7 +14,7 @@ use meson_mesos::types::FrameworkInfo;
 use minimesos::master::{Credentials, MasterHandle, MasterOptions, ServerTls, start};
 use reqwest::header::{ACCEPT, CONTENT_TYPE};
 
-use crate::support::{Agent, DEADLINE, master, master_options};
+use crate::support::{Agent, DEADLINE, http, master, master_options};
 
 fn info() -> FrameworkInfo {
     FrameworkInfo {
@@ -46,7 +46,7 @@ async fn subscribe_raw(master: &MasterHandle, said: Encoding, accept: &str) -> (
             ..Subscribe::default()
         }),
     });
-    let mut request = reqwest::Client::new()
+    let mut request = http()
         .post(format!("{}/api/v1/scheduler", master.url()))
         .header(CONTENT_TYPE, said.media_type())
         .body(body.unwrap());
@@ -84,7 +84,7 @@ async fn the_accept_header_selects_the_stream_encoding() {
         assert!(matches!(event, Event::Subscribed(_)), "{event:?}");
     }
     let post = |body: &'static [u8]| {
-        reqwest::Client::new()
+        http()
             .post(format!("{}/api/v1/scheduler", master.url()))
             .header(CONTENT_TYPE, protobuf)
             .body(body)
@@ -94,7 +94,7 @@ async fn the_accept_header_selects_the_stream_encoding() {
     assert_eq!(answer.status(), 400);
     let words = "Failed to parse body into Call protobuf";
     assert_eq!(answer.text().await.unwrap(), words);
-    let answer = reqwest::Client::new()
+    let answer = http()
         .post(format!("{}/api/v1/scheduler", master.url()))
         .header(CONTENT_TYPE, json)
         .header(ACCEPT, "text/html")
@@ -203,7 +203,6 @@ impl Authority {
 
     /// Starts a master with TLS. It requires client certificates if `client_authority` is set.
     async fn master(&self, client_authority: Option<PathBuf>) -> MasterHandle {
-        let _ = rustls::crypto::ring::default_provider().install_default();
         let (certificate, key) = self.issue("127.0.0.1");
         let tls = ServerTls {
             certificate,
@@ -326,7 +325,7 @@ async fn agents_register_over_tls() {
 #[actix_rt::test]
 async fn requests_of_foreign_web_pages_are_rejected() {
     let master = master().await;
-    let client = reqwest::Client::new();
+    let client = http();
     let status = async |name: &str, value: &str| {
         let request = client.post(format!("{}/api/v1/scheduler", master.url()));
         let response = request.header(name, value).send().await.unwrap();

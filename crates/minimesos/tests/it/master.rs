@@ -13,7 +13,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
-use crate::support::{DEADLINE, master};
+use crate::support::{DEADLINE, http, master};
 
 fn info() -> FrameworkInfo {
     FrameworkInfo {
@@ -30,12 +30,6 @@ fn client(master: &MasterHandle) -> SchedulerClient {
         ..SchedulerOptions::default()
     };
     SchedulerClient::new([master.url()], options).unwrap()
-}
-
-fn http() -> reqwest::Client {
-    // HTTP clients require a TLS implementation.
-    let _ = rustls::crypto::ring::default_provider().install_default();
-    reqwest::Client::new()
 }
 
 fn an_agent() -> Value {

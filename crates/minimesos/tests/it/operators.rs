@@ -2,10 +2,10 @@
 
 use serde_json::{Value, json};
 
-use crate::support::{Agent, Scheduler, custom, master, until};
+use crate::support::{Agent, Scheduler, custom, http, master, until};
 
 async fn ask(url: &str, body: Value) -> Value {
-    let answer = reqwest::Client::new()
+    let answer = http()
         .post(url)
         .header("Content-Type", "application/json")
         .body(body.to_string())
@@ -35,7 +35,9 @@ async fn draining_kills_the_tasks_of_an_agent() {
     ask(&api, json!({"type": "DRAIN_AGENT", "drain_agent": drain})).await;
     let killed = scheduler.status("t", "TASK_KILLED").await;
     assert_eq!(killed["reason"], "REASON_AGENT_DRAINING");
-    let state: Value = reqwest::get(format!("{}/state", master.url()))
+    let state: Value = http()
+        .get(format!("{}/state", master.url()))
+        .send()
         .await
         .unwrap()
         .json()

@@ -14,6 +14,10 @@ use tokio::time::Instant;
 /// The time limit for everything that a test waits for.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(300);
 
+pub(crate) fn http() -> reqwest::Client {
+    meson_http::client_builder().no_proxy().build().unwrap()
+}
+
 /// Waits until `look` returns a value.
 pub(crate) async fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + DEADLINE;
@@ -43,8 +47,6 @@ pub(crate) async fn master_on(port: u16) -> minimesos::master::MasterHandle {
     reason = "the master gets the time from its caller"
 )]
 pub(crate) fn master_options() -> minimesos::master::MasterOptions {
-    // HTTP clients require a TLS implementation.
-    let _ = rustls::crypto::ring::default_provider().install_default();
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
     let mut options = minimesos::master::MasterOptions::new(now.unwrap());
     options.allocation_interval = Duration::from_millis(50);
@@ -184,7 +186,7 @@ impl Drop for Scheduler {
 impl Scheduler {
     /// Subscribes with additional fields in FrameworkInfo.
     pub(crate) async fn subscribe_as(master: &str, more: Value) -> Self {
-        let http = reqwest::Client::builder().no_proxy().build().unwrap();
+        let http = http();
         let url = format!("{master}/api/v1/scheduler");
         let mut info = json!({
             "user": "root", "name": "test", "roles": ["*"], "failover_timeout": 60.0,
