@@ -1,10 +1,12 @@
 //! Azurite, Microsoft's emulator of Azure Storage, on a free port of the loopback address.
 
 use std::net::TcpStream;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
+
+use meson_launcher::{Process, run};
 
 use crate::needs::available;
-use crate::{DEADLINE, free_port, root, text, wait_for};
+use crate::{DEADLINE, free_port, root, wait_for};
 
 const ACCOUNT: &str = "mesontest";
 /// A made-up key, in base64.
@@ -12,7 +14,7 @@ const KEY: &str = "dGVzdGtleQ==";
 
 /// A server that is killed when this value is dropped. It has the empty container `meson`.
 pub struct Azurite {
-    process: Child,
+    process: Process,
     port: u16,
     _folder: tempfile::TempDir,
 }
@@ -26,31 +28,26 @@ impl Azurite {
             return None;
         }
         let (folder, port) = (tempfile::tempdir().expect("a folder"), free_port());
-        let process = Command::new("node")
-            .arg(program)
+        let mut node = Command::new("node");
+        node.arg(program)
             .args(["--blobHost", "127.0.0.1", "--blobPort", &port.to_string()])
             .args(["--silent", "--disableTelemetry", "--skipApiVersionCheck"])
             .env("AZURITE_ACCOUNTS", format!("{ACCOUNT}:{KEY}"))
-            .current_dir(&folder)
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .spawn()
-            .expect("node is installed");
-        let server = Self {
+            .current_dir(&folder);
+        let process =
+            Process::spawn(&mut node, &folder.path().join("log")).expect("node is installed");
+        let mut server = Self {
             process,
             port,
             _folder: folder,
         };
         wait_for("Azurite accepts requests", DEADLINE, || {
+            server.process.check().expect("Azurite runs");
             TcpStream::connect(("127.0.0.1", port)).ok()
         });
-        let endpoint = server.endpoint();
-        let create = Command::new("node")
-            .arg(packages.join("create.js"))
-            .args([&endpoint, ACCOUNT, KEY])
-            .output();
-        let create = create.expect("node is installed");
-        assert!(create.status.success(), "{}", text(&create));
+        let mut create = Command::new("node");
+        create.arg(packages.join("create.js"));
+        run(create.args([&server.endpoint(), ACCOUNT, KEY])).expect("a container");
         Some(server)
     }
 
@@ -65,12 +62,5 @@ impl Azurite {
             options = {{ endpoint = "{}", account_name = "{ACCOUNT}", account_key = "{KEY}", allow_http = true }}"#,
             self.endpoint()
         )
-    }
-}
-
-impl Drop for Azurite {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }

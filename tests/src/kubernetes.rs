@@ -3,9 +3,9 @@
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixListener};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output};
 
-use meson_harness::cluster::free_ports;
+use meson_launcher::{Process, end_of_log, free_ports, left};
 use nix::sys::signal::{Signal, kill};
 
 use crate::needs::{as_root, from_conda, program};
@@ -67,7 +67,7 @@ impl Spark {
 pub struct Kubernetes {
     folder: tempfile::TempDir,
     programs: PathBuf,
-    script: Child,
+    script: Process,
     /// Distinguishes the networks of tests that run at the same time.
     network: u32,
     _claim: UnixListener,
@@ -103,8 +103,8 @@ impl Kubernetes {
             .into_iter()
             .map(|port| port.to_string());
         let (network, claim) = free_network();
-        let log = std::fs::File::create(folder.path().join("script.log")).expect("our own folder");
-        let script = Command::new("unshare")
+        let mut script = Command::new("unshare");
+        script
             .args(["--mount", "--pid", "--fork", "--kill-child", "--mount-proc"])
             .arg("sh")
             .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("src/kubernetes.sh"))
@@ -116,11 +116,8 @@ impl Kubernetes {
                 format!("10.88.{network}"),
             ])
             .args(mounts)
-            .current_dir(&folder)
-            .stdin(Stdio::null())
-            .stdout(log.try_clone().expect("it is open"))
-            .stderr(log)
-            .spawn()
+            .current_dir(&folder);
+        let script = Process::spawn(&mut script, &folder.path().join("script.log"))
             .expect("unshare is a part of util-linux");
         let mut cluster = Self {
             folder,
@@ -130,8 +127,7 @@ impl Kubernetes {
             _claim: claim,
         };
         wait_for("the node is ready", DEADLINE, || {
-            let ended = cluster.script.try_wait().expect("it is our own process");
-            assert!(ended.is_none(), "{ended:?}: {}", cluster.log("script"));
+            cluster.script.check().expect("the script runs");
             let nodes = cluster.try_kubectl(&["get", "nodes", "--no-headers"]);
             text(&nodes).contains(" Ready ").then_some(())
         });
@@ -152,8 +148,8 @@ impl Kubernetes {
     pub fn signal(&self, program: &str, signal: Signal) {
         let folder = self.folder.path().canonicalize().expect("our own folder");
         for (pid, line) in processes() {
-            let works_here = std::fs::read_link(format!("/proc/{pid}/cwd"));
-            if works_here.is_ok_and(|at| at == folder) && line.contains(&format!("/{program} ")) {
+            let works_here = left::working_directory(pid.as_raw());
+            if works_here.is_some_and(|at| at == folder) && line.contains(&format!("/{program} ")) {
                 let _ = kill(pid, signal);
             }
         }
@@ -210,17 +206,14 @@ executor = {{ image = "{IMAGE}" }}
 
     /// Returns the end of a component's log.
     pub fn log(&self, component: &str) -> String {
-        let file = self.folder.path().join(format!("{component}.log"));
-        let text = std::fs::read_to_string(file).unwrap_or_default();
-        text[text.floor_char_boundary(text.len().saturating_sub(4000))..].to_owned()
+        end_of_log(&self.folder.path().join(format!("{component}.log")))
     }
 }
 
 impl Drop for Kubernetes {
     fn drop(&mut self) {
         // The first process of the namespace ends with its parent, and all others with it.
-        let _ = self.script.kill();
-        let _ = self.script.wait();
+        let _ = self.script.end(Signal::SIGKILL);
         let bridge = bridge(self.network);
         let _ = Command::new("ip")
             .args(["link", "delete", &bridge])

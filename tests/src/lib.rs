@@ -12,11 +12,12 @@ pub mod zookeeper;
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, bail};
-use meson_harness::cluster::free_ports;
+use anyhow::Context;
+pub use meson_launcher::text;
+use meson_launcher::{Process, Programs, free_ports, left, run};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
@@ -56,6 +57,10 @@ pub fn binaries() -> PathBuf {
     path
 }
 
+pub fn programs() -> Programs {
+    Programs(binaries())
+}
+
 /// Returns the `PATH` of this test, with our programs first.
 pub fn path() -> OsString {
     let path = std::env::var_os("PATH").unwrap_or_default();
@@ -92,7 +97,7 @@ pub(crate) fn pause() {
 
 /// A coordinator in a folder of its own.
 pub struct Dev {
-    process: Option<Child>,
+    process: Option<Process>,
     folder: tempfile::TempDir,
     /// The address and port of the HTTP API. A restart keeps the port.
     address: String,
@@ -133,7 +138,7 @@ impl Dev {
             url: String::new(),
             how,
         };
-        dev.spawn();
+        dev.restart();
         dev
     }
 
@@ -176,52 +181,19 @@ url = "file://{data}/store"
 
     /// Runs `mesond check` with the configuration of `mesond start`.
     pub fn check_configuration(&self) -> Output {
-        let mut command = Command::new(binaries().join("mesond"));
-        command.args(["check", "--config"]);
-        let output = command.arg(self.folder.path().join("node.toml")).output();
+        let config = self.folder.path().join("node.toml");
+        let output = programs().mesond("check", config).output();
         output.expect("mesond is built: cargo build --workspace --bins")
     }
 
     /// Starts the coordinator again with the same data and address.
     pub fn restart(&mut self) {
-        self.spawn();
-    }
-
-    fn spawn(&mut self) {
-        let log = std::fs::File::options()
-            .create(true)
-            .append(true)
-            .open(self.folder.path().join("mesond.log"))
-            .expect("a log file");
-        let mut process = self
-            .command()
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(log)
-            .spawn()
-            .expect("mesond is built: cargo build --workspace --bins");
-        let stdout = process.stdout.take().expect("piped");
-        let (sender, lines) = std::sync::mpsc::sync_channel(4);
-        std::thread::spawn(move || {
-            use std::io::BufRead;
-            for line in std::io::BufReader::new(stdout)
-                .lines()
-                .map_while(Result::ok)
-            {
-                let _ = sender.try_send(line);
-            }
-        });
-        self.process = Some(process);
-        let line = lines.recv_timeout(DEADLINE);
-        let Some(url) = line
-            .as_deref()
-            .ok()
-            .and_then(|line| line.strip_prefix("ready "))
-        else {
-            panic!("mesond did not start ({line:?}):\n{}", self.log());
-        };
-        self.address = url.trim_start_matches("http://").to_owned();
-        self.url = url.to_owned();
+        let log = self.folder.path().join("mesond.log");
+        let process = Process::serve(&mut self.command(), &log);
+        let process = process.expect("mesond is built: cargo build --workspace --bins");
+        let ready = self.process.insert(process).wait_ready(DEADLINE);
+        self.url = ready.expect("mesond starts");
+        self.address = self.url.trim_start_matches("http://").to_owned();
     }
 
     /// Returns the folder with all data.
@@ -235,7 +207,8 @@ url = "file://{data}/store"
     }
 
     pub fn pid(&self) -> u32 {
-        self.process.as_ref().expect("it runs").id()
+        let process = self.process.as_ref().expect("it runs");
+        process.pid.as_raw().cast_unsigned()
     }
 
     /// Returns the address of the HTTP API.
@@ -246,35 +219,19 @@ url = "file://{data}/store"
     /// Sends SIGTERM, and waits for the end.
     pub fn stop(&mut self) {
         if let Some(mut process) = self.process.take() {
-            let _ = kill(Pid::from_raw(process.id().cast_signed()), Signal::SIGTERM);
-            let ended = (0..300).any(|_| {
-                pause();
-                matches!(process.try_wait(), Ok(Some(_)))
-            });
-            if !ended {
-                let _ = process.kill();
-                let _ = process.wait();
-            }
+            process.stop(Duration::from_secs(15));
         }
     }
 
     /// Sends SIGKILL.
     pub fn kill(&mut self) {
-        if let Some(mut process) = self.process.take() {
-            process.kill().expect("it ran");
-            process.wait().expect("it ends");
-        }
+        self.process = None;
     }
 
     /// Runs `mesonctl` for this coordinator.
     pub fn mesonctl(&self, arguments: &[&str]) -> Output {
-        Command::new(binaries().join("mesonctl"))
-            .args(arguments)
-            .env("MESON_URL", &self.url)
-            .env("NO_COLOR", "1")
-            .stdin(Stdio::null())
-            .output()
-            .expect("mesonctl is built: cargo build --workspace --bins")
+        let output = programs().mesonctl(&self.url, arguments).output();
+        output.expect("mesonctl is built: cargo build --workspace --bins")
     }
 
     /// Runs a command that must succeed, and returns its JSON.
@@ -285,18 +242,8 @@ url = "file://{data}/store"
 
     /// Runs a command and returns its JSON.
     pub fn try_json(&self, arguments: &[&str]) -> anyhow::Result<Value> {
-        let mut all = arguments.to_vec();
-        all.push("--json");
-        let output = self.mesonctl(&all);
-        if !output.status.success() {
-            bail!(
-                "mesonctl {arguments:?}: {}\n{}",
-                output.status,
-                text(&output)
-            );
-        }
-        serde_json::from_slice(&output.stdout)
-            .with_context(|| format!("mesonctl {arguments:?}: {}", text(&output)))
+        let output = run(programs().mesonctl(&self.url, arguments).arg("--json"))?;
+        serde_json::from_str(&output).with_context(|| format!("mesonctl {arguments:?}: {output}"))
     }
 
     /// Submits a workflow and returns the run's id.
@@ -350,12 +297,7 @@ url = "file://{data}/store"
 
     /// Returns the processes of this coordinator that have `part` in their command line.
     pub fn processes(&self, part: &str) -> Vec<Pid> {
-        let data = self.data().display().to_string();
-        processes()
-            .into_iter()
-            .filter(|(_, line)| line.contains(part) && line.contains(&data))
-            .map(|(pid, _)| pid)
-            .collect()
+        processes_of(&self.data(), part)
     }
 }
 
@@ -368,21 +310,29 @@ impl Drop for Dev {
     }
 }
 
-/// Returns all processes with command line and working directory.
+/// Returns all other processes with command line and working directory.
 pub fn processes() -> Vec<(Pid, String)> {
-    let Ok(entries) = std::fs::read_dir("/proc") else {
-        return Vec::new();
+    let describe = |pid| {
+        let line = left::command_line(pid)?;
+        let cwd = left::working_directory(pid).unwrap_or_default();
+        Some((Pid::from_raw(pid), format!("{line} {}", cwd.display())))
     };
-    entries
-        .filter_map(Result::ok)
-        .filter_map(|entry| {
-            let pid: i32 = entry.file_name().to_str()?.parse().ok()?;
-            let line = std::fs::read(entry.path().join("cmdline")).ok()?;
-            let cwd = std::fs::read_link(entry.path().join("cwd")).unwrap_or_default();
-            let line = String::from_utf8_lossy(&line).replace('\0', " ");
-            Some((Pid::from_raw(pid), format!("{line} {}", cwd.display())))
-        })
-        .collect()
+    left::all().filter_map(describe).collect()
+}
+
+/// Returns the processes that have `folder` and `part` in their command line or working directory.
+pub fn processes_of(folder: &Path, part: &str) -> Vec<Pid> {
+    let (folder, mut all) = (folder.display().to_string(), processes());
+    all.retain(|(_, line)| line.contains(part) && line.contains(&folder));
+    all.into_iter().map(|(pid, _)| pid).collect()
+}
+
+/// Sends SIGKILL to all [`processes_of`] a folder.
+pub fn kill_all(folder: &Path) {
+    for pid in processes_of(folder, "") {
+        // The process may have ended already.
+        let _ = kill(pid, Signal::SIGKILL);
+    }
 }
 
 /// Sends SIGKILL.
@@ -396,13 +346,4 @@ pub fn find_step<'a>(run: &'a Value, name: &str) -> Option<&'a Value> {
         .as_array()?
         .iter()
         .find(|step| step["name"] == name)
-}
-
-/// Returns everything that a command printed.
-pub fn text(output: &Output) -> String {
-    format!(
-        "{}{}",
-        String::from_utf8_lossy(&output.stdout),
-        String::from_utf8_lossy(&output.stderr)
-    )
 }

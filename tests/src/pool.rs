@@ -1,18 +1,18 @@
 //! A Mesos pool of real processes: one or two masters, agents, and a coordinator. A test can kill, freeze and
 //! restart each of them.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
-use anyhow::bail;
-use nix::sys::signal::{Signal, kill};
+use meson_launcher::http::{Answer, fetch};
+use meson_launcher::{Group, config, run};
+use nix::sys::signal::Signal;
 use nix::unistd::Pid;
 use serde_json::Value;
 
 use crate::zookeeper::ZooKeeper;
-use crate::{binaries, free_port, processes, text, wait_for};
+use crate::{binaries, free_port, kill_all, processes_of, programs, wait_for};
 
 const READY: Duration = crate::DEADLINE;
 
@@ -33,13 +33,13 @@ pub enum Masters {
 
 /// Masters, agents and a coordinator in a folder of their own.
 pub struct Pool {
+    running: Group,
     folder: tempfile::TempDir,
     zookeeper: Option<ZooKeeper>,
     masters: Vec<u16>,
     http: u16,
     /// The coordinator uses HTTPS.
     secure: bool,
-    running: BTreeMap<String, Child>,
 }
 
 fn executor() -> PathBuf {
@@ -79,13 +79,14 @@ impl Pool {
         let folder = tempfile::tempdir().expect("a folder");
         let elected = masters == Masters::Elected;
         let mut pool = Self {
+            running: Group::new(folder.path()),
             zookeeper: elected.then(|| ZooKeeper::start(folder.path())),
             folder,
             masters: (0..=usize::from(elected)).map(|_| free_port()).collect(),
             http: free_port(),
             secure,
-            running: BTreeMap::new(),
         };
+        let options = r#", memory = "measure", cache = """#;
         let config = format!(
             r#"
             [node]
@@ -98,17 +99,13 @@ impl Pool {
             tokens = {secure}
             [store]
             url = "file://{}/store"
-            [[pool]]
-            user = {:?}
-            masters = {:?}
-            executor = {{ command = {executor:?}, memory = "measure", cache = "" }}
+            {}
             {SETTINGS}
             {settings}
             "#,
             pool.http,
             pool.path().display(),
-            crate::slurm::user(),
-            pool.leading_master(),
+            config::pool(pool.leading_master(), executor, options).expect("a user"),
         );
         std::fs::create_dir_all(pool.path().join("store")).expect("a folder");
         std::fs::write(pool.path().join("node.toml"), config).expect("a file");
@@ -130,22 +127,9 @@ impl Pool {
         self.folder.path()
     }
 
-    fn spawn(&mut self, name: &str, program: &str, arguments: &[String]) {
-        let log = std::fs::File::options()
-            .create(true)
-            .append(true)
-            .open(self.path().join(format!("{name}.log")))
-            .expect("a log file");
-        let child = Command::new(binaries().join(program))
-            .args(arguments)
-            .current_dir(self.path())
-            .env("RUST_LOG", "info")
-            .stdin(Stdio::null())
-            .stdout(log.try_clone().expect("a log file"))
-            .stderr(log)
-            .spawn()
-            .expect("it is built: cargo build --workspace --bins");
-        self.running.insert(name.to_owned(), child);
+    fn spawn(&mut self, name: &str, command: &mut Command) {
+        let started = self.running.start(name, command);
+        started.expect("it is built: cargo build --workspace --bins");
     }
 
     /// Returns the address with which agents and coordinator find the leading master.
@@ -171,27 +155,20 @@ impl Pool {
 
     fn start_master_at(&mut self, master: usize) {
         let name = self.master_name(master);
-        let mut arguments = vec![
-            "master".to_owned(),
-            format!("--port={}", self.masters[master]),
-            format!("--work_dir={}/{name}", self.path().display()),
-            "--agent_ping_timeout=4secs".to_owned(),
-            "--max_agent_ping_timeouts=5".to_owned(),
-            "--agent_reregister_timeout=60secs".to_owned(),
-            "--allocation_interval=200ms".to_owned(),
-        ];
+        let mut command = programs().master(self.masters[master], &self.path().join(&name));
+        command.args(["--agent_ping_timeout=4secs", "--max_agent_ping_timeouts=5"]);
+        command.arg("--agent_reregister_timeout=60secs");
+        command.arg("--allocation_interval=200ms");
         if let Some(zookeeper) = &self.zookeeper {
-            arguments.push(format!("--zk={}", zookeeper.url()));
-            arguments.push("--zk_session_timeout=6secs".to_owned());
+            command.args(["--zk", &zookeeper.url(), "--zk_session_timeout=6secs"]);
         }
-        self.spawn(&name, "minimesos", &arguments);
+        self.spawn(&name, &mut command);
     }
 
     /// Returns the name of the leading master, if there is one.
     pub fn leader(&self) -> Option<String> {
         let led = self.masters.iter().position(|port| {
-            let state = http(*port, "GET", "/state", "");
-            let state = state.and_then(|state| serde_json::from_str::<Value>(&state).ok());
+            let state = http(*port, "GET", "/state", "").and_then(|it| it.json::<Value>());
             state.is_some_and(|state| state["slaves"].is_array())
         })?;
         Some(self.master_name(led))
@@ -199,16 +176,12 @@ impl Pool {
 
     /// Starts an agent. It reads its checkpoints if it has some.
     pub fn start_agent(&mut self, agent: usize) {
-        let arguments = [
-            "agent".to_owned(),
-            format!("--master={}", self.leading_master()),
-            format!("--work_dir={}", self.agent(agent).display()),
-            format!("--hostname=agent-{agent}"),
-            format!("--resources=cpus:{AGENT_CPUS};mem:100000;disk:100000"),
-            // On a loaded machine, an executor may need long to reconnect.
-            "--executor_reregistration_timeout=90".to_owned(),
-        ];
-        self.spawn(&format!("agent-{agent}"), "minimesos", &arguments);
+        let resources = format!("cpus:{AGENT_CPUS};mem:100000;disk:100000");
+        let mut command = programs().agent(&self.leading_master(), &resources, &self.agent(agent));
+        let name = format!("agent-{agent}");
+        // On a loaded machine, an executor may need long to reconnect.
+        command.args(["--hostname", &name, "--executor_reregistration_timeout=90"]);
+        self.spawn(&name, &mut command);
     }
 
     fn agent(&self, agent: usize) -> PathBuf {
@@ -252,48 +225,31 @@ impl Pool {
 
     /// Starts the coordinator with its existing data.
     pub fn start_coordinator(&mut self) {
-        let config = self.path().join("node.toml").display().to_string();
-        let arguments = ["start".to_owned(), "--config".to_owned(), config];
-        self.spawn("coordinator", "mesond", &arguments);
+        let mut command = programs().mesond("start", self.path().join("node.toml"));
+        self.spawn("coordinator", command.env("RUST_LOG", "info"));
     }
 
     /// Sends SIGKILL to `master`, `master-N`, `coordinator` or `agent-N`. Its child processes continue.
     pub fn kill(&mut self, name: &str) {
-        let mut process = self.running.remove(name).expect("it runs");
-        process.kill().expect("it ran");
-        process.wait().expect("it ends");
+        self.running.end(name, Signal::SIGKILL).expect("it runs");
     }
 
     /// Freezes an agent, or lets it continue. Its executors are not affected.
     pub fn freeze(&self, agent: usize, on: bool) {
-        let process = self
-            .running
-            .get(&format!("agent-{agent}"))
-            .expect("it runs");
+        let process = self.running.get(&format!("agent-{agent}"));
         let signal = if on { Signal::SIGSTOP } else { Signal::SIGCONT };
-        kill(Pid::from_raw(process.id().cast_signed()), signal).expect("it runs");
+        process.expect("an agent").signal(signal).expect("it runs");
     }
 
     /// Sends SIGKILL to an agent and to everything that runs on it, as if the machine had failed.
     pub fn burn(&mut self, agent: usize) {
         self.kill(&format!("agent-{agent}"));
-        let folder = self.agent(agent).display().to_string();
-        for (pid, _) in processes()
-            .into_iter()
-            .filter(|(_, line)| line.contains(&folder))
-        {
-            // The process may have ended already.
-            let _ = kill(pid, Signal::SIGKILL);
-        }
+        kill_all(&self.agent(agent));
     }
 
     /// Returns the processes of executors and steps on all agents.
     pub fn left(&self, part: &str) -> Vec<Pid> {
-        let folder = self.path().join("agents").display().to_string();
-        let all = processes().into_iter();
-        all.filter(|(_, line)| line.contains(part) && line.contains(&folder))
-            .map(|(pid, _)| pid)
-            .collect()
+        processes_of(&self.path().join("agents"), part)
     }
 
     /// Returns the coordinator's address.
@@ -314,36 +270,19 @@ impl Pool {
 
     /// Returns an admin token, derived from the cluster's secret.
     pub fn admin_token(&self) -> String {
-        let output = Command::new(binaries().join("mesonctl"))
-            .args(["token", "create", "--role", "admin", "--secret"])
-            .arg(self.path().join("coordinator/secret"))
-            .stdin(Stdio::null())
-            .output()
-            .expect("mesonctl is built: cargo build --workspace --bins");
-        String::from_utf8_lossy(&output.stdout).trim().to_owned()
+        // The secret is missing until the coordinator has started.
+        let token = programs().admin_token(&self.path().join("coordinator/secret"));
+        token.unwrap_or_default()
     }
 
     /// Runs `mesonctl` for this coordinator.
     pub fn mesonctl(&self, arguments: &[&str]) -> anyhow::Result<String> {
-        let mut command = Command::new(binaries().join("mesonctl"));
+        let mut command = programs().mesonctl(&self.url(), arguments);
         if self.secure {
             command.env("MESON_CA", self.authority());
             command.env("MESON_TOKEN", self.admin_token());
         }
-        let output = command
-            .args(arguments)
-            .env("MESON_URL", self.url())
-            .env("NO_COLOR", "1")
-            .stdin(Stdio::null())
-            .output()?;
-        if !output.status.success() {
-            bail!(
-                "mesonctl {arguments:?}: {}\n{}",
-                output.status,
-                text(&output)
-            );
-        }
-        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+        run(&mut command)
     }
 
     /// Submits a workflow and returns the run's id.
@@ -362,14 +301,14 @@ impl Pool {
 
     /// Sends a GET request to the API and returns the JSON.
     pub fn get(&self, path: &str) -> Option<Value> {
-        serde_json::from_str(&http(self.http, "GET", path, "")?).ok()
+        http(self.http, "GET", path, "")?.json()
     }
 
     /// Returns the id that the master gave to an agent.
     pub fn agent_id(&self, agent: usize) -> String {
         let name = format!("agent-{agent}");
         let state = http(self.masters[0], "GET", "/state", "").expect("the master answers");
-        let state: Value = serde_json::from_str(&state).expect("JSON");
+        let state: Value = state.json().expect("JSON");
         let agents = state["slaves"].as_array().expect("agents");
         let ours = agents.iter().find(|one| one["hostname"] == name);
         let id = ours.and_then(|one| one["id"].as_str());
@@ -394,53 +333,19 @@ impl Pool {
 
     /// Returns the ends of all logs.
     pub fn logs(&self) -> String {
-        let mut all = String::new();
-        for name in self
-            .running
-            .keys()
-            .map(String::as_str)
-            .chain(["coordinator"])
-        {
-            let log = std::fs::read_to_string(self.path().join(format!("{name}.log")));
-            let lines: Vec<_> = log.as_deref().unwrap_or_default().lines().collect();
-            let from = lines.len().saturating_sub(25);
-            all.push_str(&format!("--- {name}\n{}\n", lines[from..].join("\n")));
-        }
-        all
+        self.running.logs()
     }
 }
 
-/// Returns the body of a successful response.
-fn http(port: u16, method: &str, path: &str, body: &str) -> Option<String> {
-    use std::io::{Read, Write};
-    let mut stream = std::net::TcpStream::connect(("127.0.0.1", port)).ok()?;
-    stream.set_read_timeout(Some(READY)).ok()?;
-    // With HTTP/1.0 the response ends with the connection.
-    write!(
-        stream,
-        "{method} {path} HTTP/1.0\r\nHost: localhost\r\nContent-Type: application/json\r\n\
-         Content-Length: {}\r\n\r\n{body}",
-        body.len()
-    )
-    .ok()?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).ok()?;
-    let (head, body) = answer.split_once("\r\n\r\n")?;
-    let status = head.split(' ').nth(1)?;
-    status.starts_with('2').then(|| body.to_owned())
+/// Returns a successful response.
+fn http(port: u16, method: &str, path: &str, body: &str) -> Option<Answer> {
+    let url = format!("http://127.0.0.1:{port}{path}");
+    let answer = fetch(method, &url, body, READY).ok();
+    answer.filter(|it| (200..300).contains(&it.status))
 }
 
 impl Drop for Pool {
     fn drop(&mut self) {
-        for process in self.running.values_mut() {
-            let _ = process.kill();
-            let _ = process.wait();
-        }
-        for pid in self.left("") {
-            let _ = kill(pid, Signal::SIGKILL);
-        }
-        if std::thread::panicking() {
-            eprintln!("{}", self.logs());
-        }
+        kill_all(&self.path().join("agents"));
     }
 }

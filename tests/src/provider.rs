@@ -1,18 +1,20 @@
 //! A real provider of OpenID Connect: `oidc-provider` from npm, with the settings in `tests/provider`.
 
 use std::net::TcpStream;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 
+use meson_launcher::{Group, run};
 use serde_json::Value;
 
-use crate::{DEADLINE, available, root, text, wait_for};
+use crate::{DEADLINE, available, root, wait_for};
 
 /// The secret of all clients of the provider.
 pub const CLIENT_SECRET: &str = "secret of the test";
 
 /// Ends with this value.
 pub struct Provider {
-    process: Child,
+    _running: Group,
+    _folder: tempfile::TempDir,
     port: u16,
 }
 
@@ -30,19 +32,20 @@ impl Provider {
 
     /// Starts a provider with new keys, and waits until it serves.
     pub fn start(port: u16, issuer: &str, redirect: &str) -> Self {
-        let process = Command::new("node")
-            .arg(root().join("tests/provider/provider.js"))
-            .args([&port.to_string(), issuer, redirect])
-            .stdin(Stdio::null())
-            .spawn()
-            .expect("Node.js is installed");
-        let mut provider = Self { process, port };
+        let folder = tempfile::tempdir().expect("a folder");
+        let (mut running, mut node) = (Group::new(folder.path()), Command::new("node"));
+        node.arg(root().join("tests/provider/provider.js"));
+        node.args([&port.to_string(), issuer, redirect]);
+        let process = running.start("provider", &mut node).expect("Node.js runs");
         wait_for("the provider serves", DEADLINE, || {
-            let ended = provider.process.try_wait().expect("our own process");
-            assert_eq!(ended, None, "the provider has ended");
+            process.check().expect("the provider runs");
             TcpStream::connect(("127.0.0.1", port)).ok()
         });
-        provider
+        Self {
+            _running: running,
+            _folder: folder,
+            port,
+        }
     }
 
     /// Returns an ID token that expires after this number of seconds.
@@ -81,20 +84,8 @@ impl Provider {
     }
 }
 
-impl Drop for Provider {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
-}
-
 /// Sends a request to this machine, and returns what curl prints.
 pub fn curl(arguments: &[&str]) -> String {
-    let output = Command::new("curl")
-        .args(["--silent", "--show-error", "--noproxy", "*"])
-        .args(arguments)
-        .output()
-        .expect("curl is installed");
-    assert!(output.status.success(), "{}", text(&output));
-    String::from_utf8_lossy(&output.stdout).into_owned()
+    let options = ["--silent", "--show-error", "--noproxy", "*"];
+    run(Command::new("curl").args(options).args(arguments)).expect("a response")
 }

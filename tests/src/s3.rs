@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
-use meson_harness::cluster::free_ports;
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use meson_launcher::{Process, free_ports};
+use nix::sys::signal::Signal;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use serde_json::json;
 
@@ -24,7 +23,7 @@ const PARTS: [&str; 4] = ["s3", "master", "volume", "filer"];
 /// A server that is killed when this value is dropped. It has the empty bucket `meson`.
 pub struct S3 {
     command: Command,
-    process: Child,
+    process: Process,
     ports: Vec<u16>,
     folder: tempfile::TempDir,
 }
@@ -45,7 +44,6 @@ impl S3 {
             "actions": ["Admin", "Read", "Write", "List"],
         }]});
         std::fs::write(folder.path().join("s3.json"), users.to_string()).expect("a file");
-        let log = std::fs::File::create(folder.path().join("log")).expect("a file");
         write_certificates(folder.path());
         let ports = free_ports(2 * PARTS.len() + 1).expect("free ports");
         let mut weed = Command::new(programs.join("weed"));
@@ -62,13 +60,8 @@ impl S3 {
             weed.arg(format!("-{part}.port={}", pair[0]));
             weed.arg(format!("-{part}.port.grpc={}", pair[1]));
         }
-        let process = weed
-            .current_dir(&folder)
-            .stdin(Stdio::null())
-            .stdout(log.try_clone().expect("it is open"))
-            .stderr(log)
-            .spawn()
-            .expect("weed is a program");
+        let log = folder.path().join("log");
+        let process = Process::spawn(weed.current_dir(&folder), &log).expect("weed is a program");
         let mut server = Self {
             command: weed,
             process,
@@ -76,8 +69,7 @@ impl S3 {
             folder,
         };
         wait_for("SeaweedFS accepts requests", DEADLINE, || {
-            let ended = server.process.try_wait().expect("it is our own process");
-            assert!(ended.is_none(), "SeaweedFS ended: {ended:?}");
+            server.process.check().expect("SeaweedFS runs");
             // A process that another thread starts can still have the socket that tried this port.
             let mut stream = TcpStream::connect(("127.0.0.1", server.ports[0])).ok()?;
             stream.write_all(b"GET / HTTP/1.0\r\n\r\n").ok()?;
@@ -156,19 +148,19 @@ impl S3 {
 
     /// Sends SIGKILL to the server.
     pub fn kill(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
+        let _ = self.process.end(Signal::SIGKILL);
     }
 
     /// Starts a killed server with its data. It accepts requests some seconds later.
     pub fn restart(&mut self) {
-        self.process = self.command.spawn().expect("weed is a program");
+        let log = self.folder.path().join("log");
+        self.process = Process::spawn(&mut self.command, &log).expect("weed is a program");
     }
 
     /// Freezes the server, or lets it continue.
     pub fn freeze(&self, on: bool) {
         let signal = if on { Signal::SIGSTOP } else { Signal::SIGCONT };
-        kill(Pid::from_raw(self.process.id().cast_signed()), signal).expect("it runs");
+        self.process.signal(signal).expect("it runs");
     }
 
     /// Returns the options of a store on this server.
@@ -211,8 +203,7 @@ impl Drop for S3 {
             let _ = std::fs::remove_file(format!("/tmp/seaweedfs-{part}-grpc-{}.sock", pair[1]));
         }
         if std::thread::panicking() {
-            let log = std::fs::read_to_string(self.folder.path().join("log"));
-            eprintln!("log of SeaweedFS:\n{}", log.unwrap_or_default());
+            eprintln!("log of SeaweedFS:\n{}", self.process.log());
         }
     }
 }

@@ -4,12 +4,10 @@
 use std::fmt::Write as _;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
-use meson_harness::cluster::free_ports;
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use meson_launcher::{Process, config, free_ports};
 
 use crate::{available, pause, text, wait_for};
 
@@ -22,9 +20,9 @@ pub type NodeSize = (&'static str, u32, u32);
 
 pub struct Slurm {
     folder: tempfile::TempDir,
-    munge: Option<Child>,
-    controller: Option<Child>,
-    nodes: Vec<Child>,
+    munge: Option<Process>,
+    controller: Option<Process>,
+    nodes: Vec<Process>,
 }
 
 impl Slurm {
@@ -218,23 +216,15 @@ MessageTimeout=10
     }
 
     /// Starts a daemon that ends with the calling thread, even if that thread panics.
-    fn daemon(&self, program: &str, arguments: &[&str], log: &str) -> Child {
+    fn daemon(&self, program: &str, arguments: &[&str], log: &str) -> Process {
         let log = self.folder.path().join(format!("{log}.out"));
-        let log = std::fs::File::options()
-            .create(true)
-            .append(true)
-            .open(log)
-            .expect("a log file");
-        Command::new("setpriv")
+        let mut command = Command::new("setpriv");
+        command
             .args(["--pdeathsig", "KILL"])
             .arg(Path::new(DAEMONS).join(program))
             .args(arguments)
-            .env("SLURM_CONF", self.config())
-            .stdin(Stdio::null())
-            .stdout(log.try_clone().expect("a log file"))
-            .stderr(log)
-            .spawn()
-            .expect("it is installed")
+            .env("SLURM_CONF", self.config());
+        Process::spawn(&mut command, &log).expect("it is installed")
     }
 
     /// Runs a Slurm command.
@@ -283,10 +273,7 @@ MessageTimeout=10
             let saved = String::from_utf8_lossy(&saved);
             (saved.matches("as-it-is-now").count() >= jobs.len()).then_some(())
         });
-        if let Some(mut controller) = self.controller.take() {
-            controller.kill().expect("it ran");
-            controller.wait().expect("it ends");
-        }
+        self.controller = None;
     }
 
     /// Starts the controller with its saved state.
@@ -342,23 +329,12 @@ impl Drop for Slurm {
             .chain(&mut self.controller)
             .chain(&mut self.munge)
         {
-            let _ = kill(Pid::from_raw(daemon.id().cast_signed()), Signal::SIGTERM);
-            let ended = (0..200).any(|_| {
-                pause();
-                matches!(daemon.try_wait(), Ok(Some(_)))
-            });
-            if !ended {
-                let _ = daemon.kill();
-                let _ = daemon.wait();
-            }
+            daemon.stop(Duration::from_secs(10));
         }
     }
 }
 
 /// Returns the name of the user that runs the tests.
 pub fn user() -> String {
-    let user = nix::unistd::User::from_uid(nix::unistd::Uid::effective());
-    user.ok()
-        .flatten()
-        .map_or_else(|| "root".to_owned(), |user| user.name)
+    config::user().unwrap_or_else(|_| "root".to_owned())
 }

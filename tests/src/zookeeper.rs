@@ -3,8 +3,10 @@
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
+
+use meson_launcher::Process;
 
 use crate::{free_port, wait_for};
 
@@ -21,7 +23,7 @@ pub fn available() -> bool {
 pub struct ZooKeeper {
     folder: PathBuf,
     port: u16,
-    process: Option<Child>,
+    process: Option<Process>,
 }
 
 impl ZooKeeper {
@@ -48,24 +50,15 @@ impl ZooKeeper {
         );
         let file = self.folder.join("zoo.cfg");
         std::fs::write(&file, config).expect("a file");
-        let log = std::fs::File::options()
-            .create(true)
-            .append(true)
-            .open(self.folder.join("log"))
-            .expect("a log file");
-        let process = Command::new("java")
-            .args(["-Xmx64m", "-XX:TieredStopAtLevel=1", "-cp", JAR])
+        let mut java = Command::new("java");
+        java.args(["-Xmx64m", "-XX:TieredStopAtLevel=1", "-cp", JAR])
             .arg("org.apache.zookeeper.server.quorum.QuorumPeerMain")
-            .arg(file)
-            .stdin(Stdio::null())
-            .stdout(log.try_clone().expect("a log file"))
-            .stderr(log)
-            .spawn()
-            .expect("java runs");
+            .arg(file);
+        let process = Process::spawn(&mut java, &self.folder.join("log")).expect("java runs");
         let process = self.process.insert(process);
         let port = self.port;
         wait_for("ZooKeeper's port, or its end", SOON, || {
-            if process.try_wait().expect("our child").is_some() {
+            if process.has_ended() {
                 return Some(false);
             }
             serves(port).then_some(true)
@@ -74,10 +67,7 @@ impl ZooKeeper {
 
     /// Sends SIGKILL.
     pub fn kill(&mut self) {
-        if let Some(mut process) = self.process.take() {
-            process.kill().expect("it ran");
-            process.wait().expect("it ends");
-        }
+        self.process = None;
     }
 
     /// Returns the address where masters elect their leader.
@@ -97,10 +87,4 @@ fn serves(port: u16) -> bool {
         io::Result::Ok(answer)
     };
     ask().is_ok_and(|answer| answer.starts_with("Zookeeper version"))
-}
-
-impl Drop for ZooKeeper {
-    fn drop(&mut self) {
-        self.kill();
-    }
 }

@@ -1,13 +1,12 @@
 //! A coordinator that must not start names the reason and the remedy, and changes no data.
 
-use std::io::BufRead;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
-use meson_tests::{binaries, free_port, text, wait_for};
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use meson_launcher::Process;
+use meson_tests::{binaries, free_port, programs, text, wait_for};
+use nix::sys::signal::Signal;
 
 const SOON: Duration = meson_tests::DEADLINE;
 
@@ -38,13 +37,8 @@ impl Node {
     }
 
     fn certificates(&self, folder: &str, cluster: &str, nodes: &str) {
-        let made = Command::new(binaries().join("mesonctl"))
-            .args(["certs", "init"])
-            .arg(self.path(folder))
-            .args(["--cluster", cluster, "--nodes", nodes])
-            .output()
-            .expect("the test's own files and processes work");
-        assert!(made.status.success(), "{}", text(&made));
+        let made = programs().certificates(&self.path(folder), cluster, &["--nodes", nodes]);
+        made.expect("certificates");
     }
 
     /// Writes the configuration after `change` was applied to its text.
@@ -80,63 +74,30 @@ executor = {{ command = "/bin/false" }}
             .expect("the test's own files and processes work");
     }
 
-    fn start(&self) -> Child {
-        Command::new(binaries().join("mesond"))
-            .args(["start", "--config"])
-            .arg(self.path("node.toml"))
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .expect("mesond is built: cargo build --workspace --bins")
+    fn start(&self) -> Process {
+        let log = self.path(&format!("{}.log", uuid::Uuid::new_v4()));
+        let mut start = programs().mesond("start", self.path("node.toml"));
+        Process::serve(&mut start, &log).expect("mesond is built: cargo build --workspace --bins")
     }
 
     /// Starts the coordinator, waits until it serves, and stops it in an orderly way.
     fn live_once(&self) {
         let mut process = self.start();
-        serves(&mut process);
-        kill(Pid::from_raw(process.id().cast_signed()), Signal::SIGTERM)
-            .expect("the test's own files and processes work");
-        assert!(
-            process
-                .wait()
-                .expect("the test's own files and processes work")
-                .success()
-        );
+        process.wait_ready(SOON).expect("it serves");
+        assert!(process.end(Signal::SIGTERM).expect("it ends").success());
     }
 
     /// Checks that the coordinator ends by itself with this exit code and an error that contains these words.
     fn is_refused(&self, code: i32, words: &[&str]) {
         let mut process = self.start();
-        wait_for("it ends by itself", SOON, || {
-            process
-                .try_wait()
-                .expect("the test's own files and processes work")
-        });
-        let output = process
-            .wait_with_output()
-            .expect("the test's own files and processes work");
-        let log = text(&output);
+        let status = wait_for("it ends by itself", SOON, || process.status());
+        let log = process.log();
         for word in words {
             assert!(log.contains(word), "{word:?} is missing in:\n{log}");
         }
-        assert_eq!(output.status.code(), Some(code), "{log}");
+        assert_eq!(status.code(), Some(code), "{log}");
         assert!(!log.contains("panicked"), "{log}");
     }
-}
-
-/// Waits until the coordinator reports that it is ready.
-fn serves(process: &mut Child) {
-    let stdout = process.stdout.take().expect("piped");
-    let (sender, lines) = std::sync::mpsc::sync_channel(4);
-    std::thread::spawn(move || {
-        let lines = std::io::BufReader::new(stdout).lines();
-        for line in lines.map_while(Result::ok) {
-            let _ = sender.try_send(line);
-        }
-    });
-    let line = lines.recv_timeout(SOON).unwrap_or_default();
-    assert!(line.starts_with("ready "), "it does not serve: {line:?}");
 }
 
 fn copy(from: &Path, to: &Path) {
@@ -264,16 +225,15 @@ fn incomplete_data_is_refused_and_the_gap_named() {
 fn second_process_on_the_same_data_is_refused() {
     let node = Node::new();
     let mut first = node.start();
-    serves(&mut first);
+    first.wait_ready(SOON).unwrap();
     // With other ports, so that only the data is the same.
     node.configure(|text| {
         text.replace(&node.http.to_string(), &free_port().to_string())
             .replace(&node.quic.to_string(), &free_port().to_string())
     });
     node.is_refused(1, &["in use by another process"]);
-    assert!(first.try_wait().unwrap().is_none(), "the first goes on");
-    kill(Pid::from_raw(first.id().cast_signed()), Signal::SIGTERM).unwrap();
-    assert!(first.wait().unwrap().success());
+    assert!(!first.has_ended(), "the first goes on");
+    assert!(first.end(Signal::SIGTERM).unwrap().success());
 }
 
 #[test]
@@ -308,7 +268,7 @@ fn node_waiting_for_others_reports_it_over_http() {
         let mut process = node.start();
         let url = format!("http://127.0.0.1:{}", node.http);
         wait_for(expected, SOON, || {
-            assert!(process.try_wait().expect("a process").is_none(), "it waits");
+            assert!(!process.has_ended(), "it waits");
             let asked = Command::new(binaries().join("mesonctl"))
                 .args(["--url", &url, "cluster", "status"])
                 .output()
@@ -316,8 +276,7 @@ fn node_waiting_for_others_reports_it_over_http() {
             assert!(!asked.status.success(), "{}", text(&asked));
             text(&asked).contains(expected).then_some(())
         });
-        kill(Pid::from_raw(process.id().cast_signed()), Signal::SIGTERM).expect("it is there");
-        process.wait().expect("it ends");
+        process.end(Signal::SIGTERM).expect("it ends");
     }
 }
 
@@ -342,12 +301,8 @@ fn check(folder: &std::path::Path, pool: &str) -> (Option<i32>, String) {
         folder.display()
     );
     std::fs::write(&config, content).expect("our own folder");
-    let mut mesond = std::process::Command::new(meson_tests::binaries().join("mesond"));
-    let output = mesond
-        .args(["check", "--config"])
-        .arg(&config)
-        .output()
-        .expect("mesond is built");
+    let output = programs().mesond("check", &config).output();
+    let output = output.expect("mesond is built");
     (output.status.code(), meson_tests::text(&output))
 }
 

@@ -2,8 +2,9 @@
 
 #![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
+use meson_launcher::Process;
 use meson_tests::{DEADLINE, Dev, available, text, wait_for};
 use serde_json::Value;
 
@@ -39,20 +40,18 @@ server.serve_forever()
 "#;
 
 struct Receiver {
-    process: Child,
+    _process: Process,
     output: std::path::PathBuf,
 }
 
 impl Receiver {
     fn start(folder: &std::path::Path) -> Self {
-        let output = folder.join("received");
-        let process = Command::new("python3")
-            .args(["-c", RECEIVER, SECRET])
-            .stdin(Stdio::null())
-            .stdout(std::fs::File::create(&output).unwrap())
-            .spawn()
-            .unwrap();
-        Self { process, output }
+        let mut python = Command::new("python3");
+        python.args(["-c", RECEIVER, SECRET]);
+        Self {
+            _process: Process::serve(&mut python, &folder.join("received.log")).unwrap(),
+            output: folder.join("received.out"),
+        }
     }
 
     fn lines(&self) -> Vec<Value> {
@@ -69,13 +68,6 @@ impl Receiver {
             lines.dedup();
             (lines.len() > count).then(|| lines[1..].to_vec())
         })
-    }
-}
-
-impl Drop for Receiver {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }
 

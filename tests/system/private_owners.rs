@@ -4,9 +4,9 @@
 
 #![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
-use std::path::PathBuf;
-use std::process::{Child, Command};
+use std::process::Command;
 
+use meson_launcher::Process;
 use meson_tests::pool::{AGENT_CPUS, Pool};
 use meson_tests::provider::curl;
 use meson_tests::{DEADLINE, wait_for};
@@ -70,21 +70,13 @@ struct Site {
 }
 
 /// An event stream, which curl writes to a file.
-struct Stream(Child, PathBuf);
+struct Stream(Process);
 
 impl Stream {
     fn wait_for(&self, part: &str) -> String {
         wait_for(&format!("the stream has {part}"), DEADLINE, || {
-            let text = std::fs::read_to_string(&self.1).ok();
-            text.filter(|text| text.contains(part))
+            Some(self.0.log()).filter(|text| text.contains(part))
         })
-    }
-}
-
-impl Drop for Stream {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
     }
 }
 
@@ -206,12 +198,9 @@ impl Site {
     fn stream(&self, token: &str, name: &str) -> Stream {
         let file = self.pool.path().join(name);
         let mut curl = Command::new("curl");
-        curl.args(["--silent", "--no-buffer", "--noproxy", "*", "--output"])
-            .arg(&file);
-        let curl = curl
-            .args(self.arguments(token, "/v1/stream?all=true"))
-            .spawn();
-        let stream = Stream(curl.unwrap(), file);
+        curl.args(["--silent", "--no-buffer", "--noproxy", "*"]);
+        curl.args(self.arguments(token, "/v1/stream?all=true"));
+        let stream = Stream(Process::spawn(&mut curl, &file).unwrap());
         stream.wait_for("id: ");
         stream
     }
@@ -424,7 +413,7 @@ fn no_route_returns_the_data_of_a_private_owner() {
     let (last, _) = site.finish(ml, SHARED, "word=last");
     assert!(!leaks(&outside.wait_for(&last)));
     wait_for("the earlier stream ends", DEADLINE, || {
-        open_before.0.try_wait().unwrap()
+        open_before.0.status()
     });
     assert!(!leaks(&open_before.wait_for("id: ")));
 }

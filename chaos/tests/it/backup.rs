@@ -1,22 +1,20 @@
 //! A cluster is lost, and new nodes continue from its backup.
 
-use std::{fmt::Write, path::Path, process::Stdio};
+use std::path::Path;
 
-use meson_harness::{cluster::free_ports, settings::Settings};
-use tokio::process::{Child, Command};
+use meson_harness::settings::Settings;
+use meson_launcher::{Group, Programs, config, free_ports};
 
 use crate::{
-    cluster::alone,
+    cluster::{alone, bin},
     regions::until,
-    upkeep::{Three, bin, json, mesonctl, text},
+    upkeep::{Three, json, mesonctl, text},
 };
 
 const NODES: [u64; 3] = [4, 5, 6];
 
 /// Writes a configuration for three new nodes in a folder of their own.
-fn config(folder: &Path, store: &Path, ports: &[u16]) -> String {
-    let user = nix::unistd::User::from_uid(nix::unistd::Uid::effective());
-    let user = user.expect("a list of users").expect("a name");
+fn configure(folder: &Path, store: &Path, ports: &[u16]) -> String {
     let mut config = format!(
         r#"
 [node]
@@ -29,33 +27,19 @@ shards = {}
 url = "file://{}"
 [cluster]
 certificates = "certs/node-{{node}}"
-[[pool]]
-masters = ["http://127.0.0.1:1"]
-user = "{}"
-executor = {{ command = "{}" }}
 "#,
         Settings::default().shards,
         store.display(),
-        user.name,
-        bin().join("meson-executor").display(),
     );
+    let executor = bin().join("meson-executor");
+    config += &config::pool(["http://127.0.0.1:1"], &executor, "").expect("a user");
     for (node, ports) in NODES.iter().zip(ports.chunks(2)) {
-        let (mesh, http) = (ports[0], ports[1]);
-        write!(
-            config,
-            "[[cluster.member]]\nid = {node}\naddr = \"127.0.0.1:{mesh}\"\nhttp = \"http://127.0.0.1:{http}\"\n"
-        )
-        .expect("a text");
+        let [mesh, http] = [0, 1].map(|it| format!("127.0.0.1:{}", ports[it]));
+        config += &config::member(*node, mesh, &format!("http://{http}"));
     }
     let path = folder.join("nodes.toml");
     std::fs::write(&path, config).expect("a file");
     path.display().to_string()
-}
-
-fn mesond(arguments: &[&str]) -> Command {
-    let mut command = Command::new(bin().join("mesond"));
-    command.args(arguments).kill_on_drop(true);
-    command
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -86,43 +70,24 @@ async fn new_nodes_continue_from_the_backup_of_a_lost_cluster() {
     cluster.stop().await;
 
     let ports = free_ports(6).expect("free ports");
-    let config = config(&folder, &old.join("store"), &ports);
+    let config = configure(&folder, &old.join("store"), &ports);
     std::fs::copy(old.join("secret"), folder.join("secret")).expect("the secret");
-    let certs = folder.join("certs").display().to_string();
-    let made = [
-        "certs",
-        "init",
-        &certs,
-        "--cluster",
-        "restored",
-        "--nodes",
-        "4-6",
-    ];
-    let made = mesonctl("http://127.0.0.1:1", &made).await;
-    assert!(made.status.success(), "{}", text(&made));
+    let programs = Programs(bin());
+    let made = programs.certificates(&folder.join("certs"), "restored", &["--nodes", "4-6"]);
+    made.expect("certificates");
     for node in NODES {
-        let node = node.to_string();
-        let restored = ["restore", "--config", &config, "--node", &node, &backup];
-        let output = mesond(&restored).output().await.expect("mesond is built");
-        assert!(output.status.success(), "{}", text(&output));
-        let again = mesond(&restored).output().await.expect("mesond is built");
-        assert!(
-            text(&again).contains("has data already"),
-            "{}",
-            text(&again)
-        );
+        let mut restore = programs.mesond("restore", &config);
+        restore.args(["--node", &node.to_string(), &backup]);
+        meson_launcher::run(&mut restore).expect("a restore");
+        let again = text(&restore.output().expect("mesond is built"));
+        assert!(again.contains("has data already"), "{again}");
     }
-    let _nodes: Vec<Child> = NODES
-        .iter()
-        .map(|node| {
-            let log = std::fs::File::create(folder.join(format!("node-{node}.log")));
-            mesond(&["start", "--config", &config, "--node", &node.to_string()])
-                .stdout(Stdio::null())
-                .stderr(log.expect("a log"))
-                .spawn()
-                .expect("mesond is built")
-        })
-        .collect();
+    let mut nodes = Group::new(&folder);
+    for node in NODES.map(|it| it.to_string()) {
+        let mut start = programs.mesond("start", &config);
+        let started = nodes.start(&format!("node-{node}"), start.args(["--node", &node]));
+        started.expect("mesond is built");
+    }
     let urls: Vec<String> = ports
         .chunks(2)
         .map(|ports| format!("http://127.0.0.1:{}", ports[1]))

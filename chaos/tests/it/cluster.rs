@@ -1,6 +1,6 @@
 //! The harness for clusters in two rounds: one for processes, one for the network.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use meson_harness::{
     check::Promise,
@@ -8,6 +8,11 @@ use meson_harness::{
     scenarios::{Outcome, Plan, Scenario, run},
     settings::{Settings, Timing},
 };
+
+pub(crate) fn bin() -> PathBuf {
+    let program = Path::new(env!("CARGO_BIN_EXE_chaos"));
+    program.parent().expect("it is in a folder").to_owned()
+}
 
 async fn one_round(scenario: Scenario, seed: u64) -> Outcome {
     rounds(scenario, 1, seed, Settings::default()).await
@@ -21,14 +26,11 @@ pub(crate) async fn rounds(
 ) -> Outcome {
     let _alone = alone();
     let folder = tempfile::tempdir().expect("a folder");
-    let bin = Path::new(env!("CARGO_BIN_EXE_chaos"))
-        .parent()
-        .expect("a program is in a folder");
     let plan = Plan {
         scenario,
         rounds,
         seed,
-        bin: bin.to_owned(),
+        bin: bin(),
         folder: folder.path().join("cluster"),
         settings: patient(settings),
         loud: false,
@@ -36,7 +38,7 @@ pub(crate) async fn rounds(
     let outcome = run(&plan)
         .await
         .expect("the binaries are built: cargo build --workspace --bins");
-    let left = processes_below(folder.path());
+    let left = meson_launcher::left::find(folder.path(), "");
     assert!(left.is_empty(), "processes are left: {left:?}");
     let broken: Vec<String> = outcome.violations.iter().map(ToString::to_string).collect();
     assert!(
@@ -71,17 +73,6 @@ pub(crate) fn alone() -> std::fs::File {
     let file = std::fs::File::create(path).expect("a lock file");
     file.lock().expect("the lock");
     file
-}
-
-fn processes_below(folder: &Path) -> Vec<String> {
-    std::fs::read_dir("/proc")
-        .expect("a system with /proc")
-        .filter_map(Result::ok)
-        .filter(|entry| {
-            std::fs::read_link(entry.path().join("cwd")).is_ok_and(|cwd| cwd.starts_with(folder))
-        })
-        .map(|entry| entry.path().display().to_string())
-        .collect()
 }
 
 pub(crate) fn seen(outcome: &Outcome, promise: Promise) -> usize {

@@ -1,7 +1,6 @@
 //! Work of operators on a running cluster: rolling restarts, and a node that is away for a while.
 
 use std::{
-    path::{Path, PathBuf},
     process::Output,
     sync::{
         Arc,
@@ -11,10 +10,11 @@ use std::{
 };
 
 use meson_harness::{cluster::Cluster, history::Recorder, settings::Settings};
+pub(crate) use meson_launcher::text;
 use serde_json::Value;
 use tokio::{process::Command, sync::watch, time::timeout};
 
-use crate::cluster::{alone, patient};
+use crate::cluster::{alone, bin, patient};
 
 /// How long a test waits for a state. Tests that pass need far less, even on a slow machine.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(600);
@@ -24,11 +24,6 @@ pub(crate) struct Three {
     pub(crate) cluster: Cluster,
     pub(crate) urls: String,
     pub(crate) folder: tempfile::TempDir,
-}
-
-pub(crate) fn bin() -> PathBuf {
-    let program = Path::new(env!("CARGO_BIN_EXE_chaos"));
-    program.parent().expect("it is in a folder").to_owned()
 }
 
 impl Three {
@@ -97,11 +92,6 @@ pub(crate) async fn json(urls: &str, arguments: &[&str]) -> Value {
     let output = mesonctl(urls, &all).await;
     assert!(output.status.success(), "{}", text(&output));
     serde_json::from_slice(&output.stdout).expect("JSON")
-}
-
-pub(crate) fn text(output: &Output) -> String {
-    let text = [&output.stdout[..], &output.stderr].concat();
-    String::from_utf8_lossy(&text).into_owned()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -242,8 +232,9 @@ async fn client_gets_the_end_of_a_run_after_a_leader_change() {
     let history = json(&url, &["history", &run]).await;
     let last = history.as_array().and_then(|events| events.last());
     let last = last.expect("events")["seq"].as_u64().expect("a number");
-    let poll = reqwest::get(format!("{url}/v1/runs/{run}/events?after={last}&wait=25"));
-    let poll = tokio::spawn(poll);
+    let client = meson_launcher::http::plain().build().expect("a client");
+    let poll = client.get(format!("{url}/v1/runs/{run}/events?after={last}&wait=25"));
+    let poll = tokio::spawn(poll.send());
     let (shard, to) = (shard.to_string(), to.to_string());
     let moved = mesonctl(&three.urls, &["cluster", "transfer", &shard, &to]).await;
     assert!(moved.status.success(), "{}", text(&moved));

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
-use reqwest::Method;
+use reqwest::{Method, redirect::Policy};
 use serde::de::DeserializeOwned;
 
 /// Default limit for a response.
@@ -32,7 +32,7 @@ impl Answer {
     }
 
     /// Returns whether this response of `/health` is ready, and shows no problem that a fault can cause.
-    pub(crate) fn is_healthy(&self) -> bool {
+    pub fn is_healthy(&self) -> bool {
         let problems = String::from_utf8_lossy(&self.body);
         self.status == 200
             && !["shard", "stalled", "object store"]
@@ -59,10 +59,8 @@ impl Http {
     }
 
     /// Creates a client with a token, which trusts the certificate authority `ca` (PEM).
-    pub(crate) fn with_access(token: Option<&str>, ca: Option<&str>) -> Result<Self> {
-        // The client requires a TLS provider, even for plain HTTP.
-        let _ = rustls::crypto::ring::default_provider().install_default();
-        let mut builder = reqwest::Client::builder();
+    pub fn with_access(token: Option<&str>, ca: Option<&str>) -> Result<Self> {
+        let mut builder = builder();
         if let Some(token) = token {
             let value = format!("Bearer {token}").parse().context("invalid token")?;
             builder = builder.default_headers(
@@ -79,7 +77,6 @@ impl Http {
             .timeout(TIMEOUT)
             // A connection to a restarted process is useless.
             .pool_idle_timeout(Duration::from_secs(2))
-            .no_proxy()
             .build()
             .context("set up HTTP")?;
         Ok(Self { client })
@@ -98,7 +95,7 @@ impl Http {
     }
 
     /// Sends a `GET`, and returns the status without waiting for the body.
-    pub(crate) async fn status(&self, url: &str) -> Result<u16> {
+    pub async fn status(&self, url: &str) -> Result<u16> {
         Ok(self.client.get(url).send().await?.status().as_u16())
     }
 
@@ -129,6 +126,27 @@ impl Http {
             .body(body);
         answer(request.send().await).await
     }
+}
+
+fn builder() -> reqwest::ClientBuilder {
+    // The client requires a TLS provider, even for plain HTTP.
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    meson_http::client_builder().no_proxy()
+}
+
+/// Returns the builder of a client for plain HTTP, without time limits.
+pub fn plain() -> reqwest::ClientBuilder {
+    // The server closes an idle connection after five seconds, even if a request is on its way.
+    let builder = builder().pool_idle_timeout(Duration::from_secs(1));
+    builder.tls_certs_only([])
+}
+
+/// Sends a request with JSON from a thread without a runtime. Does not follow redirects.
+#[tokio::main(flavor = "current_thread")]
+pub async fn fetch(method: &str, url: &str, body: &str, limit: Duration) -> Result<Answer> {
+    let client = plain().redirect(Policy::none()).build()?;
+    let http = Http { client };
+    http.send(method.parse()?, url, body.into(), limit).await
 }
 
 async fn answer(response: reqwest::Result<reqwest::Response>) -> Result<Answer> {

@@ -1,7 +1,8 @@
 //! Finds and ends processes that children started. Agents start executors, and executors start steps, in
 //! process groups of their own. They belong to the cluster if they work in its folder.
 
-use std::{path::Path, time::Duration};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use nix::{
     sys::signal::{Signal, kill as send},
@@ -9,47 +10,52 @@ use nix::{
 };
 
 /// Number of searches. A process that is found may be starting another one.
-pub(super) const SWEEPS: usize = 20;
+const SWEEPS: usize = 20;
+
+/// Returns the command line of a process, with a space after each word.
+pub fn command_line(pid: i32) -> Option<String> {
+    let line = std::fs::read(format!("/proc/{pid}/cmdline")).ok()?;
+    Some(String::from_utf8_lossy(&line).replace('\0', " "))
+}
+
+/// A process that has ended but was not waited for has no working directory.
+pub fn working_directory(pid: i32) -> Option<PathBuf> {
+    std::fs::read_link(format!("/proc/{pid}/cwd")).ok()
+}
+
+/// Returns all processes except this one.
+pub fn all() -> impl Iterator<Item = i32> {
+    let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
+    let pids = entries.filter_map(|it| it.file_name().to_str()?.parse::<i32>().ok());
+    pids.filter(|it| it.unsigned_abs() != std::process::id())
+}
+
+fn works_in(pid: i32, folder: &Path) -> bool {
+    working_directory(pid).is_some_and(|it| it.starts_with(folder))
+}
 
 /// Returns the processes that work below `folder` and have `word` in their command lines.
-pub(super) fn find(folder: &Path, word: &str) -> Vec<i32> {
-    let Ok(entries) = std::fs::read_dir("/proc") else {
-        return Vec::new();
-    };
-    let own = std::process::id();
-    entries
-        .filter_map(Result::ok)
-        .filter_map(|entry| {
-            let pid: i32 = entry.file_name().to_str()?.parse().ok()?;
-            let works_here = pid.unsigned_abs() != own
-                && std::fs::read_link(entry.path().join("cwd"))
-                    .is_ok_and(|cwd| cwd.starts_with(folder));
-            // A process that has ended but was not waited for has no working directory.
-            let line = std::fs::read(entry.path().join("cmdline")).ok()?;
-            let line = String::from_utf8_lossy(&line).replace('\0', " ");
-            (works_here && line.contains(word)).then_some(pid)
-        })
-        .collect()
+pub fn find(folder: &Path, word: &str) -> Vec<i32> {
+    let has_word = |pid| command_line(pid).is_some_and(|it| it.contains(word));
+    Vec::from_iter(all().filter(|it| works_in(*it, folder) && has_word(*it)))
 }
 
 /// Returns the parent of a process (`ppid` in `proc_pid_stat(5)`).
-pub(super) fn parent(pid: i32) -> Option<i32> {
+pub fn parent(pid: i32) -> Option<i32> {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     let (_, fields) = stat.rsplit_once(')')?;
     fields.split_whitespace().nth(1)?.parse().ok()
 }
 
 /// Sends SIGKILL to a process, if it still works in the folder.
-pub(super) fn kill_one(pid: i32, folder: &Path) {
-    let works_here =
-        std::fs::read_link(format!("/proc/{pid}/cwd")).is_ok_and(|cwd| cwd.starts_with(folder));
-    if works_here {
+pub fn kill_one(pid: i32, folder: &Path) {
+    if works_in(pid, folder) {
         let _ = send(Pid::from_raw(pid), Signal::SIGKILL);
     }
 }
 
 /// Sends SIGKILL to the processes that work below `folder` and have `word` in their command lines. Returns whether there was any.
-pub fn kill_now(folder: &Path, word: &str) -> bool {
+fn kill_now(folder: &Path, word: &str) -> bool {
     let found = find(folder, word);
     for pid in &found {
         kill_one(*pid, folder);
@@ -58,12 +64,19 @@ pub fn kill_now(folder: &Path, word: &str) -> bool {
 }
 
 /// Kills until no process is left.
-pub(super) async fn kill(folder: &Path, word: &str) {
+pub async fn kill(folder: &Path, word: &str) {
     for _ in 0..SWEEPS {
         if !kill_now(folder, word) {
             return;
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+/// Does the same for all processes below `folder`, without a runtime.
+pub fn sweep(folder: &Path) {
+    for _ in (0..SWEEPS).take_while(|_| kill_now(folder, "")) {
+        std::thread::yield_now();
     }
 }
 

@@ -1,65 +1,98 @@
-//! A child process in its own group, with its output in a file.
+//! A child process with its output in a file.
 
-use std::{fs::File, path::Path, process::Stdio, time::Duration};
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, ExitStatus, Stdio};
+use std::time::Duration;
 
-use anyhow::{Context, Result};
-use nix::{
-    sys::signal::{Signal, kill},
-    unistd::Pid,
-};
-use tokio::{
-    process::{Child, Command},
-    time::Instant,
-};
+use anyhow::{Context, Result, bail};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use tokio::time::Instant;
 
 /// The kernel's unit of processor time in user space (time(7)), in milliseconds.
 const TICK_MS: u64 = 10;
 
+/// Bytes from the end of a log that an error shows.
+const LOG_SHOWN: usize = 4_000;
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(5);
+
 /// A child process. Dropping it kills the process.
-pub(super) struct Process {
+pub struct Process {
     child: Child,
-    pub(super) pid: Pid,
-    pub(super) started: Instant,
+    log: PathBuf,
+    status: Option<ExitStatus>,
+    pub pid: Pid,
+    pub started: Instant,
 }
 
 impl Process {
     /// Starts the program. Its output is appended to the log.
-    pub(super) fn spawn(mut command: Command, log: &Path) -> Result<Self> {
-        let open = || {
-            File::options()
-                .create(true)
-                .append(true)
-                .open(log)
-                .with_context(|| format!("open {}", log.display()))
-        };
-        let program = command.as_std().get_program().display().to_string();
-        let child = command
-            .stdin(Stdio::null())
-            .stdout(open()?)
-            .stderr(open()?)
-            // A group of its own, so that Ctrl-C does not reach it. The harness ends it in order.
-            .process_group(0)
-            .kill_on_drop(true)
-            .spawn()
-            .with_context(|| format!("cannot start {program}"))?;
-        let pid = child.id().context("it has no process id")?;
+    pub fn spawn(command: &mut Command, log: &Path) -> Result<Self> {
+        Self::start(command.stdout(append(log)?), log)
+    }
+
+    /// Does the same, but keeps the standard output in a new file with the extension `out`, for [`Self::url`].
+    pub fn serve(command: &mut Command, log: &Path) -> Result<Self> {
+        let output = File::create(log.with_extension("out"))?;
+        Self::start(command.stdout(output), log)
+    }
+
+    fn start(command: &mut Command, log: &Path) -> Result<Self> {
+        let child = command.stdin(Stdio::null()).stderr(append(log)?).spawn();
+        let program = command.get_program().display();
+        let child = child.with_context(|| format!("cannot start {program}"))?;
         Ok(Self {
+            pid: Pid::from_raw(child.id().cast_signed()),
             child,
-            pid: Pid::from_raw(i32::try_from(pid)?),
+            log: log.to_owned(),
+            status: None,
             started: Instant::now(),
         })
     }
 
+    pub fn log(&self) -> String {
+        fs::read_to_string(&self.log).unwrap_or_default()
+    }
+
+    /// Fails with the end of the log if the process has ended.
+    pub fn check(&mut self) -> Result<()> {
+        match self.status() {
+            Some(end) => bail!("the process has ended ({end}):\n{}", end_of_log(&self.log)),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the address in the first line of a server, `ready URL`. `None`: it is still starting.
+    pub fn url(&mut self) -> Result<Option<String>> {
+        let running = self.check();
+        let output = fs::read_to_string(self.log.with_extension("out"))?;
+        let Some((line, _)) = output.split_once('\n') else {
+            return running.map(|()| None);
+        };
+        match line.strip_prefix("ready ") {
+            Some(url) => Ok(Some(url.to_owned())),
+            None => bail!("the server has printed {line:?} instead of its address"),
+        }
+    }
+
+    /// Blocks until a server is ready, and returns its address.
+    pub fn wait_ready(&mut self, limit: Duration) -> Result<String> {
+        poll(limit, || self.url().transpose())
+            .with_context(|| format!("not ready after {limit:?}:\n{}", end_of_log(&self.log)))?
+    }
+
     /// Sends a signal. The process id stays valid until the process is waited for.
-    pub(super) fn signal(&self, signal: Signal) -> Result<()> {
-        if self.child.id().is_none() {
+    pub fn signal(&self, signal: Signal) -> Result<()> {
+        if self.status.is_some() {
             return Ok(());
         }
         kill(self.pid, signal).with_context(|| format!("send {signal} to {}", self.pid))
     }
 
     /// Returns the processor time (utime and stime in proc_pid_stat(5)).
-    pub(super) fn cpu_time(&self) -> Option<Duration> {
+    pub fn cpu_time(&self) -> Option<Duration> {
         let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.pid)).ok()?;
         // The name in brackets may contain any character.
         let (_, fields) = stat.rsplit_once(')')?;
@@ -68,19 +101,68 @@ impl Process {
         Some(Duration::from_millis((ticks()? + ticks()?) * TICK_MS))
     }
 
-    /// Sends SIGKILL and waits for the end.
-    pub(super) async fn kill(mut self) -> Result<()> {
-        self.child.kill().await.context("kill a process")
+    /// Returns how the process has ended. `None`: it runs.
+    pub fn status(&mut self) -> Option<ExitStatus> {
+        self.status = self.child.try_wait().ok().flatten();
+        self.status
     }
 
-    /// Returns whether a coordinator has ended with the code after which a restart does not help.
-    pub(super) fn is_misconfigured(&mut self) -> bool {
-        matches!(self.child.try_wait(), Ok(Some(status)) if status.code() == Some(2))
+    pub fn has_ended(&mut self) -> bool {
+        self.status().is_some()
     }
 
-    /// Returns whether the process has ended.
-    pub(super) fn has_ended(&mut self) -> bool {
-        !matches!(self.child.try_wait(), Ok(None))
+    /// Blocks until the process has ended.
+    pub fn wait(&mut self) -> Result<ExitStatus> {
+        Ok(*self.status.insert(self.child.wait()?))
+    }
+
+    /// Sends a signal, and blocks until the process has ended.
+    pub fn end(&mut self, signal: Signal) -> Result<ExitStatus> {
+        self.signal(signal)?;
+        self.wait()
+    }
+
+    /// Sends SIGTERM, and SIGKILL after the grace period. Blocks until the process has ended.
+    pub fn stop(&mut self, grace: Duration) {
+        let _ = self.signal(Signal::SIGTERM);
+        poll(grace, || self.status());
+        let _ = self.end(Signal::SIGKILL);
+    }
+
+    /// Sends SIGKILL, and waits for the end without blocking the thread.
+    pub async fn kill(mut self) -> Result<()> {
+        self.signal(Signal::SIGKILL)?;
+        while !self.has_ended() {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        Ok(())
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _ = self.end(Signal::SIGKILL);
+    }
+}
+
+fn append(log: &Path) -> Result<File> {
+    let file = File::options().create(true).append(true).open(log);
+    file.with_context(|| format!("cannot open {}", log.display()))
+}
+
+pub fn end_of_log(log: &Path) -> String {
+    let bytes = fs::read(log).unwrap_or_default();
+    String::from_utf8_lossy(&bytes[bytes.len().saturating_sub(LOG_SHOWN)..]).into_owned()
+}
+
+#[expect(clippy::disallowed_methods, reason = "waits for other processes")]
+fn poll<T>(limit: Duration, mut look: impl FnMut() -> Option<T>) -> Option<T> {
+    let started = std::time::Instant::now();
+    loop {
+        match look() {
+            None if started.elapsed() < limit => std::thread::sleep(CHECK_INTERVAL),
+            found => return found,
+        }
     }
 }
 
@@ -93,7 +175,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let mut command = Command::new("sleep");
         command.arg("600");
-        let mut process = Process::spawn(command, &folder.path().join("log")).unwrap();
+        let mut process = Process::spawn(&mut command, &folder.path().join("log")).unwrap();
         let pid = process.pid;
         process.signal(Signal::SIGSTOP).unwrap();
         process.signal(Signal::SIGCONT).unwrap();
@@ -107,22 +189,27 @@ mod tests {
         assert!(kill(pid, None).is_err(), "it is gone");
     }
 
-    #[tokio::test]
-    async fn process_ends_with_its_handle() {
+    #[test]
+    fn process_ends_with_its_handle() {
         let folder = tempfile::tempdir().unwrap();
         let mut command = Command::new("sleep");
         command.arg("600");
-        let process = Process::spawn(command, &folder.path().join("log")).unwrap();
+        let process = Process::spawn(&mut command, &folder.path().join("log")).unwrap();
         let pid = process.pid;
         drop(process);
-        let gone = async {
-            // The runtime waits for it some time later.
-            while kill(pid, None).is_ok() {
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
+        assert!(kill(pid, None).is_err(), "it is gone");
+    }
+
+    #[test]
+    fn failed_restart_reports_its_log_not_the_old_address() {
+        let folder = tempfile::tempdir().unwrap();
+        let log = folder.path().join("log");
+        let start = |script: &str| {
+            let server = Process::serve(Command::new("sh").args(["-c", script]), &log);
+            server.unwrap().wait_ready(Duration::from_secs(300))
         };
-        tokio::time::timeout(Duration::from_secs(300), gone)
-            .await
-            .expect("it is gone");
+        assert_eq!(start("echo ready here").unwrap(), "here");
+        let error = start("echo no disk >&2").unwrap_err().to_string();
+        assert!(error.contains("no disk"), "{error}");
     }
 }

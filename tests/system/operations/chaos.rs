@@ -5,7 +5,7 @@ use std::net::TcpListener;
 use meson_tests::{binaries, processes};
 use nix::sys::signal::Signal;
 
-use super::site::{Site, end};
+use super::site::Site;
 
 const CHAOS: &str = "env TMPDIR=$PWD/tmp bin/mesonctl chaos";
 
@@ -68,12 +68,12 @@ fn copy_runs_own_workflows_and_contacts_no_real_address() {
 #[test]
 fn interrupted_test_leaves_no_process() {
     let site = installed("one-node.toml");
-    let chaos = site.spawn(
+    let mut chaos = site.spawn(
         "chaos",
         &format!("{CHAOS} --config cluster.toml --scenario pause --rounds 100"),
     );
     site.until("cat chaos.log", "SIGSTOP for node");
-    assert_eq!(end(chaos, Signal::SIGINT), Some(2));
+    assert_eq!(chaos.end(Signal::SIGINT).unwrap().code(), Some(2));
     let folder = format!("{}/tmp/", site.path().display());
     meson_tests::wait_for("no process is left", meson_tests::DEADLINE, || {
         processes()
@@ -120,9 +120,9 @@ fn staging_cluster_gets_the_faults_of_its_operator() {
         assert!(!site.refuses(command, reason).contains("BROKEN"));
     }
     write(600, "echo begun > begun; sleep 900");
-    let chaos = site.spawn("chaos", command);
+    let mut chaos = site.spawn("chaos", command);
     site.until("cat begun", "begun");
-    assert_eq!(end(chaos, Signal::SIGINT), Some(2));
+    assert_eq!(chaos.end(Signal::SIGINT).unwrap().code(), Some(2));
     assert_eq!(site.read("ends").lines().count(), 4);
     assert_eq!(site.json("workflows"), serde_json::json!([]));
 }

@@ -1,23 +1,25 @@
 //! A cluster from a shipped file. Only its ports, its paths and the user of the steps are changed.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::fs;
 use std::path::Path;
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output, Stdio};
 
-use meson_tests::{DEADLINE, binaries, free_port, path, processes, root, slurm, text, wait_for};
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use meson_launcher::{Group, Process, end_of_log, left};
+use meson_tests::{
+    DEADLINE, binaries, free_port, kill_all, path, programs, root, slurm, text, wait_for,
+};
+use nix::sys::signal::Signal;
 use serde_json::Value;
 
 pub(super) struct Site {
+    nodes: BTreeMap<u64, Process>,
+    /// Masters and agents, like `agent-0`.
+    mesos: Group,
     folder: tempfile::TempDir,
     pub(super) config: String,
     pub(super) urls: BTreeMap<u64, String>,
     pub(super) variables: Vec<(&'static str, String)>,
-    nodes: BTreeMap<u64, Child>,
-    /// Masters and agents, like `agent-0`.
-    mesos: BTreeMap<String, Child>,
 }
 
 impl Site {
@@ -30,12 +32,12 @@ impl Site {
             .replace("/usr/local/bin", binaries().to_str().unwrap())
             .replace("user = \"meson\"", &format!("user = {:?}", slurm::user()));
         let mut site = Self {
+            mesos: Group::new(folder.path()),
             folder,
             config,
             urls: BTreeMap::new(),
             variables: Vec::new(),
             nodes: BTreeMap::new(),
-            mesos: BTreeMap::new(),
         };
         for shipped in (5050..5053).chain(7070..7078).chain(7171..7178_u64) {
             let (old, port) = (format!(":{shipped}\""), free_port());
@@ -84,36 +86,27 @@ impl Site {
     }
 
     fn start_pool(&mut self, pool: u64, port: u16) {
-        let agent = format!("--master http://127.0.0.1:{port} --resources 'cpus:8;mem:8192'");
-        for (role, options) in [("master", format!("--port {port}")), ("agent", agent)] {
-            let name = format!("{role}-{pool}");
-            let child = self.spawn(
-                &name,
-                &format!("minimesos {role} {options} --work-dir $PWD/{name}"),
-            );
-            self.mesos.insert(name, child);
+        let names = ["master", "agent"].map(|role| format!("{role}-{pool}"));
+        let url = format!("http://127.0.0.1:{port}");
+        let master = programs().master(port, &self.path().join(&names[0]));
+        let agent = programs().agent(&url, "cpus:8;mem:8192", &self.path().join(&names[1]));
+        for (name, mut command) in names.iter().zip([master, agent]) {
+            self.mesos.start(name, command.env("PATH", path())).unwrap();
         }
     }
 
     /// Lets the agent of a pool leave its master.
     pub(super) fn stop_agent(&mut self, pool: u64) {
-        end(
-            self.mesos.remove(&format!("agent-{pool}")).unwrap(),
-            Signal::SIGUSR1,
-        );
+        let agent = format!("agent-{pool}");
+        self.mesos.end(&agent, Signal::SIGUSR1).unwrap();
     }
 
     /// Kills the master and the agent of a pool, with everything that runs there.
     pub(super) fn destroy_pool(&mut self, pool: u64) {
         for name in [format!("master-{pool}"), format!("agent-{pool}")] {
-            end(self.mesos.remove(&name).unwrap(), Signal::SIGKILL);
+            self.mesos.end(&name, Signal::SIGKILL).unwrap();
         }
-        let agent = self.path().join(format!("agent-{pool}"));
-        for (pid, _) in processes() {
-            if fs::read_link(format!("/proc/{pid}/cwd")).is_ok_and(|it| it.starts_with(&agent)) {
-                let _ = kill(pid, Signal::SIGKILL);
-            }
-        }
+        left::sweep(&self.path().join(format!("agent-{pool}")));
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -148,17 +141,9 @@ impl Site {
     }
 
     /// Starts a command, with its output in `NAME.log`.
-    pub(super) fn spawn(&self, name: &str, command: &str) -> Child {
-        let log = File::options()
-            .create(true)
-            .append(true)
-            .open(self.path().join(format!("{name}.log")))
-            .unwrap();
-        self.shell(&format!("exec {command}"))
-            .stdout(log.try_clone().unwrap())
-            .stderr(log)
-            .spawn()
-            .unwrap()
+    pub(super) fn spawn(&self, name: &str, command: &str) -> Process {
+        let log = self.path().join(format!("{name}.log"));
+        Process::spawn(&mut self.shell(&format!("exec {command}")), &log).unwrap()
     }
 
     fn output(&self, script: &str) -> Output {
@@ -216,7 +201,7 @@ impl Site {
             &format!("node-{node}"),
             &format!("mesond start --config cluster.toml --node {node}"),
         );
-        self.write(&format!("node-{node}.pid"), &child.id().to_string());
+        self.write(&format!("node-{node}.pid"), &child.pid.to_string());
         self.nodes.insert(node, child);
     }
 
@@ -232,31 +217,16 @@ impl Site {
     }
 
     pub(super) fn stop_node(&mut self, node: u64, signal: Signal) {
-        end(self.nodes.remove(&node).unwrap(), signal);
+        self.nodes.remove(&node).unwrap().end(signal).unwrap();
     }
-}
-
-/// Sends a signal, and returns the exit code.
-pub(super) fn end(mut child: Child, signal: Signal) -> Option<i32> {
-    kill(Pid::from_raw(child.id().try_into().unwrap()), signal).unwrap();
-    child.wait().unwrap().code()
 }
 
 impl Drop for Site {
     fn drop(&mut self) {
-        for (pid, _) in processes()
-            .into_iter()
-            .filter(|(_, line)| line.contains(self.path().to_str().unwrap()))
-        {
-            let _ = kill(pid, Signal::SIGKILL);
-        }
+        kill_all(self.path());
         for node in self.urls.keys().filter(|_| std::thread::panicking()) {
-            let log = self.read(&format!("node-{node}.log"));
-            let last: Vec<_> = log
-                .lines()
-                .skip(log.lines().count().saturating_sub(10))
-                .collect();
-            eprintln!("--- node {node}\n{}", last.join("\n"));
+            let log = self.path().join(format!("node-{node}.log"));
+            eprintln!("--- node {node}\n{}", end_of_log(&log));
         }
     }
 }

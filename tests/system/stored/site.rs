@@ -3,12 +3,13 @@
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::fs::{self, File};
+use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output};
 
+use meson_launcher::{Process, config, run};
 use meson_tests::pool::Pool;
-use meson_tests::{DEADLINE, binaries, free_port, root, text, wait_for};
+use meson_tests::{DEADLINE, binaries, free_port, programs, root, wait_for};
 use serde_json::Value;
 
 /// With this timing, a busy machine causes no elections.
@@ -46,7 +47,7 @@ pub(super) struct Site {
     pub(super) release: String,
     /// The content of `answers.json` or `cluster.json`.
     pub(super) recorded: Value,
-    running: Vec<Child>,
+    running: Vec<Process>,
     pub(super) urls: Vec<String>,
     admin: OnceCell<String>,
     /// Only its master and its agent run.
@@ -89,8 +90,9 @@ impl Site {
     }
 
     pub(super) fn create_certificates(&self) {
-        let init = ["certs", "init", "certs", "--cluster", "pool"];
-        self.mesonctl(&[&init[..], &["--secret", "coordinator/secret"]].concat());
+        let (folder, secret) = (self.path("certs"), self.path("coordinator/secret"));
+        let options = ["--secret", secret.to_str().unwrap()];
+        programs().certificates(&folder, "pool", &options).unwrap();
     }
 
     pub(super) fn path(&self, name: &str) -> PathBuf {
@@ -140,11 +142,8 @@ impl Site {
         for (index, (id, url)) in members.iter().zip(&self.urls).enumerate() {
             let mesh = free_address();
             let region = self.recorded["regions"][index].as_str().unwrap_or("local");
-            writeln!(
-                config,
-                "[[cluster.member]]\nid = {id}\naddr = {mesh:?}\nhttp = {url:?}\nregion = {region:?}"
-            )
-            .unwrap();
+            config += &config::member(*id, &mesh, url);
+            writeln!(config, "region = {region:?}").unwrap();
             writeln!(routes, "{id} = {mesh:?}").unwrap();
         }
         if let Some(groups) = self.recorded["groups"].as_str() {
@@ -156,17 +155,8 @@ impl Site {
 
     /// Returns a pool for each region. All have the same master.
     fn pool_sections(&self) -> String {
-        let pool = format!(
-            r#"
-            [[pool]]
-            user = {:?}
-            masters = [{:?}]
-            executor = {{ command = {:?}, memory = "measure" }}
-            "#,
-            meson_tests::slurm::user(),
-            self.pool.master_url(),
-            binaries().join("meson-executor"),
-        );
+        let (masters, executor) = ([self.pool.master_url()], binaries().join("meson-executor"));
+        let pool = config::pool(masters, &executor, ", memory = \"measure\"").unwrap();
         if self.recorded["regions"].is_null() {
             return pool;
         }
@@ -175,35 +165,25 @@ impl Site {
 
     /// Returns `mesond start` or `mesond restore` for a node.
     pub(super) fn mesond(&self, action: &str, node: u64) -> Command {
-        let mut command = Command::new(binaries().join("mesond"));
-        command.args([action, "--config", "node.toml", "--node", &node.to_string()]);
-        command.current_dir(&self.folder).stdin(Stdio::null());
+        let mut command = programs().mesond(action, "node.toml");
+        command.args(["--node", &node.to_string()]);
+        command.current_dir(&self.folder);
         command
     }
 
     pub(super) fn restore(&self, node: u64, backup: &str) {
-        let output = self.mesond("restore", node).arg(backup).output().unwrap();
-        assert!(output.status.success(), "{}", text(&output));
+        run(self.mesond("restore", node).arg(backup)).unwrap();
     }
 
     pub(super) fn start(&mut self, node: u64) {
-        let mut log = File::options();
-        let log = log
-            .create(true)
-            .append(true)
-            .open(self.path("log"))
-            .unwrap();
-        let mut start = self.mesond("start", node);
-        let start = start.stdout(Stdio::null()).stderr(log);
-        self.running.push(start.spawn().unwrap());
+        let process = Process::spawn(&mut self.mesond("start", node), &self.path("log"));
+        self.running.push(process.unwrap());
     }
 
     /// Waits until the coordinators answer.
     pub(super) fn wait_until_ready(&mut self) {
         wait_for("the coordinators answer", DEADLINE, || {
-            let mut running = self.running.iter_mut();
-            let has_ended = running.any(|process| process.try_wait().unwrap().is_some());
-            assert!(!has_ended, "a coordinator has ended");
+            self.running.iter_mut().for_each(|it| it.check().unwrap());
             let runs = self.mesonctl_as(self.admin(), &["runs", "--timeout", "1"]);
             runs.status.success().then_some(())
         });
@@ -211,11 +191,7 @@ impl Site {
 
     /// Sends SIGKILL to all coordinators.
     pub(super) fn kill(&mut self) {
-        for mut process in self.running.drain(..) {
-            // It may have ended already.
-            let _ = process.kill();
-            process.wait().unwrap();
-        }
+        self.running.clear();
     }
 
     pub(super) fn log(&self) -> String {
@@ -223,27 +199,13 @@ impl Site {
     }
 
     pub(super) fn admin(&self) -> &str {
-        self.admin.get_or_init(|| self.create_admin_token())
-    }
-
-    fn create_admin_token(&self) -> String {
-        let create = [
-            "token",
-            "create",
-            "--role",
-            "admin",
-            "--secret",
-            "coordinator/secret",
-        ];
-        let token = self.mesonctl_as("none", &create).stdout;
-        String::from_utf8(token).unwrap().trim().to_owned()
+        let create = || programs().admin_token(&self.path("coordinator/secret"));
+        self.admin.get_or_init(|| create().unwrap())
     }
 
     fn command(&self, token: &str, arguments: &[&str]) -> Command {
-        let mut command = Command::new(binaries().join("mesonctl"));
-        command.args(arguments).current_dir(&self.folder);
-        command.env("MESON_URL", self.urls.join(","));
-        command.env("MESON_TOKEN", token).stdin(Stdio::null());
+        let mut command = programs().mesonctl(&self.urls.join(","), arguments);
+        command.env("MESON_TOKEN", token).current_dir(&self.folder);
         command
     }
 
@@ -259,9 +221,7 @@ impl Site {
     /// Does the same in a folder of the recorded data.
     pub(super) fn mesonctl_in(&self, folder: &str, arguments: &[&str]) -> String {
         let mut command = self.command(self.admin(), arguments);
-        let output = command.current_dir(self.path(folder)).output().unwrap();
-        assert!(output.status.success(), "{arguments:?}: {}", text(&output));
-        String::from_utf8(output.stdout).unwrap()
+        run(command.current_dir(self.path(folder))).unwrap()
     }
 
     pub(super) fn json(&self, arguments: &[&str]) -> Value {

@@ -44,18 +44,11 @@ impl RealCluster {
         let secret = home.path().join("secret");
         fs::write(&secret, hex::encode(rand::random::<[u8; 32]>()))?;
         fs::set_permissions(secret, fs::Permissions::from_mode(0o600))?;
-        // Fails only if there is one already.
-        let _ = rustls::crypto::ring::default_provider().install_default();
         Ok(Self {
             site: Some(Site::start(programs, home.path(), 1, None).await?).into(),
             node: 1.into(),
             puppets: Puppets::listen(&home.path().join("puppet.sh")).await?,
-            http: reqwest::Client::builder()
-                .no_proxy()
-                // The server closes an idle connection after five seconds, even if a request is on its way.
-                .pool_idle_timeout(Duration::from_secs(1))
-                .tls_certs_only([])
-                .build()?,
+            http: meson_launcher::http::plain().build()?,
             programs: programs.to_owned(),
             patience,
             home,

@@ -3,9 +3,9 @@
 //! Only wall time is changed. The monotonic clock, which measures waits, cannot jump.
 
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use anyhow::{Context, Result};
-use tokio::process::Command;
 
 /// Paths in Debian's package `faketime` on different architectures.
 const LIBRARIES: [&str; 3] = [

@@ -9,17 +9,12 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use meson_core::definition::Replication;
+use meson_launcher::{Programs, config, end_of_log, free_ports};
 
-use tokio::process::Command;
-
-use super::ports;
 use crate::{proxy::Network, servers::StoreServer, settings::Settings};
 
 pub(super) const CLUSTER: &str = "chaos";
 pub(super) const TRACES: &str = "traces";
-
-/// Bytes from the end of a log that an error shows.
-const LOG_SHOWN: usize = 3_000;
 
 /// Addresses and files for readers.
 #[derive(Clone, Debug)]
@@ -45,7 +40,7 @@ impl Addresses {
     pub(super) fn choose(settings: &Settings, host: &str) -> Result<Self> {
         let (nodes, pools) = (settings.nodes, settings.pools().len());
         let count = usize::try_from(nodes)?;
-        let mut ports = ports::free(2 * count + pools)?.into_iter();
+        let mut ports = free_ports(2 * count + pools)?.into_iter();
         let masters = ports.by_ref().take(pools).collect();
         Ok(Self {
             host: host.to_owned(),
@@ -58,7 +53,7 @@ impl Addresses {
 
 /// Files and addresses of a cluster.
 pub(super) struct Layout {
-    bin: PathBuf,
+    pub(super) programs: Programs,
     folder: PathBuf,
     addresses: Addresses,
     pub(super) settings: Settings,
@@ -85,9 +80,10 @@ impl Layout {
         let folder = folder.canonicalize()?;
         std::fs::write(folder.join("secret"), "a secret for tests only")?;
         let layout = Self {
-            bin: bin
-                .canonicalize()
-                .with_context(|| format!("cannot find the folder {}", bin.display()))?,
+            programs: Programs(
+                bin.canonicalize()
+                    .with_context(|| format!("cannot find the folder {}", bin.display()))?,
+            ),
             folder,
             pool_ports: addresses.masters.clone(),
             restores: 0,
@@ -103,7 +99,7 @@ impl Layout {
 
     /// Returns the path of a program of the current release.
     pub(super) fn program(&self, name: &str) -> Result<PathBuf> {
-        Self::program_in(&self.bin, name)
+        Self::program_in(&self.programs.0, name)
     }
 
     pub(super) fn program_in(folder: &Path, name: &str) -> Result<PathBuf> {
@@ -146,19 +142,6 @@ impl Layout {
         node + 10 * self.restores
     }
 
-    /// Returns the command for a Mesos master or agent. In an installation, they are a part of `mesond`.
-    pub(super) fn minimesos(&self) -> Result<Command> {
-        if let Ok(program) = self.program("minimesos") {
-            return Ok(Command::new(program));
-        }
-        // That of `--bin` may be of a release without them.
-        let beside = std::env::current_exe()?.with_file_name("");
-        let mut command =
-            Command::new(Self::program_in(&beside, "mesond").or_else(|_| self.program("mesond"))?);
-        command.arg("minimesos").env("MESON_LOG", "info");
-        Ok(command)
-    }
-
     /// Returns the file that sets a coordinator's own clock.
     pub(super) fn clock(&self, node: u64) -> PathBuf {
         self.folder.join(format!("nodes/clock-{node}"))
@@ -173,9 +156,7 @@ impl Layout {
     }
 
     pub(super) fn end_of_log(&self, name: &str) -> String {
-        let bytes = std::fs::read(self.log(name)).unwrap_or_default();
-        let from = bytes.len().saturating_sub(LOG_SHOWN);
-        String::from_utf8_lossy(bytes.get(from..).unwrap_or_default()).into_owned()
+        end_of_log(&self.log(name))
     }
 
     pub(super) fn agents(&self) -> PathBuf {
@@ -279,9 +260,6 @@ impl Layout {
             self.write_mesh(&mut toml, node, network)?;
         }
         let url = |region| format!("file://{}", self.store(region).display());
-        let user = nix::unistd::User::from_uid(nix::unistd::Uid::effective())?
-            .context("this user has no name")?
-            .name;
         match server.map(StoreServer::settings) {
             Some(store) => writeln!(
                 toml,
@@ -295,17 +273,14 @@ impl Layout {
         if settings.pool_per_region || settings.is_copy() {
             writeln!(toml, "\n[failover]\nafter_ms = {}", settings.spill_ms)?;
         }
-        let executor = text(&self.program("meson-executor")?);
+        let executor = self.program("meson-executor")?;
         for (index, region) in settings.pools().iter().enumerate() {
             let name = settings.pool_name(index);
+            let master = format!("http://127.0.0.1:{}", self.pool_ports[index]);
             // Without a cache, each input must come from the store.
-            write!(
-                toml,
-                "\n[[pool]]\nname = {name:?}\nregion = {region:?}\nmasters = [{:?}]\nrole = \"*\"\n\
-                 user = {user:?}\nexecutor = {{ command = {executor}, cpus = 0.1, mem = 64, cache = \"\" }}\n\
-                 packing = \"spread\"\n",
-                format!("http://127.0.0.1:{}", self.pool_ports[index]),
-            )?;
+            toml += &config::pool([master], &executor, ", cpus = 0.1, mem = 64, cache = \"\"")?;
+            writeln!(toml, "name = {name:?}\nregion = {region:?}")?;
+            toml += "role = \"*\"\npacking = \"spread\"\n";
             // The user's steps need the user's Python.
             if !settings.own.files.is_empty()
                 && let Ok(path) = std::env::var("PATH")
@@ -364,13 +339,9 @@ impl Layout {
             None => !joins && *member <= self.settings.founders(),
         };
         for (member, address) in mesh.iter().filter(|it| is_listed(it.0)) {
-            write!(
-                toml,
-                "\n[[cluster.member]]\nid = {}\naddr = \"{address}\"\nhttp = {:?}\nregion = {:?}\nzone = \"a\"\n",
-                self.id(*member),
-                self.url(*member),
-                self.settings.region(*member),
-            )?;
+            *toml += &config::member(self.id(*member), address, &self.url(*member));
+            let region = self.settings.region(*member);
+            writeln!(toml, "region = {region:?}\nzone = \"a\"")?;
         }
         Ok(())
     }

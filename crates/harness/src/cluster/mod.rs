@@ -1,22 +1,17 @@
 //! A cluster of real processes: coordinators, a Mesos master, agents, and the network between them.
 //!
-//! * `layout`: files and configurations. * `ports`: free ports. * `process`: one child process. * `reading`:
-//!   metrics. * `pods`: a Kubernetes cluster in place of Mesos. * `left`: processes that children started. * `http`: the API. * `disk`: a disk that can be
-//!   full. * `clocks`: a clock that can be set.
+//! * `layout`: files and configurations. * `reading`: metrics. * `pods`: a Kubernetes cluster in place of Mesos.
+//! * `disk`: a disk that can be full. * `clocks`: a clock that can be set.
 //! * `outages`: takes disks, pools and the store away, with `syncs` and `relay`.
 //!
 //! Everything that is started here also ends here. Nothing else is touched.
 
 mod clocks;
 mod disk;
-mod http;
 mod layout;
-mod left;
 mod membership;
 mod outages;
 mod pods;
-mod ports;
-mod process;
 mod reading;
 mod relay;
 mod syncs;
@@ -24,20 +19,20 @@ mod view;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    os::unix::process::CommandExt,
     path::{Path, PathBuf},
+    process::Command,
     time::Duration,
 };
 
 use anyhow::{Context, Result, bail};
+pub use meson_launcher::http::{Answer, Http};
+use meson_launcher::{Process, left};
 use nix::{sys::signal::Signal, unistd::Pid};
-use tokio::{
-    process::Command,
-    time::{Instant, sleep},
-};
+use tokio::time::{Instant, sleep};
 
 use self::{
     layout::{Addresses, Layout},
-    process::Process,
     relay::Relay,
 };
 use crate::{
@@ -49,13 +44,7 @@ use crate::{
 
 pub(crate) use self::syncs::SyncDelay;
 pub use self::{
-    clocks::library as clock_library,
-    disk::SmallDisk,
-    http::{Answer, Http},
-    layout::Directory,
-    left::kill_now as kill_processes_in,
-    ports::free as free_ports,
-    reading::Reading,
+    clocks::library as clock_library, disk::SmallDisk, layout::Directory, reading::Reading,
     view::Leaders,
 };
 
@@ -167,6 +156,8 @@ impl Cluster {
             cluster.relays.push(relay);
         }
         cluster.write_configs()?;
+        // Masters and agents may be a part of this program.
+        cluster.layout.program("mesond")?;
         for pool in 0..settings.pools().len() {
             cluster.start_master(pool)?;
             cluster.wait_for_master(pool).await?;
@@ -301,7 +292,7 @@ impl Cluster {
             clocks::follow(&mut command, &clock)?;
         }
         let log = self.log(node);
-        let spawn = || Process::spawn(command, &log);
+        let spawn = || spawn_apart(command, &log);
         let process = match self.settings.slow_disks {
             true => self.syncs.entry(node).or_default().around(spawn)?,
             false => spawn()?,
@@ -396,19 +387,13 @@ impl Cluster {
     /// The program cannot be started.
     pub fn start_agent(&mut self, agent: u64) -> Result<()> {
         let region = self.settings.agent_region(agent);
-        let mut command = self.layout.minimesos()?;
-        command
-            .args(["agent", "--master"])
-            .arg(self.layout.master_url(self.settings.pool_of(agent)))
-            .arg("--work-dir")
-            .arg(self.layout.agent(agent))
-            .args(["--hostname", &format!("agent-{agent}")])
-            .args(["--domain", &format!("{region}/a")])
-            .args(["--resources", "cpus:16;mem:65536;disk:102400"])
-            .env("RUST_LOG", "info")
-            .env("NO_COLOR", "1");
+        let master = self.layout.master_url(self.settings.pool_of(agent));
+        let (resources, folder) = ("cpus:16;mem:65536;disk:102400", self.layout.agent(agent));
+        let mut command = self.layout.programs.agent(&master, resources, &folder);
+        command.args(["--hostname", &format!("agent-{agent}")]);
+        command.args(["--domain", &format!("{region}/a")]);
         let log = self.layout.log(&format!("agent-{agent}"));
-        self.agents.insert(agent, Process::spawn(command, &log)?);
+        self.agents.insert(agent, spawn_apart(command, &log)?);
         Ok(())
     }
 
@@ -423,8 +408,7 @@ impl Cluster {
     pub fn step_processes(&self) -> Vec<String> {
         left::find(&self.layout.agents(), "")
             .into_iter()
-            .filter_map(|pid| std::fs::read(format!("/proc/{pid}/cmdline")).ok())
-            .map(|line| String::from_utf8_lossy(&line).replace('\0', " "))
+            .filter_map(left::command_line)
             .filter(|line| !line.is_empty() && !line.contains("meson-executor"))
             .collect()
     }
@@ -459,18 +443,13 @@ impl Cluster {
     /// # Errors
     /// The program cannot be started.
     pub fn start_master(&mut self, pool: usize) -> Result<()> {
-        let mut command = self.layout.minimesos()?;
+        let (port, folder) = (self.layout.master_port(pool), self.layout.master(pool));
+        let mut command = self.layout.programs.master(port, &folder);
         command
-            .args(["master", "--port"])
-            .arg(self.layout.master_port(pool).to_string())
-            .arg("--work-dir")
-            .arg(self.layout.master(pool))
             .args(["--agent-ping-timeout=2secs", "--max-agent-ping-timeouts=5"])
             .args(["--allocation-interval=200ms"])
-            .args(["--agent-reregister-timeout=10secs"])
-            .env("RUST_LOG", "info")
-            .env("NO_COLOR", "1");
-        let process = Process::spawn(command, &self.layout.log(&format!("master-{pool}")))?;
+            .args(["--agent-reregister-timeout=10secs"]);
+        let process = spawn_apart(command, &self.layout.log(&format!("master-{pool}")))?;
         self.masters.insert(pool, process);
         Ok(())
     }
@@ -517,11 +496,9 @@ impl Cluster {
             .filter_map(|(node, process)| process.has_ended().then_some(*node))
             .collect();
         for node in ended {
-            if self
-                .nodes
-                .get_mut(&node)
-                .is_some_and(Process::is_misconfigured)
-            {
+            let status = self.nodes.get_mut(&node).and_then(Process::status);
+            // After this exit code, a restart does not help.
+            if status.is_some_and(|it| it.code() == Some(2)) {
                 bail!(
                     "node {node} cannot start:\n{}",
                     self.layout.end_of_log(&format!("node-{node}"))
@@ -634,6 +611,11 @@ impl Cluster {
     }
 }
 
+/// Starts a process in a group of its own, so that Ctrl-C does not reach it. The harness ends it in order.
+fn spawn_apart(mut command: Command, log: &Path) -> Result<Process> {
+    Process::spawn(command.process_group(0), log)
+}
+
 /// Sends a signal to all processes, and kills those that do not end.
 async fn end_all(processes: impl Iterator<Item = Process>, signal: Signal) {
     let mut processes: Vec<Process> = processes.collect();
@@ -655,8 +637,6 @@ impl Drop for Cluster {
         self.nodes.clear();
         self.agents.clear();
         self.masters.clear();
-        for _ in (0..left::SWEEPS).take_while(|_| left::kill_now(self.layout.folder(), "")) {
-            std::thread::yield_now();
-        }
+        left::sweep(self.layout.folder());
     }
 }
