@@ -2,8 +2,9 @@
 //! its end.
 
 use std::path::Path;
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Command, ExitStatus};
 
+use meson_launcher::Process;
 use meson_mesos::client::StreamError;
 use meson_mesos::client::scheduler::{EventStream, SchedulerClient, SchedulerOptions, Session};
 use meson_mesos::scheduler::{Accept, Acknowledge, Call, Event, Reconcile, ReconcileTask};
@@ -12,8 +13,7 @@ use meson_mesos::types::{
     TaskId, TaskInfo, TaskState, TaskStatus,
 };
 use meson_tests::zookeeper::{self, ZooKeeper};
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use nix::sys::signal::Signal;
 use tokio::time::timeout;
 
 use crate::support::{Agent, DEADLINE, custom, http, until};
@@ -24,50 +24,31 @@ const SESSION: &str = "--zk_session_timeout=5secs";
 /// A master process.
 struct Master {
     port: u16,
-    process: Child,
+    process: Process,
 }
 
 impl Master {
     /// Starts a master and waits until it accepts requests.
     async fn start(folder: &Path, name: &str, more: &[&str]) -> Self {
         let log = folder.join(format!("{name}.log"));
-        let out = folder.join(format!("{name}.out"));
-        let create = |path| std::fs::File::create(path).unwrap();
-        let process = Command::new(env!("CARGO_BIN_EXE_minimesos"))
+        let mut master = Command::new(env!("CARGO_BIN_EXE_minimesos"));
+        master
             .args(["master", "--port=0", "--allocation_interval=50ms"])
             .args(more)
-            .env("RUST_LOG", "minimesos=debug")
-            .stdin(Stdio::null())
-            .stdout(create(&out))
-            .stderr(create(&log))
-            .spawn()
-            .unwrap();
-        let ready = until("a ready master", || {
-            let text = std::fs::read_to_string(&out).ok()?;
-            let port = text.strip_prefix("ready ")?.trim_end().rsplit_once(':')?.1;
-            port.parse().ok()
-        });
-        Self {
-            port: ready.await,
-            process,
-        }
+            .env("RUST_LOG", "minimesos=debug");
+        let mut process = Process::serve(&mut master, &log).unwrap();
+        let url = until("a ready master", || process.url().unwrap()).await;
+        let port = url.rsplit_once(':').unwrap().1.parse().unwrap();
+        Self { port, process }
     }
 
     fn signal(&self, signal: Signal) {
-        let pid = Pid::from_raw(i32::try_from(self.process.id()).unwrap());
-        kill(pid, signal).unwrap();
+        self.process.signal(signal).unwrap();
     }
 
     async fn ended(&mut self) -> ExitStatus {
         let process = &mut self.process;
-        until("the master's end", || process.try_wait().unwrap()).await
-    }
-}
-
-impl Drop for Master {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
+        until("the master's end", || process.status()).await
     }
 }
 
@@ -303,7 +284,7 @@ async fn short_zookeeper_outages_keep_the_leader() {
     let resources = ["--resources", "cpus:2;mem:512;disk:512"];
     let _agent = Agent::start(&zookeeper.url(), &folder.path().join("agent"), &resources);
     offer(&mut events).await;
-    assert!(master.process.try_wait().unwrap().is_none());
+    assert!(master.process.status().is_none());
 }
 
 #[tokio::test]

@@ -1,11 +1,12 @@
 //! A master, agent processes, and a scheduler that stores all events.
 
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::StreamExt;
+use meson_launcher::Process;
 use meson_mesos::recordio::Decoder;
 use meson_mesos::types::Data;
 use serde_json::{Value, json};
@@ -57,7 +58,7 @@ pub(crate) fn master_options() -> minimesos::master::MasterOptions {
 pub(crate) struct Agent {
     pub(crate) work_dir: PathBuf,
     arguments: Vec<String>,
-    process: Option<Child>,
+    process: Option<Process>,
 }
 
 impl Agent {
@@ -78,39 +79,25 @@ impl Agent {
 
     pub(crate) fn restart(&mut self) {
         self.kill();
-        let log = std::fs::File::options()
-            .create(true)
-            .append(true)
-            .open(self.work_dir.with_extension("log"))
-            .unwrap();
-        let process = Command::new(env!("CARGO_BIN_EXE_minimesos"))
-            .args(&self.arguments)
-            .env("RUST_LOG", "minimesos=debug")
-            .stdin(Stdio::null())
-            .stdout(log.try_clone().unwrap())
-            .stderr(log)
-            .spawn()
-            .unwrap();
-        self.process = Some(process);
+        let mut agent = Command::new(env!("CARGO_BIN_EXE_minimesos"));
+        agent.env("RUST_LOG", "minimesos=debug");
+        let log = self.work_dir.with_extension("log");
+        self.process = Some(Process::spawn(agent.args(&self.arguments), &log).unwrap());
     }
 
     /// Kills the agent like a crash.
     pub(crate) fn kill(&mut self) {
-        if let Some(mut process) = self.process.take() {
-            process.kill().unwrap();
-            process.wait().unwrap();
-        }
+        self.process = None;
     }
 
     pub(crate) fn signal(&self, signal: nix::sys::signal::Signal) {
-        let pid = i32::try_from(self.process.as_ref().unwrap().id()).unwrap();
-        nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid), signal).unwrap();
+        self.process.as_ref().unwrap().signal(signal).unwrap();
     }
 
     /// Waits for the end of the process.
     pub(crate) async fn ended(&mut self) -> std::process::ExitStatus {
         let process = self.process.as_mut().unwrap();
-        until("the agent's end", || process.try_wait().unwrap()).await
+        until("the agent's end", || process.status()).await
     }
 
     /// Returns the sandbox of an executor that was started once.
