@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use meson_tests::pool::Pool;
 use meson_tests::s3::S3;
-use meson_tests::{Dev, find_step, processes, text};
+use meson_tests::{Dev, find_step, processes_of, text};
 use serde_json::Value;
 
 use crate::cluster::Plan;
@@ -356,24 +356,11 @@ fn memory(table: &mut Table, sizes: [u64; 2]) -> anyhow::Result<()> {
         let (artifact, _) = site.upload(&site.path("source/0"))?;
         fs::remove_dir_all(site.path("source"))?;
         site.download(&artifact, "")?;
-        let config = site.path("node.toml").display().to_string();
-        let coordinator = processes()
-            .into_iter()
-            .filter(|(_, line)| line.contains(&config));
-        let peak = |pid: String| {
-            let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-            let line = status.lines().find_map(|it| it.strip_prefix("VmHWM:"))?;
-            Some(line.split_whitespace().next()?.parse::<u64>().ok()? * 1024 / 1_000_000)
-        };
-        let executor = site
-            .pool
-            .left("meson-executor")
-            .into_iter()
-            .filter_map(|it| peak(it.to_string()))
-            .max();
-        let coordinator = coordinator
-            .filter_map(|(pid, _)| peak(pid.to_string()))
-            .max();
+        let coordinator = processes_of(&site.path("node.toml"), "");
+        let [executor, coordinator] = [site.pool.left("meson-executor"), coordinator].map(|pids| {
+            let peaks = pids.iter().map(|it| meson_procfs::peak_memory(it.as_raw()));
+            Some(peaks.flatten().max()? / 1_000_000)
+        });
         let (executor, coordinator) = executor.zip(coordinator).context("a process has ended")?;
         let measured = format!("executor {executor} MB, coordinator {coordinator} MB");
         table.add(

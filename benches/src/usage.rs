@@ -1,6 +1,5 @@
 //! Folders for data, and the use of disk and memory.
 
-use std::fmt::Display;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
@@ -27,10 +26,11 @@ pub(crate) fn bytes_below(folder: &Path) -> anyhow::Result<u64> {
     Ok(bytes)
 }
 
-/// Returns the memory of a process. `field` is a name from proc_pid_status(5).
-pub(crate) fn memory_mb(pid: impl Display, field: &str) -> Option<f64> {
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-    let line = status.lines().find(|line| line.starts_with(field))?;
-    let kib: f64 = line.split_whitespace().nth(1)?.parse().ok()?;
-    Some(kib * 1_024.0 / 1e6)
+/// Returns the resident memory of a process in bytes.
+pub(crate) fn resident_memory(pid: i32) -> Option<u64> {
+    meson_procfs::memory(pid).map(|it| it.own + it.files)
+}
+
+pub(crate) fn memory_mb(pid: i32, read: fn(i32) -> Option<u64>) -> Option<f64> {
+    Some(read(pid)? as f64 / 1e6)
 }

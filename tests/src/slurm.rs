@@ -103,9 +103,7 @@ keep_gpus = false
         for folder in ["munge", "state", "shared"] {
             std::fs::create_dir_all(root.join(folder)).expect("our own folder");
         }
-        let host =
-            std::fs::read_to_string("/proc/sys/kernel/hostname").expect("this machine has a name");
-        let host = host.trim();
+        let host = meson_procfs::hostname().expect("this machine has a name");
         let ports = free_ports(nodes.len() + 1).expect("free ports");
         let mut text = format!(
             "\

@@ -10,6 +10,7 @@ use tokio::time::{MissedTickBehavior, interval};
 use super::rig::Rig;
 use super::{Plan, growth, median};
 use crate::figures::Table;
+use crate::usage::resident_memory;
 use crate::workflows::{chain, wide};
 
 const WIDTH: u32 = 30_000;
@@ -21,7 +22,7 @@ const PARTS: u32 = 6;
 
 pub(super) async fn measure(table: &mut Table, plan: &Plan, minutes: u32) -> anyhow::Result<()> {
     let rig = Rig::start(plan, &growth::settings(3), 1).await?;
-    let idle = rig.memory("VmRSS")?;
+    let idle = rig.memory(resident_memory)?;
     table.add(
         "memory of an idle coordinator",
         format!("{idle:.0} MB"),
@@ -30,7 +31,7 @@ pub(super) async fn measure(table: &mut Table, plan: &Plan, minutes: u32) -> any
 
     let width = plan.amount(WIDTH);
     rig.run(&wide(width), 1).await?;
-    let more = rig.memory("VmHWM")? - idle;
+    let more = rig.memory(meson_procfs::peak_memory)? - idle;
     table.add(
         format!("additional memory for {width} iterations"),
         format!("{more:.0} MB"),
@@ -49,7 +50,7 @@ pub(super) async fn measure(table: &mut Table, plan: &Plan, minutes: u32) -> any
         for _ in 0..minutes * 60 / PARTS {
             seconds.tick().await;
             rig.run(&definition, RUNS).await?;
-            values.push(rig.memory("VmRSS")?);
+            values.push(rig.memory(resident_memory)?);
         }
         let value = median(values).context("--minutes must be at least 1")?;
         println!("part {part} of {PARTS}: {value:.0} MB");

@@ -79,9 +79,9 @@ impl Rig {
             .sum()
     }
 
-    /// Returns the largest memory of a coordinator in MB. `field` is a name from proc_pid_status(5).
-    pub(super) fn memory(&self, field: &str) -> anyhow::Result<f64> {
-        let of_node = |node| memory_mb(self.cluster.pid(node)?, field);
+    /// Returns the largest memory of a coordinator in MB.
+    pub(super) fn memory(&self, read: fn(i32) -> Option<u64>) -> anyhow::Result<f64> {
+        let of_node = |node| memory_mb(self.cluster.pid(node)?.as_raw(), read);
         let mut nodes = self.cluster.running().into_iter();
         let largest = nodes.try_fold(0.0, |largest, node| Some(of_node(node)?.max(largest)));
         largest.context("cannot read the memory of a coordinator")

@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use self::copies::Recorder;
 use crate::engine::Bench;
 use crate::figures::{Table, ms, quantile};
-use crate::usage::{memory_mb, temporary};
+use crate::usage::{memory_mb, resident_memory, temporary};
 use crate::workflows::chain;
 
 const WORKFLOWS: usize = 10_000;
@@ -137,7 +137,8 @@ async fn grow(
             "{}, {:.0} MB, {:.0} MB",
             ms(quantile(&mut times, 0.5)),
             bench.disk_mb()?,
-            memory_mb("self", "VmRSS").context("cannot read the memory of this process")?
+            memory_mb(std::process::id().cast_signed(), resident_memory)
+                .context("cannot read the memory of this process")?
         );
         table.add(figure, values, "same time");
     }

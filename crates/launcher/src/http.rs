@@ -60,7 +60,7 @@ impl Http {
 
     /// Creates a client with a token, which trusts the certificate authority `ca` (PEM).
     pub fn with_access(token: Option<&str>, ca: Option<&str>) -> Result<Self> {
-        let mut builder = builder();
+        let mut builder = meson_http::client_builder().no_proxy();
         if let Some(token) = token {
             let value = format!("Bearer {token}").parse().context("invalid token")?;
             builder = builder.default_headers(
@@ -128,17 +128,13 @@ impl Http {
     }
 }
 
-fn builder() -> reqwest::ClientBuilder {
-    // The client requires a TLS provider, even for plain HTTP.
-    let _ = rustls::crypto::ring::default_provider().install_default();
-    meson_http::client_builder().no_proxy()
-}
-
 /// Returns the builder of a client for plain HTTP, without time limits.
 pub fn plain() -> reqwest::ClientBuilder {
-    // The server closes an idle connection after five seconds, even if a request is on its way.
-    let builder = builder().pool_idle_timeout(Duration::from_secs(1));
-    builder.tls_certs_only([])
+    meson_http::client_builder()
+        .no_proxy()
+        // The server closes an idle connection after five seconds, even if a request is on its way.
+        .pool_idle_timeout(Duration::from_secs(1))
+        .tls_certs_only([])
 }
 
 /// Sends a request with JSON from a thread without a runtime. Does not follow redirects.

@@ -14,8 +14,7 @@ const SWEEPS: usize = 20;
 
 /// Returns the command line of a process, with a space after each word.
 pub fn command_line(pid: i32) -> Option<String> {
-    let line = std::fs::read(format!("/proc/{pid}/cmdline")).ok()?;
-    Some(String::from_utf8_lossy(&line).replace('\0', " "))
+    Some(meson_procfs::read(format!("/proc/{pid}/cmdline"))?.replace('\0', " "))
 }
 
 /// A process that has ended but was not waited for has no working directory.
@@ -25,8 +24,7 @@ pub fn working_directory(pid: i32) -> Option<PathBuf> {
 
 /// Returns all processes except this one.
 pub fn all() -> impl Iterator<Item = i32> {
-    let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
-    let pids = entries.filter_map(|it| it.file_name().to_str()?.parse::<i32>().ok());
+    let pids = meson_procfs::snapshot().into_iter().map(|it| it.pid);
     pids.filter(|it| it.unsigned_abs() != std::process::id())
 }
 
@@ -42,9 +40,7 @@ pub fn find(folder: &Path, word: &str) -> Vec<i32> {
 
 /// Returns the parent of a process (`ppid` in `proc_pid_stat(5)`).
 pub fn parent(pid: i32) -> Option<i32> {
-    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    let (_, fields) = stat.rsplit_once(')')?;
-    fields.split_whitespace().nth(1)?.parse().ok()
+    Some(meson_procfs::Stat::of(pid)?.parent)
 }
 
 /// Sends SIGKILL to a process, if it still works in the folder.

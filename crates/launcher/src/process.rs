@@ -8,10 +8,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use procfs_core::{FromRead, process::Stat};
 use tokio::time::Instant;
-
-/// The kernel's unit of processor time in user space (time(7)), in milliseconds.
-const TICK_MS: u64 = 10;
 
 /// Bytes from the end of a log that an error shows.
 const LOG_SHOWN: usize = 4_000;
@@ -91,14 +89,11 @@ impl Process {
         kill(self.pid, signal).with_context(|| format!("send {signal} to {}", self.pid))
     }
 
-    /// Returns the processor time (utime and stime in proc_pid_stat(5)).
+    /// Returns the processor time without that of its children.
     pub fn cpu_time(&self) -> Option<Duration> {
-        let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.pid)).ok()?;
-        // The name in brackets may contain any character.
-        let (_, fields) = stat.rsplit_once(')')?;
-        let mut fields = fields.split_whitespace().skip(11);
-        let mut ticks = || fields.next()?.parse::<u64>().ok();
-        Some(Duration::from_millis((ticks()? + ticks()?) * TICK_MS))
+        let stat = Stat::from_file(format!("/proc/{}/stat", self.pid)).ok()?;
+        let ms = (stat.utime + stat.stime) * 1_000 / meson_procfs::TICKS_PER_SECOND;
+        Some(Duration::from_millis(ms))
     }
 
     /// Returns how the process has ended. `None`: it runs.
