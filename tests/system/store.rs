@@ -2,7 +2,6 @@
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::process::Command;
 
 use meson_artifacts::Digest;
 use meson_core::expression::ArtifactRef;
@@ -10,6 +9,7 @@ use meson_core::ids::TaskId;
 use meson_protocol::token::ClusterSecret;
 use meson_tests::azurite::Azurite;
 use meson_tests::pool::Pool;
+use meson_tests::provider::curl;
 use meson_tests::s3::S3;
 use meson_tests::{DEADLINE, Dev, find_step, text, wait_for};
 use nix::unistd::Pid;
@@ -129,19 +129,9 @@ read = command(run = "test $(wc -c < ${{ make.big }}/file) = 20000000")
 workflow(name = "direct", flow = make >> read)"#;
     let run = start(&pool, flow, &["--wait"]);
     assert_eq!(pool.mesonctl(&["logs", &run]).expect("a log"), "made\n");
-    let metrics = Command::new("curl")
-        .args([
-            "--silent",
-            "--noproxy",
-            "*",
-            "--oauth2-bearer",
-            &pool.admin_token(),
-            "--cacert",
-        ])
-        .arg(pool.authority())
-        .arg(format!("{}/metrics", pool.url()))
-        .output();
-    let metrics = text(&metrics.expect("curl is installed"));
+    let (token, url) = (pool.admin_token(), format!("{}/metrics", pool.url()));
+    let authority = pool.authority().display().to_string();
+    let metrics = curl(&["--oauth2-bearer", &token, "--cacert", &authority, &url]);
     for line in [
         "meson_store_detours_total 0",
         "meson_store_up 1",
@@ -242,12 +232,7 @@ workflow(name = "order", flow = slow >> fast)"#;
 fn wait_for_note(pool: &Pool, run: &str, note: &str) {
     let url = format!("{}/v1/tasks/{run}.talk.1/logs", pool.url());
     wait_for(note, DEADLINE, || {
-        let listed = Command::new("curl")
-            .args(["--silent", "--noproxy", "*", &url])
-            .output();
-        text(&listed.expect("curl is installed"))
-            .contains(note)
-            .then_some(())
+        curl(&[&url]).contains(note).then_some(())
     });
 }
 
