@@ -18,17 +18,23 @@ const MAX_CAUSES: usize = 8;
 /// Returns the causes of failed iterations that the error of the run does not give, each step after an empty line.
 pub(crate) async fn of_run(client: &Client, run: &RunView, verbose: bool) -> String {
     let mut failures = String::new();
-    // The error has a cause only if the iteration that ended last has failed.
-    let lacks_cause = run
-        .error
-        .as_ref()
-        .is_some_and(|it| it.ends_with(" iterations failed"));
+    let error = run.error.as_ref().filter(|_| run.state == "failed");
     let failed = run.steps.iter().filter(|step| {
         let iterations = step.iterations.as_ref();
-        iterations.is_some_and(|iterations| iterations.failed > u64::from(!lacks_cause))
+        iterations.is_some_and(|iterations| iterations.failed > u64::from(error.is_none()))
     });
     for step in failed.take(MAX_STEPS) {
-        let causes = of_step(client, &run.id, &step.name, verbose).await;
+        let Some(found) = groups(client, &run.id, &step.name).await else {
+            continue;
+        };
+        // The error quotes a failure only if the iteration that ended last has failed.
+        if let ([only], Some(error)) = (&found.groups[..], error)
+            && only.count == 1
+            && error.contains(only.message.lines().next().unwrap_or_default())
+        {
+            continue;
+        }
+        let causes = text(&found, verbose);
         if !causes.is_empty() {
             let causes = causes.trim_end();
             failures.push_str(&format!("\n\nfailures of {}:\n{causes}", step.name));
@@ -40,12 +46,14 @@ pub(crate) async fn of_run(client: &Client, run: &RunView, verbose: bool) -> Str
 /// Returns the causes of a step's failures, one per line. Empty if there are none, or if they cannot be
 /// read.
 pub(crate) async fn of_step(client: &Client, run: &str, step: &str, verbose: bool) -> String {
-    let (Ok(run), Ok(step)) = (run_path(run), valid_name(step)) else {
-        return String::new();
-    };
+    let found = groups(client, run, step).await;
+    found.map_or_else(String::new, |found| text(&found, verbose))
+}
+
+async fn groups(client: &Client, run: &str, step: &str) -> Option<FailureGroups> {
+    let (run, step) = (run_path(run).ok()?, valid_name(step).ok()?);
     let path = format!("{run}/steps/{step}/failures");
-    let groups = client.try_get::<FailureGroups>(&path, TIMEOUT).await;
-    groups.map_or_else(String::new, |groups| text(&groups, verbose))
+    client.try_get::<FailureGroups>(&path, TIMEOUT).await
 }
 
 fn text(found: &FailureGroups, verbose: bool) -> String {

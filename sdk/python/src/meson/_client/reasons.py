@@ -51,11 +51,14 @@ class Reasons:
 
 def of_end(client: Client, view: dict[str, Any]) -> str:
     """Returns the error of a run. That of a loop lacks a cause if the iteration that ended last has succeeded."""
-    lines = [view["error"] or "see its page"]
-    if lines[0].endswith(" iterations failed"):
+    error: str = view["error"] or "see its page"
+    lines = [error]
+    if view["state"] == "failed":
         with suppress(MesonError):
             for step in [it["name"] for it in view["steps"] if it["iterations"] and it["iterations"]["failed"]]:
                 groups = client.get(path("runs", view["id"], "steps", step, "failures"))["groups"]
+                if any(it["message"].partition("\n")[0] in error for it in groups):
+                    return error
                 lines += [f"  {step}[{it['iteration']}]: {it['cause']}" for it in groups[:3]]
     return "\n".join(lines)
 
