@@ -59,11 +59,7 @@ impl Process {
             entered_at: None,
             attempt: None,
             outputs: outputs.chain(artifacts).collect(),
-            failure: fails.then(|| Failure {
-                class: FailureClass::Step,
-                message: "exit code 1".to_owned(),
-                retryable: true,
-            }),
+            failure: fails.then(|| Failure::new(FailureClass::Step, "exit code 1")),
             usage: Usage {
                 peak_rss_bytes: mib.unwrap_or(8) << 20,
                 cpu_ms: 1,

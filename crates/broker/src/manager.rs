@@ -55,8 +55,8 @@ use futures::stream::BoxStream;
 use meson_core::ids::TaskId;
 use meson_core::matching::{Agent, Outage, Shape};
 use meson_core::resources::{MilliCpus, Resources};
-use meson_core::run::FailureClass;
 use meson_core::run::Seat;
+use meson_core::run::{FailureCause, FailureClass};
 use tokio::sync::mpsc;
 
 /// A system that has agents and runs tasks on them.
@@ -335,6 +335,7 @@ pub enum TaskReport {
 pub struct TaskFailure {
     /// Which retry budget the failure counts against.
     pub class: FailureClass,
+    pub cause: FailureCause,
     pub message: String,
     /// An encoded [`TaskResult`](meson_protocol::task::TaskResult) of the executor. Its cause is more exact than
     /// `class`. Empty if the executor sent none.
@@ -342,13 +343,19 @@ pub struct TaskFailure {
 }
 
 impl TaskFailure {
+    /// Returns a failure with the cause [`FailureCause::Other`].
+    pub fn new(class: FailureClass, message: String, result: Bytes) -> Self {
+        Self {
+            class,
+            cause: FailureCause::Other,
+            message,
+            result,
+        }
+    }
+
     /// Returns an infrastructure failure without a result.
     pub fn infrastructure(message: impl Into<String>) -> Self {
-        Self {
-            class: FailureClass::Infrastructure,
-            message: message.into(),
-            result: Bytes::new(),
-        }
+        Self::new(FailureClass::Infrastructure, message.into(), Bytes::new())
     }
 }
 

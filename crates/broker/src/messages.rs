@@ -27,7 +27,7 @@ use bytes::Bytes;
 use meson_core::ids::TaskId;
 use meson_core::matching::Shape;
 use meson_core::run::Seat;
-use meson_core::run::{Allocation, FailureClass, TaskPlacement};
+use meson_core::run::{Allocation, FailureCause, FailureClass, TaskPlacement};
 use meson_core::sizing::Usage;
 use meson_core::units::Timestamp;
 use meson_protocol::api::{PoolView, Reason, WaitingView};
@@ -250,6 +250,9 @@ pub enum AttemptState {
     Failed {
         /// Which retry budget the failure counts against, as far as the resource manager knows.
         class: FailureClass,
+        /// `None`: from a broker of release 0.4.
+        #[serde(default)]
+        cause: Option<FailureCause>,
         message: String,
         /// An encoded [`TaskResult`](meson_protocol::task::TaskResult). Its cause is more exact than `class`.
         data: Bytes,

@@ -1,6 +1,6 @@
 //! Failures of attempts. `mesonctl` shows their messages as the reason why a step failed.
 
-use meson_core::run::{Failure, FailureClass};
+use meson_core::run::{Failure, FailureCause, FailureClass};
 use meson_core::text::without_middle;
 use meson_core::units::Duration;
 
@@ -12,11 +12,7 @@ pub struct TaskFailure(pub Failure);
 impl TaskFailure {
     fn new(class: FailureClass, message: impl Into<String>, retryable: bool) -> Self {
         let message = without_middle(&message.into(), Failure::MAX_MESSAGE_BYTES).into_owned();
-        Self(Failure {
-            class,
-            message,
-            retryable,
-        })
+        Self(Failure::new(class, message).retryable(retryable))
     }
 
     /// A failure of the step itself. Another attempt may succeed.
@@ -77,11 +73,9 @@ impl TaskFailure {
     /// Adds a last line, which `mesonctl` shows as the reason.
     pub fn ending_with(self, line: &str) -> Self {
         let room = Failure::MAX_MESSAGE_BYTES.saturating_sub(line.len() + 1);
-        Self::new(
-            self.0.class,
-            format!("{}\n{line}", without_middle(&self.0.message, room)),
-            self.0.retryable,
-        )
+        let message = format!("{}\n{line}", without_middle(&self.0.message, room));
+        let message = without_middle(&message, Failure::MAX_MESSAGE_BYTES).into_owned();
+        Self(Failure { message, ..self.0 })
     }
 
     /// Sets whether another attempt may succeed.
@@ -146,7 +140,12 @@ pub fn from_exit(exit: Exit, stderr: &str) -> Option<TaskFailure> {
     } else {
         format!("{reason}\n{tail}")
     };
-    Some(TaskFailure::step(message).retryable(retryable))
+    let cause = match exit {
+        Exit::Code(code) => FailureCause::Exit(code),
+        Exit::Signal(signal) => FailureCause::Signal(signal),
+    };
+    let failure = TaskFailure::step(message).retryable(retryable);
+    Some(TaskFailure(failure.0.because(cause)))
 }
 
 /// Keeps only the last state of each line. A progress bar replaces its line after a carriage return.
@@ -222,6 +221,7 @@ mod tests {
     fn a_failure_has_only_the_last_state_of_a_progress_bar() {
         let stderr = format!("loaded\r\n{}\r 60%|###  |\r", "\r 20%|#    |".repeat(500));
         let failure = from_exit(Exit::Code(3), &stderr).unwrap().0;
+        assert_eq!(failure.cause, Some(FailureCause::Exit(3)));
         assert_eq!(failure.message, "exit status 3\nloaded\n 60%|###  |");
     }
 

@@ -8,8 +8,8 @@ use k8s_openapi::api::core::v1::Pod;
 use meson_broker::manager::{LaunchTask, TaskFailure, TaskReport, TaskUpdate};
 use meson_core::ids::TaskId;
 use meson_core::resources::Resources;
-use meson_core::run::Seat;
 use meson_core::run::{Failure, FailureClass};
+use meson_core::run::{FailureCause, Seat};
 use meson_core::units::{Duration, Timestamp};
 use meson_protocol::pod::PodResult;
 
@@ -220,10 +220,11 @@ impl Attempts {
     pub(crate) fn forbidden(&self, task: &TaskId, actions: &mut Vec<Action>) {
         if !self.all.contains_key(task) {
             // A wait of days can outlast more sessions than a step has infrastructure failures.
-            let failure = TaskFailure::infrastructure(format!(
-                "{}a new session of the broker: its Pod was not created yet, for example because of a quota",
-                Failure::DISPLACED
+            let mut failure = TaskFailure::infrastructure(format!(
+                "{}the broker began a new session before the Pod was created, which may have waited for a quota",
+                Failure::FREE_IN_0_4
             ));
+            failure.cause = FailureCause::NotStarted;
             actions.push(report(task, None, TaskReport::Failed(failure)));
         }
     }
@@ -287,11 +288,11 @@ impl Attempts {
                 && !attempt.removed
                 && (problem.permanent || now.since(attempt.since) >= START_WITHIN)
             {
-                let failure = TaskFailure {
-                    class: FailureClass::Step,
-                    message: format!("Kubernetes cannot start the container: {}", problem.message),
-                    result: Bytes::new(),
-                };
+                let failure = TaskFailure::new(
+                    FailureClass::Step,
+                    format!("Kubernetes cannot start the container: {}", problem.message),
+                    Bytes::new(),
+                );
                 attempt.ended(task, TaskReport::Failed(failure));
             }
             if matches!(attempt.state, Some(State::Running | State::Starting(_)))

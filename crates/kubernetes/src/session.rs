@@ -414,18 +414,14 @@ impl Driver {
     /// Fails an attempt that Kubernetes cannot run.
     fn refuse(&mut self, task: &TaskId, message: String) {
         let result = TaskResult {
-            failure: Some(Failure {
-                class: FailureClass::Step,
-                message: message.clone(),
-                retryable: false,
-            }),
+            failure: Some(Failure::new(FailureClass::Step, message.clone()).retryable(false)),
             ..TaskResult::default()
         };
-        let failure = TaskFailure {
-            class: FailureClass::Step,
+        let failure = TaskFailure::new(
+            FailureClass::Step,
             message,
-            result: result.encode().unwrap_or_default().into(),
-        };
+            result.encode().unwrap_or_default().into(),
+        );
         let mut actions = Vec::new();
         self.attempts.refused(task, failure, &mut actions);
         self.carry_out(actions);

@@ -51,11 +51,7 @@ impl End {
                 result: without_failure(&result),
                 ..cause.clone()
             },
-            None => TaskFailure {
-                class: FailureClass::Step,
-                message: message.to_owned(),
-                result: result.clone(),
-            },
+            None => TaskFailure::new(FailureClass::Step, message.to_owned(), result.clone()),
         };
         match self.state {
             EndState::Finished => TaskReport::Finished { result },
@@ -172,11 +168,7 @@ fn without_result(code: i32, message: &str) -> TaskFailure {
         let message = "cannot read the result of the step: Kubernetes has cut the termination message; \
                        add at most six containers to the Pods of steps";
         // The step has run, and free retries would repeat it in vain.
-        return TaskFailure {
-            class: FailureClass::Step,
-            message: message.to_owned(),
-            result: Bytes::new(),
-        };
+        return TaskFailure::new(FailureClass::Step, message.to_owned(), Bytes::new());
     }
     let last: String = message.chars().take(500).collect();
     TaskFailure::infrastructure(format!(
@@ -186,11 +178,7 @@ fn without_result(code: i32, message: &str) -> TaskFailure {
 
 /// Returns why Kubernetes ended the Pod. `None`: it ended by itself.
 fn cause(status: &PodStatus, terminated: Option<&ContainerStateTerminated>) -> Option<TaskFailure> {
-    let failure = |class, message| TaskFailure {
-        class,
-        message,
-        result: Bytes::new(),
-    };
+    let failure = |class, message| TaskFailure::new(class, message, Bytes::new());
     // Preemption, drain, a lost node, and pressure on a node.
     if let Some((true, reason, message)) = condition(status, "DisruptionTarget") {
         return Some(TaskFailure::infrastructure(format!(
@@ -254,11 +242,8 @@ mod tests {
 
     /// Returns the termination message of an executor that got SIGTERM.
     fn message(state: EndState) -> String {
-        let failure = (state == EndState::Failed).then(|| Failure {
-            class: FailureClass::Step,
-            message: "killed by SIGTERM".to_owned(),
-            retryable: true,
-        });
+        let failure = (state == EndState::Failed)
+            .then(|| Failure::new(FailureClass::Step, "killed by SIGTERM"));
         let result = TaskResult {
             failure,
             ..TaskResult::default()

@@ -1,7 +1,7 @@
 //! No attempt is preempted by a request that already waited at its launch.
 
 use anyhow::{Context, Result, bail};
-use meson_core::{ids::TaskId, run::Failure};
+use meson_core::ids::TaskId;
 use meson_engine::Engine;
 use meson_protocol::api::EventView;
 use serde_json::json;
@@ -87,9 +87,9 @@ async fn compete(users: &Users, round: &str) -> Result<Outcome> {
     let mut preempted = 0;
     for victim in &events {
         let by = victim
-            .text
-            .split_once(Failure::DISPLACED)
-            .and_then(|it| it.1.split(',').next()?.parse::<TaskId>().ok());
+            .failure
+            .as_ref()
+            .and_then(|it| it.preempted_by.as_ref()?.parse::<TaskId>().ok());
         let Some(by) = by else { continue };
         let launched = time(
             "attempt_launching",

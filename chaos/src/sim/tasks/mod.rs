@@ -151,7 +151,7 @@ pub(super) fn run(seed: u64) -> Report {
     let (all, in_workers) = (simulation.attempts.len(), in_workers.count());
     let outcomes = simulation.attempts.values().map(|it| &it.outcome);
     let displaced = outcomes
-        .filter(|it| matches!(it, Some(Outcome::Failed(it)) if it.is_displacement()))
+        .filter(|it| matches!(it, Some(Outcome::Failed(it)) if it.is_free()))
         .count();
     let (in_windows, returned) = (simulation.in_windows, simulation.returned);
     let done = format!(

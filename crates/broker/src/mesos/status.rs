@@ -118,11 +118,7 @@ fn failure(status: &TaskStatus, class: FailureClass, result: Bytes) -> TaskFailu
         message.push_str(": ");
         message.push_str(&text[..end]);
     }
-    TaskFailure {
-        class,
-        message,
-        result,
-    }
+    TaskFailure::new(class, message, result)
 }
 
 #[cfg(test)]

@@ -83,11 +83,7 @@ pub(super) fn after_progress(mut status: TaskStatus) -> TaskStatus {
 
 /// Returns the final status of a step that no job can run. It is not repeated.
 pub(super) fn invalid(status: TaskStatus, reason: &str) -> TaskStatus {
-    let failure = Some(Failure {
-        class: FailureClass::Step,
-        message: reason.to_owned(),
-        retryable: false,
-    });
+    let failure = Some(Failure::new(FailureClass::Step, reason).retryable(false));
     let result = TaskResult {
         failure,
         ..TaskResult::default()
@@ -177,11 +173,7 @@ mod tests {
 
     fn status(state: TaskState) -> TaskStatus {
         let result = TaskResult {
-            failure: Some(Failure {
-                class: FailureClass::Step,
-                message: "killed by SIGTERM".to_owned(),
-                retryable: true,
-            }),
+            failure: Some(Failure::new(FailureClass::Step, "killed by SIGTERM")),
             usage: Usage {
                 peak_rss_bytes: 5,
                 ..Usage::default()

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use meson_core::ids::TaskId;
 use meson_core::matching::{Holder, Limit, Offer, Rooms};
 use meson_core::resources::Resources;
-use meson_core::run::{Failure, FailureClass};
+use meson_core::run::{FailureCause, FailureClass};
 use meson_core::units::{Duration, Timestamp};
 use meson_protocol::api::Reason;
 
@@ -236,7 +236,9 @@ impl Broker {
         match (by, state) {
             (Some(by), AttemptState::Failed { data, .. }) => AttemptState::Failed {
                 class: FailureClass::Infrastructure,
-                message: format!("{}{by}, which has a higher priority", Failure::DISPLACED),
+                cause: Some(FailureCause::Preempted(by.clone())),
+                // Coordinators and clients of release 0.4 read these words.
+                message: format!("displaced by {by}, which has a higher priority"),
                 data,
             },
             (_, state) => state,

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use meson_core::ids::TaskId;
-use meson_core::run::Seat;
+use meson_core::run::{FailureCause, Seat};
 use meson_core::run::{FailureClass, TaskPlacement};
 use meson_core::units::Timestamp;
 use meson_protocol::task::TaskPayload;
@@ -179,6 +179,7 @@ impl Broker {
                 }
                 let state = AttemptState::Failed {
                     class: FailureClass::Step,
+                    cause: Some(FailureCause::Other),
                     message: format!("cannot describe the tasks of the gang: {error}"),
                     data: Bytes::new(),
                 };

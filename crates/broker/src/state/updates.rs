@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use meson_core::ids::TaskId;
-use meson_core::run::{Allocation, FailureClass};
+use meson_core::run::{Allocation, FailureCause, FailureClass};
 use meson_core::units::Timestamp;
 
 use super::task::TrackedTask;
@@ -25,6 +25,7 @@ enum Meaning {
 fn interpret(report: TaskReport, reported: bool, killing: bool) -> Meaning {
     let failed = |failure: TaskFailure| AttemptState::Failed {
         class: failure.class,
+        cause: Some(failure.cause),
         message: failure.message,
         data: failure.result,
     };
@@ -215,6 +216,7 @@ impl Broker {
                 ..
             } if self.is_bystander(task) => AttemptState::Failed {
                 class: FailureClass::Infrastructure,
+                cause: Some(FailureCause::Other),
                 message: "another task in the same container used too much memory".to_owned(),
                 data,
             },
@@ -298,6 +300,7 @@ impl Broker {
 pub(super) fn failed(message: &str) -> AttemptState {
     AttemptState::Failed {
         class: FailureClass::Infrastructure,
+        cause: Some(FailureCause::Other),
         message: message.to_owned(),
         data: Bytes::new(),
     }

@@ -532,7 +532,7 @@ fn step(records: &mut dyn RecordsMut, event: &RunEvent) {
             step.phase = StepPhase::BackOff;
             step.timer = Some(*retry_at);
             let failures = &mut step.failures[failure.class as usize];
-            *failures = failures.saturating_add((!failure.is_displacement()).into());
+            *failures = failures.saturating_add((!failure.is_free()).into());
             step.failure = Some(Box::new(failure.clone()));
             step.place = None;
             step.kill = None;

@@ -49,6 +49,8 @@ pub enum CallResult {
         step: Option<(String, String)>,
         message: String,
         cause: Option<Cause>,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        exit_code: Option<i32>,
     },
 }
 
@@ -117,6 +119,7 @@ fn result(
         step: None,
         message,
         cause: None,
+        exit_code: None,
     };
     if has_succeeded {
         let Record::Callee(callee) = &*records.get(&RecordKey::Callee(id.0))? else {
@@ -167,6 +170,7 @@ fn failure(
     };
     Some(CallResult::Failure {
         step: Some((name.clone(), instance.path.to_string())),
+        exit_code: step.failure.as_ref()?.exit_code(),
         message: step.failure?.message,
         cause,
     })

@@ -384,6 +384,7 @@ impl RunEvent {
     #[must_use]
     pub fn needs(&self) -> ClusterVersion {
         match self {
+            _ if self.failure().is_some_and(|it| it.cause.is_some()) => ClusterVersion::V5,
             Self::AttemptSuspended { .. }
             | Self::Dynamic { .. }
             | Self::CancelForced { .. }
@@ -440,6 +441,27 @@ impl RunEvent {
             | Self::FlowEnded { .. }
             | Self::Retried { .. }
             | Self::RunEnded { .. } => ClusterVersion::V1,
+        }
+    }
+
+    /// Gives a failure the form that all replicas read. `None`: the cluster version is unknown.
+    pub fn fit_to(&mut self, version: Option<ClusterVersion>) {
+        if version < Some(self.needs())
+            && let Self::AttemptFailed { failure, .. }
+            | Self::StepEnded {
+                failure: Some(failure),
+                ..
+            } = self
+        {
+            failure.write_as_0_4();
+        }
+    }
+
+    pub fn failure(&self) -> Option<&Failure> {
+        match self {
+            Self::AttemptFailed { failure, .. } => Some(failure),
+            Self::StepEnded { failure, .. } => failure.as_ref(),
+            _ => None,
         }
     }
 

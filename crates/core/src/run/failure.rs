@@ -2,27 +2,121 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::ids::{RunId, TaskId};
+
+/// Release 0.4 does not count an infrastructure failure with these words.
+const DISPLACED: &str = "displaced by ";
+
 /// Why an attempt failed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failure {
     /// Decides whether the step may run again.
     pub class: FailureClass,
-    /// At most [`Failure::MAX_MESSAGE_BYTES`].
+    /// For people. At most [`Failure::MAX_MESSAGE_BYTES`].
     pub message: String,
     /// False if another attempt would fail too, for example because a file is missing.
     pub retryable: bool,
+    /// `None`: the form of release 0.4. Read it with [`Failure::cause()`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cause: Option<FailureCause>,
 }
 
 impl Failure {
     /// Longer messages are truncated.
     pub const MAX_MESSAGE_BYTES: usize = 2048;
-    /// A part of the message of an attempt that made room for one with a higher priority.
-    pub const DISPLACED: &str = "displaced by ";
+    /// Precedes the message of [`FailureCause::NotStarted`] wherever release 0.4 may read it.
+    pub const FREE_IN_0_4: &str = "displaced by other work: ";
 
-    /// Returns whether the attempt made room for another one. This can happen any number of times.
-    pub fn is_displacement(&self) -> bool {
-        self.class == FailureClass::Infrastructure && self.message.contains(Self::DISPLACED)
+    /// Returns a retryable failure with the cause [`FailureCause::Other`].
+    pub fn new(class: FailureClass, message: impl Into<String>) -> Self {
+        Self {
+            class,
+            message: message.into(),
+            retryable: true,
+            cause: Some(FailureCause::Other),
+        }
     }
+
+    #[must_use]
+    pub fn retryable(self, retryable: bool) -> Self {
+        Self { retryable, ..self }
+    }
+
+    #[must_use]
+    pub fn because(mut self, cause: FailureCause) -> Self {
+        self.cause = Some(cause);
+        self
+    }
+
+    pub fn cause(&self) -> FailureCause {
+        let cause = self.cause.clone().or_else(|| self.cause_in_0_4());
+        cause.unwrap_or(FailureCause::Other)
+    }
+
+    /// Returns whether the failure counts against no limit. It can happen any number of times.
+    pub fn is_free(&self) -> bool {
+        matches!(
+            self.cause(),
+            FailureCause::Preempted(_) | FailureCause::NotStarted
+        )
+    }
+
+    pub fn exit_code(&self) -> Option<i32> {
+        match self.cause() {
+            FailureCause::Exit(code) => Some(code),
+            _ => None,
+        }
+    }
+
+    /// Reads the words of releases up to 0.4. The effect of stored events depends on them.
+    fn cause_in_0_4(&self) -> Option<FailureCause> {
+        if self.class == FailureClass::Infrastructure
+            && let Some((_, rest)) = self.message.split_once(DISPLACED)
+        {
+            let by = rest.split(',').next().and_then(|it| it.parse().ok());
+            return Some(
+                by.map(Box::new)
+                    .map_or(FailureCause::NotStarted, FailureCause::Preempted),
+            );
+        }
+        if let Some(rest) = self.message.strip_prefix("exit status ") {
+            let code = rest.split(|it: char| !it.is_ascii_digit()).next()?;
+            return code.parse().ok().map(FailureCause::Exit);
+        }
+        let is_killed = self.message.contains("killed by signal SIGKILL");
+        is_killed.then_some(FailureCause::Signal(9))
+    }
+
+    /// Removes the cause, and words the message so that the failure counts as it does with the cause.
+    pub(super) fn write_as_0_4(&mut self) {
+        let is_free = self.is_free();
+        self.cause = None;
+        if is_free && !self.is_free() {
+            self.message.insert_str(0, Self::FREE_IN_0_4);
+            let end = self.message.floor_char_boundary(Self::MAX_MESSAGE_BYTES);
+            self.message.truncate(end);
+        } else if !is_free && self.is_free() {
+            self.message = self.message.replace(DISPLACED, "displaced-by ");
+        }
+    }
+}
+
+/// What has ended an attempt.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum FailureCause {
+    /// The exit code of the step's process.
+    Exit(i32),
+    /// A signal that the executor did not send.
+    Signal(i32),
+    /// An infrastructure failure: the attempt made room for this task, which has a higher priority.
+    Preempted(Box<TaskId>),
+    /// An infrastructure failure: the attempt still waited for room in its pool.
+    NotStarted,
+    /// This child run failed or was cancelled.
+    ChildRun(RunId),
+    /// Only the class is known.
+    Other,
 }
 
 /// The kind of a failure. Each kind has its own limit of retries.

@@ -203,11 +203,9 @@ impl Decision {
                     ("at".to_owned(), json!(at.to_rfc3339())),
                 ]),
             },
-            None => Outcome::Failed(Failure {
-                class: FailureClass::Step,
-                message: self.to_string(),
-                retryable: false,
-            }),
+            None => {
+                Outcome::Failed(Failure::new(FailureClass::Step, self.to_string()).retryable(false))
+            }
         }
     }
 

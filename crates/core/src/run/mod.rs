@@ -87,7 +87,7 @@ pub use decide::{Rejected, abandon, back_off, decide};
 pub use effect::{Checkpoint, Effect, LaunchKind, LaunchSpec, ResolvedArtifact};
 pub use effects::{effects, recover};
 pub use event::{LateReport, RunEvent};
-pub use failure::{Failure, FailureClass};
+pub use failure::{Failure, FailureCause, FailureClass};
 pub use gate::{AwaitedSignal, Decision, Gate, gate};
 pub use input::{Input, Outcome, Taken};
 pub use key::{Family, RecordKey, Scan};

@@ -32,11 +32,7 @@ impl World {
                 FailureClass::OutOfMemory,
                 FailureClass::Infrastructure,
             ][dice.roll(4)];
-            return Outcome::Failed(Failure {
-                class,
-                message: "bad luck".to_owned(),
-                retryable: dice.roll(8) > 0,
-            });
+            return Outcome::Failed(Failure::new(class, "bad luck").retryable(dice.roll(8) > 0));
         }
         let value = match dice.roll(12) {
             0 => json!([1, 2]),

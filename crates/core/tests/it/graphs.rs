@@ -254,11 +254,10 @@ fn failure_in_the_largest_graph_fits_into_a_command() {
     let failure = Input::Ended {
         instance: world.instance("s0"),
         attempt: meson_core::ids::Attempt(1),
-        outcome: Outcome::Failed(meson_core::run::Failure {
-            class: meson_core::run::FailureClass::Step,
-            message: "no rows".to_owned(),
-            retryable: false,
-        }),
+        outcome: Outcome::Failed(
+            meson_core::run::Failure::new(meson_core::run::FailureClass::Step, "no rows")
+                .retryable(false),
+        ),
         usage: None,
     };
     let events = decide(&world.plan, &world.records, &failure, world.now).unwrap();

@@ -5,9 +5,11 @@ use meson_core::ids::Attempt;
 use meson_core::run::limits;
 use meson_core::run::record::KillReason;
 use meson_core::run::{
-    Effect, Failure, FailureClass, Input, LateReport, Outcome, RunEvent, RunState, StepState,
+    Effect, Failure, FailureCause, FailureClass, Input, LateReport, Outcome, RunEvent, RunState,
+    StepState, apply,
 };
 use meson_core::units::Duration;
+use meson_core::version::ClusterVersion;
 use serde_json::json;
 
 use crate::flow::{seq, step};
@@ -57,11 +59,7 @@ fn infrastructure_failures_do_not_use_retries() {
 #[test]
 fn non_retryable_failure_is_not_retried() {
     let mut world = World::begin(step("a").retries(5).define());
-    let failure = Failure {
-        class: FailureClass::Step,
-        message: "no such file".to_owned(),
-        retryable: false,
-    };
+    let failure = Failure::new(FailureClass::Step, "no such file").retryable(false);
     world.end("a", Outcome::Failed(failure));
     assert_eq!(world.state(), RunState::Failed);
 }
@@ -419,4 +417,49 @@ fn report_belongs_to_the_newest_attempt() {
     world.succeed("a");
     assert!(has_report(&world));
     assert_eq!(world.replayed(), world.records);
+}
+
+#[test]
+fn cause_decides_whether_a_failure_counts_in_each_cluster_version() {
+    use FailureCause::{Exit, NotStarted, Other};
+    use FailureClass::{Infrastructure, Step};
+    for (class, cause, message, count) in [
+        (Infrastructure, Some(NotStarted), "any words", 0),
+        (Infrastructure, Some(Other), "displaced by w-2.b.1,", 1),
+        (Step, Some(Exit(1)), "displaced by w-2.b.1,", 1),
+        // As release 0.4 writes them.
+        (Infrastructure, None, "task 1: displaced by w-2.b.1,", 0),
+        (Infrastructure, None, "displaced by other Pods", 0),
+        (Infrastructure, None, "any words", 1),
+        (Step, None, "displaced by w-2.b.1,", 1),
+    ] {
+        for version in [ClusterVersion::V4, ClusterVersion::V5] {
+            let mut world = World::begin(step("a").retries(1).define());
+            let before = world.records.clone();
+            let mut failure = Failure::new(class, message);
+            failure.cause.clone_from(&cause);
+            let events = world.end("a", Outcome::Failed(failure));
+            world.records = before;
+            for mut event in events {
+                event.fit_to(Some(version));
+                assert!(event.needs() <= version);
+                let bytes = event.encode().unwrap();
+                let has_cause = bytes.windows(5).any(|it| it == b"cause");
+                assert_eq!(has_cause, event.needs() == ClusterVersion::V5);
+                apply(&mut world.records, &RunEvent::decode(&bytes).unwrap());
+            }
+            let record = world.step_record(&at(0, &[])).unwrap();
+            assert_eq!(record.failures[class as usize], count, "{message}");
+            let kept = cause.clone().filter(|_| version == ClusterVersion::V5);
+            assert_eq!(record.failure.unwrap().cause, kept);
+        }
+    }
+}
+
+#[test]
+fn exit_code_is_read_from_the_message_only_without_a_cause() {
+    let mut failure = Failure::new(FailureClass::Step, "exit status 127: not found");
+    assert_eq!(failure.exit_code(), None);
+    failure.cause = None;
+    assert_eq!(failure.exit_code(), Some(127));
 }

@@ -87,6 +87,7 @@ fn retries_match_the_examples() {
             let failure = Failure {
                 class: FailureClass::Step,
                 retryable: read(&retried[&message]),
+                cause: None,
                 message,
             };
             world.end("a", Outcome::Failed(failure));

@@ -23,11 +23,7 @@ fn done() -> Outcome {
 }
 
 fn starved() -> Outcome {
-    Outcome::Failed(Failure {
-        class: FailureClass::OutOfMemory,
-        message: "out of memory".to_owned(),
-        retryable: true,
-    })
+    Outcome::Failed(Failure::new(FailureClass::OutOfMemory, "out of memory"))
 }
 
 /// Returns the memory that the newest attempt of an iteration requests.
@@ -71,13 +67,8 @@ fn later_iterations_request_what_the_first_ones_used() {
 
 #[test]
 fn processes_that_report_only_their_end_have_a_start() {
-    let failed = || {
-        Outcome::Failed(Failure {
-            class: FailureClass::Step,
-            message: "exit code 3".to_owned(),
-            retryable: false,
-        })
-    };
+    let failed =
+        || Outcome::Failed(Failure::new(FailureClass::Step, "exit code 3").retryable(false));
     for (outcome, wall_ms) in [(done(), 15), (failed(), 15), (failed(), 0)] {
         let mut world = World::begin(step("a").define());
         let instance = world.instance("a");

@@ -5,8 +5,8 @@ use meson_core::expression::Template;
 use meson_core::ids::{Attempt, Instance};
 use meson_core::run::view::{Ledger, Prices};
 use meson_core::run::{
-    Failure, FailureClass, Input, Outcome, Record, RecordKey, Records, RunEvent, RunState,
-    SavedFolder, StepState, Training, launch_spec,
+    Failure, FailureCause, FailureClass, Input, Outcome, Record, RecordKey, Records, RunEvent,
+    RunState, SavedFolder, StepState, Training, launch_spec,
 };
 use meson_core::search::{Score, Search};
 use meson_core::units::{Bytes, Duration};
@@ -109,11 +109,8 @@ fn retry_continues_unless_it_starts_from_the_step() {
 fn displacements_have_no_limit() {
     let mut world = World::begin(step("a").retries(0).define());
     for _ in 0..30 {
-        let failure = Failure {
-            class: FailureClass::Infrastructure,
-            message: format!("{}w-2.b.1", Failure::DISPLACED),
-            retryable: true,
-        };
+        let cause = FailureCause::Preempted(Box::new("w-2.b.1".parse().unwrap()));
+        let failure = Failure::new(FailureClass::Infrastructure, "any words").because(cause);
         world.end("a", Outcome::Failed(failure));
         world.fire("a");
     }

@@ -259,20 +259,12 @@ impl World {
     }
 
     pub(crate) fn fail(&mut self, place: &str, class: FailureClass) -> Vec<RunEvent> {
-        let failure = Failure {
-            class,
-            message: "exit code 1".to_owned(),
-            retryable: true,
-        };
+        let failure = Failure::new(class, "exit code 1");
         self.end(place, Outcome::Failed(failure))
     }
 
     pub(crate) fn fail_with(&mut self, place: &str, message: &str) {
-        let failure = Failure {
-            class: FailureClass::Step,
-            message: message.to_owned(),
-            retryable: true,
-        };
+        let failure = Failure::new(FailureClass::Step, message);
         self.end(place, Outcome::Failed(failure));
     }
 

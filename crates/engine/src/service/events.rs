@@ -4,9 +4,9 @@ use meson_core::definition::{Definition, StepKind};
 use meson_core::ids::{Attempt, Instance};
 use meson_core::run::journal::{Change, Entry};
 use meson_core::run::view::PauseView;
-use meson_core::run::{Decision, Failure, FailureClass, LateReport, RunEvent};
+use meson_core::run::{Decision, Failure, FailureCause, FailureClass, LateReport, RunEvent};
 use meson_core::units::Timestamp;
-use meson_protocol::api::EventView;
+use meson_protocol::api::{EventView, FailureView};
 
 use crate::machine::HistoryEntry;
 
@@ -41,7 +41,31 @@ pub(super) fn event_view(definition: &Definition, entry: &HistoryEntry) -> Event
         iteration,
         attempt: attempt.map(|Attempt(n)| n),
         text,
+        failure: event.failure().map(failure_view).map(Box::new),
     }
+}
+
+fn failure_view(failure: &Failure) -> FailureView {
+    let mut view = FailureView::default();
+    match failure.cause() {
+        FailureCause::Exit(code) => (view.cause, view.exit_code) = ("exit".into(), Some(code)),
+        FailureCause::Signal(it) => (view.cause, view.signal) = ("signal".into(), Some(it)),
+        FailureCause::Preempted(by) => {
+            (view.cause, view.preempted_by) = ("preempted".into(), Some(by.to_string()));
+        }
+        FailureCause::ChildRun(run) => {
+            (view.cause, view.child_run) = ("child_run".into(), Some(run.to_string()));
+        }
+        FailureCause::NotStarted => view.cause = "not_started".into(),
+        FailureCause::Other => view.cause = "other".into(),
+    }
+    view.class = String::from(match failure.class {
+        FailureClass::Step => "step",
+        FailureClass::Infrastructure => "infrastructure",
+        FailureClass::Timeout => "timeout",
+        FailureClass::OutOfMemory => "out_of_memory",
+    });
+    view
 }
 
 /// Names a node of the flow. Nodes other than steps have no name of their own.

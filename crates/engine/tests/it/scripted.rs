@@ -12,7 +12,7 @@ use meson_broker::messages::Work;
 use meson_broker::messages::*;
 use meson_broker::{BrokerContext, BrokerFactory};
 use meson_core::ids::TaskId;
-use meson_core::run::{Failure, FailureClass};
+use meson_core::run::{Failure, FailureCause, FailureClass};
 use meson_protocol::api::{PoolView, Reason};
 use meson_protocol::task::{TaskPayload, TaskResult, Usage};
 use meson_protocol::worker::WorkerAnswer;
@@ -285,6 +285,7 @@ impl ScriptedBroker {
                     uuid: None,
                     state: AttemptState::Failed {
                         class: FailureClass::Infrastructure,
+                        cause: Some(FailureCause::Other),
                         message: "the agent does not know it".to_owned(),
                         data: bytes::Bytes::new(),
                     },
@@ -346,17 +347,14 @@ impl ScriptedBroker {
                     }
                 }
                 Fate::Fail(class) => {
-                    let failure = Failure {
-                        class: *class,
-                        message: "scripted".to_owned(),
-                        retryable: true,
-                    };
+                    let failure = Failure::new(*class, "scripted");
                     let result = TaskResult {
                         failure: Some(failure),
                         ..TaskResult::default()
                     };
                     AttemptState::Failed {
                         class: FailureClass::Infrastructure,
+                        cause: Some(FailureCause::Other),
                         message: String::new(),
                         data: result.encode().unwrap().into(),
                     }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use meson_core::run::{Failure, LaunchSpec};
+use meson_core::run::{Failure, FailureCause, LaunchSpec};
 use meson_protocol::folder::{Claim, TaskFolder};
 use meson_protocol::task::{GangHosts, GangMember};
 use tokio::time::{Instant, sleep};
@@ -54,11 +54,12 @@ pub(crate) async fn meet(
             });
             let missing =
                 missing.map_or_else(|| "some tasks".to_owned(), |rank| format!("rank {rank}"));
-            let mut message =
-                format!("{missing} of the gang did not start within {minutes} minutes");
+            let message = format!("{missing} of the gang did not start within {minutes} minutes");
             if others_are_queued {
                 // A full cluster must not use up the infrastructure failures of the step.
-                message = format!("{}other Pods: {message}", Failure::DISPLACED);
+                let failure =
+                    TaskFailure::infrastructure(format!("{}{message}", Failure::FREE_IN_0_4));
+                return Err(TaskFailure(failure.0.because(FailureCause::NotStarted)));
             }
             return Err(TaskFailure::infrastructure(message));
         }

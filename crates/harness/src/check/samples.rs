@@ -25,6 +25,7 @@ pub(super) fn event(kind: &str, step: Option<&str>, attempt: Option<u32>, text: 
         iteration: None,
         attempt,
         text: text.to_owned(),
+        failure: None,
     }
 }
 

@@ -34,12 +34,15 @@ pub(super) fn check(history: &History) -> Findings {
     }
     for (run, tasks) in TRAININGS {
         if let Some(at_end) = history.end.runs.get(run) {
-            let retries = at_end
+            for event in at_end
                 .events
                 .iter()
-                .filter(|it| it.text.contains("(uses a retry)"));
-            for event in retries.filter(|it| !it.text.contains("SIGKILL")) {
-                findings.add(run, format!("failed by itself: {}", event.text));
+                .filter(|it| it.kind == "attempt_failed")
+            {
+                let failure = event.failure.as_ref();
+                if failure.is_none_or(|it| it.class == "step" && it.signal != Some(9)) {
+                    findings.add(run, format!("failed by itself: {}", event.text));
+                }
             }
             let reports = steps.get(&(run, None)).map_or(&[][..], Vec::as_slice);
             (0..tasks).for_each(|rank| weights(history, (run, rank), reports, &mut findings));

@@ -411,6 +411,7 @@ mod tests {
             step: Some("train".to_owned()),
             iteration: None,
             attempt: None,
+            failure: None,
             text: "train: failed: exit status 1\nTraceback:\n  File \"a.py\"\nKeyError: 'x'"
                 .to_owned(),
         };

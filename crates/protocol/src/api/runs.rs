@@ -298,6 +298,27 @@ pub struct EventView {
     pub attempt: Option<u32>,
     /// A sentence for users.
     pub text: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure: Option<Box<FailureView>>,
+}
+
+/// Why an attempt or a step failed.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct FailureView {
+    /// `step`, which uses a retry, `infrastructure`, `timeout` or `out_of_memory`.
+    pub class: String,
+    /// `exit`, `signal`, `preempted`, `not_started`, `child_run` or `other`. Later releases may add causes.
+    pub cause: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub exit_code: Option<i32>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub signal: Option<i32>,
+    /// The id of the task with the higher priority.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub preempted_by: Option<String>,
+    /// The id of the child run that failed or was cancelled.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub child_run: Option<String>,
 }
 
 /// An item of `GET /v1/runs/{id}/logs`: one output stream of one attempt.

@@ -11,12 +11,9 @@ export interface Displacement {
   at: string;
 }
 
-/** Matches the task id in the message of `Failure::DISPLACED`. A step's own failure has no such class. */
-const DISPLACED = /^[^(]*\(infrastructure [^\n]*?: displaced by ([^\s,]+),/;
-
 export function displacementsIn(events: EventView[]): Displacement[] {
-  return events.flatMap(({ kind, text, attempt, time }) => {
-    const task = kind === "attempt_failed" && parseTask(DISPLACED.exec(text)?.[1] ?? "");
+  return events.flatMap(({ kind, failure, attempt, time }) => {
+    const task = kind === "attempt_failed" && parseTask(failure?.preempted_by ?? "");
     return task ? { ...task, attempt: attempt ?? 0, at: time } : [];
   });
 }

@@ -166,11 +166,8 @@ async fn attempt(users: &Users, process: Execution, body: &[Statement]) -> Resul
         };
         users.shared.cluster.lock().mesos.finish(task, |result| {
             result.outputs = fields(json!({ "result": end.as_ref().ok() }));
-            result.failure = (end == Err(Stop::Raised)).then(|| Failure {
-                class: FailureClass::Step,
-                message: "a call has failed".to_owned(),
-                retryable: false,
-            });
+            result.failure = (end == Err(Stop::Raised))
+                .then(|| Failure::new(FailureClass::Step, "a call has failed").retryable(false));
         });
         sleep(Duration::from_secs(1)).await;
     }

@@ -209,11 +209,10 @@ impl Cluster for Simulated<'_> {
                 }
             }),
             Order::Exit(code) => self.finish(puppet, |result| {
-                result.failure = Some(Failure {
-                    class: FailureClass::Step,
-                    message: format!("exit code {code}"),
-                    retryable: code != 78,
-                });
+                result.failure = Some(
+                    Failure::new(FailureClass::Step, format!("exit code {code}"))
+                        .retryable(code != 78),
+                );
             }),
             Order::Save(epoch) => self.save(puppet, epoch).await,
             Order::Log(epoch, value) => {

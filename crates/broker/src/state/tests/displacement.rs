@@ -53,8 +53,8 @@ fn lowest_and_newest_tasks_make_room() {
     assert!(waiting.reasons[0].text.contains("run-1.step.3.1"));
     let out = world.stop(1);
     assert!(
-        matches!(states(&out)[..], [AttemptState::Failed { class: FailureClass::Infrastructure, message, .. }]
-            if message.starts_with("displaced by run-1.step.9.1")),
+        matches!(states(&out)[..], [AttemptState::Failed { class: FailureClass::Infrastructure, message, cause: Some(meson_core::run::FailureCause::Preempted(by)), .. }]
+            if **by == task(9) && message.starts_with("displaced by run-1.step.9.1")),
         "{out:?}"
     );
 

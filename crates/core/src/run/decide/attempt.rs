@@ -289,11 +289,7 @@ impl Transition<'_> {
                 self.attempt_failed(
                     instance,
                     &record,
-                    Failure {
-                        class: FailureClass::Infrastructure,
-                        message,
-                        retryable: true,
-                    },
+                    Failure::new(FailureClass::Infrastructure, message),
                 );
             }
         }
@@ -336,7 +332,7 @@ impl Transition<'_> {
             FailureClass::OutOfMemory => u32::from(limits::MEMORY_RETRIES),
             FailureClass::Timeout => 0,
         };
-        let is_allowed = u32::from(failures) < budget || failure.is_displacement();
+        let is_allowed = u32::from(failures) < budget || failure.is_free();
         let again = failure.retryable && is_allowed && self.state().is_needed(instance);
         if again || given_up.is_some() {
             // An attempt with a checkpoint has made progress, so the pause does not grow.
@@ -377,11 +373,7 @@ impl Transition<'_> {
             Some(StepKind::Approval { .. }) => format!("there was no decision within {limit}"),
             _ => format!("it ran longer than its timeout of {limit}"),
         };
-        Failure {
-            class: FailureClass::Timeout,
-            message,
-            retryable: true,
-        }
+        Failure::new(FailureClass::Timeout, message)
     }
 
     fn task(&self, instance: &Instance, attempt: Attempt) -> Option<TaskId> {
@@ -480,9 +472,8 @@ fn latest_end(step: &Step, since: Timestamp) -> Option<Timestamp> {
 }
 
 fn unreachable_failure(grace: Duration) -> Failure {
-    Failure {
-        class: FailureClass::Infrastructure,
-        message: format!("its agent was unreachable for {grace}"),
-        retryable: true,
-    }
+    Failure::new(
+        FailureClass::Infrastructure,
+        format!("its agent was unreachable for {grace}"),
+    )
 }

@@ -11,11 +11,7 @@ use crate::run::scope::outputs_of;
 
 /// A failure here is not retryable, because another attempt would give the same outputs.
 pub(super) fn check(step: &Step, outputs: &BTreeMap<String, Value>) -> Result<(), Failure> {
-    let failure = |message: String| Failure {
-        class: FailureClass::Step,
-        message,
-        retryable: false,
-    };
+    let failure = |message: String| Failure::new(FailureClass::Step, message).retryable(false);
     if let Some(missing) = outputs_of(step).find(|name| !outputs.contains_key(*name)) {
         let message = if step.outputs.iter().any(|name| name == missing) {
             format!(

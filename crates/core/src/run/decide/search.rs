@@ -20,11 +20,7 @@ use crate::search::{Score, Search, Trial, TrialState};
 type Outputs = BTreeMap<String, Value>;
 
 fn failure(message: String) -> Failure {
-    Failure {
-        class: FailureClass::Step,
-        message,
-        retryable: false,
-    }
+    Failure::new(FailureClass::Step, message).retryable(false)
 }
 
 fn not_logged(metric: &str, when: &str) -> Failure {

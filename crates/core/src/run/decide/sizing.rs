@@ -111,6 +111,7 @@ impl Transition<'_> {
             class: FailureClass::Step,
             message: format!("{} (it had {mem}, {remedy})", failure.message),
             retryable: failure.retryable && !step.options.dynamic,
+            ..failure
         }
     }
 

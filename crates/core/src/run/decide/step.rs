@@ -48,11 +48,7 @@ impl Transition<'_> {
                 at: self.now,
             }),
             Err(error) => {
-                let failure = Failure {
-                    class: FailureClass::Step,
-                    message: error.to_string(),
-                    retryable: false,
-                };
+                let failure = Failure::new(FailureClass::Step, error.to_string()).retryable(false);
                 self.end_step(&instance, StepState::Failed, Some(failure), BTreeMap::new());
             }
         }

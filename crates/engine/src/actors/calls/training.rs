@@ -120,11 +120,10 @@ impl ShardCall<ActorLeader> for Save {
 }
 
 fn out_of_step() -> Outcome {
-    Outcome::Failed(Failure {
-        class: FailureClass::Infrastructure,
-        message: "the attempt has saved checkpoints that the restored cluster lacks".to_owned(),
-        retryable: true,
-    })
+    Outcome::Failed(Failure::new(
+        FailureClass::Infrastructure,
+        "the attempt has saved checkpoints that the restored cluster lacks",
+    ))
 }
 
 /// Shows in `explain` why a checkpoint waits, or removes that message.

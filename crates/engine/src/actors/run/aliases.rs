@@ -62,11 +62,11 @@ impl RunActor {
                         tokio::time::sleep(TRY_AGAIN).await
                     }
                     Err(error) => {
-                        return Err(Failure {
-                            class: FailureClass::Step,
-                            message: format!("{error}; {}", error.remedy()),
-                            retryable: false,
-                        });
+                        return Err(Failure::new(
+                            FailureClass::Step,
+                            format!("{error}; {}", error.remedy()),
+                        )
+                        .retryable(false));
                     }
                 }
             }

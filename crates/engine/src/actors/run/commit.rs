@@ -82,6 +82,7 @@ impl RunActor {
 
     fn decide_inputs(&mut self) -> Batch {
         let now = self.seed.node.now();
+        let version = self.seed.node.peer_table().version();
         let limit = self.seed.node.limits().proposal_bytes;
         let mut batch = Batch {
             events: Vec::new(),
@@ -110,7 +111,7 @@ impl RunActor {
                 }
             }
             let lost = self.run.lost_by(&input.input);
-            let events = match self.run.decide(&input.input, now) {
+            let events = match self.run.decide(&input.input, now, version) {
                 Ok(events) => events,
                 Err(rejected) => {
                     if let Some(reply) = input.reply {

@@ -95,9 +95,8 @@ impl RunActor {
 }
 
 fn lost(cause: &str) -> Outcome {
-    Outcome::Failed(Failure {
-        class: FailureClass::Infrastructure,
-        message: format!("its files were lost before a second region had them: {cause}"),
-        retryable: true,
-    })
+    Outcome::Failed(Failure::new(
+        FailureClass::Infrastructure,
+        format!("its files were lost before a second region had them: {cause}"),
+    ))
 }

@@ -120,11 +120,7 @@ impl RunActor {
                 });
             }
             Some(Err(error)) => {
-                let failure = Failure {
-                    class: FailureClass::Step,
-                    message: error.to_string(),
-                    retryable: false,
-                };
+                let failure = Failure::new(FailureClass::Step, error.to_string()).retryable(false);
                 return self.end_attempt(instance, attempt, Outcome::Failed(failure));
             }
         };
@@ -134,11 +130,7 @@ impl RunActor {
             && place.is_none()
             && kind.pool.is_empty();
         if needs_pool && let Some(message) = node.missing_pool(&kind.regions) {
-            let failure = Failure {
-                class: FailureClass::Step,
-                message,
-                retryable: false,
-            };
+            let failure = Failure::new(FailureClass::Step, message).retryable(false);
             return self.end_attempt(instance, attempt, Outcome::Failed(failure));
         }
         let seed = StepSeed {

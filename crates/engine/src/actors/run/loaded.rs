@@ -123,9 +123,11 @@ impl LoadedRun {
         &mut self,
         input: &Input,
         now: Timestamp,
+        version: Option<ClusterVersion>,
     ) -> Result<Vec<RunEvent>, Rejected> {
-        let events = decide(&self.plan, &self.records, input, now)?;
-        for event in &events {
+        let mut events = decide(&self.plan, &self.records, input, now)?;
+        for event in &mut events {
+            event.fit_to(version);
             apply(&mut self.records, event);
         }
         Ok(events)
@@ -343,10 +345,8 @@ impl LoadedRun {
             },
             entered_at: step.entered_at,
             place: step.place.clone(),
-            spec: spec.map(Box::new).map_err(|error| Failure {
-                class: FailureClass::Step,
-                message: error.to_string(),
-                retryable: false,
+            spec: spec.map(Box::new).map_err(|error| {
+                Failure::new(FailureClass::Step, error.to_string()).retryable(false)
             }),
             bundle: own_bundle.or(self.header.bundle.as_ref()).cloned(),
             force: self.header.force,

@@ -8,7 +8,7 @@ use std::time::Duration;
 use actix::prelude::*;
 use meson_actors::{ChildSpec, Restart, Scope};
 use meson_core::ids::{NodeId, RunId, TaskId};
-use meson_core::run::{Failure, FailureClass, Input, LaunchKind, Outcome, RunState};
+use meson_core::run::{Failure, FailureCause, FailureClass, Input, LaunchKind, Outcome, RunState};
 use meson_core::version::ClusterVersion;
 use tokio::sync::watch;
 use tracing::warn;
@@ -328,18 +328,14 @@ async fn wait_for(seed: &StepSeed, run: &RunId, last_step: Option<NodeId>) -> Ou
             RunState::Failed => {
                 let reason = error.unwrap_or_else(|| "unknown reason".to_owned());
                 let failure = step_failure(format!("run {run} failed: {reason}"));
-                return Outcome::Failed(failure);
+                return Outcome::Failed(failure.because(FailureCause::ChildRun(run.clone())));
             }
         }
     }
 }
 
 fn step_failure(message: String) -> Failure {
-    Failure {
-        class: FailureClass::Step,
-        message,
-        retryable: true,
-    }
+    Failure::new(FailureClass::Step, message)
 }
 
 /// Returns the failure of an attempt after its child run was cancelled. It is not retried, because
@@ -351,6 +347,7 @@ fn cancelled(run: &RunId, reason: Option<String>) -> Failure {
         .map_or_else(String::new, |reason| format!(": {reason}"));
     Failure {
         retryable: false,
+        cause: Some(FailureCause::ChildRun(run.clone())),
         ..step_failure(format!("run {run} was cancelled{reason}"))
     }
 }

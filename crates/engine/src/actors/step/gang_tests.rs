@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use meson_broker::messages::{AttemptState, Signal, Update};
 use meson_core::ids::{Instance, IterPath, NodeId, TaskId};
-use meson_core::run::{Failure, FailureClass, Input, Outcome, TaskPlacement};
+use meson_core::run::{Failure, FailureCause, FailureClass, Input, Outcome, TaskPlacement};
 use meson_core::sizing::Usage;
 use meson_protocol::task::TaskResult;
 use proptest::prelude::*;
@@ -80,6 +80,7 @@ fn finished(rank: u32) -> Event {
 fn failed(rank: u32, class: FailureClass) -> Event {
     let state = AttemptState::Failed {
         class,
+        cause: Some(FailureCause::Other),
         message: format!("{class:?}"),
         data: Bytes::new(),
     };

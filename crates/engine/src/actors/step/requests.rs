@@ -207,11 +207,8 @@ impl StepActor {
         let artifacts = spec.artifacts().into_iter().chain(saved);
         // The configuration may have changed since the submission.
         let place = node.data_place(&node.region_of(self.state.pool()), &self.seed.residency);
-        let place = place.map_err(|message| Failure {
-            class: FailureClass::Step,
-            message,
-            retryable: false,
-        })?;
+        let place =
+            place.map_err(|message| Failure::new(FailureClass::Step, message).retryable(false))?;
         let store = options.stores.as_ref().map(|it| it.of(&place.store));
         let payload = TaskPayload {
             worker: self.worker_terms(&spec),
@@ -232,10 +229,12 @@ impl StepActor {
             spec,
             store: StoreLocation::default(),
         };
-        let bytes = payload.encode().map_err(|error| Failure {
-            class: FailureClass::Step,
-            message: format!("cannot encode the step for its executor: {error}"),
-            retryable: false,
+        let bytes = payload.encode().map_err(|error| {
+            Failure::new(
+                FailureClass::Step,
+                format!("cannot encode the step for its executor: {error}"),
+            )
+            .retryable(false)
         })?;
         Ok(bytes.into())
     }

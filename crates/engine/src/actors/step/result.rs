@@ -5,7 +5,7 @@
 
 use meson_broker::messages::{AttemptState, Signal};
 use meson_core::ids::TaskId;
-use meson_core::run::{Failure, FailureClass, Outcome};
+use meson_core::run::{Failure, FailureCause, FailureClass, Outcome};
 use meson_core::sizing::Usage;
 use meson_core::units::Timestamp;
 use meson_protocol::logs::LogEnd;
@@ -23,6 +23,7 @@ pub(super) fn discard_if_foreign(signal: &mut Signal, own: Option<Timestamp>) {
     {
         update.state = AttemptState::Failed {
             class: FailureClass::Infrastructure,
+            cause: Some(FailureCause::Other),
             message: "a task from before a delete or a restore had its id".to_owned(),
             data: bytes::Bytes::new(),
         };
@@ -37,31 +38,34 @@ pub(super) fn finished(data: &[u8]) -> Outcome {
     }
     match TaskResult::decode(data) {
         Ok(result) => match result.failure {
-            Some(failure) => Outcome::Failed(truncate(failure)),
+            Some(failure) => Outcome::Failed(tidy(failure)),
             None => succeeded(result),
         },
-        Err(error) => Outcome::Failed(Failure {
-            class: FailureClass::Infrastructure,
-            message: format!("cannot read the executor's result: {error}"),
-            retryable: true,
-        }),
+        Err(error) => Outcome::Failed(Failure::new(
+            FailureClass::Infrastructure,
+            format!("cannot read the executor's result: {error}"),
+        )),
     }
 }
 
-/// Returns the outcome of a task that failed. `class` and `message` apply if `data` contains no
+/// Returns the outcome of a task that failed. The other arguments apply if `data` contains no
 /// failure.
-pub(super) fn failed(class: FailureClass, message: &str, data: &[u8]) -> Outcome {
+pub(super) fn failed(
+    class: FailureClass,
+    cause: Option<FailureCause>,
+    message: &str,
+    data: &[u8],
+) -> Outcome {
     let reported = TaskResult::decode(data)
         .ok()
         .and_then(|result| result.failure);
-    Outcome::Failed(truncate(reported.unwrap_or_else(|| Failure {
-        class,
-        message: if message.is_empty() {
-            "the task failed without a reason".to_owned()
-        } else {
-            message.to_owned()
-        },
-        retryable: true,
+    let message = match message {
+        "" => "the task failed without a reason",
+        _ => message,
+    };
+    Outcome::Failed(tidy(reported.unwrap_or_else(|| Failure {
+        cause,
+        ..Failure::new(class, message)
     })))
 }
 
@@ -90,8 +94,11 @@ fn succeeded(result: TaskResult) -> Outcome {
     }
 }
 
-/// Truncates the message to its limit, between two characters.
-fn truncate(mut failure: Failure) -> Failure {
+/// Removes the words for release 0.4, and truncates the message to its limit, between two characters.
+fn tidy(mut failure: Failure) -> Failure {
+    if failure.cause == Some(FailureCause::NotStarted) {
+        failure.message = failure.message.replacen(Failure::FREE_IN_0_4, "", 1);
+    }
     let mut end = failure.message.len().min(Failure::MAX_MESSAGE_BYTES);
     while !failure.message.is_char_boundary(end) {
         end -= 1;
@@ -129,11 +136,7 @@ mod tests {
     }
 
     fn failure(class: FailureClass) -> Failure {
-        Failure {
-            class,
-            message: "out of memory".to_owned(),
-            retryable: false,
-        }
+        Failure::new(class, "out of memory").retryable(false)
     }
 
     #[test]
@@ -145,7 +148,7 @@ mod tests {
         .encode()
         .unwrap();
         for outcome in [
-            failed(FailureClass::Infrastructure, "executor ended", &data),
+            failed(FailureClass::Infrastructure, None, "executor ended", &data),
             finished(&data),
         ] {
             assert_eq!(outcome, Outcome::Failed(failure(FailureClass::Step)));
@@ -154,7 +157,8 @@ mod tests {
 
     #[test]
     fn update_decides_without_a_result_of_the_executor() {
-        let Outcome::Failed(failure) = failed(FailureClass::Infrastructure, "agent lost", b"")
+        let Outcome::Failed(failure) =
+            failed(FailureClass::Infrastructure, None, "agent lost", b"")
         else {
             panic!("it failed")
         };
@@ -176,7 +180,7 @@ mod tests {
     #[test]
     fn long_messages_are_truncated_between_characters() {
         let long = "é".repeat(Failure::MAX_MESSAGE_BYTES);
-        let Outcome::Failed(failure) = failed(FailureClass::Step, &long, b"") else {
+        let Outcome::Failed(failure) = failed(FailureClass::Step, None, &long, b"") else {
             panic!("it failed")
         };
         assert!(failure.message.len() <= Failure::MAX_MESSAGE_BYTES);

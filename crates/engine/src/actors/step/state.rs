@@ -435,11 +435,7 @@ fn launched(seats: Vec<TaskPlacement>) -> Phase {
 }
 
 fn infrastructure_failure(message: &str) -> Outcome {
-    Outcome::Failed(Failure {
-        class: FailureClass::Infrastructure,
-        message: message.to_owned(),
-        retryable: true,
-    })
+    Outcome::Failed(Failure::new(FailureClass::Infrastructure, message))
 }
 
 /// Returns the acknowledgement of an update. `None`: the update needs none.

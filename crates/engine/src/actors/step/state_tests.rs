@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use meson_broker::messages::{AttemptState, Signal, Update};
 use meson_core::ids::{Attempt, Instance, IterPath, NodeId, TaskId};
-use meson_core::run::{FailureClass, Input, Outcome, Seat, TaskPlacement};
+use meson_core::run::{FailureCause, FailureClass, Input, Outcome, Seat, TaskPlacement};
 use meson_core::sizing::Usage;
 use meson_protocol::task::TaskResult;
 use proptest::prelude::*;
@@ -266,6 +266,7 @@ fn launch_timeout_reconciles_the_task() {
     assert_eq!(actions, asked);
     let gone = AttemptState::Failed {
         class: FailureClass::Infrastructure,
+        cause: Some(FailureCause::Other),
         message: "TASK_GONE".to_owned(),
         data: Bytes::new(),
     };

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 use meson_core::definition::{Step, StepKind};
 use meson_core::ids::{Attempt, Instance, TaskId};
-use meson_core::run::{Plan, RunEvent, RunHeader, RunState, StepState};
+use meson_core::run::{Failure, Plan, RunEvent, RunHeader, RunState, StepState};
 use meson_core::units::Timestamp;
 use opentelemetry_proto::tonic::common::v1::any_value::Value as Any;
 use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue};
@@ -71,6 +71,7 @@ struct End<'e> {
     at: Timestamp,
     state: &'static str,
     error: Option<&'e str>,
+    exit_code: Option<i32>,
 }
 
 impl<'c> RunTrace<'c> {
@@ -116,6 +117,7 @@ impl<'c> RunTrace<'c> {
                     at: *at,
                     state: state.name(),
                     error: error.as_deref().filter(|_| *state == RunState::Failed),
+                    exit_code: None,
                 };
                 self.run_span(&end).into_iter().collect()
             }
@@ -140,6 +142,7 @@ impl<'c> RunTrace<'c> {
             at: *now,
             state: WITHDRAWN,
             error: None,
+            exit_code: None,
         };
         match event {
             RunEvent::StepReady { at: now, .. } => {
@@ -163,6 +166,7 @@ impl<'c> RunTrace<'c> {
                     at: *now,
                     state: StepState::Waiting.name(),
                     error: None,
+                    exit_code: None,
                 };
                 self.attempt_spans(at, attempt, &end)
             }
@@ -174,6 +178,7 @@ impl<'c> RunTrace<'c> {
                     at: *now,
                     state: StepState::Failed.name(),
                     error: Some(&failure.message),
+                    exit_code: failure.exit_code(),
                 };
                 self.attempt_spans(at, attempt, &end)
             }
@@ -190,6 +195,7 @@ impl<'c> RunTrace<'c> {
                     at: *now,
                     state: state.name(),
                     error: failure.as_ref().map(|failure| failure.message.as_str()),
+                    exit_code: failure.as_ref().and_then(Failure::exit_code),
                 };
                 let mut spans = self.attempt_spans(at, attempt, &end);
                 spans.extend(self.step_span(at, entered, &end, items));
@@ -288,10 +294,11 @@ impl<'c> RunTrace<'c> {
             ..self.span(attempt.started, launched, Some(at))
         });
         let mut own = end.complete(self.span(attempt.started, end.at, Some(at)));
+        let exit_code = end.exit_code.map(|it| number("exit_code", it.into()));
         let number = number("attempt", attempt.number.0.into());
         own.attributes.push(number);
         own.attributes.extend(attempt.place);
-        own.attributes.extend(end.error.and_then(exit_code));
+        own.attributes.extend(exit_code);
         let own = Span {
             name: format!("attempt {}", attempt.number.0),
             span_id: ids.attempt(&task),
@@ -413,13 +420,6 @@ fn variables(items: BTreeMap<String, Value>) -> impl Iterator<Item = KeyValue> {
     })
 }
 
-/// Returns the exit code from the message of a failure. The executor writes it at the beginning.
-fn exit_code(message: &str) -> Option<KeyValue> {
-    let rest = message.strip_prefix("exit status ")?;
-    let code = rest.split(|it: char| !it.is_ascii_digit()).next()?;
-    Some(number("exit_code", code.parse().ok()?))
-}
-
 /// Returns a link to the trace of a child run. `None`: the step runs no other workflow.
 fn child_link(
     ids: Ids<'_>,
@@ -468,7 +468,7 @@ mod tests {
     use std::sync::Arc;
 
     use meson_core::ids::{IterPath, NodeId};
-    use meson_core::run::{Failure, FailureClass};
+    use meson_core::run::{FailureCause, FailureClass};
 
     use super::*;
     use crate::flows::{task, workflow};
@@ -572,11 +572,8 @@ mod tests {
                 RunEvent::AttemptFailed {
                     instance,
                     attempt,
-                    failure: Failure {
-                        class: FailureClass::Step,
-                        message: FAILED.to_owned(),
-                        retryable: true,
-                    },
+                    failure: Failure::new(FailureClass::Step, FAILED)
+                        .because(FailureCause::Exit(3)),
                     given_up: false,
                     retry_at: Timestamp(9_500),
                     at: Timestamp(9_000),

@@ -177,7 +177,7 @@ pub(crate) fn step_status(
     if record.phase == StepPhase::Attempt && record.state == StepState::Ready {
         status.claims = claims_of(records, header, step, &task);
     }
-    let displaced = record.failure.as_deref().filter(|it| it.is_displacement());
+    let displaced = record.failure.as_deref().filter(|it| it.is_free());
     let displaced = displaced
         .filter(|_| record.phase != StepPhase::BackOff)
         .map(|it| format!("an earlier attempt has ended: {}", it.message));

@@ -291,8 +291,10 @@ def _exception(failure: dict[str, Any]) -> Exception:
     raised = failures.read(cause["exception"]) if isinstance(cause, dict) else None
     if raised is None:
         error = {"timeout": StepTimeout, "out_of_memory": StepOutOfMemory}.get(str(cause), StepFailed)(message)
-        # See `from_exit` in crates/executor/src/failure.rs.
-        if status := re.match(r"exit status (\d+)", failure["message"]):
+        if "exit_code" in failure:
+            error.exit_code = failure["exit_code"]
+        # Coordinators and executors of release 0.4 pass on only the message.
+        elif status := re.match(r"exit status (\d+)", failure["message"]):
             error.exit_code = int(status[1])
         return error
     raised.__cause__ = StepFailed(message)

@@ -107,11 +107,12 @@ impl StepState {
             }
             AttemptState::Failed {
                 class,
+                cause,
                 message,
                 data,
             } => {
                 let usage = result::usage(&data);
-                let outcome = result::failed(class, &message, &data);
+                let outcome = result::failed(class, cause, &message, &data);
                 self.task_ended(rank, outcome, usage, ack, actions);
             }
             AttemptState::Returned => {}
@@ -166,9 +167,10 @@ impl StepState {
                 let outcome = match &update.state {
                     AttemptState::Failed {
                         class,
+                        cause,
                         message,
                         data,
-                    } => result::failed(*class, message, data),
+                    } => result::failed(*class, cause.clone(), message, data),
                     _ => infrastructure_failure(
                         "a task of the gang was running before the gang was placed",
                     ),
