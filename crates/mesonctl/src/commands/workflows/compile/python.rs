@@ -2,7 +2,10 @@
 //! packages that steps in Python need. Only that interpreter knows where its imports lead.
 
 use std::collections::BTreeMap;
+use std::fs::{self, Permissions};
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -11,6 +14,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use tempfile::TempDir;
 
+use crate::api::paths::user_folder;
 use crate::failure::Failure;
 
 /// The path and the content of each file of the package. The build script lists them.
@@ -18,7 +22,7 @@ const FILES: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/library.rs")
 /// The exit code of [`START`] for a version of Python that the package does not support.
 const TOO_OLD: i32 = 3;
 const START: &str = "import sys; sys.version_info >= (3, 9) or sys.exit(3); sys.path[0] = sys.argv[1]; \
-                     from meson.tool import main; main(sys.argv[1])";
+                     from meson.tool import main; main(sys.argv[2])";
 
 /// A workflow as `meson.tool` returns it.
 #[derive(Deserialize)]
@@ -46,9 +50,16 @@ pub(crate) struct Answer {
 pub(crate) fn ask(request: &Value) -> Result<Option<(Answer, TempDir)>, Failure> {
     let failed = |error: io::Error| Failure::input(format!("cannot run python3: {error}"));
     let folder = tempfile::tempdir().map_err(failed)?;
-    write_files(folder.path(), request).map_err(failed)?;
+    fs::write(folder.path().join("request"), request.to_string()).map_err(failed)?;
+    let cache = user_folder(|name| std::env::var(name).ok(), "XDG_CACHE_HOME", ".cache");
+    let user = folder.path().metadata().map_err(failed)?.uid();
+    let library = cached(&cache, user);
+    if library.is_none() {
+        write_files(folder.path()).map_err(failed)?;
+    }
+    let library = library.as_deref().unwrap_or(folder.path());
     let mut python = Command::new("python3");
-    python.args(["-c", START]).arg(folder.path());
+    python.args(["-c", START]).args([library, folder.path()]);
     // The standard output belongs to the result of the command, and the user's file may print.
     match python.stdin(Stdio::null()).stdout(io::stderr()).status() {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -56,10 +67,10 @@ pub(crate) fn ask(request: &Value) -> Result<Option<(Answer, TempDir)>, Failure>
         Ok(status) if status.code() == Some(TOO_OLD) => return Ok(None),
         Ok(_) => {}
     }
-    if let Ok(error) = std::fs::read_to_string(folder.path().join("error")) {
+    if let Ok(error) = fs::read_to_string(folder.path().join("error")) {
         return Err(Failure::input(error));
     }
-    let answer = std::fs::read(folder.path().join("answer")).map_err(|_| {
+    let answer = fs::read(folder.path().join("answer")).map_err(|_| {
         Failure::input("cannot compile the workflow: python3 ended early; see its output above")
     })?;
     let answer = serde_json::from_slice(&answer)
@@ -67,11 +78,64 @@ pub(crate) fn ask(request: &Value) -> Result<Option<(Answer, TempDir)>, Failure>
     Ok(Some((answer, folder)))
 }
 
-fn write_files(folder: &Path, request: &Value) -> io::Result<()> {
+/// Returns a lasting copy of the package, so that Python compiles it only once. `None`: the cache is not writable, the
+/// copy is damaged, or another user could change it.
+fn cached(cache: &Path, user: u32) -> Option<PathBuf> {
+    let is_own = |path: &Path| {
+        path.metadata()
+            .is_ok_and(|it| it.uid() == user && it.mode() & 0o022 == 0)
+    };
+    // With `sudo`, the home may belong to another user.
+    if cache.is_relative() || !is_own(cache.ancestors().find(|it| it.exists())?) {
+        return None;
+    }
+    let mut content = DefaultHasher::new();
+    FILES.hash(&mut content);
+    let library = cache.join(format!("mesonctl-{:016x}", content.finish()));
+    if !library.exists() {
+        fs::DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(cache)
+            .ok()?;
+        let new = tempfile::Builder::new()
+            .permissions(Permissions::from_mode(0o700))
+            .tempdir_in(cache)
+            .ok()?;
+        write_files(new.path()).ok()?;
+        // Fails if another process was faster.
+        let _ = fs::rename(new.path(), &library);
+    }
+    let is_intact = FILES
+        .iter()
+        .all(|&(path, content)| fs::read(library.join(path)).is_ok_and(|it| it == content));
+    (is_own(&library) && is_intact).then_some(library)
+}
+
+fn write_files(folder: &Path) -> io::Result<()> {
     for (path, content) in FILES {
         let file = folder.join(path);
-        std::fs::create_dir_all(file.parent().unwrap_or(folder))?;
-        std::fs::write(file, content)?;
+        fs::create_dir_all(file.parent().unwrap_or(folder))?;
+        fs::write(file, content)?;
     }
-    std::fs::write(folder.join("request"), request.to_string())
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_private_and_intact_copy_is_reused() {
+        let folder = tempfile::tempdir().unwrap();
+        let (cache, user) = (folder.path(), folder.path().metadata().unwrap().uid());
+        fs::set_permissions(cache, Permissions::from_mode(0o777)).unwrap();
+        assert_eq!(cached(cache, user), None);
+        fs::set_permissions(cache, Permissions::from_mode(0o755)).unwrap();
+        let library = cached(cache, user).unwrap();
+        assert_eq!(cached(cache, user).unwrap(), library);
+        assert_eq!(cached(cache, user + 1), None);
+        fs::write(library.join(FILES[0].0), "damaged").unwrap();
+        assert_eq!(cached(cache, user), None);
+    }
 }
