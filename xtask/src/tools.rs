@@ -91,9 +91,11 @@ pub(crate) const FOR_TESTS: &[Tool] = &[
         debian: &[],
         install: |tools| {
             let metaflow = root().join("sdk/metaflow").display().to_string();
+            // The default mode installs an import hook, which is slower than all the rest of each start of Python.
+            let mode = "--config-settings=editable_mode=compat";
             setup::fast_venv(
                 &tools.venv,
-                &[PYTHON_FOR_TESTS, &["--editable", &metaflow]].concat(),
+                &[PYTHON_FOR_TESTS, &[mode, "--editable", &metaflow]].concat(),
             )
         },
     },
