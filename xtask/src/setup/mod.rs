@@ -130,8 +130,8 @@ pub(crate) fn venv(folder: &Path, packages: &[&str]) -> anyhow::Result<()> {
 /// Does the same with the Python of conda-forge, if micromamba can install it. That one is built with profile-guided
 /// optimization, unlike that of pyenv, and the tests start Python thousands of times.
 pub(crate) fn fast_venv(folder: &Path, packages: &[&str]) -> anyhow::Result<()> {
-    match has("micromamba").then(|| python("3.11")) {
-        Some(Ok(Some(python))) => venv_of(&python, folder, packages),
+    match has("micromamba").then(|| python("3.11")).transpose()? {
+        Some(Some(python)) => venv_of(&python, folder, packages),
         _ => venv(folder, packages),
     }
 }
