@@ -14,7 +14,8 @@ use crate::{setup, web};
 const SETTINGS: &str = "xtask/linters";
 
 /// The linters for Python, and the packages that checked sources import. mypy needs their types.
-const PACKAGES: [&str; 5] = [
+const PACKAGES: [&str; 6] = [
+    "--no-compile",
     "ruff==0.17.8",
     "mypy==2.5.0",
     "pytest==9.2.0",

@@ -130,10 +130,13 @@ pub(crate) fn venv(folder: &Path, packages: &[&str]) -> anyhow::Result<()> {
 /// Does the same with the Python of conda-forge, if micromamba can install it. That one is built with profile-guided
 /// optimization, unlike that of pyenv, and the tests start Python thousands of times.
 pub(crate) fn fast_venv(folder: &Path, packages: &[&str]) -> anyhow::Result<()> {
+    // pip would also compile the tests of the packages.
+    let packages = [&["--no-compile"][..], packages].concat();
     match has("micromamba").then(|| python("3.11")).transpose()? {
-        Some(Some(python)) => venv_of(&python, folder, packages),
-        _ => venv(folder, packages),
+        Some(Some(python)) => venv_of(&python, folder, &packages)?,
+        _ => venv(folder, &packages)?,
     }
+    write_bytecode(&folder.join("bin/python3"), &folder.join("lib"))
 }
 
 /// Installs a version of Python from conda-forge, and returns its program. Returns `None` if micromamba is missing.
@@ -158,7 +161,7 @@ pub(crate) fn write_bytecode(python: &Path, folder: &Path) -> anyhow::Result<()>
         "compileall",
         "-q",
         "-x",
-        "/(tests?|idlelib|site-packages)/",
+        "/(tests?|idlelib|pip|setuptools|pyspark/(examples|pandas))/",
     ]);
     run_quietly(compile.arg(folder))
 }
