@@ -31,10 +31,14 @@ pub(crate) fn python() -> anyhow::Result<()> {
     let files = files(&PYTHON)?;
     shell::run(ruff("check")?.args(&files))?;
     shell::run(ruff("format")?.arg("--check").args(&files))?;
-    // mypy refuses two modules with the same name, so it checks each folder separately.
+    // mypy refuses two modules with the same name, so it checks each package or folder separately.
     let mut folders: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for file in files.iter().filter(|file| needs_types(file)) {
-        let folder = Path::new(file).parent();
+        let path = Path::new(file);
+        let package = path
+            .ancestors()
+            .find(|it| *it == Path::new("sdk/python/src"));
+        let folder = package.or(path.parent());
         folders.entry(folder).or_default().push(file);
     }
     for files in folders.values() {
