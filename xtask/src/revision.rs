@@ -42,6 +42,10 @@ pub(crate) fn build(
     // Cargo keeps our packages apart only if the wrapper differs. Otherwise later builds would use the patched ones.
     // https://doc.rust-lang.org/cargo/reference/config.html#buildrustc-workspace-wrapper
     build.env("RUSTC_WORKSPACE_WRAPPER", "env");
+    if patches.is_empty() {
+        // A release is built only once.
+        build.env("CARGO_INCREMENTAL", "0");
+    }
     if release {
         build.arg("--release");
     }
