@@ -117,10 +117,8 @@ struct Line<'a> {
 /// Returns all of a Markdown file, and the comments and longer strings of code. Names in backticks and
 /// addresses become an `X`; blocks of code are left out.
 fn prose(source: &Source) -> Vec<Line<'_>> {
-    static COMMENT: LazyLock<Regex> =
-        LazyLock::new(|| Regex::new(r"^\s*(?://!|///|//|#)\s?(.*)").expect("a valid pattern"));
     static STRING: LazyLock<Regex> =
-        LazyLock::new(|| Regex::new(r#""((?:[^"\\]|\\.){12,})""#).expect("a valid pattern"));
+        LazyLock::new(|| Regex::new(r#""(?:[^"\\]|\\.){12,}""#).expect("a valid pattern"));
     static QUOTED: LazyLock<Regex> =
         LazyLock::new(|| Regex::new(r"`[^`]*`|https?://\S+").expect("a valid pattern"));
 
@@ -140,19 +138,18 @@ fn prose(source: &Source) -> Vec<Line<'_>> {
             continue;
         }
         let attribute = start.starts_with("#[") || start.starts_with("#!");
+        let comment = ["//!", "///", "//", "#"]
+            .into_iter()
+            .find_map(|it| start.strip_prefix(it));
         let texts: Vec<&str> = if markdown {
             vec![line]
-        } else if let Some(comment) = COMMENT.captures(line).filter(|_| !attribute) {
-            comment
-                .get(1)
-                .map(|text| text.as_str())
-                .into_iter()
-                .collect()
+        } else if let Some(comment) = comment.filter(|_| !attribute) {
+            vec![comment.strip_prefix(char::is_whitespace).unwrap_or(comment)]
         } else {
-            let strings = STRING.captures_iter(line);
-            let texts = strings.filter_map(|string| string.get(1));
-            texts
-                .map(|text| text.as_str())
+            // Capture groups would need a much slower engine.
+            STRING
+                .find_iter(line)
+                .map(|it| &line[it.start() + 1..it.end() - 1])
                 .filter(|text| text.matches(' ').count() >= 3)
                 .collect()
         };
