@@ -48,19 +48,20 @@ def build(folder, start="", **variables):
 
 def install(home, programs):
     """Returns the wheel, and the variables of a user who has installed only this wheel."""
-    code, output = build(home, MESON_PROGRAMS=str(programs))
+    # Compressing unoptimized programs would take most of the time.
+    code, output = build(home, "import zlib; zlib.Z_DEFAULT_COMPRESSION = 0", MESON_PROGRAMS=str(programs))
     assert code == 0, output
     (wheel,) = home.glob("*.whl")
     succeed(sys.executable, "-m", "venv", "--without-pip", home / "venv")
     succeed(sys.executable, "-m", "pip", "--python", home / "venv/bin/python", "install", "--no-index", wheel)
-    return wheel, {"HOME": str(home), "PATH": str(home / "venv/bin"), "PYTHONDONTWRITEBYTECODE": "1"}
+    return wheel, {"HOME": str(home), "PATH": str(home / "venv/bin")}
 
 
 def test_linux_wheel_runs_the_quick_start_behind_a_proxy(tmp_path):
     programs = tmp_path / "programs"
     programs.mkdir()
     for name in PROGRAMS:
-        # Compressing the debug information would take most of the time.
+        # The debug information is large, and would be copied several times.
         succeed("strip", program(name), "-o", programs / name)
     wheel, env = install(tmp_path, programs)
     needed = re.findall(r"Name: GLIBC_2\.(\d+)", succeed("readelf", "--version-info", *programs.iterdir()))
