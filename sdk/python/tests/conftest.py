@@ -83,8 +83,19 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
         cluster.stop()
 
 
+@pytest.fixture(scope="session")
+def bytecode(cluster, tmp_path_factory):
+    """Compiles IPython and the package in `mesonctl` once. Projects write no bytecode: tests edit files quickly."""
+    from project import Project
+
+    project = Project(tmp_path_factory.mktemp("bytecode"), cluster.url)
+    project.write({"flow.py": "import meson\n@meson.step\ndef one(): pass\n@meson.workflow\ndef flow(): one()"})
+    for command in project.notebook(""), ("mesonctl", "run", "flow.py", "--wait"):
+        project.start(*command, PYTHONDONTWRITEBYTECODE="")
+
+
 @pytest.fixture
-def project(cluster, tmp_path):
+def project(cluster, bytecode, tmp_path):
     from project import Project
 
     return Project(tmp_path, cluster.url)
