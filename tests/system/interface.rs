@@ -34,7 +34,6 @@ pub(crate) fn run_stories(names: impl IntoIterator<Item = String>, variables: &[
         .current_dir(web)
         .args(["test", "--config", "stories"])
         .args(names)
-        .args(amount(Some(format!("--grep-invert={LARGE}")), None))
         .env("PATH", path())
         .env("NO_COLOR", "1")
         .envs(variables.iter().copied())
@@ -53,7 +52,8 @@ fn people_can_use_the_web_interface() {
     let names = files.map(|file| file.unwrap().file_name().into_string().unwrap());
     let names =
         names.filter(|name| name.ends_with(".story.ts") && name != SIGN_IN && name != SIGN_ON);
-    run_stories(names, &[("MESON_URL", dev.url())]);
+    let filter = amount(Some(format!("--grep-invert={LARGE}")), None);
+    run_stories(names.chain(filter), &[("MESON_URL", dev.url())]);
 }
 
 #[test]
