@@ -124,7 +124,9 @@ async fn killed_leader_loses_nothing_and_others_continue() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn minority_that_is_cut_off_accepts_nothing() {
-    let outcome = one_round(Scenario::PartitionHalves, 2).await;
+    let mut settings = Settings::default();
+    settings.load.runs_per_second *= meson_tests::amount(0.25, 1.0);
+    let outcome = rounds(Scenario::PartitionHalves, 1, 2, settings).await;
     assert!(
         seen(&outcome, Promise::MajorityOnly) > 0,
         "it was not asked"
