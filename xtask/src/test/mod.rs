@@ -87,11 +87,7 @@ impl TestRun {
                     let name = format!("tests of {folder}");
                     results.push(self.quiet_suite(&name, &tools, || python::all(folder)));
                 }
-                for version in python::OLDEST_AND_NEWEST {
-                    let name = format!("front end on Python {version}");
-                    results
-                        .push(self.quiet_suite(&name, &tools, || python::front_end(Some(version))));
-                }
+                results.extend(self.front_ends(&tools, &format!("not ({})", python::LARGE)));
                 results.push(self.phase("tests of TypeScript", web::test));
                 results
             });
@@ -123,6 +119,17 @@ impl TestRun {
         })?;
         self.phase("build of the released client", || releases::clients(1))?;
         Ok((tools, rust))
+    }
+
+    /// Runs the selected tests of the front end on the oldest and the newest Python.
+    fn front_ends(&self, tools: &Tools, selection: &str) -> [anyhow::Result<()>; 2] {
+        python::OLDEST_AND_NEWEST.map(|version| {
+            self.quiet_suite(&format!("front end on Python {version}"), tools, || {
+                let mut pytest = python::front_end(Some(version))?;
+                pytest.args(["-k", selection]);
+                Ok(pytest)
+            })
+        })
     }
 
     fn quick(&self) -> anyhow::Result<()> {
@@ -164,6 +171,7 @@ impl TestRun {
             None => all_passed(vec![
                 self.filtered("long", "_"),
                 differential(),
+                all_passed(self.front_ends(&Tools::new()?, python::LARGE).into()),
                 callbacks(),
                 clusters(),
             ]),

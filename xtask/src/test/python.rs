@@ -30,6 +30,9 @@ const FRONT_END: &[&str] = &[
     "tuples",
 ];
 
+/// Selects their largest tests. Only the long trials repeat these on the oldest and the newest Python.
+pub(super) const LARGE: &str = "too_many_steps or remedy_for_many_calls or despite_kills";
+
 /// The packages of these tests. They have no versions, because no version supports each Python. Python compiles
 /// the few modules that they import.
 const FOR_FRONT_END: &[&str] = &["--no-compile", "pytest", "pandas", "pyarrow", "ipython"];
