@@ -1,6 +1,6 @@
 //! Tests of the order in which nodes run.
 
-use meson_core::run::{FailureClass, Input, RunState, StepState};
+use meson_core::run::{FailureClass, Input, RunState, StepState, view};
 use serde_json::json;
 
 use crate::flow::{Flow, all, any, computed, each, noop, numbers, repeat, seq, step, when};
@@ -146,6 +146,21 @@ fn failed_loop_starts_nothing_and_waits_for_the_rest() {
             .unwrap()
             .contains("1 of 9 iterations failed")
     );
+}
+
+#[test]
+fn view_names_only_the_steps_that_made_the_run_fail() {
+    let tolerant = each("x", numbers(1), step("a")).max_failures(1.0);
+    let strict = each("y", numbers(2), seq([noop("before"), step("b")]));
+    let flow = all([tolerant, repeat(strict, "true", 2), step("c")]);
+    let mut world = World::begin(flow.define());
+    let named = |it: &World| view::run(&it.plan, &it.records).unwrap().failed_because_of;
+    for place in ["a:0", "b:0-0", "c"] {
+        world.fail(place, FailureClass::Step);
+    }
+    assert_eq!(named(&world), None);
+    world.succeed("b:0-1");
+    assert_eq!(named(&world).unwrap(), ["b", "c"]);
 }
 
 #[test]

@@ -114,6 +114,7 @@ fn unreadable(run: &RunId, records: &dyn Records, stuck: &Stuck) -> view::RunVie
         started_at: Some(created_at.to_rfc3339()),
         finished_at: None,
         error: Some(stuck.reason.clone()),
+        failed_because_of: None,
         cancelling: false,
         retries: 0,
         version,

@@ -31,6 +31,9 @@ pub struct RunView {
     pub finished_at: Option<String>,
     /// Why the run failed or was cancelled.
     pub error: Option<String>,
+    /// The steps whose failures made the run fail. Only in failed runs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failed_because_of: Option<Vec<String>>,
     pub cancelling: bool,
     /// Number of retries of the run.
     pub retries: u32,

@@ -9,11 +9,12 @@ use serde_json::Value;
 use super::loop_variables::LoopVariables;
 use super::sweep::{part, visit};
 use super::{FailureGroup, FailureGroups, cause};
+use crate::definition::NodeKind;
 use crate::ids::{Instance, IterPath, NodeId};
 use crate::run::plan::Plan;
-use crate::run::record::StepRecord;
+use crate::run::record::{StepRecord, StepState};
 use crate::run::records::Records;
-use crate::run::state::State;
+use crate::run::state::{State, summary};
 use crate::units::Timestamp;
 
 /// Maximum number of groups of failures.
@@ -37,6 +38,33 @@ pub fn failures(
         ControlFlow::Continue(())
     });
     Some(found.groups(&state, MAX_GROUPS))
+}
+
+/// Follows the failed nodes from the root, and returns the names of their steps. Within a `for_each` it reads only
+/// counters, so it includes failures that an inner node has tolerated.
+pub(super) fn of_run(state: &State<'_>) -> Vec<String> {
+    let (plan, mut names) = (state.plan, Vec::new());
+    // A dynamic function can catch the failures of its calls.
+    let mut ahead = vec![(plan.function().unwrap_or_else(|| plan.root()), false)];
+    while let Some((mut at, is_counted)) = ahead.pop() {
+        if plan.is_cleanup(at.node) || !(is_counted || state.has_failed(&at)) {
+            continue;
+        }
+        if let Some(step) = plan.step(at.node) {
+            let counts = summary(state.records, at.node);
+            let has_failed = |it: &StepState| it.has_failed() && counts.count(*it) > 0;
+            if !is_counted || StepState::ALL.iter().any(has_failed) {
+                names.push(step.name.clone());
+            }
+        } else if !is_counted && let Some(round) = state.round(&at) {
+            at.path = at.path.child(round);
+        }
+        let kind = plan.kind(at.node);
+        let is_counted = is_counted || matches!(kind, NodeKind::ForEach { .. });
+        let children = kind.children().into_iter().rev();
+        ahead.extend(children.map(|child| (at.at(child), is_counted)));
+    }
+    names
 }
 
 /// The failures that were seen so far.

@@ -44,7 +44,7 @@ pub(super) use self::search::{ITEMS, OF_ITERATION, of_iteration};
 pub use self::sweep::{NOT_STARTED, states};
 use super::key::{Family, RecordKey, Scan};
 use super::plan::Plan;
-use super::record::{AttemptPlacement, GroupProgress, GroupRecord, Record, StepRecord};
+use super::record::{AttemptPlacement, GroupProgress, GroupRecord, Record, RunState, StepRecord};
 use super::records::Records;
 use super::scope::Scope;
 use super::state::{State, header, samples, status, summary};
@@ -67,6 +67,7 @@ pub fn run(plan: &Plan, records: &dyn Records) -> Option<RunView> {
         started_at: header.started_at(&status).map(|at| at.to_rfc3339()),
         finished_at: status.finished_at.map(|at| at.to_rfc3339()),
         error: status.error.clone(),
+        failed_because_of: (status.state == RunState::Failed).then(|| failures::of_run(&state)),
         cancelling: status.cancelling.is_some() && status.finished_at.is_none(),
         retries: status.generation,
         version: header.version,

@@ -15,26 +15,21 @@ const MAX_STEPS: usize = 5;
 /// Maximum number of causes of a step that are shown.
 const MAX_CAUSES: usize = 8;
 
-/// Returns the causes of failed iterations that the error of the run does not give, each step after an empty line.
+/// Returns the causes of failed iterations if there are several or they made the run fail, each step after an empty line.
 pub(crate) async fn of_run(client: &Client, run: &RunView, verbose: bool) -> String {
     let mut failures = String::new();
-    let error = run.error.as_ref().filter(|_| run.state == "failed");
+    let is_cause = |step: &String| match (&run.failed_because_of, &run.error) {
+        (Some(steps), _) => steps.contains(step),
+        // Coordinators of release 0.4 send only these words.
+        (None, Some(error)) => error.ends_with(" iterations failed"),
+        (None, None) => false,
+    };
     let failed = run.steps.iter().filter(|step| {
         let iterations = step.iterations.as_ref();
-        iterations.is_some_and(|iterations| iterations.failed > u64::from(error.is_none()))
+        iterations.is_some_and(|iterations| iterations.failed > u64::from(!is_cause(&step.name)))
     });
     for step in failed.take(MAX_STEPS) {
-        let Some(found) = groups(client, &run.id, &step.name).await else {
-            continue;
-        };
-        // The error quotes a failure only if the iteration that ended last has failed.
-        if let ([only], Some(error)) = (&found.groups[..], error)
-            && only.count == 1
-            && error.contains(only.message.lines().next().unwrap_or_default())
-        {
-            continue;
-        }
-        let causes = text(&found, verbose);
+        let causes = of_step(client, &run.id, &step.name, verbose).await;
         if !causes.is_empty() {
             let causes = causes.trim_end();
             failures.push_str(&format!("\n\nfailures of {}:\n{causes}", step.name));
@@ -46,14 +41,12 @@ pub(crate) async fn of_run(client: &Client, run: &RunView, verbose: bool) -> Str
 /// Returns the causes of a step's failures, one per line. Empty if there are none, or if they cannot be
 /// read.
 pub(crate) async fn of_step(client: &Client, run: &str, step: &str, verbose: bool) -> String {
-    let found = groups(client, run, step).await;
-    found.map_or_else(String::new, |found| text(&found, verbose))
-}
-
-async fn groups(client: &Client, run: &str, step: &str) -> Option<FailureGroups> {
-    let (run, step) = (run_path(run).ok()?, valid_name(step).ok()?);
+    let (Ok(run), Ok(step)) = (run_path(run), valid_name(step)) else {
+        return String::new();
+    };
     let path = format!("{run}/steps/{step}/failures");
-    client.try_get::<FailureGroups>(&path, TIMEOUT).await
+    let groups = client.try_get::<FailureGroups>(&path, TIMEOUT).await;
+    groups.map_or_else(String::new, |groups| text(&groups, verbose))
 }
 
 fn text(found: &FailureGroups, verbose: bool) -> String {

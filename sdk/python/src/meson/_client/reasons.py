@@ -50,16 +50,15 @@ class Reasons:
 
 
 def of_end(client: Client, view: dict[str, Any]) -> str:
-    """Returns the error of a run. That of a loop lacks a cause if the iteration that ended last has succeeded."""
-    error: str = view["error"] or "see its page"
-    lines = [error]
-    if view["state"] == "failed":
-        with suppress(MesonError):
-            for step in [it["name"] for it in view["steps"] if it["iterations"] and it["iterations"]["failed"]]:
-                groups = client.get(path("runs", view["id"], "steps", step, "failures"))["groups"]
-                if any(it["message"].partition("\n")[0] in error for it in groups):
-                    return error
-                lines += [f"  {step}[{it['iteration']}]: {it['cause']}" for it in groups[:3]]
+    """Returns the error of a run, and the causes of the iterations that made it fail."""
+    lines = [view["error"] or "see its page"]
+    looped = [it["name"] for it in view["steps"] if it["iterations"] and it["iterations"]["failed"]]
+    # Coordinators of release 0.4 send only these words.
+    failed = view.get("failed_because_of", looped if lines[0].endswith(" iterations failed") else [])
+    with suppress(MesonError):
+        for step in [it for it in looped if it in failed]:
+            groups = client.get(path("runs", view["id"], "steps", step, "failures"))["groups"]
+            lines += [f"  {step}[{it['iteration']}]: {it['cause']}" for it in groups[:3]]
     return "\n".join(lines)
 
 
