@@ -372,7 +372,8 @@ impl Attempt<'_> {
                         Some(reason) => {
                             let message = failure.0.message.replacen(MAYBE_OUT_OF_MEMORY, "", 1);
                             let message = format!("{reason}; {message}");
-                            failed(TaskFailure::out_of_memory(message), usage)
+                            let starved = TaskFailure::out_of_memory(message).0;
+                            failed(TaskFailure(starved.because(failure.0.cause())), usage)
                         }
                         None => failed(failure, usage),
                     };
