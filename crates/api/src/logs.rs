@@ -6,6 +6,7 @@ use actix_web::HttpResponse;
 use actix_web::web::{Data, Path, Payload, Query};
 use meson_artifacts::{Error, LogChunk, LogInfo, LogKey, Stores};
 use meson_core::ids::{IdError, RunId, TaskId};
+use meson_core::version::ClusterVersion;
 use meson_protocol::api::LogView;
 use meson_protocol::curves::METRICS;
 use meson_protocol::logs::{END, LogEnd, ORDER};
@@ -76,7 +77,9 @@ pub(crate) async fn append(
     let key = key(&path.0, &path.1)?;
     let bytes = read_body(body, MAX_LOG_BYTES, "a part of a log").await?;
     // The previous release would list the stream, and refuse to read it.
-    if matches!(key.stream.as_str(), ORDER | METRICS) && !state.engine.has_version_3().await? {
+    if matches!(key.stream.as_str(), ORDER | METRICS)
+        && !state.engine.supports(ClusterVersion::INTERNAL_LOGS).await?
+    {
         return Ok(HttpResponse::NoContent().finish());
     }
     let logs = place.logs(&key.run).await?;

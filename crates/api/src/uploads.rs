@@ -9,6 +9,7 @@ use actix_web::web::{Data, Path, Payload, Query};
 use futures::{Stream, StreamExt};
 use meson_artifacts::{BlobStore, Digest, Error, MAX_LIST_BYTES, ParseDigestError};
 use meson_core::owner::Owner;
+use meson_core::version::ClusterVersion;
 use meson_engine::metrics::Metrics;
 use meson_protocol::task::UploadPlace;
 use prometheus_client::metrics::counter::Counter;
@@ -135,7 +136,7 @@ async fn place_of_piece(
     digest: &Digest,
     bytes: u64,
 ) -> Result<UploadPlace, Refusal> {
-    let takes_pieces = sight.engine.has_version_3().await?;
+    let takes_pieces = sight.engine.supports(ClusterVersion::UPLOADS).await?;
     let exists = takes_pieces && store.size(digest).await.map_err(not_stored)? == Some(bytes);
     Ok(UploadPlace {
         takes_pieces,
@@ -161,7 +162,7 @@ pub(crate) async fn output_target(
         false => UploadPlace {
             file: local_file(&state, &store, &digest),
             is_stored: store.can_skip(&digest, query.bytes).await
-                && sight.engine.has_version_3().await?
+                && sight.engine.supports(ClusterVersion::UPLOADS).await?
                 && sight.engine.keeps_piece(&digest.to_string()).await,
             ..UploadPlace::default()
         },
@@ -228,7 +229,7 @@ async fn receive_list(
     body: Payload,
 ) -> Result<HttpResponse, Refusal> {
     // The retention of release 0.2 would delete the pieces.
-    if !sight.engine.has_version_3().await? {
+    if !sight.engine.supports(ClusterVersion::UPLOADS).await? {
         return Err(not_stored(Error::NoPieces));
     }
     let (digest, _permit) = (digest(name)?, uploads.acquire().await?);

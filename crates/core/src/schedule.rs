@@ -187,8 +187,8 @@ impl Times {
     #[must_use]
     pub fn needs(&self) -> ClusterVersion {
         match self {
-            Self::Cron { line, .. } if parse(line, false).is_err() => ClusterVersion::V3,
-            _ => ClusterVersion::V2,
+            Self::Cron { line, .. } if parse(line, false).is_err() => ClusterVersion::CRON_STEPS,
+            _ => ClusterVersion::AUTOMATION,
         }
     }
 }

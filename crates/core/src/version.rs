@@ -38,6 +38,61 @@ impl ClusterVersion {
     }
 }
 
+/// The first version of each feature. Only tests and migrations of the state use numbers.
+impl ClusterVersion {
+    /// What every release knows.
+    pub const BASE: Self = Self::V1;
+
+    /// Deployments, schedules, triggers, signals, approvals, limits and notifications.
+    pub const AUTOMATION: Self = Self::V2;
+    pub const ENTRIES: Self = Self::V2;
+    pub const LATE_PAYLOADS: Self = Self::V2;
+    /// Loops zip their lists, and need no copy of them.
+    pub const LOOP_LISTS: Self = Self::V2;
+    pub const REPORTS: Self = Self::V2;
+    pub const RETENTION: Self = Self::V2;
+    /// Pausing, skipping, retrying single iterations, and marking a run as stuck.
+    pub const RUN_CONTROL: Self = Self::V2;
+    pub const RUN_METADATA: Self = Self::V2;
+    pub const STORED_RESULTS: Self = Self::V2;
+    pub const TOKENS: Self = Self::V2;
+
+    pub const ALIASES: Self = Self::V3;
+    pub const CRON_STEPS: Self = Self::V3;
+    /// Cleanup, batches, priorities, carried values, built-in steps and outputs of child runs.
+    pub const FLOW_OPTIONS: Self = Self::V3;
+    pub const GPU_USAGE: Self = Self::V3;
+    pub const GRAPHS: Self = Self::V3;
+    pub const INTERNAL_LOGS: Self = Self::V3;
+    /// Signals, news, scheduled times and child runs from before a run or trigger are told from later ones.
+    pub const ORDERED_AUTOMATION: Self = Self::V3;
+    pub const OWNERS: Self = Self::V3;
+    pub const RESULT_EXPIRY: Self = Self::V3;
+    pub const SIGN_ON: Self = Self::V3;
+    pub const TRAINING: Self = Self::V3;
+    pub const UPLOADS: Self = Self::V3;
+    pub const WORKERS: Self = Self::V3;
+
+    pub const CHECKPOINT_RETENTION: Self = Self::V4;
+    /// Searches without checkpoints, or over names with dots or dashes.
+    pub const CURVE_SEARCH: Self = Self::V4;
+    pub const DATED_ATTEMPTS: Self = Self::V4;
+    pub const DYNAMIC_WORKFLOWS: Self = Self::V4;
+    pub const FORCED_CANCEL: Self = Self::V4;
+    pub const FROM_RUN: Self = Self::V4;
+    pub const HEARTBEATS: Self = Self::V4;
+    pub const IMAGES: Self = Self::V4;
+    pub const LACK_OF_AGENTS: Self = Self::V4;
+    pub const LINEAGE: Self = Self::V4;
+    pub const OPTIONAL_PARAMS: Self = Self::V4;
+    pub const RESHAPING: Self = Self::V4;
+    pub const RESIDENCY: Self = Self::V4;
+    pub const WORKER_WINDOWS: Self = Self::V4;
+    pub const WORKFLOW_BACKUPS: Self = Self::V4;
+
+    pub const FAILURE_CAUSES: Self = Self::V5;
+}
+
 impl fmt::Display for ClusterVersion {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)

@@ -64,7 +64,7 @@ pub fn decide(state: &State<'_>, input: Input) -> Result<Decision, Error> {
         Input::Limit(name, change) => limits::change(d, &name, change).map(Reply::HasSlots),
         Input::Run(run, request) => notifications::decide(d, &run, request).map(|()| Reply::Done),
     }?;
-    if state.version < ClusterVersion::V3 {
+    if state.version < ClusterVersion::ORDERED_AUTOMATION {
         outbox::deliver_first(d)?;
     }
     Ok(draft.finish(reply))

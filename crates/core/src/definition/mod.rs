@@ -115,9 +115,11 @@ impl Automation {
             Trigger::After { .. } | Trigger::Signal(_) => false,
         };
         match &self.schedule {
-            _ if self.triggers.iter().any(is_new) => ClusterVersion::V3,
+            _ if self.triggers.iter().any(is_new) => {
+                ClusterVersion::OWNERS.max(ClusterVersion::ALIASES)
+            }
             Some(schedule) => schedule.times.needs(),
-            None => ClusterVersion::V2,
+            None => ClusterVersion::AUTOMATION,
         }
     }
 
@@ -364,19 +366,21 @@ impl Step {
                 .as_ref()
                 .is_some_and(|it| it.without_checkpoints || !it.names.is_empty()) =>
             {
-                ClusterVersion::V4
+                ClusterVersion::CURVE_SEARCH
             }
-            _ if self.options.dynamic || self.max_silence.is_some() => ClusterVersion::V4,
-            _ if self.in_image().is_some() => ClusterVersion::V4,
+            _ if self.options.dynamic => ClusterVersion::DYNAMIC_WORKFLOWS,
+            _ if self.max_silence.is_some() => ClusterVersion::HEARTBEATS,
+            _ if self.in_image().is_some() => ClusterVersion::IMAGES,
             StepKind::Workflow {
                 bundle: Some(_), ..
-            } => ClusterVersion::V4,
-            _ if self.cleanup || Batching::of(self).is_some() => ClusterVersion::V3,
-            _ if self.priority != 0 || self.search.is_some() => ClusterVersion::V3,
-            StepKind::Builtin(_) => ClusterVersion::V3,
-            StepKind::Workflow { .. } if !self.outputs.is_empty() => ClusterVersion::V3,
-            StepKind::Signal { .. } | StepKind::Approval { .. } => ClusterVersion::V2,
-            _ => ClusterVersion::V1,
+            } => ClusterVersion::DYNAMIC_WORKFLOWS,
+            _ if self.cleanup || Batching::of(self).is_some() => ClusterVersion::FLOW_OPTIONS,
+            _ if self.priority != 0 => ClusterVersion::FLOW_OPTIONS,
+            _ if self.search.is_some() => ClusterVersion::TRAINING,
+            StepKind::Builtin(_) => ClusterVersion::FLOW_OPTIONS,
+            StepKind::Workflow { .. } if !self.outputs.is_empty() => ClusterVersion::FLOW_OPTIONS,
+            StepKind::Signal { .. } | StepKind::Approval { .. } => ClusterVersion::AUTOMATION,
+            _ => ClusterVersion::BASE,
         };
         let of_kind = match &self.kind {
             StepKind::Workflow { definition, .. } => of_kind.max(definition.needs()),
@@ -384,7 +388,7 @@ impl Step {
         };
         match self.limits.is_empty() {
             true => of_kind,
-            false => of_kind.max(ClusterVersion::V2),
+            false => of_kind.max(ClusterVersion::AUTOMATION),
         }
     }
 
@@ -678,15 +682,17 @@ impl Definition {
     pub fn needs(&self) -> ClusterVersion {
         let needs = |node: &Node| match &node.kind {
             NodeKind::Step(step) => step.needs(),
-            NodeKind::Graph(_) => ClusterVersion::V3,
-            NodeKind::ForEach { zip: true, .. } => ClusterVersion::V2,
-            NodeKind::Repeat { carry, .. } if !carry.is_empty() => ClusterVersion::V3,
-            _ => ClusterVersion::V1,
+            NodeKind::Graph(_) => ClusterVersion::GRAPHS,
+            NodeKind::ForEach { zip: true, .. } => ClusterVersion::LOOP_LISTS,
+            NodeKind::Repeat { carry, .. } if !carry.is_empty() => ClusterVersion::FLOW_OPTIONS,
+            _ => ClusterVersion::BASE,
         };
-        let own = (!self.residency.is_anywhere() || self.has_optional_params())
-            .then_some(ClusterVersion::V4);
-        let all = self.nodes.iter().map(needs).chain(own);
-        all.max().unwrap_or(ClusterVersion::V1)
+        let residency = (!self.residency.is_anywhere()).then_some(ClusterVersion::RESIDENCY);
+        let params = self
+            .has_optional_params()
+            .then_some(ClusterVersion::OPTIONAL_PARAMS);
+        let all = self.nodes.iter().map(needs).chain(residency).chain(params);
+        all.max().unwrap_or(ClusterVersion::BASE)
     }
 }
 

@@ -384,35 +384,38 @@ impl RunEvent {
     #[must_use]
     pub fn needs(&self) -> ClusterVersion {
         match self {
-            _ if self.failure().is_some_and(|it| it.cause.is_some()) => ClusterVersion::V5,
-            Self::AttemptSuspended { .. }
-            | Self::Dynamic { .. }
-            | Self::CancelForced { .. }
-            | Self::AttemptReturned { .. }
-            | Self::TrainingTakenOver { .. }
+            _ if self.failure().is_some_and(|it| it.cause.is_some()) => {
+                ClusterVersion::FAILURE_CAUSES
+            }
+            Self::AttemptSuspended { .. } | Self::Dynamic { .. } => {
+                ClusterVersion::DYNAMIC_WORKFLOWS
+            }
+            Self::CancelForced { .. } => ClusterVersion::FORCED_CANCEL,
+            Self::AttemptReturned { .. } => ClusterVersion::WORKER_WINDOWS,
+            Self::TrainingTakenOver { .. }
             | Self::ResultSearched {
                 reuse: Reuse::Checkpoint { .. } | Reuse::Called(_),
                 ..
-            }
-            | Self::TrialAdvanced { .. } => ClusterVersion::V4,
-            Self::GraphMoved { .. }
-            | Self::CheckpointSaved { .. }
+            } => ClusterVersion::FROM_RUN,
+            Self::TrialAdvanced { .. } => ClusterVersion::CURVE_SEARCH,
+            Self::GraphMoved { .. } => ClusterVersion::GRAPHS,
+            Self::CheckpointSaved { .. }
             | Self::TrialScored { .. }
             | Self::RungReached { .. }
             | Self::TrialPaused { .. }
-            | Self::TrainingReset { .. } => ClusterVersion::V3,
-            Self::AttemptMeasured { usage, .. } if usage.gpu.is_some() => ClusterVersion::V3,
+            | Self::TrainingReset { .. } => ClusterVersion::TRAINING,
+            Self::AttemptMeasured { usage, .. } if usage.gpu.is_some() => ClusterVersion::GPU_USAGE,
             Self::Retried { only: Some(_), .. }
             | Self::Paused { .. }
             | Self::Resumed { .. }
             | Self::StepHeld { .. }
-            | Self::SkipRequested { .. }
-            | Self::ReportWritten { .. }
-            | Self::ResultSearched { .. }
-            | Self::KillRequested {
+            | Self::SkipRequested { .. } => ClusterVersion::RUN_CONTROL,
+            Self::ReportWritten { .. } => ClusterVersion::REPORTS,
+            Self::ResultSearched { .. } => ClusterVersion::STORED_RESULTS,
+            Self::KillRequested {
                 reason: KillReason::Withdrawn,
                 ..
-            } => ClusterVersion::V2,
+            } => ClusterVersion::RUN_CONTROL,
             Self::RunStarted { .. }
             | Self::Entered { .. }
             | Self::ItemsListed { .. }
@@ -440,7 +443,7 @@ impl RunEvent {
             | Self::CancelRequested { .. }
             | Self::FlowEnded { .. }
             | Self::Retried { .. }
-            | Self::RunEnded { .. } => ClusterVersion::V1,
+            | Self::RunEnded { .. } => ClusterVersion::BASE,
         }
     }
 

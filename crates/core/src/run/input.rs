@@ -175,17 +175,17 @@ impl Input {
     #[must_use]
     pub fn needs(&self) -> ClusterVersion {
         match self {
-            Self::TakenOver { .. }
-            | Self::Returned { .. }
-            | Self::ForceCancel { .. }
-            | Self::Dynamic { .. } => ClusterVersion::V4,
-            Self::Saved { .. } => ClusterVersion::V3,
+            Self::TakenOver { .. } => ClusterVersion::FROM_RUN,
+            Self::Returned { .. } => ClusterVersion::WORKER_WINDOWS,
+            Self::ForceCancel { .. } => ClusterVersion::FORCED_CANCEL,
+            Self::Dynamic { .. } => ClusterVersion::DYNAMIC_WORKFLOWS,
+            Self::Saved { .. } => ClusterVersion::TRAINING,
             Self::RetryIterations { .. }
             | Self::Pause { .. }
             | Self::Resume { .. }
-            | Self::Skip { .. }
-            | Self::ReportWritten { .. } => ClusterVersion::V2,
-            _ => ClusterVersion::V1,
+            | Self::Skip { .. } => ClusterVersion::RUN_CONTROL,
+            Self::ReportWritten { .. } => ClusterVersion::REPORTS,
+            _ => ClusterVersion::BASE,
         }
     }
 }

@@ -192,7 +192,7 @@ impl RunHeader {
     }
 
     /// Returns whether the header has fields that cluster version 1 does not know.
-    pub fn needs_version_2(&self) -> bool {
+    pub fn has_metadata(&self) -> bool {
         self.retention.is_some()
             || self.version.is_some()
             || !self.tags.is_empty()

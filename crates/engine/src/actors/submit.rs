@@ -70,21 +70,23 @@ impl ShardCall<ActorLeader> for CreateRun {
         let (run, created_at) = (self.header.id.clone(), self.header.created_at);
         let version = version_of(&leader.shard).await?;
         // The user has not asked for these fields, so they must not prevent the run.
-        if version < ClusterVersion::V4 {
+        if version < ClusterVersion::FROM_RUN {
             self.header.code.clear();
         }
-        if version < ClusterVersion::V3 {
+        if version < ClusterVersion::ORDERED_AUTOMATION {
             self.header.dates_children = false;
             self.header.signals_before.clear();
         }
-        if version < ClusterVersion::V2 {
+        if version < ClusterVersion::RUN_METADATA {
             self.header.started_by = None;
         }
         let command = Command::CreateRun {
             header: self.header,
             definition: self.definition,
-            indexed: version >= ClusterVersion::V2,
-            generation: self.generation.filter(|_| version >= ClusterVersion::V4),
+            indexed: version >= ClusterVersion::RUN_METADATA,
+            generation: self
+                .generation
+                .filter(|_| version >= ClusterVersion::RESHAPING),
         };
         let created = leader.propose(&command).await;
         if created.is_err()

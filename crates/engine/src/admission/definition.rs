@@ -41,7 +41,7 @@ pub(crate) async fn accept(
 ) -> Result<(Bytes, String, Arc<Plan>), EngineError> {
     refuse_bundles(&definition.nodes)?;
     if definition.has_optional_params() {
-        match node.require(ClusterVersion::V4).await {
+        match node.require(ClusterVersion::OPTIONAL_PARAMS).await {
             // These parameters are then required, as in release 0.3.
             Err(EngineError::ClusterVersion { .. }) => {
                 for param in &mut definition.params {
@@ -59,7 +59,7 @@ pub(crate) async fn accept(
         return Err(EngineError::Rejected { workflow, problems });
     }
     if definition.has_graphs()
-        && let Err(error) = node.require(ClusterVersion::V3).await
+        && let Err(error) = node.require(ClusterVersion::GRAPHS).await
     {
         let is_old = matches!(error, EngineError::ClusterVersion { .. });
         return match is_old.then(|| definition.without_graphs()) {

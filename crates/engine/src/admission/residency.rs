@@ -185,7 +185,7 @@ impl ShardCall for ConfineGroup {
     const ACTION: &'static str = "confine the shards of the run";
 
     async fn serve(self, leader: Leader) -> Result<Option<String>, EngineError> {
-        require(&leader.shard, ClusterVersion::V4).await?;
+        require(&leader.shard, ClusterVersion::RESIDENCY).await?;
         let committed = Committed::read(&leader).await?;
         let mut next = committed.topology.clone();
         if let Some(problem) = shard_problem(&leader.node, &next, &self.run, &self.residency) {
@@ -213,7 +213,7 @@ impl ShardCall for ConfineOwner {
     const ACTION: &'static str = "set the residency of the owner";
 
     async fn serve(self, leader: Leader) -> Result<u64, EngineError> {
-        require(&leader.shard, ClusterVersion::V4).await?;
+        require(&leader.shard, ClusterVersion::RESIDENCY).await?;
         let committed = Committed::read(&leader).await?;
         let mut next = committed.topology.clone();
         next.confined.owners.insert(self.owner, self.residency);

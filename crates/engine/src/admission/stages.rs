@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use meson_core::automation::schedules::BY_SCHEDULE;
-use meson_core::definition::{Automation, StepKind};
+use meson_core::definition::{Automation, Definition, StepKind};
 use meson_core::ids::{NodeId, RunId};
 use meson_core::params::{ParamError, bind};
 use meson_core::run::{Plan, RunHeader};
@@ -83,7 +83,7 @@ impl NewRun {
         bundles::check(node, header.bundle.as_deref()).await?;
         secrets::check(node, definition, &header.owner).await?;
         if let (Some(origin), None) = (&mut header.from, &header.parent) {
-            node.require(ClusterVersion::V4).await?;
+            node.require(ClusterVersion::FROM_RUN).await?;
             earlier::admit(node, origin, definition, &header.owner).await?;
         }
         Ok(())

@@ -102,7 +102,7 @@ impl ShardCall for MoveAlias {
     const ACTION: &'static str = "set the alias";
 
     async fn serve(self, leader: Leader) -> Result<(), EngineError> {
-        require(&leader.shard, ClusterVersion::V3).await?;
+        require(&leader.shard, ClusterVersion::ALIASES).await?;
         while !self.try_move(&leader).await? {}
         Ok(())
     }

@@ -18,8 +18,8 @@ impl ShardCall for PutArtifact {
     async fn serve(self, leader: Leader) -> Result<(), EngineError> {
         let mut entry = self.0;
         let version = version_of(&leader.shard).await?;
-        entry.announced = version >= ClusterVersion::V2;
-        if version < ClusterVersion::V3 {
+        entry.announced = version >= ClusterVersion::AUTOMATION;
+        if version < ClusterVersion::OWNERS {
             (entry.owner, entry.depth) = (None, None);
         }
         leader

@@ -32,7 +32,7 @@ pub(crate) fn in_replica(reader: &Reader) -> Result<Owners, EngineError> {
 pub(crate) async fn from_leader(node: &Node) -> Result<Owners, EngineError> {
     // Release 0.2 does not know the call. The replica of one shard may lag, so any shard counts.
     for shard in node.shared_shards() {
-        if version_of(shard).await.ok() >= Some(ClusterVersion::V3) {
+        if version_of(shard).await.ok() >= Some(ClusterVersion::OWNERS) {
             return node.call(&ShardKey::cluster(), ReadOwners {}).await;
         }
     }
@@ -70,7 +70,7 @@ impl ShardCall for ChangeOwner {
     const ACTION: &'static str = "change the settings of the owner";
 
     async fn serve(self, leader: Leader) -> Result<(), EngineError> {
-        require(&leader.shard, ClusterVersion::V3).await?;
+        require(&leader.shard, ClusterVersion::OWNERS).await?;
         let Self { owner, change } = self;
         loop {
             let reader = leader.read().await?;

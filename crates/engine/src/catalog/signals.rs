@@ -23,7 +23,9 @@ const NEWEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// Asks for the number of the newest signal in each shard whose leader is reachable and has cluster version 3.
 pub(crate) async fn newest(node: &Node) -> BTreeMap<u16, u64> {
     let read = node.shared_shards().iter().map(|shard| async {
-        require(shard, ClusterVersion::V3).await.ok()?;
+        require(shard, ClusterVersion::ORDERED_AUTOMATION)
+            .await
+            .ok()?;
         let newest = node.call_shard_within(shard, ReadNewestSignal {}, NEWEST_TIMEOUT);
         Some((shard.id().get(), newest.await.ok()?))
     });

@@ -43,7 +43,7 @@ impl Cluster {
         if self
             .peer_table()
             .version()
-            .is_some_and(|it| it < ClusterVersion::V4)
+            .is_some_and(|it| it < ClusterVersion::RESIDENCY)
         {
             return Some(format!(
                 "[store.{region}] needs cluster version 4; run `mesonctl cluster upgrade`"

@@ -118,7 +118,7 @@ pub enum Deletion {
 }
 
 impl Deletion {
-    fn needs_version_3(&self) -> bool {
+    fn needs_owners(&self) -> bool {
         matches!(
             self,
             Self::Artifact { owner: Some(_), .. } | Self::Profiles { .. }
@@ -232,16 +232,16 @@ impl Command {
     /// a command.
     pub(crate) fn needs(&self) -> ClusterVersion {
         match self {
-            Self::CreateRun { generation: Some(_), .. } => ClusterVersion::V4,
-            Self::CreateRun { header, .. } if header.from.is_some() || !header.code.is_empty() => ClusterVersion::V4,
-            Self::CreateRun { header, .. } if header.dates_children || !header.signals_before.is_empty() => ClusterVersion::V3,
-            Self::PutArtifact(entry) if entry.owner.is_some() => ClusterVersion::V3,
-            Self::AssignArtifacts { .. } => ClusterVersion::V3,
-            Self::Delete { items, .. } if items.iter().any(Deletion::needs_version_3) => ClusterVersion::V3,
+            Self::CreateRun { generation: Some(_), .. } => ClusterVersion::RESHAPING,
+            Self::CreateRun { header, .. } if header.from.is_some() || !header.code.is_empty() => ClusterVersion::FROM_RUN,
+            Self::CreateRun { header, .. } if header.dates_children || !header.signals_before.is_empty() => ClusterVersion::ORDERED_AUTOMATION,
+            Self::PutArtifact(entry) if entry.owner.is_some() => ClusterVersion::OWNERS,
+            Self::AssignArtifacts { .. } => ClusterVersion::OWNERS,
+            Self::Delete { items, .. } if items.iter().any(Deletion::needs_owners) => ClusterVersion::OWNERS,
             Self::CreateRun {
                 header, indexed, ..
-            } if *indexed || header.needs_version_2() => ClusterVersion::V2,
-            Self::PutArtifact(entry) if entry.announced => ClusterVersion::V2,
+            } if *indexed || header.has_metadata() => ClusterVersion::RUN_METADATA,
+            Self::PutArtifact(entry) if entry.announced => ClusterVersion::AUTOMATION,
             Self::CreateRun { .. }
             | Self::PutArtifact(_)
             | Self::PutBundlePiece { .. }
@@ -250,13 +250,13 @@ impl Command {
             // Proposed only if all coordinators support the new version.
             | Self::RaiseVersion { .. }
             // The run's actor checks the version of each event.
-            | Self::RunEvents { .. } => ClusterVersion::V1,
+            | Self::RunEvents { .. } => ClusterVersion::BASE,
             Self::PutToken(_)
-            | Self::RemoveToken { .. }
-            | Self::MarkStuck { .. }
-            | Self::Delete { .. }
-            | Self::MarkIdle { .. }
-            | Self::Write { .. } => ClusterVersion::V2,
+            | Self::RemoveToken { .. } => ClusterVersion::TOKENS,
+            Self::MarkStuck { .. } => ClusterVersion::RUN_CONTROL,
+            Self::Delete { .. }
+            | Self::MarkIdle { .. } => ClusterVersion::RETENTION,
+            Self::Write { .. } => ClusterVersion::ENTRIES,
         }
     }
 }

@@ -31,11 +31,11 @@
 //! 2. A new field of a stored type needs a default value that means "as before". Leave the field
 //!    out if it has this value: `#[serde(default, skip_serializing_if = "Option::is_none")]`. In
 //!    `needs`, add an arm with a guard for all other values.
-//! 3. Return the version as a constant, such as [`ClusterVersion::V1`]. The newest version belongs
-//!    to the release in development. The versions of earlier releases must not change.
+//! 3. Add a name to the table of features in [`ClusterVersion`], and return it. It gets the number
+//!    of the release in development. The versions of released features must not change. Tests use
+//!    numbers, so that they notice a change of the table.
 //!
 //! [`ClusterVersion`]: meson_core::version::ClusterVersion
-//! [`ClusterVersion::V1`]: meson_core::version::ClusterVersion::V1
 //!
 //! If the cluster version is too low, [`propose`] fails with
 //! [`EngineError::ClusterVersion`](crate::foundation::error::EngineError::ClusterVersion), which
@@ -112,11 +112,11 @@ impl ShardMachine {
     pub fn needs(command: &[u8]) -> Result<ClusterVersion, CodecError> {
         match command::read(command)? {
             Command::RaiseVersion { to } => Ok(to),
-            Command::RunEvents { events, .. } => {
-                events.iter().try_fold(ClusterVersion::V1, |needs, event| {
+            Command::RunEvents { events, .. } => events
+                .iter()
+                .try_fold(ClusterVersion::BASE, |needs, event| {
                     Ok(needs.max(RunEvent::decode(event)?.needs()))
-                })
-            }
+                }),
             other => Ok(other.needs()),
         }
     }

@@ -23,7 +23,7 @@ pub(super) fn run_ended(tx: &mut Transaction<'_>, header: &RunHeader, status: &R
             workflow: header.workflow.clone(),
             state: status.state.name().to_owned(),
         };
-        let source = version::has(tx, ClusterVersion::V3).then(|| Source {
+        let source = version::has(tx, ClusterVersion::OWNERS).then(|| Source {
             owner: header.owner.clone(),
             depth: header.depth(),
         });

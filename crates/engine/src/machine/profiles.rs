@@ -32,7 +32,7 @@ pub(super) fn updates(
     at: Timestamp,
     events: &[RunEvent],
 ) -> Result<Vec<Update>, Fault> {
-    let owner = version::has(tx, ClusterVersion::V3).then_some(&header.owner);
+    let owner = version::has(tx, ClusterVersion::OWNERS).then_some(&header.owner);
     // Each profile with the time of its last stored use.
     let mut profiles: BTreeMap<Vec<u8>, (Profile, Option<Timestamp>)> = BTreeMap::new();
     for event in events {

@@ -81,7 +81,7 @@ pub(crate) async fn version_of(shard: &Shard) -> Result<ClusterVersion, EngineEr
 
 /// Fails if the cluster version is lower than `needs`.
 pub(crate) async fn require(shard: &Shard, needs: ClusterVersion) -> Result<(), EngineError> {
-    if needs == ClusterVersion::V1 {
+    if needs == ClusterVersion::BASE {
         return Ok(());
     }
     let has = version_of(shard).await?;

@@ -116,7 +116,7 @@ pub(crate) async fn run_id_for_key(
         None => ClusterVersion::NEWEST,
     };
     // Another coordinator may have seen version 3 earlier than this one.
-    let is_own = version >= ClusterVersion::V3 || summary::find(node, &own).await?.is_some();
+    let is_own = version >= ClusterVersion::OWNERS || summary::find(node, &own).await?.is_some();
     Ok(if is_own { own } else { shared })
 }
 

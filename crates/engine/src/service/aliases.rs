@@ -11,7 +11,6 @@ use crate::catalog::aliases::{AliasEntry, MoveAlias, ReadAliases, Version, histo
 use crate::catalog::artifacts::FindArtifact;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
-use crate::machine::require;
 use crate::routing::ShardCall;
 
 impl Engine {
@@ -69,7 +68,7 @@ impl Engine {
     }
 
     async fn alias_entries(&self) -> Result<Vec<AliasEntry>, EngineError> {
-        if !self.has_version_3().await? {
+        if !self.supports(ClusterVersion::ALIASES).await? {
             return Ok(Vec::new());
         }
         let prefix = String::new();
@@ -100,9 +99,7 @@ impl Engine {
             remedy: alias::REMEDY.to_owned(),
         })?;
         let key = ShardKey::cluster();
-        if let Some(shard) = self.node.shard_at(&key) {
-            require(&shard, ClusterVersion::V3).await?;
-        }
+        self.node.require(ClusterVersion::ALIASES).await?;
         let mut to = None;
         if let Some((id, digest)) = id.zip(digest) {
             let mut earlier = history(&self.node, &owner, alias).await?.into_iter();

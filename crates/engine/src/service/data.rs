@@ -76,7 +76,7 @@ impl Engine {
         }
         let key = ShardKey::artifact(&name, id);
         if let Some(shard) = self.node.shard_at(&key) {
-            require(&shard, ClusterVersion::V3).await?;
+            require(&shard, ClusterVersion::UPLOADS).await?;
         }
         let task: TaskId = task
             .map_or_else(|| "upload.upload.1".parse(), Ok)

@@ -82,7 +82,7 @@ impl Engine {
         }
         let key = ShardKey::run(run);
         if let Some(shard) = self.node.shard_at(&key) {
-            machine::require(&shard, ClusterVersion::V2).await?;
+            machine::require(&shard, ClusterVersion::RUN_CONTROL).await?;
         }
         let call = RetryIterations {
             run: run.clone(),

@@ -79,7 +79,7 @@ impl Engine {
             filter.clone().parse(ListRuns::ACTION)?;
             // Release 0.1 would ignore the condition and return all runs.
             if let Some(shard) = self.node.shards().first() {
-                machine::require(shard, ClusterVersion::V2).await?;
+                machine::require(shard, ClusterVersion::RUN_METADATA).await?;
             }
         }
         let after = after

@@ -7,7 +7,6 @@ use super::Engine;
 use crate::catalog::owners::{self, ChangeOwner, OwnerChange};
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
-use crate::machine::require;
 use crate::routing::ShardCall;
 
 /// Maximum length of the name of an owner with settings, in bytes. Tokens have the same limit.
@@ -46,9 +45,7 @@ impl Engine {
             });
         }
         let key = ShardKey::cluster();
-        if let Some(shard) = self.node.shard_at(&key) {
-            require(&shard, ClusterVersion::V3).await?;
-        }
+        self.node.require(ClusterVersion::OWNERS).await?;
         let owner = owner.clone();
         self.node.call(&key, ChangeOwner { owner, change }).await
     }

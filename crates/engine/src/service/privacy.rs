@@ -45,23 +45,23 @@ impl Engine {
     /// The replica cannot be read.
     pub async fn area_of(&self, owner: &Owner) -> Result<String, EngineError> {
         // The previous release only reads the common area.
-        Ok(match !owner.is_default() && self.has_version_3().await? {
-            true => owner.key(),
-            false => String::new(),
-        })
+        Ok(
+            match !owner.is_default() && self.supports(ClusterVersion::OWNERS).await? {
+                true => owner.key(),
+                false => String::new(),
+            },
+        )
     }
 
-    /// Returns whether all coordinators know areas and pieces in the store.
+    /// Returns whether all coordinators know a feature.
     ///
     /// # Errors
     /// The state of this coordinator cannot be read.
-    pub async fn has_version_3(&self) -> Result<bool, EngineError> {
+    pub async fn supports(&self, feature: ClusterVersion) -> Result<bool, EngineError> {
         let Some(shard) = self.node.shard_at(&ShardKey::cluster()) else {
             return Ok(false);
         };
-        Ok(stored_version(&shard)
-            .await?
-            .is_none_or(|it| it >= ClusterVersion::V3))
+        Ok(stored_version(&shard).await?.is_none_or(|it| it >= feature))
     }
 
     /// Returns an engine that leaves out the data of these owners.

@@ -13,7 +13,6 @@ use crate::admission::residency::{self, ConfineOwner};
 use crate::catalog::bundles;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
-use crate::machine::require;
 use crate::routing::ShardCall;
 use crate::runs::ids;
 
@@ -43,13 +42,6 @@ impl Engine {
                 .is_some_and(|it| residency.allows(&it.region))
     }
 
-    async fn require_version_4(&self) -> Result<(), EngineError> {
-        match self.node.shard_at(&ShardKey::cluster()) {
-            Some(shard) => require(&shard, ClusterVersion::V4).await,
-            None => Ok(()),
-        }
-    }
-
     /// Confines the new runs and uploads of an owner. When this returns, all reachable coordinators do that.
     ///
     /// # Errors
@@ -66,7 +58,7 @@ impl Engine {
         {
             return Err(refusal(action, problem));
         }
-        self.require_version_4().await?;
+        self.node.require(ClusterVersion::RESIDENCY).await?;
         let revision = node
             .call(
                 &ShardKey::cluster(),
@@ -103,7 +95,7 @@ impl Engine {
         if definition.residency.is_anywhere() {
             return Ok(());
         }
-        self.require_version_4().await?;
+        self.node.require(ClusterVersion::RESIDENCY).await?;
         let run = ids::generate_id(
             &self.node,
             &definition.name,

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::Engine;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
-use crate::machine::{Change, Entry, Reader, Stored, TokenRecord, require};
+use crate::machine::{Change, Entry, Reader, Stored, TokenRecord};
 use crate::routing::{Leader, ShardCall, shard_call};
 
 /// An expired token is kept for this time, so that its user gets an error with the cause.
@@ -57,9 +57,7 @@ impl Engine {
     pub async fn store_sign_on(&self, token: TokenRecord) -> Result<TokenView, EngineError> {
         let key = ShardKey::cluster();
         // The previous release can neither store nor check these tokens.
-        if let Some(shard) = self.node.shard_at(&key) {
-            require(&shard, ClusterVersion::V3).await?;
-        }
+        self.node.require(ClusterVersion::SIGN_ON).await?;
         self.node
             .call(&key, PutSignOn(Box::new(token.clone())))
             .await?;

@@ -52,7 +52,7 @@ impl Engine {
     ) -> Result<(), EngineError> {
         let key = ShardKey::artifact(&name, &id);
         if let Some(shard) = self.node.shard_at(&key) {
-            require(&shard, ClusterVersion::V3).await?;
+            require(&shard, ClusterVersion::OWNERS).await?;
         }
         let mut found = self
             .node

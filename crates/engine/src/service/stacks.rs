@@ -9,7 +9,6 @@ use super::iterations::parse_iteration;
 use crate::actors::calls::stacks::{ReadStacks, SendHeartbeat};
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
-use crate::machine::require;
 use crate::routing::ShardCall;
 
 impl Engine {
@@ -23,7 +22,9 @@ impl Engine {
         beat: Heartbeat,
     ) -> Result<Instruction, EngineError> {
         // Only version 4 has a limit. Before, the leader may not know the call.
-        if beat.max_silence_ms.is_none() && self.require_heartbeats().await.is_err() {
+        if beat.max_silence_ms.is_none()
+            && self.node.require(ClusterVersion::HEARTBEATS).await.is_err()
+        {
             return Ok(Instruction::Continue);
         }
         let key = ShardKey::run(&task.run);
@@ -39,7 +40,7 @@ impl Engine {
         run: &RunId,
         request: RequestStacks,
     ) -> Result<RunStacks, EngineError> {
-        self.require_heartbeats().await?;
+        self.node.require(ClusterVersion::HEARTBEATS).await?;
         if let Some(step) = &request.step {
             self.find_step(run, step).await?;
         }
@@ -50,12 +51,5 @@ impl Engine {
             max_age_ms: request.max_age_ms,
         };
         self.node.ask(&ShardKey::run(run), call).await
-    }
-
-    async fn require_heartbeats(&self) -> Result<(), EngineError> {
-        match self.node.shard_at(&ShardKey::cluster()) {
-            Some(shard) => require(&shard, ClusterVersion::V4).await,
-            None => Ok(()),
-        }
     }
 }

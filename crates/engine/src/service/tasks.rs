@@ -19,7 +19,7 @@ use crate::actors::calls::dynamic::CallSteps;
 use crate::actors::calls::training::Save;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
-use crate::machine::{digests_in, require};
+use crate::machine::digests_in;
 use crate::runs::attempts::{AttemptAccess, ReadAccess, ReadPool};
 
 impl Engine {
@@ -90,9 +90,7 @@ impl Engine {
         logged: Option<Vec<Logged>>,
     ) -> Result<TrainingState, EngineError> {
         let key = ShardKey::run(&task.run);
-        if let Some(shard) = self.node.shard_at(&ShardKey::cluster()) {
-            require(&shard, ClusterVersion::V3).await?;
-        }
+        self.node.require(ClusterVersion::TRAINING).await?;
         self.node
             .ask(
                 &key,

@@ -25,7 +25,7 @@ use crate::catalog::{bundles, secrets};
 use crate::foundation::error::{EngineError, similar};
 use crate::foundation::layout::ShardKey;
 use crate::jobs::automation::workflows::{ChangeWorkflow, Deploy, RemoveWorkflow, read_version};
-use crate::machine::{Reader, Stored, require};
+use crate::machine::{Reader, Stored};
 use crate::routing::{Json, Leader, ShardCall, shard_call};
 use crate::runs::ids;
 use crate::runs::summary::summary;
@@ -60,9 +60,7 @@ impl Engine {
         let (bytes, _, plan) = accept(&self.node, definition).await?;
         let definition = plan.definition();
         let schedule = definition.automation.schedule.as_ref();
-        if let Some(shard) = self.node.shard_at(&ShardKey::cluster()) {
-            require(&shard, definition.automation.needs()).await?;
-        }
+        self.node.require(definition.automation.needs()).await?;
         let owner = self
             .owner_of_deployment(&workflow, &definition.owner, submitter.owner)
             .await?;

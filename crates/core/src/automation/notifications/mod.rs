@@ -61,7 +61,7 @@ pub fn is_watched(header: &RunHeader, automation: &Automation) -> bool {
 pub(super) fn decide(d: &mut Draft<'_>, id: &RunId, request: Request) -> Result<(), Error> {
     // Release 0.1 has no notifications.
     let run = d.state.store.run(id)?;
-    let Some(run) = run.filter(|_| d.state.version >= ClusterVersion::V2) else {
+    let Some(run) = run.filter(|_| d.state.version >= ClusterVersion::AUTOMATION) else {
         return Ok(());
     };
     let watched = match (request, d.get::<WatchedRun>(id.as_str())?) {

@@ -85,7 +85,7 @@ pub(super) fn advance(
             by: BY_SCHEDULE.to_owned(),
             occasion: Occasion::Schedule { time, replaces },
         }));
-        if d.state.version < ClusterVersion::V3 {
+        if d.state.version < ClusterVersion::ORDERED_AUTOMATION {
             progress.cover_moved_time(timetable);
         }
     }

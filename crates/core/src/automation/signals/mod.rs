@@ -116,7 +116,7 @@ fn by_number(name: &str, owner: &Owner) -> String {
 
 /// Stores a signal, and returns its number.
 pub(super) fn send(d: &mut Draft<'_>, name: &str, mut signal: Signal) -> Result<u64, Error> {
-    if d.state.version < ClusterVersion::V3 {
+    if d.state.version < ClusterVersion::OWNERS {
         (signal.owner, signal.audience) = (None, Audience::default());
     }
     let shared_id = format!("{name}/{}", signal.id);
@@ -130,7 +130,7 @@ pub(super) fn send(d: &mut Draft<'_>, name: &str, mut signal: Signal) -> Result<
     }
     let mut list = d.get::<SignalList>(name)?.unwrap_or_default();
     let mut number = d.now.0.max(list.newest + 1);
-    if d.state.version >= ClusterVersion::V3 {
+    if d.state.version >= ClusterVersion::ORDERED_AUTOMATION {
         number = number.max(d.get("")?.map_or(0, |Newest(newest)| newest + 1));
         d.put("", &Newest(number))?;
     }

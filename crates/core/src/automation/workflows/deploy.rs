@@ -62,7 +62,7 @@ pub(super) fn deploy(
     if workflow.version == number {
         return Ok(deployed);
     }
-    if workflow.version > 0 && d.state.version >= ClusterVersion::V3 {
+    if workflow.version > 0 && d.state.version >= ClusterVersion::OWNERS {
         if definition.owner.is_default() && owner != workflow.owner {
             return Err(Error::Refused {
                 action: "deploy the workflow",

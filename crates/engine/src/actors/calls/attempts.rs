@@ -39,7 +39,10 @@ impl ShardCall<ActorLeader> for MarkReport {
             return Ok(());
         };
         // During an upgrade, the previous release could not read the event.
-        if require(&leader.shard, ClusterVersion::V2).await.is_err() {
+        if require(&leader.shard, ClusterVersion::REPORTS)
+            .await
+            .is_err()
+        {
             return Ok(());
         }
         let Some(node) = plan.step_named(&task.step) else {

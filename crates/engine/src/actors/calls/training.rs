@@ -38,7 +38,9 @@ impl ShardCall<ActorLeader> for Save {
             score,
             logged,
         } = self;
-        let has_version = require(&leader.shard, ClusterVersion::V4).await.is_ok();
+        let has_version = require(&leader.shard, ClusterVersion::CURVE_SEARCH)
+            .await
+            .is_ok();
         let logged = logged.filter(|_| has_version);
         let current = async || {
             let found = StepOf::find(&leader, &leader.read().await?, &task)?;

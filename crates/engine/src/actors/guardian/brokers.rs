@@ -154,7 +154,8 @@ impl BrokerHost for Host {
     }
 
     fn publish_lack_of_agents(&self, lacks: bool) {
-        let lacks = lacks && self.node.peer_table().version() >= Some(ClusterVersion::V4);
+        let lacks =
+            lacks && self.node.peer_table().version() >= Some(ClusterVersion::LACK_OF_AGENTS);
         self.local.publish_lack_of_agents(lacks);
     }
 

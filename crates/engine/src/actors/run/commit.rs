@@ -168,7 +168,7 @@ impl RunActor {
             if let Some(watched) = watched {
                 watched.await?;
             }
-            machine::require(&seed.shard, needs.unwrap_or(ClusterVersion::V1)).await?;
+            machine::require(&seed.shard, needs.unwrap_or(ClusterVersion::BASE)).await?;
             let proposal = machine::propose(&seed.shard, seed.term, &command);
             seed.track(proposal).await
         };

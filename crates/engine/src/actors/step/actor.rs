@@ -135,7 +135,9 @@ async fn build(
     incarnation: u64,
 ) -> Result<StepActor, BoxError> {
     if let Some(shard) = seed.node.shard_at(&ShardKey::run(&seed.task.run))
-        && require(&shard, ClusterVersion::V4).await.is_err()
+        && require(&shard, ClusterVersion::DATED_ATTEMPTS)
+            .await
+            .is_err()
     {
         seed.entered_at = None;
     }
@@ -522,7 +524,7 @@ impl StepActor {
             usage: Some(usage), ..
         } = &mut input
             && usage.gpu.is_some()
-            && self.seed.node.peer_table().version() < Some(ClusterVersion::V3)
+            && self.seed.node.peer_table().version() < Some(ClusterVersion::GPU_USAGE)
         {
             // Coordinators of an earlier release would not store it.
             usage.gpu = None;

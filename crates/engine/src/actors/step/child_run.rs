@@ -159,7 +159,7 @@ async fn submission(seed: &StepSeed) -> Option<(RunId, Submission)> {
     let mut tags = details.lineage.tags();
     if !tags.is_empty()
         && let Some(shard) = seed.node.shard_at(&ShardKey::run(&seed.task.run))
-        && require(&shard, ClusterVersion::V4).await.is_err()
+        && require(&shard, ClusterVersion::LINEAGE).await.is_err()
     {
         tags.clear();
     }

@@ -79,7 +79,8 @@ impl StepActor {
                 return;
             }
             // A broker of release 0.1 needs the payload here, and not in the confirmation.
-            let may_be_old = actor.seed.node.peer_table().version() < Some(ClusterVersion::V2);
+            let may_be_old =
+                actor.seed.node.peer_table().version() < Some(ClusterVersion::LATE_PAYLOADS);
             let payload = may_be_old.then(|| actor.payload(spec.clone(), details.bundle));
             let payload = match payload.transpose() {
                 Ok(payload) => payload.unwrap_or_default(),
@@ -186,10 +187,10 @@ impl StepActor {
             && spec.resources.ports == 0;
         let version = node.peer_table().version();
         let pool = pool.to_owned();
-        (is_plain && version >= Some(ClusterVersion::V3)).then_some(WorkerTerms {
+        (is_plain && version >= Some(ClusterVersion::WORKERS)).then_some(WorkerTerms {
             pool,
             life,
-            allows_window: version >= Some(ClusterVersion::V4),
+            allows_window: version >= Some(ClusterVersion::WORKER_WINDOWS),
         })
     }
 

@@ -50,7 +50,7 @@ impl<'l> Edit<'l> {
         Ok(Self {
             leader,
             reader,
-            has_index: stored_version(&leader.shard).await? >= Some(ClusterVersion::V3),
+            has_index: stored_version(&leader.shard).await? >= Some(ClusterVersion::RESULT_EXPIRY),
             changes: Vec::new(),
         })
     }

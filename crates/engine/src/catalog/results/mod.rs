@@ -147,5 +147,5 @@ async fn renew(leader: &Leader, found: Stored<StepResult>) -> Result<(), EngineE
 
 /// Returns whether all coordinators can store results. `shard` is the shard of the run.
 pub(crate) async fn are_supported(shard: &Shard) -> bool {
-    require(shard, ClusterVersion::V2).await.is_ok()
+    require(shard, ClusterVersion::STORED_RESULTS).await.is_ok()
 }

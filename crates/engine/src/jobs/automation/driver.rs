@@ -289,8 +289,8 @@ fn size(changes: &Changes, has: ClusterVersion) -> Result<usize, EngineError> {
         .iter()
         .map(|(key, value)| 64 + key.len() + value.as_ref().map_or(0, Vec::len));
     match sizes.sum() {
-        1.. if has < ClusterVersion::V2 => Err(EngineError::ClusterVersion {
-            needs: ClusterVersion::V2,
+        1.. if has < ClusterVersion::AUTOMATION => Err(EngineError::ClusterVersion {
+            needs: ClusterVersion::AUTOMATION,
             has,
         }),
         bytes @ ..=DECISION_BYTES => Ok(bytes),

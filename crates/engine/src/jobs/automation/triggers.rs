@@ -28,7 +28,7 @@ const POSITION_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Returns the present position in the news of each shard that is reachable.
 pub(super) async fn positions(leader: &Leader) -> Result<Positions, EngineError> {
-    if version_of(&leader.shard).await? < ClusterVersion::V3 {
+    if version_of(&leader.shard).await? < ClusterVersion::ORDERED_AUTOMATION {
         return Ok(Positions::new());
     }
     let node = &leader.node;

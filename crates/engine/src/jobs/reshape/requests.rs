@@ -70,7 +70,7 @@ impl ShardCall for Reshape {
         // New shards begin with the newest version.
         require(
             &leader.shard,
-            ClusterVersion::V4.max(node.options().newest_version),
+            ClusterVersion::RESHAPING.max(node.options().newest_version),
         )
         .await?;
         let committed = Committed::read(&leader).await?;

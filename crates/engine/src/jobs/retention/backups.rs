@@ -47,7 +47,10 @@ impl ShardCall for KeepForBackup {
 
 /// Keeps the checkpoints in this state of a shard.
 pub(crate) async fn keep(node: Node, shard: Shard, state: Reader) -> Result<(), EngineError> {
-    if require(&shard, ClusterVersion::V4).await.is_err() {
+    if require(&shard, ClusterVersion::CHECKPOINT_RETENTION)
+        .await
+        .is_err()
+    {
         return Ok(());
     }
     let mut from = None;

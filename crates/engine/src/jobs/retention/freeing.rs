@@ -81,7 +81,7 @@ pub(crate) enum Scope {
 /// Returns the stores of this cluster. Fails before cluster version 4, whose coordinators are the first that read announcements.
 pub(super) async fn stores(node: &Node) -> Result<Vec<Store>, EngineError> {
     for shard in node.shards() {
-        require(shard, ClusterVersion::V4).await?;
+        require(shard, ClusterVersion::CHECKPOINT_RETENTION).await?;
     }
     let own: Result<Vec<_>, _> = own_stores(node).await?.into_iter().collect();
     let own = own.map_err(failed)?;

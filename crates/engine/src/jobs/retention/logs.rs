@@ -56,7 +56,10 @@ pub(super) async fn mark(node: Node, stores: Stores, short: Arc<Mutex<ShortLogs>
             let Some(shard) = node.shard_at(&ShardKey::cluster()) else {
                 continue;
             };
-            if require(&shard, ClusterVersion::V3).await.is_err() {
+            if require(&shard, ClusterVersion::INTERNAL_LOGS)
+                .await
+                .is_err()
+            {
                 continue;
             }
             let key = LogKey {

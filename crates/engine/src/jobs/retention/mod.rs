@@ -96,7 +96,7 @@ async fn run(node: Node) {
         join_all(deletions).await;
         let searches = match node.shard_at(&ShardKey::cluster()) {
             Some(shard) if shard.leadership().borrow().local => {
-                require(&shard, ClusterVersion::V2).await.is_ok()
+                require(&shard, ClusterVersion::RETENTION).await.is_ok()
             }
             _ => false,
         };
@@ -119,7 +119,9 @@ async fn run(node: Node) {
 /// Deletes old runs, and with `is_interval` unused results and profiles, if this node leads the shard.
 async fn delete(node: Node, shard: Shard, is_interval: bool, last: &mut LastSweep) {
     // Release 0.1 has no deletions, so during an upgrade nothing is deleted.
-    if !shard.leadership().borrow().local || require(&shard, ClusterVersion::V2).await.is_err() {
+    if !shard.leadership().borrow().local
+        || require(&shard, ClusterVersion::RETENTION).await.is_err()
+    {
         return;
     }
     if let Err(error) = runs::delete(&node, &shard, is_interval, last).await {

@@ -29,7 +29,7 @@ pub(super) async fn assign(leader: &Leader) -> Result<(), EngineError> {
     let is_done = reader.entry::<OwnersAreAssigned>("")?.is_some();
     drop(reader);
     // A new shard has no version yet, and may get an older one.
-    if is_done || stored_version(&leader.shard).await? < Some(ClusterVersion::V3) {
+    if is_done || stored_version(&leader.shard).await? < Some(ClusterVersion::OWNERS) {
         return Ok(());
     }
     let mut after = None;

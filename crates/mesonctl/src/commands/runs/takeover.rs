@@ -35,7 +35,10 @@ impl FromArgs {
             return Ok(());
         }
         let cluster: ClusterView = client.get("/v1/cluster", &[]).await?;
-        if cluster.version.is_some_and(|it| it >= ClusterVersion::V4.0) {
+        if cluster
+            .version
+            .is_some_and(|it| it >= ClusterVersion::FROM_RUN.0)
+        {
             request.code = code;
         } else if self.from.is_some() {
             return Err(Failure::input(

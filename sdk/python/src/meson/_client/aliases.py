@@ -14,6 +14,7 @@ from .._values.uploads import Uploads
 from ..client import ApiError, Client, path
 from ..files import _downloaded, _unpack, read_output
 from ..returned import NAME, NOTHING_TO_PROMOTE, check_alias, whole
+from . import features
 from .whose import is_own
 
 
@@ -55,7 +56,7 @@ def promote(client: Client, id: str, alias: str, step: str | None, output: str |
     task, value = _output(client, run, step, output, iteration)
     if value is None:
         raise MesonError(NOTHING_TO_PROMOTE)
-    if client.get("/v1/cluster").get("version", 4) < 4:
+    if features.lacks(client.get("/v1/cluster"), features.FROM_RUN):
         raise MesonError(f"cannot set {alias}: the cluster needs version 4 for an earlier result; upgrade it")
     stored = value.get("$artifact") if isinstance(value, dict) and len(value) == 1 else None
     if stored is None or _may_have_objects(stored, client, run):

@@ -11,6 +11,7 @@ from functools import cache, partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from .. import MesonError, flow, lowering, packages
+from .._client import features
 from .._client.shell import Shell
 from .._runtime.functions import is_step, unwrapped
 from .._shipping import installed, left_behind, local_packages, missing, seeds, syntax, targets, worktree
@@ -59,41 +60,45 @@ class Compiled(NamedTuple):
         digest, content = self.bundle.pack()
         cluster = client.get("/v1/cluster")
         files, text = self.uploads.used_by(request), json.dumps(request)
-        if cluster.get("version", 3) < 3 and (
+        if features.lacks(cluster, features.UPLOADS) and (
             files or any(f'{key}"' in text.replace("\\", "") for key in (OBJECT, FLOAT))
         ):
             raise MesonError(
                 "cannot pass values that are not JSON: the cluster needs version 3 for them; ask its operator to run "
                 "`mesonctl cluster upgrade`, or create the values in a step"
             )
-        if cluster.get("version", 3) < 3 and _has_graph(self.definition):
+        if features.lacks(cluster, features.GRAPHS) and _has_graph(self.definition):
             raise MesonError(
                 "cannot run steps that use each other in `with parallel():`: the cluster needs version 3 for them; "
                 "ask its operator to run `mesonctl cluster upgrade`, or use the results after the block"
             )
-        if cluster.get("version", 4) < 4 and _residency(self.definition):
+        if features.lacks(cluster, features.RESIDENCY) and _residency(self.definition):
             raise MesonError(
                 "cannot keep the data in its regions: the cluster needs version 4 for `residency`; ask its operator to "
                 "run `mesonctl cluster upgrade`"
             )
-        if cluster.get("version", 4) < 4 and any(
+        if features.lacks(cluster, features.DYNAMIC_WORKFLOWS) and any(
             catalog.CATALOG in it.get("env", ()) for it in steps_of(self.definition)
         ):
             raise MesonError(
                 "cannot run a dynamic workflow: the cluster needs version 4 for it; ask its operator to run "
                 "`mesonctl cluster upgrade`"
             )
-        if cluster.get("version", 4) < 4 and any("names" in it.get("search", ()) for it in steps_of(self.definition)):
+        if features.lacks(cluster, features.CURVE_SEARCH) and any(
+            "names" in it.get("search", ()) for it in steps_of(self.definition)
+        ):
             raise MesonError(
                 "cannot search settings with dots or dashes in their names: the cluster needs version 4 for them; ask "
                 "its operator to run `mesonctl cluster upgrade`"
             )
-        if cluster.get("version", 4) < 4 and any(IN_IMAGE in it.get("env", ()) for it in steps_of(self.definition)):
+        if features.lacks(cluster, features.IMAGES) and any(
+            IN_IMAGE in it.get("env", ()) for it in steps_of(self.definition)
+        ):
             raise MesonError(
                 "cannot run a step with `image`: the cluster needs version 4 for it; ask its operator to run "
                 "`mesonctl cluster upgrade`"
             )
-        if cluster.get("version", 0) < 4:
+        if cluster.get("version", 0) < features.FROM_RUN:
             request.pop("code", None)
             if "from" in request:
                 raise MesonError(

@@ -152,7 +152,10 @@ pub(crate) async fn readable(
         return Ok(definition);
     }
     let cluster: ClusterView = client.get("/v1/cluster", &[]).await?;
-    if cluster.version.is_none_or(|it| it >= ClusterVersion::V3.0) {
+    if cluster
+        .version
+        .is_none_or(|it| it >= ClusterVersion::GRAPHS.0)
+    {
         return Ok(definition);
     }
     eprintln!(
@@ -232,9 +235,12 @@ impl Workflow {
         place: &[(&'static str, String)],
     ) -> Result<Uploaded, Failure> {
         // A coordinator of an earlier release would ignore the new fields, and store confined data anywhere.
-        if self.definition.needs() >= ClusterVersion::V4 {
+        if self.definition.needs() >= ClusterVersion::RESIDENCY {
             let cluster: ClusterView = client.get("/v1/cluster", &[]).await?;
-            if cluster.version.is_some_and(|it| it < ClusterVersion::V4.0) {
+            if cluster
+                .version
+                .is_some_and(|it| it < ClusterVersion::RESIDENCY.0)
+            {
                 return Err(Failure::input(
                     "cannot use the workflow: the cluster needs version 4 for one of its features, such as `residency` or a search over names with dots or dashes; ask its operator to run `mesonctl cluster upgrade`",
                 ));
