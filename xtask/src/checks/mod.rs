@@ -4,9 +4,11 @@
 //! * [`imports`]: no circles between modules, in Rust and in Python.
 //! * [`names`]: names of tests are short enough to read.
 //! * [`ignored`]: no test is ignored.
+//! * [`features`]: no numbers of cluster versions in product code.
 //!
 //! Each check is a function from text to findings, so it is tested without files.
 
+mod features;
 mod ignored;
 mod imports;
 mod names;
@@ -31,6 +33,7 @@ pub(crate) fn run() -> anyhow::Result<()> {
     let mut findings = imports::check(&sources);
     findings.extend(names::check(&sources));
     findings.extend(ignored::check(&sources));
+    findings.extend(features::check(&sources));
     findings.extend(prose::check(&sources));
     if findings.is_empty() {
         return Ok(());
