@@ -15,8 +15,8 @@ use meson_core::run::record::{
     GroupProgress, ItemsList, KillReason, LoopProgress, PartialRetry, Todo, Work,
 };
 use meson_core::run::{
-    Failure, FailureClass, LateReport, Origin, Pause, Reuse, RunEvent, RunHeader, RunState,
-    SavedFolder, Selection, StepCode, StepState, TaskPlacement, Training,
+    Failure, FailureCause, FailureClass, LateReport, Origin, Pause, Reuse, RunEvent, RunHeader,
+    RunState, SavedFolder, Selection, StepCode, StepState, TaskPlacement, Training,
 };
 use meson_core::search::{Course, Score};
 use meson_core::sizing::{GpuUsage, MeasuredEnd, SizedRequest, SizingReason, Usage, UsageSummary};
@@ -811,7 +811,7 @@ fn end() -> Vec<RunEvent> {
                 class: FailureClass::Timeout,
                 message: "it ran for more than 5m".to_owned(),
                 retryable: false,
-                cause: None,
+                cause: Some(FailureCause::Other),
             }),
             outputs: BTreeMap::new(),
             at: now,
