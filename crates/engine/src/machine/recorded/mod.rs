@@ -63,7 +63,7 @@ fn options() -> Options {
 }
 
 /// Commits commands and returns the resulting state.
-async fn replay(dir: &Path, commands: &[Vec<u8>]) -> String {
+async fn replay(dir: &Path, commands: &[Vec<u8>], awaits_purge: bool) -> String {
     let node = ConsensusNode::open(dir, options(), Arc::new(ShardMachine));
     let node = node.await.unwrap();
     let shard = &node.shards()[0];
@@ -75,6 +75,9 @@ async fn replay(dir: &Path, commands: &[Vec<u8>]) -> String {
             !matches!(response, super::Response::Refused { .. }),
             "{response:?}"
         );
+    }
+    while awaits_purge && shard.status().purged_index.is_none() {
+        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
     }
     let state = dump(shard).await;
     node.shutdown().await;
@@ -124,7 +127,7 @@ async fn commands_of_each_release_have_the_same_effect() {
             commands.push(Positional.last_command().unwrap());
         }
         let dir = tempfile::tempdir().unwrap();
-        assert_state(&replay(dir.path(), &commands).await, &release);
+        assert_state(&replay(dir.path(), &commands, false).await, &release);
     }
 }
 
@@ -137,7 +140,7 @@ async fn data_directory_of_each_release_opens() {
         if let Some(converted) = converted {
             converted.install(&options()).unwrap();
         }
-        assert_state(&replay(dir.path(), &[]).await, &release);
+        assert_state(&replay(dir.path(), &[], false).await, &release);
     }
 }
 
@@ -191,7 +194,7 @@ async fn record_this_release() {
         .map(|command| command::written(command).unwrap())
         .collect();
     let dir = tempfile::tempdir().unwrap();
-    let state = replay(dir.path(), &commands).await;
+    let state = replay(dir.path(), &commands, true).await;
     let lines: Vec<String> = commands.iter().map(hex::encode).collect();
     std::fs::write(release.join("commands"), lines.join("\n") + "\n").unwrap();
     std::fs::write(release.join("state"), state).unwrap();
