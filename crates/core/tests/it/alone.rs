@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use meson_core::alone::{AloneError, alone, needs};
 use meson_core::definition::Definition;
 use meson_core::ids::Attempt;
-use meson_core::run::{Input, Outcome, RunState, launch_spec};
+use meson_core::run::{Input, Outcome, RunState};
 use serde_json::{Value, json};
 
 use crate::flow::{each, numbers, repeat, seq, step};
@@ -53,7 +53,7 @@ fn step_runs_alone_with_the_given_values() {
         (0, "${{ run.id }}")
     );
     let instance = world.instance("fit:0");
-    let spec = launch_spec(&world.plan, &world.records, &instance, Attempt(1)).unwrap();
+    let spec = world.launch_spec(&instance, Attempt(1)).unwrap();
     assert_eq!(shell_text(&spec), "eu [1,2] w 2026-11");
 }
 
@@ -103,7 +103,7 @@ fn steps_can_have_names_of_types_and_of_the_round() {
     world.succeed_with("double", json!(0.5));
     world.succeed_with("round", json!(2));
     let instance = world.instance("a:0");
-    let spec = launch_spec(&world.plan, &world.records, &instance, Attempt(1)).unwrap();
+    let spec = world.launch_spec(&instance, Attempt(1)).unwrap();
     assert_eq!(shell_text(&spec), "3.5 true");
     world.succeed("a:0");
     assert_eq!(world.state(), RunState::Succeeded);

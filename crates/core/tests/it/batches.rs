@@ -2,12 +2,13 @@
 
 use meson_core::definition::{Cache, Command, Definition, Param, ParamType, StepKind};
 use meson_core::expression::{Expression, Template};
-use meson_core::run::{Input, LaunchSpec, Outcome, RunState, launch_spec, result_key, select};
+use meson_core::run::{Input, LaunchSpec, Outcome, RunState, result_key, select};
 use meson_core::validate::validate;
 use meson_core::version::ClusterVersion;
 use serde_json::{Value, json};
 
 use crate::flow::{Flow, all, computed, each, numbers, repeat, seq, step};
+use crate::input;
 use crate::world::World;
 
 fn helper(job: &str, (input, value): (&str, &str), outputs: &[&str]) -> Flow {
@@ -28,7 +29,7 @@ fn joining(count: usize) -> World {
 fn spec(world: &World, place: &str) -> LaunchSpec {
     let instance = world.instance(place);
     let attempt = world.step_record(&instance).unwrap().attempt;
-    launch_spec(&world.plan, &world.records, &instance, attempt).unwrap()
+    world.launch_spec(&instance, attempt).unwrap()
 }
 
 /// Ends a round as the real step does. Returns its page.
@@ -83,7 +84,7 @@ fn retry_continues_the_pages_unless_a_result_changes() {
     assert_eq!(first["results"][0], Value::Null);
     for from in [None, Some(world.node("join"))] {
         world.fail_with("join:1", "broken");
-        world.feed(Input::Retry { from, after: None });
+        world.feed(input::retry(from));
         let page = &spec(&world, "join:1").inputs["results"];
         assert_eq!(page["first"], first["next"]);
     }

@@ -2,12 +2,12 @@
 
 use meson_core::definition::{Carried, Definition, NodeKind};
 use meson_core::expression::Expression;
-use meson_core::run::{Input, launch_spec};
 use meson_core::validate::validate;
 use meson_core::version::ClusterVersion;
 use serde_json::json;
 
 use crate::flow::{repeat, seq, step};
+use crate::input;
 use crate::world::{World, shell_text};
 
 fn carrying(next: &str) -> Definition {
@@ -26,7 +26,7 @@ fn carrying(next: &str) -> Definition {
 fn state(world: &World, place: &str) -> String {
     let instance = world.instance(place);
     let attempt = world.step_record(&instance).unwrap().attempt;
-    shell_text(&launch_spec(&world.plan, &world.records, &instance, attempt).unwrap())
+    shell_text(&world.launch_spec(&instance, attempt).unwrap())
 }
 
 #[test]
@@ -42,7 +42,7 @@ fn round_gets_the_value_of_the_one_before_also_after_a_retry() {
     world.succeed_with("advance:1", json!(12));
     world.fail_with("check:1", "broken");
     let from = Some(world.node("advance"));
-    world.feed(Input::Retry { from, after: None });
+    world.feed(input::retry(from));
     assert_eq!(state(&world, "advance:1"), "11");
 }
 

@@ -8,6 +8,7 @@ use meson_core::sizing::Usage;
 use meson_core::units::Timestamp;
 use serde_json::json;
 
+use crate::input;
 use crate::world::{World, outputs};
 
 /// The SplitMix64 random number generator.
@@ -60,22 +61,9 @@ impl World {
                 let outcome = self.outcome(dice, unlucky);
                 let before = self.records.clone();
                 let input = match dice.roll(3) {
-                    0 => Input::Ended {
-                        instance,
-                        attempt,
-                        outcome,
-                        usage: None,
-                    },
-                    1 => Input::Running {
-                        instance,
-                        attempt,
-                        url: None,
-                    },
-                    _ => Input::Unreachable {
-                        instance,
-                        attempt,
-                        reason: None,
-                    },
+                    0 => input::ended(instance, attempt, outcome),
+                    1 => input::running(instance, attempt),
+                    _ => input::unreachable(instance, attempt),
                 };
                 self.feed(input);
                 assert_eq!(self.records, before, "a late update changes nothing");
@@ -100,45 +88,25 @@ impl World {
                         .map(|n| (n.clone(), json!(7)))
                         .collect()
                 });
-                self.feed(Input::ArtifactsLookedUp {
-                    instance,
-                    found,
-                    reuse: None,
-                });
+                self.feed(input::looked_up(instance, found));
             }
             Effect::CompleteNoop { instance, attempt } => {
-                self.feed(Input::Ended {
+                self.feed(input::ended(
                     instance,
                     attempt,
-                    outcome: Outcome::Succeeded {
+                    Outcome::Succeeded {
                         outputs: BTreeMap::new(),
                     },
-                    usage: None,
-                });
+                ));
             }
             Effect::StartAttempt {
                 instance, attempt, ..
             } => {
                 let word = match dice.roll(9) {
                     0 => Input::Requested { instance, attempt },
-                    1 => Input::Launching {
-                        instance,
-                        attempt,
-                        pool: "p1".to_owned(),
-                        agent: "a1".into(),
-                        host: "h1".to_owned(),
-                        mates: Vec::new(),
-                    },
-                    2 => Input::Running {
-                        instance,
-                        attempt,
-                        url: None,
-                    },
-                    3 if unlucky > 0 => Input::Unreachable {
-                        instance,
-                        attempt,
-                        reason: None,
-                    },
+                    1 => input::launching(instance, attempt, "p1", "a1", "h1"),
+                    2 => input::running(instance, attempt),
+                    3 if unlucky > 0 => input::unreachable(instance, attempt),
                     4 => Input::PoolChanged {
                         instance,
                         attempt,
@@ -176,12 +144,7 @@ impl World {
                 self.pending.push(effect);
             }
             Effect::KillAttempt { instance, attempt } => {
-                self.feed(Input::Ended {
-                    instance,
-                    attempt,
-                    outcome: Outcome::Killed,
-                    usage: None,
-                });
+                self.feed(input::ended(instance, attempt, Outcome::Killed));
             }
             Effect::SetTimer {
                 instance,

@@ -1,11 +1,12 @@
 //! Steps that run however the steps before them end.
 
 use meson_core::ids::Attempt;
-use meson_core::run::{FailureClass, Input, Outcome, RunState, launch_spec};
+use meson_core::run::{FailureClass, Input, Outcome, RunState};
 use meson_core::validate::validate;
 use meson_core::version::ClusterVersion;
 
 use crate::flow::{Flow, all, any, each, numbers, seq, step};
+use crate::input;
 use crate::world::World;
 
 fn rented() -> Flow {
@@ -46,7 +47,7 @@ fn run_fails_with_its_own_error_after_the_cleanup() {
     assert_eq!(world.live_names(), ["down"]);
     world.fail_with("down", "no cluster");
     assert_eq!(world.state(), RunState::Failed);
-    assert_eq!(world.status().error.unwrap(), "step train failed: no rows");
+    assert_eq!(world.error(), "step train failed: no rows");
 }
 
 #[test]
@@ -54,10 +55,7 @@ fn retry_cleans_up_again() {
     let mut world = training();
     world.fail_with("train", "no rows");
     world.succeed("down");
-    world.feed(Input::Retry {
-        from: None,
-        after: None,
-    });
+    world.feed(input::retry(None));
     for name in ["train", "down", "report"] {
         assert_eq!(world.live_names(), [name]);
         world.succeed(name);
@@ -175,10 +173,7 @@ fn retry_from_before_a_skipped_cleanup_acquires_again() {
         path: None,
         by: "ada".to_owned(),
     });
-    world.feed(Input::Retry {
-        from: Some(world.node("train")),
-        after: None,
-    });
+    world.feed(input::retry(Some(world.node("train"))));
     assert_eq!(finish(&mut world, ""), "down mount report train up");
 }
 
@@ -199,10 +194,7 @@ fn retry_repeats_what_a_cleanup_step_has_released() {
     ] {
         let mut world = World::begin(flow.define());
         finish(&mut world, failing);
-        world.feed(Input::Retry {
-            from: from.map(|it| world.node(it)),
-            after: None,
-        });
+        world.feed(input::retry(from.map(|it| world.node(it))));
         assert_eq!(finish(&mut world, ""), expected, "{failing} {from:?}");
         assert_eq!(world.state(), RunState::Succeeded);
     }
@@ -223,12 +215,7 @@ fn missing_output_is_noted_or_refused_in_a_path() {
         let mut world = World::begin(machine(command).define());
         world.fail_with("up", "no");
         world.succeed("read");
-        let spec = launch_spec(
-            &world.plan,
-            &world.records,
-            &world.instance("down"),
-            Attempt(1),
-        );
+        let spec = world.launch_spec(&world.instance("down"), Attempt(1));
         assert_eq!(spec.ok().map(|it| it.notes.len()), notes, "{command}");
     }
 }
@@ -262,10 +249,7 @@ fn forced_cancel_ends_the_run_from_each_state() {
         );
         world.end(&active, Outcome::Killed);
         assert_eq!(world.state(), RunState::Cancelled);
-        world.feed(Input::Retry {
-            from: None,
-            after: None,
-        });
+        world.feed(input::retry(None));
         assert!(finish(&mut world, "").ends_with('d'));
     }
 }
@@ -282,10 +266,7 @@ fn retry_does_not_clean_up_after_a_lost_race_again() {
     world.end("up", Outcome::Killed);
     world.succeed("down");
     world.fail("report", FailureClass::Step);
-    world.feed(Input::Retry {
-        from: None,
-        after: None,
-    });
+    world.feed(input::retry(None));
     assert_eq!(world.live_names(), ["report"]);
 }
 
@@ -297,16 +278,9 @@ fn retry_after_a_forced_cancel_reuses_no_released_result() {
     });
     let down = step("down").shell("echo ${{ up.out }}").cleanup();
     let mut world = World::begin(seq([up, step("work").retries(0), down]).define());
-    let retry = || Input::Retry {
-        from: None,
-        after: None,
-    };
+    let retry = || input::retry(None);
     let instance = world.instance("up");
-    world.feed(Input::ArtifactsLookedUp {
-        instance: instance.clone(),
-        found: None,
-        reuse: None,
-    });
+    world.feed(input::looked_up(instance.clone(), None));
     world.succeed("up");
     world.fail("work", FailureClass::Step);
     world.succeed("down");
@@ -327,10 +301,7 @@ fn skip_of_a_cleanup_keeps_no_result_of_a_replaced_step() {
         step("work"),
         step("down").shell("echo ${{ up.out }}").cleanup(),
     ]);
-    let retry = || Input::Retry {
-        from: None,
-        after: None,
-    };
+    let retry = || input::retry(None);
     let mut world = World::begin(flow.define());
     world.succeed("up");
     world.succeed("fill");

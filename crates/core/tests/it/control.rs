@@ -7,6 +7,7 @@ use meson_core::run::{
 };
 
 use crate::flow::{all, each, numbers, repeat, seq, step};
+use crate::input;
 use crate::world::{World, at};
 
 fn cancel() -> Input {
@@ -70,10 +71,7 @@ fn a_run_cancelled_while_a_wide_loop_starts_can_be_retried() {
         1,
         "the remaining iterations are recorded"
     );
-    world.feed(Input::Retry {
-        from: None,
-        after: None,
-    });
+    world.feed(input::retry(None));
     while world.status().todo > 0 {
         world.feed(Input::Continue);
     }
@@ -107,10 +105,7 @@ fn run_cancelled_before_its_start_can_be_retried() {
     let mut world = World::with(step("a").define(), |header| header.max_runs = Some(1));
     world.feed(cancel());
     assert_eq!(world.state(), RunState::Cancelled);
-    world.feed(Input::Retry {
-        from: None,
-        after: None,
-    });
+    world.feed(input::retry(None));
     assert!(world.status().started_at.is_some());
     world.succeed("a");
     assert_eq!(world.state(), RunState::Succeeded);
@@ -120,18 +115,12 @@ fn run_cancelled_before_its_start_can_be_retried() {
 fn running_run_cannot_be_retried() {
     let mut world = World::begin(step("a").define());
     assert_eq!(
-        world.try_feed(Input::Retry {
-            from: None,
-            after: None
-        }),
+        world.try_feed(input::retry(None)),
         Err(Rejected::StillRunning)
     );
     world.succeed("a");
     assert_eq!(
-        world.try_feed(Input::Retry {
-            from: None,
-            after: None
-        }),
+        world.try_feed(input::retry(None)),
         Err(Rejected::NothingToRetry)
     );
 }
@@ -153,10 +142,7 @@ fn retry_repeats_only_unsuccessful_steps() {
     world.fail("d", FailureClass::Step);
     assert_eq!(world.state(), RunState::Failed);
 
-    world.feed(Input::Retry {
-        from: None,
-        after: None,
-    });
+    world.feed(input::retry(None));
     assert_eq!(
         world.live(),
         [("d".to_owned(), String::new(), Attempt(2))],
@@ -173,10 +159,7 @@ fn retry_repeats_only_failed_iterations() {
         world.succeed(place);
     }
     world.fail("c:1", FailureClass::Step);
-    world.feed(Input::Retry {
-        from: None,
-        after: None,
-    });
+    world.feed(input::retry(None));
     assert_eq!(world.live(), [("c".to_owned(), "1".to_owned(), Attempt(2))]);
     world.succeed("c:1");
     assert_eq!(world.state(), RunState::Succeeded);
@@ -194,7 +177,7 @@ fn retry_from_a_step_repeats_it_and_later_steps() {
         world.succeed(place);
     }
     let from = Some(world.node("c"));
-    world.feed(Input::Retry { from, after: None });
+    world.feed(input::retry(from));
     assert_eq!(world.live(), [("c".to_owned(), String::new(), Attempt(2))]);
     world.succeed("c");
     assert_eq!(
@@ -213,7 +196,7 @@ fn retry_from_a_step_in_a_loop_repeats_all_iterations() {
         world.succeed(place);
     }
     let from = Some(world.node("c"));
-    world.feed(Input::Retry { from, after: None });
+    world.feed(input::retry(from));
     assert_eq!(world.live_names(), ["c:0", "c:1"]);
 }
 
@@ -222,10 +205,7 @@ fn retried_repeat_gets_its_full_number_of_rounds() {
     let mut world = World::begin(repeat(step("a"), "a.out > 5", 2).define());
     world.succeed("a:0");
     world.succeed("a:1");
-    world.feed(Input::Retry {
-        from: None,
-        after: None,
-    });
+    world.feed(input::retry(None));
     for place in ["a:2", "a:3"] {
         assert_eq!(world.live_names(), [place]);
         world.succeed(place);
@@ -239,10 +219,7 @@ fn retry_resets_failure_counts_but_not_attempt_numbers() {
     world.fail("a", FailureClass::Step);
     world.fire("a");
     world.fail("a", FailureClass::Step);
-    world.feed(Input::Retry {
-        from: None,
-        after: None,
-    });
+    world.feed(input::retry(None));
     world.fail("a", FailureClass::Step);
     assert_eq!(
         world.state(),
@@ -262,14 +239,7 @@ fn recovery_returns_all_pending_effects() {
         step("d"),
     ]);
     let mut world = World::begin(flow.define());
-    let agent = Input::Launching {
-        instance: at(1, &[]),
-        attempt: Attempt(1),
-        pool: "us".to_owned(),
-        agent: "s7".into(),
-        host: "h".to_owned(),
-        mates: Vec::new(),
-    };
+    let agent = input::launching(at(1, &[]), Attempt(1), "us", "s7", "h");
     world.feed(agent);
     world.fail("b", FailureClass::Step);
     let due = world.step_record(&at(2, &[])).unwrap().timer.unwrap();
@@ -344,10 +314,7 @@ fn killed_branch_is_not_retried() {
     world.succeed("a");
     world.end("b", Outcome::Killed);
     world.fail("c", FailureClass::Step);
-    world.feed(Input::Retry {
-        from: None,
-        after: None,
-    });
+    world.feed(input::retry(None));
     assert_eq!(world.live_names(), ["c"]);
     assert_eq!(
         world.step_record(&at(3, &[])).unwrap().state,
@@ -378,10 +345,7 @@ fn abandoned_run_ends_and_can_be_retried() {
         parts += 1;
     }
     assert_eq!((parts, world.state()), (3, RunState::Cancelled));
-    world.feed(Input::Retry {
-        from: None,
-        after: None,
-    });
+    world.feed(input::retry(None));
     while world.status().todo > 0 {
         world.feed(Input::Continue);
     }

@@ -1,5 +1,6 @@
 //! Tests of the order in which nodes run.
 
+use meson_core::ids::Attempt;
 use meson_core::run::{FailureClass, Input, RunState, StepState, view};
 use serde_json::json;
 
@@ -21,7 +22,7 @@ fn failure_ends_the_sequence_with_its_reason() {
     let mut world = World::begin(seq([step("a"), step("b")]).define());
     world.fail("a", FailureClass::Step);
     assert_eq!(world.state(), RunState::Failed);
-    assert_eq!(world.status().error.unwrap(), "step a failed: exit code 1");
+    assert_eq!(world.error(), "step a failed: exit code 1");
 }
 
 #[test]
@@ -66,9 +67,7 @@ fn any_fails_only_if_all_branches_fail() {
     world.fail("b", FailureClass::Step);
     assert!(
         world
-            .status()
-            .error
-            .unwrap()
+            .error()
             .contains("2 of 2 parallel branches failed; last error: step b failed")
     );
 }
@@ -87,12 +86,7 @@ fn last_loop_variable_changes_fastest() {
     let world = World::begin(flow.define());
     let texts: Vec<String> = (0..6)
         .map(|i| {
-            let spec = meson_core::run::launch_spec(
-                &world.plan,
-                &world.records,
-                &at(1, &[i]),
-                meson_core::ids::Attempt(1),
-            );
+            let spec = world.launch_spec(&at(1, &[i]), Attempt(1));
             shell_text(&spec.unwrap())
         })
         .collect();
@@ -123,13 +117,7 @@ fn tolerated_failures_give_null_outputs() {
     world.succeed_with("a:0", json!("x"));
     world.fail("a:1", FailureClass::Step);
     world.succeed_with("a:2", json!("z"));
-    let spec = meson_core::run::launch_spec(
-        &world.plan,
-        &world.records,
-        &at(3, &[]),
-        meson_core::ids::Attempt(1),
-    )
-    .unwrap();
+    let spec = world.launch_spec(&at(3, &[]), Attempt(1)).unwrap();
     assert_eq!(shell_text(&spec), r#"["x",null,"z"]"#);
 }
 
@@ -139,13 +127,7 @@ fn failed_loop_starts_nothing_and_waits_for_the_rest() {
     world.fail("a:0", FailureClass::Step);
     assert_eq!(world.live_names(), ["a:1"]);
     world.succeed("a:1");
-    assert!(
-        world
-            .status()
-            .error
-            .unwrap()
-            .contains("1 of 9 iterations failed")
-    );
+    assert!(world.error().contains("1 of 9 iterations failed"));
 }
 
 #[test]
@@ -185,12 +167,7 @@ fn items_of_any_length_are_stored_unchanged() {
     world.succeed_with("make", json!(items));
     for n in [0usize, 1, 17, 39] {
         let instance = at(3, &[u32::try_from(n).unwrap()]);
-        let spec = meson_core::run::launch_spec(
-            &world.plan,
-            &world.records,
-            &instance,
-            meson_core::ids::Attempt(1),
-        );
+        let spec = world.launch_spec(&instance, Attempt(1));
         assert_eq!(spec.unwrap().items["x"], items[n]);
     }
 }
@@ -198,13 +175,7 @@ fn items_of_any_length_are_stored_unchanged() {
 #[test]
 fn loop_over_a_string_fails() {
     let world = World::begin(each("x", computed("params.cohort"), step("a")).define());
-    assert!(
-        world
-            .status()
-            .error
-            .unwrap()
-            .contains("it is a string, but must be a list")
-    );
+    assert!(world.error().contains("it is a string, but must be a list"));
 }
 
 #[test]
@@ -216,13 +187,7 @@ fn when_runs_one_branch_only() {
     let world = World::begin(when("!params.flag", step("a"), None).define());
     assert_eq!(world.state(), RunState::Succeeded);
     let world = World::begin(when("params.cohort", step("a"), None).define());
-    assert!(
-        world
-            .status()
-            .error
-            .unwrap()
-            .contains("must be true or false")
-    );
+    assert!(world.error().contains("must be true or false"));
 }
 
 #[test]
@@ -237,13 +202,7 @@ fn repeat_runs_until_its_condition_is_true() {
         world.succeed(&format!("a:{round}"));
         world.succeed_with(&format!("b:{round}"), rmse);
     }
-    let spec = meson_core::run::launch_spec(
-        &world.plan,
-        &world.records,
-        &at(5, &[]),
-        meson_core::ids::Attempt(1),
-    )
-    .unwrap();
+    let spec = world.launch_spec(&at(5, &[]), Attempt(1)).unwrap();
     assert_eq!(shell_text(&spec), "0.25");
 }
 
@@ -258,14 +217,8 @@ fn expressions_in_a_repeat_know_the_round() {
     for round in 0..2 {
         world.succeed(&format!("a:{round}"));
         let (node, _) = world.plan.definition().step_named("b").unwrap();
-        let attempt = meson_core::ids::Attempt(1);
-        let spec = meson_core::run::launch_spec(
-            &world.plan,
-            &world.records,
-            &at(node.0, &[round]),
-            attempt,
-        )
-        .unwrap();
+        let attempt = Attempt(1);
+        let spec = world.launch_spec(&at(node.0, &[round]), attempt).unwrap();
         assert_eq!(shell_text(&spec), (round + 1).to_string());
         world.succeed(&format!("b:{round}"));
     }
@@ -278,7 +231,7 @@ fn repeat_fails_after_its_last_round() {
     world.succeed("a:0");
     world.succeed("a:1");
     assert_eq!(
-        world.status().error.unwrap(),
+        world.error(),
         "`a.out > 5` did not become true within 2 rounds"
     );
 }

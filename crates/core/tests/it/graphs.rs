@@ -6,6 +6,7 @@ use meson_core::run::{Input, Outcome, RunState, decide, select};
 use meson_core::validate::{MAX_EDGES, MAX_NODES, validate};
 
 use crate::flow::{Flow, any, each, graph, noop, numbers, seq, step};
+use crate::input;
 use crate::pausing::{pause, resume};
 use crate::world::World;
 
@@ -31,7 +32,7 @@ fn succeed(world: &mut World, steps: &[&str]) {
 
 fn retry(world: &mut World, from: Option<&str>) {
     let from = from.map(|step| world.node(step));
-    world.feed(Input::Retry { from, after: None });
+    world.feed(input::retry(from));
 }
 
 fn states(world: &World) -> String {
@@ -70,7 +71,7 @@ fn failure_stops_only_later_steps_until_a_retry() {
     let failed = NotEntered::UpstreamFailed("step b1 failed".into());
     assert_eq!(why(&world, "b3"), failed);
     succeed(&mut world, &["a3"]);
-    assert_eq!(world.status().error.unwrap(), "step b1 failed: no rows");
+    assert_eq!(world.error(), "step b1 failed: no rows");
     retry(&mut world, None);
     assert_eq!(world.live_names(), ["b1"]);
     assert!(states(&world).ends_with("b2=activated a3=succeeded b3=activated"));
@@ -133,7 +134,7 @@ fn partial_retry_continues_behind_its_loop_only() {
     });
     assert_eq!(world.live_names(), ["fit:1"]);
     succeed(&mut world, &["fit:1", "best"]);
-    assert_eq!(world.status().error.unwrap(), "step other failed: no disk");
+    assert_eq!(world.error(), "step other failed: no disk");
 }
 
 fn rented() -> Flow {
@@ -153,7 +154,7 @@ fn cleanup_runs_if_a_step_before_it_has_started() {
     let mut world = World::begin(rented().define());
     world.fail_with("data", "no rows");
     succeed(&mut world, &["plan", "up", "down", "other"]);
-    assert_eq!(world.status().error.unwrap(), "step data failed: no rows");
+    assert_eq!(world.error(), "step data failed: no rows");
     retry(&mut world, None);
     succeed(&mut world, &["data", "train"]);
     world.fail_with("down", "no cluster");
@@ -251,15 +252,14 @@ fn failure_in_the_largest_graph_fits_into_a_command() {
         assert!(found.contains(&format!("the limit of {limit}")), "{found}");
     }
     let world = World::begin(dense(MAX_NODES - 1, edges).define());
-    let failure = Input::Ended {
-        instance: world.instance("s0"),
-        attempt: meson_core::ids::Attempt(1),
-        outcome: Outcome::Failed(
+    let failure = input::ended(
+        world.instance("s0"),
+        meson_core::ids::Attempt(1),
+        Outcome::Failed(
             meson_core::run::Failure::new(meson_core::run::FailureClass::Step, "no rows")
                 .retryable(false),
         ),
-        usage: None,
-    };
+    );
     let events = decide(&world.plan, &world.records, &failure, world.now).unwrap();
     assert!(matches!(
         events.last(),

@@ -1,7 +1,7 @@
 //! Tests of the public API of the crate.
 //!
-//! `flow` builds definitions, `world` holds a run and checks its invariants, and `chance` simulates
-//! the environment of a run. The other files contain the tests.
+//! `flow` builds definitions and `input` inputs, `world` holds a run and checks its invariants, and `chance`
+//! simulates the environment of a run. The other files contain the tests.
 
 #![allow(
     clippy::unwrap_used,
@@ -22,6 +22,7 @@ mod flow;
 mod flows;
 mod gates;
 mod graphs;
+mod input;
 mod limits;
 mod long;
 mod order;

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use meson_core::ids::Attempt;
-use meson_core::run::{Effect, Input, Outcome, RunState, StepState, allocation, launch_spec};
+use meson_core::run::{Effect, Input, Outcome, RunState, StepState, allocation};
 use serde_json::{Value, json};
 
 use crate::flow::{seq, step};
+use crate::input;
 use crate::world::{World, at, shell_text};
 
 fn artifact() -> Value {
@@ -22,7 +23,7 @@ fn missing_output_fails_the_step() {
             outputs: BTreeMap::new(),
         },
     );
-    let error = world.status().error.unwrap();
+    let error = world.error();
     assert!(
         error.contains("did not write its output \"out\""),
         "{error}"
@@ -33,7 +34,7 @@ fn missing_output_fails_the_step() {
 fn too_large_outputs_fail_the_step() {
     let mut world = World::begin(step("a").define());
     world.succeed_with("a", json!("x".repeat(70_000)));
-    let error = world.status().error.unwrap();
+    let error = world.error();
     assert!(
         error.contains("its output \"out\" has 70002 bytes, more than the limit of 64k"),
         "{error}"
@@ -49,13 +50,7 @@ fn too_large_outputs_fail_the_step() {
             outputs: many.collect(),
         },
     );
-    assert!(
-        world
-            .status()
-            .error
-            .unwrap()
-            .contains("more than the limit of 256k")
-    );
+    assert!(world.error().contains("more than the limit of 256k"));
 }
 
 #[test]
@@ -77,16 +72,12 @@ fn step_with_existing_artifacts_is_memoized() {
         ("out".to_owned(), json!(5)),
         ("model".to_owned(), artifact()),
     ]);
-    world.feed(Input::ArtifactsLookedUp {
-        instance: at(1, &[]),
-        found: Some(found),
-        reuse: None,
-    });
+    world.feed(input::looked_up(at(1, &[]), Some(found)));
     assert_eq!(
         world.step_record(&at(1, &[])).unwrap().state,
         StepState::Memoized
     );
-    let spec = launch_spec(&world.plan, &world.records, &at(2, &[]), Attempt(1)).unwrap();
+    let spec = world.launch_spec(&at(2, &[]), Attempt(1)).unwrap();
     let used = &spec.env["MESON_VALUE_1"].0[..];
     assert!(
         matches!(used, [meson_core::expression::Piece::Path(artifact)] if artifact.name == "m.bin")
@@ -100,11 +91,7 @@ fn step_without_complete_artifacts_runs() {
         Some(BTreeMap::from([("model".to_owned(), artifact())])),
     ] {
         let mut world = World::begin(step("a").produces("model", "m").define());
-        world.feed(Input::ArtifactsLookedUp {
-            instance: at(0, &[]),
-            found,
-            reuse: None,
-        });
+        world.feed(input::looked_up(at(0, &[]), found));
         assert_eq!(world.live(), [("a".to_owned(), String::new(), Attempt(1))]);
     }
 }
@@ -128,7 +115,7 @@ fn invalid_artifact_id_fails_the_step() {
         World::begin(seq([step("a"), step("b").produces("m", "${{ a.out.name }}")]).define());
     world.succeed("a");
     assert_eq!(world.state(), RunState::Failed);
-    let error = world.status().error.unwrap();
+    let error = world.error();
     assert!(
         error.starts_with("step b failed: cannot evaluate `a.out.name`"),
         "{error}"
@@ -145,7 +132,7 @@ fn allocation_matches_the_launch_spec() {
     let holds = |world: &World, attempt| {
         allocation(&world.plan, &world.records, &at(0, &[]), Attempt(attempt))
     };
-    let spec = launch_spec(&world.plan, &world.records, &at(0, &[]), Attempt(1)).unwrap();
+    let spec = world.launch_spec(&at(0, &[]), Attempt(1)).unwrap();
     let before = holds(&world, 1).unwrap();
     assert_eq!(before.started_at, None);
     assert_eq!(
@@ -177,7 +164,7 @@ fn launch_spec_is_evaluated_and_never_changes() {
             step.spread = Some(meson_core::matching::Spread::Zones);
         });
     let mut world = World::begin(flow.define());
-    let spec = launch_spec(&world.plan, &world.records, &at(0, &[]), Attempt(1)).unwrap();
+    let spec = world.launch_spec(&at(0, &[]), Attempt(1)).unwrap();
     assert_eq!(shell_text(&spec), "train 2026-11 $HOME ${{ x }}");
     assert_eq!(spec.inputs["data"], json!(["a", "b", "c"]));
     assert_eq!(
@@ -192,9 +179,6 @@ fn launch_spec_is_evaluated_and_never_changes() {
     assert!(spec.preemptible && spec.spread == Some(meson_core::matching::Spread::Zones));
     world.now.0 += 5_000;
     world.run_on("a");
-    assert_eq!(
-        launch_spec(&world.plan, &world.records, &at(0, &[]), Attempt(1)).unwrap(),
-        spec
-    );
-    assert!(launch_spec(&world.plan, &world.records, &at(0, &[]), Attempt(2)).is_err());
+    assert_eq!(world.launch_spec(&at(0, &[]), Attempt(1)).unwrap(), spec);
+    assert!(world.launch_spec(&at(0, &[]), Attempt(2)).is_err());
 }

@@ -8,6 +8,7 @@ use meson_core::version::ClusterVersion;
 use serde_json::json;
 
 use crate::flow::{all, each, numbers, seq, step};
+use crate::input;
 use crate::world::{World, at};
 
 fn choose(
@@ -55,16 +56,13 @@ fn partial_retry_repeats_matching_failures_only() {
     assert_eq!(world.state(), RunState::Running, "b:5 still runs");
     world.succeed("b:5");
     assert_eq!(world.state(), RunState::Failed);
-    let error = world.status().error.unwrap();
+    let error = world.error();
     assert!(error.starts_with("3 of 6 iterations failed or were not"));
 
     assert_eq!(retry(&mut world, None, "x < 3"), ["b:1", "b:2"]);
     world.succeed("b:1");
     world.succeed("b:2");
-    world.feed(Input::Retry {
-        from: None,
-        after: None,
-    });
+    world.feed(input::retry(None));
     assert_eq!(world.live_names(), ["b:3"], "all failures again");
     world.succeed("b:3");
     world.succeed("c");
@@ -188,10 +186,7 @@ fn partial_retry_does_not_enter_other_branches() {
         world.status().error.as_deref(),
         Some("1 of 2 parallel branches failed")
     );
-    world.feed(Input::Retry {
-        from: None,
-        after: None,
-    });
+    world.feed(input::retry(None));
     assert_eq!(world.live_names(), ["c:0", "c:1"]);
 }
 
@@ -270,10 +265,7 @@ fn invalid_selection_is_rejected() {
         world.try_feed(retry(1, Some(0), Some(a))),
         Err(Rejected::TooManyPartialRetries)
     );
-    world.feed(Input::Retry {
-        from: Some(a),
-        after: None,
-    });
+    world.feed(input::retry(Some(a)));
     world.fail("a:0", FailureClass::Step);
     world.fail("a:1", FailureClass::Step);
     world.feed(retry(1, Some(0), Some(a)));

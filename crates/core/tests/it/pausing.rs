@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 
 use crate::chance::Dice;
 use crate::flow::{all, each, numbers, repeat, seq, step, when};
+use crate::input;
 use crate::world::{World, at, outputs};
 
 pub(crate) fn pause() -> Input {
@@ -37,14 +38,7 @@ fn skip(world: &World, name: &str, path: Option<&[u32]>) -> Input {
 }
 
 fn launching(instance: Instance, attempt: Attempt) -> Input {
-    Input::Launching {
-        instance,
-        attempt,
-        pool: "p1".to_owned(),
-        agent: "a1".into(),
-        host: "h1".to_owned(),
-        mates: Vec::new(),
-    }
+    input::launching(instance, attempt, "p1", "a1", "h1")
 }
 
 /// Plays a run whose attempts succeed, with outputs that depend on the step and its iteration only.
@@ -72,11 +66,7 @@ pub(crate) fn play_with_pauses(definition: Definition, dice: &mut Dice, pauses: 
             }
             Effect::LookUpArtifacts { instance, .. } => {
                 let found = None;
-                world.feed(Input::ArtifactsLookedUp {
-                    instance,
-                    found,
-                    reuse: None,
-                });
+                world.feed(input::looked_up(instance, found));
             }
             Effect::CompleteNoop { instance, attempt } => {
                 end(&mut world, instance, attempt, Some(BTreeMap::new()));
@@ -118,12 +108,7 @@ fn end(
     outputs: Option<BTreeMap<String, Value>>,
 ) {
     let outcome = outputs.map_or(Outcome::Killed, |outputs| Outcome::Succeeded { outputs });
-    world.feed(Input::Ended {
-        instance,
-        attempt,
-        outcome,
-        usage: None,
-    });
+    world.feed(input::ended(instance, attempt, outcome));
 }
 
 type Outputs = BTreeMap<String, Value>;
@@ -194,11 +179,7 @@ fn retries_and_replacements_wait_for_the_end_of_a_pause() {
     let mut world = World::begin(all([step("a").retries(1), lost]).define());
     world.fail("a", FailureClass::Step);
     world.run_on("b");
-    world.feed(Input::Unreachable {
-        instance: at(2, &[]),
-        attempt: Attempt(1),
-        reason: None,
-    });
+    world.feed(input::unreachable(at(2, &[]), Attempt(1)));
     world.feed(pause());
     assert_eq!(world.fire("a"), []);
     world.fire("b");
@@ -340,10 +321,7 @@ fn failed_run_continues_after_a_skipped_step() {
     assert_eq!(world.state(), RunState::Failed);
     world.feed(skip(&world, "a", Some(&[1])));
     assert_eq!(world.state(), RunState::Failed);
-    world.feed(Input::Retry {
-        from: None,
-        after: None,
-    });
+    world.feed(input::retry(None));
     assert_eq!(world.live_names(), ["b:1"]);
     world.succeed("b:1");
     assert_eq!(world.live_names(), ["c"]);
@@ -381,10 +359,7 @@ fn repeat_checks_its_condition_after_a_skip_and_a_retry() {
         let mut world = World::begin(flow.define());
         world.fail("a:0", FailureClass::Step);
         world.feed(skip(&world, "a", Some(&[0])));
-        world.feed(Input::Retry {
-            from: None,
-            after: None,
-        });
+        world.feed(input::retry(None));
         assert_eq!(world.live_names(), [next], "{until}");
     }
 }
@@ -395,7 +370,7 @@ fn error_of_an_expression_names_the_skipped_step() {
     let mut world = World::begin(flow.define());
     world.feed(skip(&world, "a", None));
     world.end("a", Outcome::Killed);
-    let error = world.status().error.unwrap();
+    let error = world.error();
     let expected = "step a was skipped by ada, so its outputs are null";
     assert!(error.ends_with(expected), "{error}");
 }

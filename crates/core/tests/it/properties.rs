@@ -11,6 +11,7 @@ use serde_json::json;
 
 use crate::chance::Dice;
 use crate::flow::{Flow, noop, step};
+use crate::input;
 use crate::pausing::{pause, play_with_pauses, results, resume};
 use crate::world::World;
 
@@ -266,10 +267,7 @@ fn definitions() -> impl Strategy<Value = Case> {
 fn continue_after_retry(world: &mut World) {
     if world.state() != RunState::Succeeded {
         world.pending.clear();
-        world.feed(Input::Retry {
-            from: None,
-            after: None,
-        });
+        world.feed(input::retry(None));
     }
 }
 
@@ -299,7 +297,7 @@ proptest! {
         }
         if world.state() != RunState::Succeeded {
             world.pending.clear();
-            world.feed(Input::Retry { from: None, after: None });
+            world.feed(input::retry(None));
             world.play(dice, 0);
         }
         prop_assert_eq!(world.replayed(), world.records);
@@ -362,7 +360,7 @@ proptest! {
         for retry in [false, true] {
             if retry && world.state() != RunState::Succeeded {
                 world.pending.clear();
-                world.feed(Input::Retry { from: None, after: None });
+                world.feed(input::retry(None));
             }
             for delay in &delays {
                 for _ in 0..*delay {
@@ -399,7 +397,7 @@ proptest! {
                 break;
             }
             world.pending.clear();
-            world.feed(Input::Retry { from: Some(steps[dice.roll(steps.len())]), after: None });
+            world.feed(input::retry(Some(steps[dice.roll(steps.len())])));
         }
         if !steps.is_empty() {
             world.play(dice, 5);
@@ -494,7 +492,7 @@ proptest! {
         let mut world = World::begin(definition);
         world.play(&mut Dice(seed), 0);
         if world.state() == RunState::Failed {
-            let error = world.status().error.unwrap();
+            let error = world.error();
             let of_conditions = ["within", "until:", "when:", "branches", "iterations"];
             prop_assert!(of_conditions.iter().any(|word| error.contains(word)), "{}", error);
         }

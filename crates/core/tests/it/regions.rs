@@ -6,6 +6,7 @@ use meson_core::run::{Effect, FailureClass, Input, LateReport, RunEvent, StepSta
 use meson_core::units::Duration;
 
 use crate::flow::step;
+use crate::input;
 use crate::world::{World, at};
 
 fn pool_changed(attempt: u32) -> Input {
@@ -19,14 +20,13 @@ fn pool_changed(attempt: u32) -> Input {
 }
 
 fn launching(attempt: u32, pool: &str) -> Input {
-    Input::Launching {
-        instance: at(0, &[]),
-        attempt: Attempt(attempt),
-        pool: pool.to_owned(),
-        agent: format!("{pool}-1").into(),
-        host: "h".to_owned(),
-        mates: Vec::new(),
-    }
+    input::launching(
+        at(0, &[]),
+        Attempt(attempt),
+        pool,
+        &format!("{pool}-1"),
+        "h",
+    )
 }
 
 fn pool_lost(attempt: u32) -> Input {
@@ -127,11 +127,7 @@ fn attempt_in_an_unreachable_pool_is_replaced() {
     world.feed(launching(2, "us"));
 
     // The old attempt reconnects. It is killed, and its result is ignored.
-    let events = world.feed(Input::Running {
-        instance: at(0, &[]),
-        attempt: Attempt(1),
-        url: None,
-    });
+    let events = world.feed(input::running(at(0, &[]), Attempt(1)));
     assert!(matches!(
         events[..],
         [RunEvent::LateUpdate {

@@ -13,6 +13,7 @@ use meson_core::version::ClusterVersion;
 use serde_json::json;
 
 use crate::flow::{seq, step};
+use crate::input;
 use crate::world::{World, at, outputs};
 
 #[test]
@@ -101,7 +102,7 @@ fn timed_out_attempt_is_killed_and_not_retried() {
         StepState::TimedOut
     );
     assert_eq!(
-        world.status().error.unwrap(),
+        world.error(),
         "step a took too long: it ran longer than its timeout of 1m"
     );
 }
@@ -126,11 +127,7 @@ fn a_timer_that_fires_early_is_set_again() {
 fn unreachable_attempt_is_replaced_and_killed_later() {
     let mut world = World::begin(step("a").define());
     world.run_on("a");
-    world.feed(Input::Unreachable {
-        instance: at(0, &[]),
-        attempt: Attempt(1),
-        reason: None,
-    });
+    world.feed(input::unreachable(at(0, &[]), Attempt(1)));
     world.pending.clear();
     world.fire("a");
     let expected = [
@@ -147,11 +144,7 @@ fn unreachable_attempt_is_replaced_and_killed_later() {
     assert_eq!(world.pending, expected);
 
     world.pending.clear();
-    let events = world.feed(Input::Running {
-        instance: at(0, &[]),
-        attempt: Attempt(1),
-        url: None,
-    });
+    let events = world.feed(input::running(at(0, &[]), Attempt(1)));
     assert!(
         matches!(
             events[..],
@@ -175,11 +168,7 @@ fn unreachable_attempt_is_replaced_and_killed_later() {
 fn attempt_continues_if_its_agent_returns_in_time() {
     let mut world = World::begin(step("a").timeout(Duration::from_secs(3_600)).define());
     world.run_on("a");
-    world.feed(Input::Unreachable {
-        instance: at(0, &[]),
-        attempt: Attempt(1),
-        reason: None,
-    });
+    world.feed(input::unreachable(at(0, &[]), Attempt(1)));
     world.now.0 += 1_000;
     world.run_on("a");
     let record = world.step_record(&at(0, &[])).unwrap();
@@ -198,12 +187,7 @@ fn a_late_update_is_recorded_and_changes_nothing() {
     let outcome = Outcome::Succeeded {
         outputs: outputs(json!(1)),
     };
-    let events = world.feed(Input::Ended {
-        instance: at(1, &[]),
-        attempt: Attempt(1),
-        outcome,
-        usage: None,
-    });
+    let events = world.feed(input::ended(at(1, &[]), Attempt(1), outcome));
     assert!(
         matches!(
             events[..],
@@ -241,30 +225,15 @@ fn unknown_attempts_are_rejected() {
 fn repeated_update_adds_no_event() {
     let mut world = World::begin(step("a").define());
     let (instance, attempt) = (at(0, &[]), Attempt(1));
-    let launching = Input::Launching {
-        instance: instance.clone(),
-        attempt,
-        pool: "eu".to_owned(),
-        agent: "1".into(),
-        host: "h".to_owned(),
-        mates: Vec::new(),
-    };
+    let launching = input::launching(instance.clone(), attempt, "eu", "1", "h");
     for input in [
         Input::Requested {
             instance: instance.clone(),
             attempt,
         },
         launching,
-        Input::Running {
-            instance: instance.clone(),
-            attempt,
-            url: None,
-        },
-        Input::Unreachable {
-            instance,
-            attempt,
-            reason: None,
-        },
+        input::running(instance.clone(), attempt),
+        input::unreachable(instance, attempt),
     ] {
         assert_eq!(world.feed(input.clone()).len(), 1, "{input:?}");
         assert_eq!(world.feed(input.clone()), [], "{input:?}");
@@ -285,11 +254,7 @@ fn unreachable_attempt_is_replaced_after_the_steps_time() {
     let mut world = World::begin(step("a").with(|step| step.unreachable = policy).define());
     world.run_on("a");
     let since = world.now.0;
-    world.feed(Input::Unreachable {
-        instance: at(0, &[]),
-        attempt: Attempt(1),
-        reason: None,
-    });
+    world.feed(input::unreachable(at(0, &[]), Attempt(1)));
     let record = world.step_record(&at(0, &[])).unwrap();
     assert_eq!(record.timer.unwrap().0, since + 40_000);
     world.fire("a");
@@ -311,11 +276,7 @@ fn unreachable_attempt_is_kept_with_policy_wait() {
             .define(),
     );
     world.run_on("a");
-    world.feed(Input::Unreachable {
-        instance: at(0, &[]),
-        attempt: Attempt(1),
-        reason: None,
-    });
+    world.feed(input::unreachable(at(0, &[]), Attempt(1)));
     assert_eq!(world.step_record(&at(0, &[])).unwrap().timer, None);
     world.run_on("a");
     let record = world.step_record(&at(0, &[])).unwrap();
@@ -334,11 +295,7 @@ fn timeout_ends_the_wait_for_an_unreachable_attempt() {
             .define(),
     );
     world.run_on("a");
-    world.feed(Input::Unreachable {
-        instance: at(0, &[]),
-        attempt: Attempt(1),
-        reason: None,
-    });
+    world.feed(input::unreachable(at(0, &[]), Attempt(1)));
     world.fire("a");
     let record = world.step_record(&at(0, &[])).unwrap();
     assert_eq!(record.state, StepState::TimedOut);
@@ -358,11 +315,7 @@ fn cancelled_run_waits_briefly_for_unreachable_attempts() {
         });
         let mut world = World::begin(flow.define());
         world.run_on("a");
-        world.feed(Input::Unreachable {
-            instance: at(0, &[]),
-            attempt: Attempt(1),
-            reason: None,
-        });
+        world.feed(input::unreachable(at(0, &[]), Attempt(1)));
         let cancelled_at = world.now;
         world.feed(Input::Cancel {
             reason: "enough".to_owned(),
@@ -420,7 +373,7 @@ fn report_belongs_to_the_newest_attempt() {
 }
 
 #[test]
-fn cause_decides_whether_a_failure_counts_in_each_cluster_version() {
+fn cause_decides_whether_a_failure_counts_in_each_version() {
     use FailureCause::{Exit, NotStarted, Other};
     use FailureClass::{Infrastructure, Step};
     for (class, cause, message, count) in [

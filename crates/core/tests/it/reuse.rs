@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 
 use meson_core::definition::{Cache, Command, StepKind};
 use meson_core::expression::Template;
-use meson_core::run::{
-    Effect, Input, ResultKey, Reuse, RunHeader, StepState, launch_spec, result_key, view,
-};
+use meson_core::run::{Effect, Input, ResultKey, Reuse, RunHeader, StepState, result_key, view};
 use serde_json::json;
 
 use crate::flow::{Flow, each, numbers, seq, step};
+use crate::input;
 use crate::world::{World, at, outputs};
 
 fn cached(name: &str) -> Flow {
@@ -190,13 +189,9 @@ fn id_of_an_artifact_is_derived_from_the_key() {
             files.insert("fit.py".to_owned(), content.to_owned());
         });
         let mut world = World::begin(flow.define());
-        world.feed(Input::ArtifactsLookedUp {
-            instance: at(0, &[]),
-            found: None,
-            reuse: None,
-        });
+        world.feed(input::looked_up(at(0, &[]), None));
         let attempt = meson_core::ids::Attempt(1);
-        let spec = launch_spec(&world.plan, &world.records, &at(0, &[]), attempt).unwrap();
+        let spec = world.launch_spec(&at(0, &[]), attempt).unwrap();
         assert_eq!(spec.files.as_deref(), Some(&["fit.py".to_owned()][..]));
         spec.produces[0].id.clone()
     };

@@ -3,7 +3,7 @@
 use meson_core::ids::Attempt;
 use meson_core::run::{
     Failure, FailureClass, Input, Outcome, Record, RecordKey, Records, RunEvent, RunState,
-    StepState, launch_spec, view,
+    StepState, view,
 };
 use meson_core::sizing::{LEARN_FIRST, Samples, SizingReason, Usage, UsageSummary};
 use meson_core::units::{Bytes, Timestamp};
@@ -32,10 +32,7 @@ fn asks(world: &World, place: &str) -> Bytes {
     let path: Vec<u32> = path.split('-').filter_map(|n| n.parse().ok()).collect();
     let instance = at(world.node(name).0, &path);
     let attempt = world.step_record(&instance).unwrap().attempt;
-    launch_spec(&world.plan, &world.records, &instance, attempt)
-        .unwrap()
-        .resources
-        .mem
+    world.launch_spec(&instance, attempt).unwrap().resources.mem
 }
 
 fn sweep(count: usize) -> World {

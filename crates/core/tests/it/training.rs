@@ -13,6 +13,7 @@ use meson_core::units::{Bytes, Duration};
 use serde_json::json;
 
 use crate::flow::{each, noop, numbers, seq, step};
+use crate::input;
 use crate::world::{World, at};
 
 impl World {
@@ -100,7 +101,7 @@ fn retry_continues_unless_it_starts_from_the_step() {
     world.save(&a, 1, 0, 1, None);
     for (from, number) in [(None, Some(1)), (Some(a.node), None)] {
         world.fail("a", FailureClass::Step);
-        world.feed(Input::Retry { from, after: None });
+        world.feed(input::retry(from));
         assert_eq!(world.start_number(), number);
     }
 }
@@ -175,10 +176,7 @@ fn simulate(world: &mut World, seed: u64) -> u32 {
                 .live_names()
                 .iter()
                 .for_each(|it| drop(world.end(it, Outcome::Killed)));
-            world.feed(Input::Retry {
-                from: None,
-                after: None,
-            });
+            world.feed(input::retry(None));
         } else if place == "best" || known.is_paused || known.checkpoints == EPOCHS {
             world.succeed_with(place, json!(instance.path.to_string()));
         } else if chance(10) == 0 {
@@ -249,14 +247,13 @@ fn cost_counts_every_attempt_from_its_launch() {
             .define(),
     );
     for attempt in 1..=2 {
-        world.feed(Input::Launching {
-            instance: at(0, &[]),
-            attempt: Attempt(attempt),
-            pool: "gpu".to_owned(),
-            agent: "1".into(),
-            host: String::new(),
-            mates: Vec::new(),
-        });
+        world.feed(input::launching(
+            at(0, &[]),
+            Attempt(attempt),
+            "gpu",
+            "1",
+            "",
+        ));
         world.now = world.now.after(Duration::from_secs(1_800));
         if attempt == 1 {
             world.end_using("a", Outcome::Killed, 64);

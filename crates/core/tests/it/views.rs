@@ -5,6 +5,7 @@ use meson_core::run::{FailureClass, Input, Outcome, view};
 use serde_json::{Value, json};
 
 use crate::flow::{all, any, each, numbers, repeat, seq, step, when};
+use crate::input;
 use crate::world::{World, at};
 
 fn states(world: &World) -> String {
@@ -125,10 +126,7 @@ fn cancelled_loop_shows_killed_steps() {
     assert_eq!(states(&world), "a=killed b=killed c=waiting d=ready");
     world.end("d", Outcome::Killed);
     assert_eq!(states(&world), "a=killed b=killed c=waiting d=killed");
-    world.feed(Input::Retry {
-        from: None,
-        after: None,
-    });
+    world.feed(input::retry(None));
     assert_eq!(states(&world), "a=running b=ready c=waiting d=ready");
 }
 

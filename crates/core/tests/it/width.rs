@@ -11,6 +11,7 @@ use meson_core::run::{
 };
 
 use crate::flow::{Flow, all, computed, each, noop, numbers, seq, step};
+use crate::input;
 use crate::world::{World, at};
 
 /// Counts the records that a transition reads and writes.
@@ -90,12 +91,7 @@ fn cost(width: usize, max_parallel: u32) -> (usize, usize) {
                     let outcome = Outcome::Succeeded {
                         outputs: BTreeMap::new(),
                     };
-                    pending.push(Input::Ended {
-                        instance,
-                        attempt,
-                        outcome,
-                        usage: None,
-                    });
+                    pending.push(input::ended(instance, attempt, outcome));
                 }
                 Effect::Continue => pending.insert(0, Input::Continue),
                 Effect::RunEnded => {}
@@ -270,12 +266,7 @@ fn history_of_an_iteration(width: usize, most: u32) -> (usize, usize) {
                     let outcome = Outcome::Succeeded {
                         outputs: BTreeMap::new(),
                     };
-                    pending.push_back(Input::Ended {
-                        instance,
-                        attempt,
-                        outcome,
-                        usage: None,
-                    });
+                    pending.push_back(input::ended(instance, attempt, outcome));
                 }
                 Effect::Continue => pending.push_back(Input::Continue),
                 Effect::RunEnded => {}
@@ -319,12 +310,11 @@ fn cost_in_a_graph(lanes: usize) -> usize {
             } = event
             {
                 let outputs = BTreeMap::new();
-                pending.push(Input::Ended {
+                pending.push(input::ended(
                     instance,
                     attempt,
-                    outcome: Outcome::Succeeded { outputs },
-                    usage: None,
-                });
+                    Outcome::Succeeded { outputs },
+                ));
             }
         }
         if !matches!(input, Input::Start) {

@@ -4,17 +4,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use meson_core::definition::{Definition, Graph, Join, NodeKind};
+use meson_core::expression::EvalError;
 use meson_core::ids::{Attempt, Instance, IterPath, NodeId};
 use meson_core::params::bind;
 use meson_core::run::record::{GroupProgress, GroupRecord, GroupState, StepRecord};
 use meson_core::run::{
     Effect, Failure, FailureClass, Family, Input, LaunchKind, LaunchSpec, MemoryRecords, Outcome,
     Plan, Record, RecordKey, Records, RecordsMut, Rejected, RunEvent, RunHeader, RunState,
-    RunStatus, Scan, apply, create, decide, effects, recover,
+    RunStatus, Scan, apply, create, decide, effects, launch_spec, recover,
 };
 use meson_core::sizing::Usage;
 use meson_core::units::Timestamp;
 use serde_json::{Value, json};
+
+use crate::input;
 
 pub(crate) struct World {
     pub(crate) plan: Plan,
@@ -144,6 +147,19 @@ impl World {
         self.status().state
     }
 
+    /// Returns the error of a run that has one.
+    pub(crate) fn error(&self) -> String {
+        self.status().error.unwrap()
+    }
+
+    pub(crate) fn launch_spec(
+        &self,
+        instance: &Instance,
+        attempt: Attempt,
+    ) -> Result<LaunchSpec, EvalError> {
+        launch_spec(&self.plan, &self.records, instance, attempt)
+    }
+
     pub(crate) fn step_record(&self, instance: &Instance) -> Option<StepRecord> {
         match self
             .records
@@ -221,25 +237,13 @@ impl World {
     }
 
     pub(crate) fn succeed_with(&mut self, place: &str, out: Value) -> Vec<RunEvent> {
-        let (instance, attempt) = self.find(place);
-        self.feed(Input::Ended {
-            instance,
-            attempt,
-            outcome: Outcome::Succeeded {
-                outputs: outputs(out),
-            },
-            usage: None,
-        })
+        let outputs = outputs(out);
+        self.end(place, Outcome::Succeeded { outputs })
     }
 
     pub(crate) fn end(&mut self, place: &str, outcome: Outcome) -> Vec<RunEvent> {
         let (instance, attempt) = self.find(place);
-        self.feed(Input::Ended {
-            instance,
-            attempt,
-            outcome,
-            usage: None,
-        })
+        self.feed(input::ended(instance, attempt, outcome))
     }
 
     /// Ends an attempt with this peak memory.
@@ -270,11 +274,7 @@ impl World {
 
     pub(crate) fn run_on(&mut self, place: &str) {
         let (instance, attempt) = self.find(place);
-        self.feed(Input::Running {
-            instance,
-            attempt,
-            url: None,
-        });
+        self.feed(input::running(instance, attempt));
     }
 
     pub(crate) fn fire(&mut self, place: &str) -> Vec<RunEvent> {

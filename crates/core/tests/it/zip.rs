@@ -2,8 +2,8 @@
 
 use meson_core::definition::{Definition, Items, NodeKind};
 use meson_core::ids::Attempt;
+use meson_core::run::RunState;
 use meson_core::run::view::{self, MatrixQuery, Search};
-use meson_core::run::{RunState, launch_spec};
 use meson_core::validate::validate;
 use meson_core::version::ClusterVersion;
 use serde_json::json;
@@ -34,7 +34,7 @@ fn zip_pairs_values_by_position() {
     world.succeed_with("lists", json!([1, 2, 3]));
     assert_eq!(world.live_names(), ["a:0", "a:1", "a:2"]);
     let text = |index: u32| {
-        let spec = launch_spec(&world.plan, &world.records, &at(3, &[index]), Attempt(1));
+        let spec = world.launch_spec(&at(3, &[index]), Attempt(1));
         shell_text(&spec.unwrap())
     };
     assert_eq!([text(0), text(1), text(2)], ["1a", "2b", "3c"]);
@@ -62,7 +62,7 @@ fn computed_lists_of_different_lengths_fail() {
     let mut world = World::begin(pairs(computed("lists.out"), computed("params.items")));
     world.succeed_with("lists", json!([1, 2]));
     assert_eq!(world.state(), RunState::Failed);
-    let error = world.status().error.unwrap();
+    let error = world.error();
     assert!(
         error.contains("zip needs lists of the same length, but x has 2 and y has 3 values"),
         "{error}"
