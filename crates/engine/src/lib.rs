@@ -75,4 +75,5 @@ mod flows;
 mod scripted;
 #[cfg(test)]
 #[path = "../tests/it/world.rs"]
+#[expect(dead_code, reason = "shared with the integration tests")]
 mod world;

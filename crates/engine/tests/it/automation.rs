@@ -10,16 +10,14 @@ use meson_core::expression::{ArtifactRef, Template};
 use meson_core::ids::RunId;
 use meson_core::schedule::{Overlap, Schedule, Times};
 use meson_core::trigger::{EndState, Trigger};
-use meson_core::units::{self, Bytes, Timestamp};
+use meson_core::units::{self, Timestamp};
 use meson_engine::{Coverage, EngineError, Group, Layout, OwnerChange, Submitter, Topology};
-use meson_protocol::api::{
-    DeployWorkflow, RunSummary, SendSignal, StartBackfill, StartRun, SubmitRun,
-};
+use meson_protocol::api::{RunSummary, SendSignal, StartBackfill, StartRun, SubmitRun};
 
-use crate::flows::{child, noop, producer, task, workflow};
+use crate::flows::{artifact_ref, child, noop, producer, task, workflow};
 use crate::retention::keys;
 use crate::scripted::{Cluster, Fate};
-use crate::world::{World, request, until};
+use crate::world::{World, deployment, request, until};
 
 /// 2026-11-23T16:00:00Z.
 const START: u64 = 1_795_449_600_000;
@@ -42,12 +40,7 @@ impl Site {
     /// With `regions`, the shards have the homes `eu` and `us`.
     async fn open_in(regions: bool) -> Self {
         let cluster = Cluster::new(Duration::ZERO, |task, _| {
-            let blob = ArtifactRef {
-                name: task.step.clone(),
-                digest: format!("sha256:{}", "0".repeat(64)),
-                bytes: Bytes(1),
-                directory: false,
-            };
+            let blob = artifact_ref(&task.step, 1);
             match task.step.as_str() {
                 "hang" => Fate::Hang,
                 name => Fate::Succeed(BTreeMap::from([(name.to_owned(), blob.to_value())])),
@@ -87,11 +80,7 @@ impl Site {
     }
 
     async fn deploy(&self, owner: &str, definition: &Definition) {
-        let request = DeployWorkflow {
-            definition: definition.clone(),
-            bundle: None,
-            note: String::new(),
-        };
+        let request = deployment(definition);
         self.world.engine.deploy(request, by(owner)).await.unwrap();
     }
 
@@ -413,11 +402,7 @@ async fn shared_artifact_starts_a_run_with_the_file_of_its_owner() {
         optional: None,
         doc: String::new(),
     }];
-    let request = DeployWorkflow {
-        definition: serve,
-        bundle: None,
-        note: String::new(),
-    };
+    let request = deployment(&serve);
     let deployed = engine.deploy(request, by("ads")).await.unwrap();
     assert!(
         deployed.warnings[0].contains("starts no runs"),

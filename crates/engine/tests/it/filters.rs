@@ -135,7 +135,7 @@ async fn retry_repeats_selected_iterations_only() {
     let mut train = task("train");
     train.retries = 0;
     let flow = sequence([for_each(6, None, train), task("after").into()]);
-    let run = world.submit("w-1", &workflow("w", flow)).await;
+    let run = world.submit_flow("w-1", flow).await;
     assert_eq!(world.ended(&run).await.state, "failed");
     let engine = &world.engine;
     let states = async || {
@@ -214,9 +214,7 @@ async fn iterations_are_searched_and_summarized() {
     let mut train = task("train");
     train.retries = 0;
     train.outputs = vec!["rmse".to_owned()];
-    let run = world
-        .submit("w-1", &workflow("w", for_each(6, None, train)))
-        .await;
+    let run = world.submit_flow("w-1", for_each(6, None, train)).await;
     let engine = &world.engine;
     let progress = async || engine.step_progress(&run, "train", None).await.unwrap();
     until("the end of all iterations but one", async || {

@@ -6,8 +6,9 @@ use meson_core::definition::{
     Automation, Command, Definition, FORMAT, Items, Join, Node, NodeKind, Param, ProducedArtifact,
     Replication, Step, StepKind,
 };
-use meson_core::expression::{Expression, Template};
+use meson_core::expression::{ArtifactRef, Expression, Template};
 use meson_core::ids::NodeId;
+use meson_core::units::Bytes;
 
 /// A node with its children.
 pub(crate) enum Flow {
@@ -143,4 +144,14 @@ fn place(flow: Flow, parent: Option<NodeId>, nodes: &mut Vec<Node>) -> NodeId {
     };
     nodes[id.0 as usize].kind = kind;
     id
+}
+
+/// Returns a reference to a file that is in no store.
+pub(crate) fn artifact_ref(name: &str, bytes: u64) -> ArtifactRef {
+    ArtifactRef {
+        name: name.to_owned(),
+        digest: format!("sha256:{}", "0".repeat(64)),
+        bytes: Bytes(bytes),
+        directory: false,
+    }
 }

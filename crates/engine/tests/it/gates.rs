@@ -7,21 +7,20 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use meson_core::definition::{APPROVAL_OUTPUTS, Definition, Param, ParamType, Step, StepKind};
-use meson_core::expression::{ArtifactRef, Expression, Template};
+use meson_core::expression::{Expression, Template};
 use meson_core::ids::RunId;
 use meson_core::trigger::{EndState, Trigger};
-use meson_core::units::{Bytes, Timestamp};
+use meson_core::units::Timestamp;
 use meson_engine::clock::TokioClock;
 use meson_engine::{Coverage, Submitter};
 use meson_protocol::api::{
-    DecideApproval, DeployWorkflow, RunSummary, SendSignal, StartRun, SubmitRun, Verdict,
-    WorkflowDeployed,
+    DecideApproval, SendSignal, StartRun, SubmitRun, Verdict, WorkflowDeployed,
 };
 use serde_json::{Value, json};
 
-use crate::flows::{noop, producer, sequence, task, workflow};
+use crate::flows::{artifact_ref, noop, producer, sequence, task, workflow};
 use crate::scripted::{Cluster, Fate};
-use crate::world::{World, request, until};
+use crate::world::{World, deployment, request, until};
 
 const START: Timestamp = Timestamp(1_795_449_600_000);
 
@@ -90,11 +89,7 @@ impl World {
         triggers: Vec<Trigger>,
     ) -> Result<WorkflowDeployed, String> {
         definition.automation.triggers = triggers;
-        let request = DeployWorkflow {
-            definition,
-            bundle: None,
-            note: String::new(),
-        };
+        let request = deployment(&definition);
         let deployed = self.engine.deploy(request, Submitter::default()).await;
         deployed.map_err(|error| error.to_string())
     }
@@ -109,13 +104,6 @@ impl World {
             .start_run(workflow, request, Submitter::default());
         let started = started.await;
         started.unwrap().id
-    }
-
-    async fn all_runs(&self, workflow: &str) -> Vec<RunSummary> {
-        let page = self
-            .engine
-            .runs(None, 1_000, Some(workflow), None, Coverage::Whole);
-        page.await.unwrap().items
     }
 }
 
@@ -146,9 +134,9 @@ async fn signal_counts_if_it_was_sent_after_the_run_began() {
     until("a later time", async || world.engine.now().0 > old + 1).await;
 
     let waits = || wait_for("wait", "ready", Some("signal.n > 0")).into();
-    let early = world.submit("w-1", &workflow("w", waits())).await;
+    let early = world.submit_flow("w-1", waits()).await;
     let late = sequence([task("prepare").into(), waits()]);
-    let late = world.submit("w-2", &workflow("w", late)).await;
+    let late = world.submit_flow("w-2", late).await;
     world.is_waiting(&early).await;
     assert_eq!(
         world
@@ -188,8 +176,8 @@ async fn waiting_steps_survive_a_restart_and_a_cancel() {
             approval("review", &["yes"]).into(),
         ])
     };
-    let first = world.submit("w-1", &workflow("w", both())).await;
-    let second = world.submit("w-2", &workflow("w", both())).await;
+    let first = world.submit_flow("w-1", both()).await;
+    let second = world.submit_flow("w-2", both()).await;
     world.is_waiting(&first).await;
     world.close().await;
     world = open(dir.path()).await;
@@ -251,7 +239,7 @@ async fn first_decision_counts_and_can_be_repeated() {
         approval("review", &["publish", "hold"]).into(),
         noop("end").into(),
     ]);
-    let run = world.submit("w-1", &workflow("w", flow)).await;
+    let run = world.submit_flow("w-1", flow).await;
     world.is_waiting(&run).await;
     let decide = async |by: &str, verdict, choice| {
         let request = decision(verdict, choice);
@@ -284,11 +272,7 @@ async fn first_decision_counts_and_can_be_repeated() {
         (&outputs["choice"], &outputs["by"]),
         (&json!("publish"), &json!("ann"))
     );
-    let history = world
-        .engine
-        .events(&run, 0, 100, Duration::ZERO)
-        .await
-        .unwrap();
+    let history = world.history(&run).await;
     let texts: Vec<&str> = history.iter().map(|event| event.text.as_str()).collect();
     for expected in [
         "review: waits for approval",
@@ -303,9 +287,7 @@ async fn first_decision_counts_and_can_be_repeated() {
 async fn rejection_and_timeout_fail_the_step_at_once() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::open(dir.path(), &Cluster::willing()).await;
-    let run = world
-        .submit("w-1", &workflow("w", approval("review", &["yes"])))
-        .await;
+    let run = world.submit_flow("w-1", approval("review", &["yes"])).await;
     let no = decision(Verdict::Reject, None);
     until("the rejection", async || {
         world
@@ -317,7 +299,7 @@ async fn rejection_and_timeout_fail_the_step_at_once() {
     .await;
     let mut late = approval("review", &["yes"]);
     late.timeout = Some("20ms".parse().unwrap());
-    let late = world.submit("w-2", &workflow("w", late)).await;
+    let late = world.submit_flow("w-2", late).await;
     for (run, reason) in [
         (&run, "rejected by bob: seen"),
         (&late, "there was no decision within 20ms"),
@@ -346,11 +328,11 @@ async fn each_cause_starts_one_run_across_restarts() {
     deploy(&world, "prepare", Vec::new()).await;
     world.start("prepare", "first").await;
     until("the end of the first run", async || {
-        world.all_runs("prepare").await[0].state == "succeeded"
+        world.runs_of("prepare").await[0].state == "succeeded"
     })
     .await;
     until("a later time", async || {
-        let ended = world.all_runs("prepare").await[0]
+        let ended = world.runs_of("prepare").await[0]
             .finished_at
             .clone()
             .unwrap();
@@ -369,7 +351,7 @@ async fn each_cause_starts_one_run_across_restarts() {
         // The coordinator stops while the triggers work, and once when they are done.
         if round == 2 {
             until("all runs", async || {
-                world.all_runs("report").await.len() == causes.len()
+                world.runs_of("report").await.len() == causes.len()
             })
             .await;
         }
@@ -377,11 +359,11 @@ async fn each_cause_starts_one_run_across_restarts() {
         world = open(dir.path()).await;
     }
     until("all runs", async || {
-        world.all_runs("report").await.len() >= causes.len()
+        world.runs_of("report").await.len() >= causes.len()
     })
     .await;
     let mut found: Vec<String> = Vec::new();
-    for run in world.all_runs("report").await {
+    for run in world.runs_of("report").await {
         let by = run.started_by.unwrap();
         assert!(
             ["after prepare", "signal go"].contains(&by.as_str()),
@@ -398,12 +380,7 @@ async fn each_cause_starts_one_run_across_restarts() {
 #[actix::test]
 async fn signals_and_artifacts_set_parameters() {
     let dir = tempfile::tempdir().unwrap();
-    let blob = ArtifactRef {
-        name: "model".to_owned(),
-        digest: format!("sha256:{}", "0".repeat(64)),
-        bytes: Bytes(1),
-        directory: false,
-    };
+    let blob = artifact_ref("model", 1);
     let model = blob.to_value();
     let outputs = BTreeMap::from([("model".to_owned(), model.clone())]);
     let cluster = Cluster::new(Duration::ZERO, move |_, _| Fate::Succeed(outputs.clone()));
@@ -429,7 +406,7 @@ async fn signals_and_artifacts_set_parameters() {
     let params = async |started_by: &str| {
         let mut found = None;
         until("the run", async || {
-            let runs = world.all_runs("serve").await;
+            let runs = world.runs_of("serve").await;
             found = runs
                 .into_iter()
                 .find(|it| it.started_by.as_deref() == Some(started_by));

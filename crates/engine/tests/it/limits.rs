@@ -10,22 +10,18 @@ use meson_core::definition::{Definition, Step, UnreachablePolicy};
 use meson_core::ids::RunId;
 use meson_core::run::FailureClass;
 use meson_core::units;
-use meson_engine::{Coverage, StreamEvent, Submitter, Watched};
-use meson_protocol::api::{DeployWorkflow, LimitView, StartRun};
+use meson_engine::{Coverage, StreamEvent, Watched};
+use meson_protocol::api::LimitView;
 
 use crate::flows::{child, for_each, parallel, sequence, task, workflow};
 use crate::scripted::{Cluster, Fate, Regions};
-use crate::world::{DEADLINE, World, until};
+use crate::world::{DEADLINE, World, launches, until};
 
 fn limited(step: Step, slots: u32) -> Step {
     Step {
         limits: BTreeMap::from([("warehouse".to_owned(), slots)]),
         ..step
     }
-}
-
-fn hanging() -> Arc<Cluster> {
-    Cluster::new(Duration::ZERO, |_, _| Fate::Hang)
 }
 
 async fn limit(world: &World) -> LimitView {
@@ -54,7 +50,7 @@ async fn attempts_never_exceed_a_limit() {
             limited(inner, 1).into(),
         ]);
         let id = format!("w-{n}");
-        runs.push(world.submit(&id, &workflow("w", flow)).await);
+        runs.push(world.submit_flow(&id, flow).await);
     }
     // The steps of the last run wait for those of the others.
     world.engine.cancel(&runs[3], "").await.unwrap();
@@ -78,9 +74,7 @@ async fn attempts_never_exceed_a_limit() {
 async fn step_waits_until_its_limit_is_created() {
     let (dir, cluster) = (tempfile::tempdir().unwrap(), Cluster::willing());
     let world = World::open(dir.path(), &cluster).await;
-    let run = world
-        .submit("w-1", &workflow("w", limited(task("load"), 1)))
-        .await;
+    let run = world.submit_flow("w-1", limited(task("load"), 1)).await;
     until("a waiting step", async || {
         !limit(&world).await.waiting.is_empty()
     })
@@ -103,12 +97,12 @@ async fn step_waits_until_its_limit_is_created() {
 
 #[actix::test]
 async fn explain_names_steps_that_hold_a_limit() {
-    let (dir, cluster) = (tempfile::tempdir().unwrap(), hanging());
+    let (dir, cluster) = (tempfile::tempdir().unwrap(), Cluster::hanging());
     let world = World::open(dir.path(), &cluster).await;
     world.engine.set_limit("warehouse", 1).await.unwrap();
     let definition = workflow("w", limited(task("load"), 1));
     let first = world.submit("w-1", &definition).await;
-    until("a launch", async || cluster.steps_launched().len() == 1).await;
+    launches(&cluster, 1).await;
     let inner = workflow("inner", task("deep"));
     let sub = workflow("w", limited(child("sub", inner), 1));
     let mut waiting = Vec::new();
@@ -167,8 +161,8 @@ async fn replacement_waits_for_the_unreachable_attempt() {
         unreachable: UnreachablePolicy::ReplaceAfter(units::Duration(50)),
         ..limited(task("load"), 1)
     };
-    let run = world.submit("w-1", &workflow("w", step)).await;
-    until("a launch", async || eu.steps_launched().len() == 1).await;
+    let run = world.submit_flow("w-1", step).await;
+    launches(&eu, 1).await;
     eu.set_session(false);
     until("a replacement", async || {
         limit(&world).await.waiting.len() == 1
@@ -192,20 +186,7 @@ async fn replacement_waits_for_the_unreachable_attempt() {
 async fn deploy(world: &World, max_runs: u32, flow: impl Into<crate::flows::Flow>) {
     let mut definition: Definition = workflow("report", flow);
     definition.automation.max_runs = Some(max_runs);
-    let request = DeployWorkflow {
-        definition,
-        bundle: None,
-        note: String::new(),
-    };
-    let deployed = world.engine.deploy(request, Submitter::default()).await;
-    deployed.unwrap();
-}
-
-async fn start(world: &World) -> RunId {
-    let started = world
-        .engine
-        .start_run("report", StartRun::default(), Submitter::default());
-    started.await.unwrap().id
+    world.deploy(&definition).await;
 }
 
 async fn state(world: &World, run: &RunId) -> String {
@@ -224,11 +205,11 @@ async fn queued_runs_start_in_the_order_of_submission() {
     });
     let mut world = World::open(dir.path(), &cluster).await;
     deploy(&world, 1, sequence([task("a").into(), task("b").into()])).await;
-    let first = start(&world).await;
-    until("a launch", async || cluster.steps_launched().len() == 1).await;
+    let first = world.start_run("report").await;
+    launches(&cluster, 1).await;
     let mut runs = Vec::new();
     for count in 1..8 {
-        runs.push(start(&world).await);
+        runs.push(world.start_run("report").await);
         until("a queued run", async || {
             limit(&world).await.waiting.len() == count
         })
@@ -257,12 +238,12 @@ async fn queued_runs_start_in_the_order_of_submission() {
 
 #[actix::test]
 async fn queued_run_is_explained_and_can_be_cancelled() {
-    let (dir, cluster) = (tempfile::tempdir().unwrap(), hanging());
+    let (dir, cluster) = (tempfile::tempdir().unwrap(), Cluster::hanging());
     let world = World::open(dir.path(), &cluster).await;
     deploy(&world, 1, task("a")).await;
-    let first = start(&world).await;
-    until("a launch", async || cluster.steps_launched().len() == 1).await;
-    let second = start(&world).await;
+    let first = world.start_run("report").await;
+    launches(&cluster, 1).await;
+    let second = world.start_run("report").await;
     assert_eq!(state(&world, &second).await, "queued");
     let detail = world.engine.run(&second).await.unwrap().run;
     assert_eq!((detail.state.as_str(), detail.started_at), ("queued", None));
@@ -298,30 +279,24 @@ async fn queued_run_is_explained_and_can_be_cancelled() {
     .await;
     assert_eq!(cluster.steps_launched().len(), 1);
     world.engine.cancel(&first, "").await.unwrap();
-    until("another launch", async || {
-        cluster.steps_launched().len() == 2
-    })
-    .await;
+    launches(&cluster, 2).await;
     assert_eq!(cluster.tasks().most_alive, 1);
     // Runs of a workflow file do not count.
     let mut file = workflow("report", task("a"));
     file.automation.max_runs = Some(1);
     world.submit("report-1", &file).await;
-    until("a third launch", async || {
-        cluster.steps_launched().len() == 3
-    })
-    .await;
+    launches(&cluster, 3).await;
     world.close().await;
 }
 
 #[actix::test]
 async fn event_stream_reports_when_a_queued_run_starts() {
-    let (dir, cluster) = (tempfile::tempdir().unwrap(), hanging());
+    let (dir, cluster) = (tempfile::tempdir().unwrap(), Cluster::hanging());
     let world = World::open(dir.path(), &cluster).await;
     deploy(&world, 1, task("a")).await;
-    let first = start(&world).await;
-    until("a launch", async || cluster.steps_launched().len() == 1).await;
-    let second = start(&world).await;
+    let first = world.start_run("report").await;
+    launches(&cluster, 1).await;
+    let second = world.start_run("report").await;
     let watched = Watched {
         runs: BTreeSet::from([second.clone()]),
         ..Watched::default()

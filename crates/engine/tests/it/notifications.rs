@@ -15,13 +15,12 @@ use meson_core::run::FailureClass;
 use meson_core::units::{self, Timestamp};
 use meson_engine::clock::TokioClock;
 use meson_engine::{Coverage, Notifier, RunFilter, Submitter};
-use meson_protocol::api::{DeployWorkflow, StartRun};
 use meson_protocol::notification::Notification;
 
 use crate::flows::{task, workflow};
 use crate::retention::keys;
 use crate::scripted::{Cluster, Fate};
-use crate::world::{World, until};
+use crate::world::{World, deployment, until};
 
 /// The target `team`.
 #[derive(Default)]
@@ -102,23 +101,6 @@ fn report(deadline: Option<units::Duration>) -> Definition {
     definition
 }
 
-async fn deploy(world: &World, definition: Definition) {
-    let request = DeployWorkflow {
-        definition,
-        bundle: None,
-        note: String::new(),
-    };
-    let deployed = world.engine.deploy(request, Submitter::default()).await;
-    deployed.unwrap();
-}
-
-async fn start(world: &World) -> RunId {
-    let started = world
-        .engine
-        .start_run("report", StartRun::default(), Submitter::default());
-    started.await.unwrap().id
-}
-
 /// Waits until there is nothing left to announce or to send.
 async fn all_is_sent(world: &World) {
     until("no entries of notifications", async || {
@@ -135,8 +117,8 @@ async fn each_event_is_sent_once_also_after_a_restart() {
     let (team, (works, cluster)) = (Arc::new(Team::default()), broken());
     team.refuses.store(true, Ordering::SeqCst);
     let world = open(dir.path(), &cluster, &team, 0).await;
-    deploy(&world, report(None)).await;
-    let failed = start(&world).await;
+    world.deploy(&report(None)).await;
+    let failed = world.start_run("report").await;
     assert_eq!(world.ended(&failed).await.state, "failed");
     until("a refused notification", async || {
         !world
@@ -164,13 +146,14 @@ async fn each_event_is_sent_once_also_after_a_restart() {
     works.store(true, Ordering::SeqCst);
     // Only the first success after the failure is an event.
     for _ in 0..2 {
-        let run = start(&world).await;
+        let run = world.start_run("report").await;
         assert_eq!(world.ended(&run).await.state, "succeeded");
         all_is_sent(&world).await;
     }
     world.close().await;
     let world = open(dir.path(), &cluster, &team, 2).await;
-    assert_eq!(world.ended(&start(&world).await).await.state, "succeeded");
+    let run = world.start_run("report").await;
+    assert_eq!(world.ended(&run).await.state, "succeeded");
     all_is_sent(&world).await;
     assert_eq!(team.events(), ["run.failed", "run.recovered"]);
     world.close().await;
@@ -181,8 +164,8 @@ async fn retry_of_a_failed_run_reports_its_recovery() {
     let dir = tempfile::tempdir().unwrap();
     let (team, (works, cluster)) = (Arc::new(Team::default()), broken());
     let world = open(dir.path(), &cluster, &team, 0).await;
-    deploy(&world, report(None)).await;
-    let run = start(&world).await;
+    world.deploy(&report(None)).await;
+    let run = world.start_run("report").await;
     assert_eq!(world.ended(&run).await.state, "failed");
     all_is_sent(&world).await;
     world.engine.retry(&run, None).await.unwrap();
@@ -200,10 +183,10 @@ async fn retry_of_a_failed_run_reports_its_recovery() {
 async fn late_run_is_reported_once_while_it_runs() {
     let dir = tempfile::tempdir().unwrap();
     let team = Arc::new(Team::default());
-    let cluster = Cluster::new(Duration::ZERO, |_, _| Fate::Hang);
+    let cluster = Cluster::hanging();
     let world = open(dir.path(), &cluster, &team, 0).await;
-    deploy(&world, report(Some(units::Duration(50)))).await;
-    let run = start(&world).await;
+    world.deploy(&report(Some(units::Duration(50)))).await;
+    let run = world.start_run("report").await;
     team.receives(&["run.late"]).await;
     let filter = RunFilter {
         condition: Some("late && state == 'running'".to_owned()),
@@ -222,8 +205,10 @@ async fn late_run_is_reported_once_while_it_runs() {
     assert_eq!(team.events(), ["run.late"]);
 
     // The next leader finds a deadline that has passed during an outage.
-    deploy(&world, report(Some(units::Duration::from_secs(1_800)))).await;
-    start(&world).await;
+    world
+        .deploy(&report(Some(units::Duration::from_secs(1_800))))
+        .await;
+    world.start_run("report").await;
     world.close().await;
     let world = open(dir.path(), &cluster, &team, 2).await;
     team.receives(&["run.late", "run.late"]).await;
@@ -239,17 +224,13 @@ async fn only_registered_workflows_and_known_targets_notify() {
     assert_eq!(world.ended(&of_a_file).await.state, "failed");
     let mut misspelled = report(None);
     misspelled.automation.notify = [("taem".to_owned(), NotifyOn::ALL.into())].into();
-    let request = DeployWorkflow {
-        definition: misspelled,
-        bundle: None,
-        note: String::new(),
-    };
+    let request = deployment(&misspelled);
     let refused = world.engine.deploy(request, Submitter::default()).await;
     let refused = refused.unwrap_err();
     assert_eq!(refused.remedy(), "did you mean \"team\"?", "{refused}");
 
-    deploy(&world, report(None)).await;
-    let run = start(&world).await;
+    world.deploy(&report(None)).await;
+    let run = world.start_run("report").await;
     assert_eq!(world.ended(&run).await.state, "failed");
     all_is_sent(&world).await;
     let received = team.received.lock().unwrap().clone();

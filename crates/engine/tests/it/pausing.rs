@@ -8,7 +8,7 @@ use std::time::Duration;
 use meson_core::definition::Definition;
 use meson_core::ids::RunId;
 use meson_core::run::FailureClass;
-use meson_engine::{Coverage, ErrorKind};
+use meson_engine::ErrorKind;
 use meson_protocol::api::SubmitRun;
 
 use crate::flows::{child, sequence, task, workflow};
@@ -95,13 +95,8 @@ async fn queued_attempts_are_not_launched_during_a_pause() {
     );
     let world = World::open(dir.path(), &cluster).await;
     let inner = child("sub", workflow("inner", task("a")));
-    let parent = world.submit("w-1", &workflow("w", inner)).await;
-    let children = async || {
-        let runs = world
-            .engine
-            .runs(None, 10, Some("inner"), None, Coverage::Whole);
-        runs.await.unwrap().items
-    };
+    let parent = world.submit_flow("w-1", inner).await;
+    let children = async || world.runs_of("inner").await;
     until("a child run", async || !children().await.is_empty()).await;
     let run = children().await[0].id.clone();
     let is_queued = async || {
@@ -135,7 +130,7 @@ async fn failed_run_continues_after_a_skipped_step() {
     let mut b = task("b");
     b.retries = 0;
     let flow = sequence([task("a").into(), b.into(), task("c").into()]);
-    let run = world.submit("w-1", &workflow("w", flow)).await;
+    let run = world.submit_flow("w-1", flow).await;
     assert_eq!(world.ended(&run).await.state, "failed");
     let engine = &world.engine;
     let unknown = engine.skip(&run, "bb", None, "ada").await.unwrap_err();

@@ -3,15 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use meson_core::expression::ArtifactRef;
 use meson_core::run::FailureClass;
-use meson_core::units::Bytes;
 use meson_engine::Coverage;
 use meson_protocol::task::TaskPayload;
 use serde_json::{Value, json};
 
 use crate::flows::{
-    child, for_each, for_each_of, noop, parallel, producer, sequence, task, workflow,
+    artifact_ref, child, for_each, for_each_of, noop, parallel, producer, sequence, task, workflow,
 };
 use crate::scripted::{Cluster, Fate};
 use crate::world::{World, request, until};
@@ -98,7 +96,7 @@ async fn step_without_retries_left_fails_the_run() {
     let mut hopeless = task("hopeless");
     hopeless.retries = 0;
     let flow = sequence([task("flaky").into(), hopeless.into(), task("never").into()]);
-    let run = world.submit("w-1", &workflow("w", flow)).await;
+    let run = world.submit_flow("w-1", flow).await;
     assert_eq!(world.ended(&run).await.state, "failed");
     assert_eq!(cluster.steps_launched(), ["flaky", "flaky", "hopeless"]);
     cluster.assert_launched_once_each();
@@ -112,11 +110,7 @@ async fn many_runs_succeed_in_parallel_and_are_listed() {
     let flow = || sequence((0..5).map(|n| noop(&format!("s{n}")).into()));
     let mut runs = Vec::new();
     for n in 0..40 {
-        runs.push(
-            world
-                .submit(&format!("w-{n}"), &workflow("w", flow()))
-                .await,
-        );
+        runs.push(world.submit_flow(&format!("w-{n}"), flow()).await);
     }
     for run in &runs {
         assert_eq!(world.ended(run).await.state, "succeeded");
@@ -170,12 +164,7 @@ async fn loop_with_a_thousand_iterations_succeeds() {
 #[actix::test]
 async fn step_is_skipped_if_its_artifact_exists() {
     let dir = tempfile::tempdir().unwrap();
-    let blob = ArtifactRef {
-        name: "model".to_owned(),
-        digest: format!("sha256:{}", "0".repeat(64)),
-        bytes: Bytes(3),
-        directory: false,
-    };
+    let blob = artifact_ref("model", 3);
     let left = blob.clone();
     let cluster = Cluster::new(Duration::ZERO, move |_, payload| {
         let names = payload
@@ -244,12 +233,8 @@ async fn step_can_run_another_workflow() {
     let run = world.submit("outer-1", &workflow("outer", flow)).await;
     assert_eq!(world.ended(&run).await.state, "succeeded");
     assert_eq!(cluster.steps_launched(), ["a", "after"]);
-    let inner = world
-        .engine
-        .runs(None, 10, Some("inner"), None, Coverage::Whole)
-        .await
-        .unwrap();
-    assert_eq!(inner.items.len(), 1);
+    let inner = world.runs_of("inner").await;
+    assert_eq!(inner.len(), 1);
     world.close().await;
 }
 
@@ -278,13 +263,9 @@ async fn history_lists_the_events_in_order() {
     let dir = tempfile::tempdir().unwrap();
     let cluster = Cluster::new(Duration::ZERO, |_, _| Fate::Succeed(BTreeMap::new()));
     let world = World::open(dir.path(), &cluster).await;
-    let run = world.submit("w-1", &workflow("w", task("a"))).await;
+    let run = world.submit_flow("w-1", task("a")).await;
     world.ended(&run).await;
-    let events = world
-        .engine
-        .events(&run, 0, 1_000, Duration::ZERO)
-        .await
-        .unwrap();
+    let events = world.history(&run).await;
     let numbers: Vec<u64> = events.iter().map(|event| event.seq).collect();
     assert_eq!(numbers, (1..=events.len() as u64).collect::<Vec<_>>());
     let kinds: Vec<&str> = events.iter().map(|event| event.kind.as_str()).collect();
@@ -311,7 +292,7 @@ async fn history_lists_the_events_in_order() {
 #[actix::test]
 async fn request_and_placement_share_one_commit() {
     let dir = tempfile::tempdir().unwrap();
-    let cluster = Cluster::new(Duration::ZERO, |_, _| Fate::Hang);
+    let cluster = Cluster::hanging();
     let world = World::open(dir.path(), &cluster).await;
     let definition = workflow("one", task("only"));
     let run = world.submit("one-1", &definition).await;

@@ -10,7 +10,7 @@ use meson_core::ids::RunId;
 use meson_core::units;
 use meson_protocol::api::EventView;
 
-use crate::flows::{sequence, task, workflow};
+use crate::flows::{sequence, task};
 use crate::scripted::{Cluster, Fate, Regions};
 use crate::world::{World, until};
 
@@ -47,10 +47,6 @@ impl Two {
     }
 }
 
-fn hanging() -> Arc<Cluster> {
-    Cluster::new(Duration::ZERO, |_, _| Fate::Hang)
-}
-
 /// A cluster where each task runs for 300 ms.
 fn slow() -> Arc<Cluster> {
     Cluster::new(Duration::from_millis(300), |_, _| {
@@ -66,22 +62,16 @@ fn anywhere(name: &str, regions: &[&str]) -> Step {
     }
 }
 
-async fn history(world: &World, run: &RunId) -> Vec<EventView> {
-    world
-        .engine
-        .events(run, 0, 1_000, Duration::ZERO)
-        .await
-        .unwrap()
-}
-
 fn of_kind<'a>(events: &'a [EventView], kind: &str) -> Vec<&'a EventView> {
     events.iter().filter(|event| event.kind == kind).collect()
 }
 
-async fn state_of(world: &World, run: &RunId) -> String {
-    world.engine.run(run).await.unwrap().run.steps[0]
-        .state
-        .clone()
+/// Waits until the first step is in this state.
+async fn step_is(world: &World, run: &RunId, state: &str) {
+    until(&format!("a step that is {state}"), async || {
+        world.engine.run(run).await.unwrap().run.steps[0].state == state
+    })
+    .await;
 }
 
 #[actix::test]
@@ -95,7 +85,7 @@ async fn step_uses_its_first_region_if_it_is_reachable() {
         anywhere("c", &["us"]).into(),
         task("d").into(),
     ]);
-    let run = world.submit("w-1", &workflow("w", flow)).await;
+    let run = world.submit_flow("w-1", flow).await;
     assert_eq!(world.ended(&run).await.state, "succeeded");
     assert_eq!(two.eu.steps_launched(), ["a", "d"]);
     assert_eq!(two.us.steps_launched(), ["b", "c"]);
@@ -112,11 +102,11 @@ async fn waiting_step_moves_to_the_next_region() {
         anywhere("a", &["eu", "us"]).into(),
         anywhere("b", &["eu", "us"]).into(),
     ]);
-    let run = world.submit("w-1", &workflow("w", flow)).await;
+    let run = world.submit_flow("w-1", flow).await;
     assert_eq!(world.ended(&run).await.state, "succeeded");
     assert_eq!(two.us.steps_launched(), ["a", "b"]);
     assert!(two.eu.steps_launched().is_empty());
-    let events = history(&world, &run).await;
+    let events = world.history(&run).await;
     let spilled = of_kind(&events, "attempt_spilled");
     assert_eq!(spilled.len(), 2, "{events:#?}");
     assert!(
@@ -134,9 +124,7 @@ async fn waiting_step_moves_to_the_next_region() {
 
     // The region returns, and new attempts use it again.
     two.eu.set_session(true);
-    let run = world
-        .submit("w-2", &workflow("w", anywhere("c", &["eu", "us"])))
-        .await;
+    let run = world.submit_flow("w-2", anywhere("c", &["eu", "us"])).await;
     assert_eq!(world.ended(&run).await.state, "succeeded");
     assert_eq!(two.eu.steps_launched(), ["c"]);
     two.assert_launched_once_each();
@@ -149,13 +137,8 @@ async fn step_with_one_region_waits_for_its_pool() {
     let two = Two::willing();
     two.eu.set_session(false);
     let world = two.open(dir.path(), FAILOVER).await;
-    let run = world
-        .submit("w-1", &workflow("w", anywhere("a", &["eu"])))
-        .await;
-    until("a requested step", async || {
-        state_of(&world, &run).await == "requested"
-    })
-    .await;
+    let run = world.submit_flow("w-1", anywhere("a", &["eu"])).await;
+    step_is(&world, &run, "requested").await;
     let explained = world.engine.explain(&run, "a", None).await.unwrap();
     assert!(
         explained
@@ -177,9 +160,7 @@ async fn explanation_names_the_next_region_and_the_time() {
     let two = Two::willing();
     two.eu.set_session(false);
     let world = two.open(dir.path(), Duration::from_secs(3_600)).await;
-    let run = world
-        .submit("w-1", &workflow("w", anywhere("a", &["eu", "us"])))
-        .await;
+    let run = world.submit_flow("w-1", anywhere("a", &["eu", "us"])).await;
     until("the other region in the explanation", async || {
         let explained = world.engine.explain(&run, "a", None).await.unwrap();
         explained.summary.contains("moves to region us in 3")
@@ -194,17 +175,12 @@ async fn explanation_names_the_next_region_and_the_time() {
 async fn attempt_in_an_unreachable_pool_is_replaced() {
     let dir = tempfile::tempdir().unwrap();
     let two = Two {
-        eu: hanging(),
+        eu: Cluster::hanging(),
         us: slow(),
     };
     let world = two.open(dir.path(), FAILOVER).await;
-    let run = world
-        .submit("w-1", &workflow("w", anywhere("a", &["eu", "us"])))
-        .await;
-    until("a running attempt in eu", async || {
-        state_of(&world, &run).await == "running"
-    })
-    .await;
+    let run = world.submit_flow("w-1", anywhere("a", &["eu", "us"])).await;
+    step_is(&world, &run, "running").await;
     two.eu.set_session(false);
     until("a new attempt in us", async || {
         !two.us.steps_launched().is_empty()
@@ -213,7 +189,7 @@ async fn attempt_in_an_unreachable_pool_is_replaced() {
     // The old attempt is found while the new one is running, and is killed.
     two.eu.set_session(true);
     assert_eq!(world.ended(&run).await.state, "succeeded");
-    let events = history(&world, &run).await;
+    let events = world.history(&run).await;
     for kind in ["attempt_unreachable", "attempt_failed", "attempt_spilled"] {
         assert_eq!(of_kind(&events, kind).len(), 1, "{kind}: {events:#?}");
     }
@@ -237,7 +213,7 @@ async fn attempt_in_an_unreachable_pool_is_replaced() {
 async fn attempt_continues_if_its_pool_returns_in_time() {
     let dir = tempfile::tempdir().unwrap();
     let two = Two {
-        eu: hanging(),
+        eu: Cluster::hanging(),
         us: Cluster::willing(),
     };
     let world = two.open(dir.path(), FAILOVER).await;
@@ -245,16 +221,10 @@ async fn attempt_continues_if_its_pool_returns_in_time() {
         unreachable: UnreachablePolicy::Wait,
         ..anywhere("a", &["eu", "us"])
     };
-    let run = world.submit("w-1", &workflow("w", patient)).await;
-    until("a running attempt in eu", async || {
-        state_of(&world, &run).await == "running"
-    })
-    .await;
+    let run = world.submit_flow("w-1", patient).await;
+    step_is(&world, &run, "running").await;
     two.eu.set_session(false);
-    until("an unreachable attempt", async || {
-        state_of(&world, &run).await == "unreachable"
-    })
-    .await;
+    step_is(&world, &run, "unreachable").await;
     let explained = world.engine.explain(&run, "a", None).await.unwrap();
     assert!(
         explained.summary.contains("unreachable"),
@@ -262,10 +232,7 @@ async fn attempt_continues_if_its_pool_returns_in_time() {
         explained.summary
     );
     two.eu.set_session(true);
-    until("a running attempt", async || {
-        state_of(&world, &run).await == "running"
-    })
-    .await;
+    step_is(&world, &run, "running").await;
     assert!(two.us.steps_launched().is_empty());
     world.engine.cancel(&run, "not needed").await.unwrap();
     assert_eq!(world.ended(&run).await.state, "cancelled");
@@ -277,24 +244,16 @@ async fn attempt_continues_if_its_pool_returns_in_time() {
 async fn cancelled_attempt_does_not_wait_for_its_pool() {
     let dir = tempfile::tempdir().unwrap();
     let two = Two {
-        eu: hanging(),
+        eu: Cluster::hanging(),
         us: Cluster::willing(),
     };
     let world = two.open(dir.path(), FAILOVER).await;
-    let run = world
-        .submit("w-1", &workflow("w", anywhere("a", &["eu"])))
-        .await;
-    until("a running attempt in eu", async || {
-        state_of(&world, &run).await == "running"
-    })
-    .await;
+    let run = world.submit_flow("w-1", anywhere("a", &["eu"])).await;
+    step_is(&world, &run, "running").await;
     two.eu.set_session(false);
     world.engine.cancel(&run, "not needed").await.unwrap();
     // From now on the run's own time limit applies.
-    until("an unreachable attempt", async || {
-        state_of(&world, &run).await == "unreachable"
-    })
-    .await;
+    step_is(&world, &run, "unreachable").await;
     world.close().await;
 }
 
@@ -307,9 +266,7 @@ async fn new_leader_adopts_the_attempt_in_its_pool() {
     };
     two.eu.set_session(false);
     let world = two.open(dir.path(), FAILOVER).await;
-    let run = world
-        .submit("w-1", &workflow("w", anywhere("a", &["eu", "us"])))
-        .await;
+    let run = world.submit_flow("w-1", anywhere("a", &["eu", "us"])).await;
     until("a launch in us", async || {
         !two.us.steps_launched().is_empty()
     })
@@ -335,11 +292,9 @@ async fn moved_attempt_still_waits_there_under_a_new_leader() {
     };
     two.eu.set_session(false);
     let world = two.open(dir.path(), FAILOVER).await;
-    let run = world
-        .submit("w-1", &workflow("w", anywhere("a", &["eu", "us"])))
-        .await;
+    let run = world.submit_flow("w-1", anywhere("a", &["eu", "us"])).await;
     until("a moved attempt", async || {
-        !of_kind(&history(&world, &run).await, "attempt_spilled").is_empty()
+        !of_kind(&world.history(&run).await, "attempt_spilled").is_empty()
     })
     .await;
     world.close().await;

@@ -7,12 +7,12 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use meson_core::definition::Definition;
 use meson_core::schedule::{Overlap, Schedule, Times};
 use meson_core::units::{self, Timestamp};
-use meson_engine::{Coverage, Submitter};
-use meson_protocol::api::{DeployWorkflow, RunSummary, StartBackfill, StartRun};
+use meson_engine::Submitter;
+use meson_protocol::api::{StartBackfill, StartRun};
 
 use crate::flows::{noop, task, workflow};
-use crate::scripted::{Cluster, Fate};
-use crate::world::{World, until};
+use crate::scripted::Cluster;
+use crate::world::{World, deployment, until};
 
 #[expect(
     clippy::disallowed_methods,
@@ -28,16 +28,8 @@ fn now() -> Timestamp {
 
 /// Opens a coordinator with the clock of the machine, which goes on during a restart.
 async fn open(dir: &std::path::Path) -> World {
-    let cluster = Cluster::new(Duration::ZERO, |_, _| Fate::Hang);
+    let cluster = Cluster::hanging();
     World::open_with(dir, &cluster, 2, |options| options.clock = Arc::new(now)).await
-}
-
-fn request(definition: &Definition) -> DeployWorkflow {
-    DeployWorkflow {
-        definition: definition.clone(),
-        bundle: None,
-        note: String::new(),
-    }
 }
 
 fn scheduled(definition: Definition, overlap: Overlap, period: &str) -> Definition {
@@ -49,23 +41,6 @@ fn scheduled(definition: Definition, overlap: Overlap, period: &str) -> Definiti
         jitter: None,
     });
     definition
-}
-
-impl World {
-    async fn deploy(&self, definition: &Definition) -> (u32, bool) {
-        let deployed = self
-            .engine
-            .deploy(request(definition), Submitter::default());
-        let deployed = deployed.await.unwrap();
-        (deployed.version, deployed.is_new)
-    }
-
-    async fn runs_of(&self, workflow: &str) -> Vec<RunSummary> {
-        let page = self
-            .engine
-            .runs(None, 1_000, Some(workflow), None, Coverage::Whole);
-        page.await.unwrap().items
-    }
 }
 
 #[actix::test]
@@ -157,7 +132,7 @@ async fn schedule_begins_although_the_client_left() {
         let definition = scheduled(workflow(name, noop("a")), Overlap::Skip, "1s");
         let deploy = world
             .engine
-            .deploy(request(&definition), Submitter::default());
+            .deploy(deployment(&definition), Submitter::default());
         // The client leaves at different moments of the deployment, and tries again.
         let _ = tokio::time::timeout(Duration::from_micros(250 * n), deploy).await;
         world.deploy(&definition).await;
@@ -178,7 +153,9 @@ async fn deployment_refuses_a_large_definition() {
     let world = World::open_with(dir.path(), &cluster, 1, small).await;
     let mut large = workflow("w", noop("a"));
     large.doc = "x".repeat(1_000);
-    let deploy = world.engine.deploy(request(&large), Submitter::default());
+    let deploy = world
+        .engine
+        .deploy(deployment(&large), Submitter::default());
     assert_eq!(deploy.await.unwrap_err().code(), "too_large");
     world.close().await;
 }
@@ -268,7 +245,7 @@ async fn schedule_needs_defaults_and_valid_times() {
     }
     let refused = world
         .engine
-        .deploy(request(&definition), Submitter::default());
+        .deploy(deployment(&definition), Submitter::default());
     let error = refused.await.unwrap_err();
     assert_eq!(error.code(), "workflow_rejected");
     world.close().await;

@@ -30,11 +30,7 @@ async fn runs_survive_restarts_without_a_second_launch() {
     let mut world = World::open(dir.path(), &cluster).await;
     let mut runs = Vec::new();
     for n in 0..3 {
-        runs.push(
-            world
-                .submit(&format!("w-{n}"), &workflow("w", flow()))
-                .await,
-        );
+        runs.push(world.submit_flow(&format!("w-{n}"), flow()).await);
     }
     // Restarts the coordinator at different stages of the runs.
     for pause in [0, 1, 2, 3, 5, 8, 13, 21, 4, 7, 11] {
@@ -84,7 +80,7 @@ async fn ended_runs_do_not_change_after_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     let cluster = Cluster::willing();
     let world = World::open(dir.path(), &cluster).await;
-    let run = world.submit("w-1", &workflow("w", task("a"))).await;
+    let run = world.submit_flow("w-1", task("a")).await;
     world.ended(&run).await;
     let before = serde_json::to_value(world.engine.run(&run).await.unwrap()).unwrap();
     world.close().await;
@@ -101,7 +97,7 @@ async fn failed_start_of_a_broker_is_repeated() {
     let factory = Failing(3.into(), Factory(Arc::clone(&cluster)));
     let brokers = |options: &mut EngineOptions| options.brokers = Some(Arc::new(factory));
     let world = World::open_with(dir.path(), &cluster, 2, brokers).await;
-    let run = world.submit("w-1", &workflow("w", task("a"))).await;
+    let run = world.submit_flow("w-1", task("a")).await;
     assert_eq!(world.ended(&run).await.state, "succeeded");
     world.close().await;
 }

@@ -100,7 +100,7 @@ async fn run_is_deleted_after_its_retention_time() {
 #[actix::test]
 async fn only_ended_runs_can_be_deleted() {
     let dir = tempfile::tempdir().unwrap();
-    let cluster = Cluster::new(Duration::ZERO, |_, _| Fate::Hang);
+    let cluster = Cluster::hanging();
     let world = World::open(dir.path(), &cluster).await;
     let inner = workflow("inner", task("a"));
     let flow = sequence([child("sub", inner).into()]);

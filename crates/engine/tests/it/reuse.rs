@@ -6,25 +6,20 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use meson_core::definition::{Cache, Definition, Param, ParamType, Step};
-use meson_core::expression::{ArtifactRef, Template};
-use meson_core::units::{Bytes, Timestamp};
+use meson_core::expression::Template;
+use meson_core::units::Timestamp;
 use meson_core::version::ClusterVersion;
 use meson_protocol::api::SubmitRun;
 use serde_json::json;
 
-use crate::flows::{for_each_of, producer, sequence, task, workflow};
+use crate::flows::{artifact_ref, for_each_of, producer, sequence, task, workflow};
 use crate::retention::keys;
 use crate::scripted::{Cluster, Fate};
 use crate::world::{World, request, until};
 
 /// Each launched task writes its run as its output, and the same artifact.
 fn cluster() -> Arc<Cluster> {
-    let blob = ArtifactRef {
-        name: "model".to_owned(),
-        digest: format!("sha256:{}", "0".repeat(64)),
-        bytes: Bytes(3),
-        directory: false,
-    };
+    let blob = artifact_ref("model", 3);
     Cluster::new(Duration::ZERO, move |task, payload| {
         let mut outputs = BTreeMap::from([("run".to_owned(), json!(task.run))]);
         for artifact in &payload.spec.produces {

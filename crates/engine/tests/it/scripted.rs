@@ -100,6 +100,11 @@ impl Cluster {
         Self::new(Duration::ZERO, |_, _| Fate::Succeed(BTreeMap::new()))
     }
 
+    /// A cluster where no task ends by itself.
+    pub(crate) fn hanging() -> Arc<Self> {
+        Self::new(Duration::ZERO, |_, _| Fate::Hang)
+    }
+
     pub(crate) fn tasks(&self) -> MutexGuard<'_, Tasks> {
         self.tasks.lock().unwrap()
     }

@@ -10,7 +10,7 @@ use meson_protocol::token::Secret;
 
 use crate::flows::{child, task, workflow};
 use crate::scripted::{Cluster, Fate};
-use crate::world::{World, request, until};
+use crate::world::{World, launches, request};
 
 const VALUE: &str = "hunter2-is-secret";
 /// The token of the user who sets the secrets.
@@ -143,7 +143,7 @@ async fn only_the_active_attempt_gets_the_current_value() {
     set(engine, "db", VALUE, "ml").await.unwrap();
     set(engine, "other", VALUE, "ml").await.unwrap();
     let run = world.submit("w-1", &using("db", "ml")).await;
-    until("a launch", async || cluster.steps_launched().len() == 1).await;
+    launches(&cluster, 1).await;
     let first = cluster.tasks().order[0].clone();
     let value = password(engine, &first).await.unwrap();
     assert_eq!(value.as_deref(), Some(VALUE));

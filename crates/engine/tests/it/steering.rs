@@ -14,16 +14,12 @@ use meson_engine::machine::digest_of;
 
 use crate::flows::{child, for_each, noop, sequence, task, workflow};
 use crate::scripted::{Cluster, Fate};
-use crate::world::{DEADLINE, World, request, until};
-
-fn hanging() -> Arc<Cluster> {
-    Cluster::new(Duration::ZERO, |_, _| Fate::Hang)
-}
+use crate::world::{DEADLINE, World, launches, request, until};
 
 #[actix::test]
 async fn repeated_submission_creates_one_run() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::open(dir.path(), &hanging()).await;
+    let world = World::open(dir.path(), &Cluster::hanging()).await;
     let definition = workflow("w", task("a"));
     let first = world
         .engine
@@ -65,7 +61,7 @@ async fn repeated_submission_creates_one_run() {
 #[actix::test]
 async fn invalid_requests_get_specific_errors() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::open(dir.path(), &hanging()).await;
+    let world = World::open(dir.path(), &Cluster::hanging()).await;
     let engine = &world.engine;
     let unknown = "unknown-1".parse().unwrap();
     assert_eq!(
@@ -109,7 +105,7 @@ async fn invalid_requests_get_specific_errors() {
         "a rejected run was stored"
     );
 
-    let run = world.submit("w-1", &workflow("w", task("train_all"))).await;
+    let run = world.submit_flow("w-1", task("train_all")).await;
     let error = engine.explain(&run, "train_al", None).await.unwrap_err();
     assert_eq!(
         (error.code(), error.remedy().as_str()),
@@ -153,7 +149,7 @@ async fn last_node_is_not_removed_and_continues() {
     let refused = world.engine.remove(node).await.unwrap_err();
     assert!(refused.to_string().contains("last voter"), "{refused}");
     assert_eq!(world.engine.cluster().nodes[0].state, "up");
-    let run = world.submit("w-1", &workflow("w", task("a"))).await;
+    let run = world.submit_flow("w-1", task("a")).await;
     assert_eq!(world.ended(&run).await.state, "succeeded");
     world.close().await;
 }
@@ -161,18 +157,15 @@ async fn last_node_is_not_removed_and_continues() {
 #[actix::test]
 async fn cancelled_run_kills_its_tasks_and_starts_no_others() {
     let dir = tempfile::tempdir().unwrap();
-    let cluster = hanging();
+    let cluster = Cluster::hanging();
     let world = World::open(dir.path(), &cluster).await;
     let inner = child("sub", workflow("inner", task("deep")));
     let flow = sequence([
         crate::flows::parallel([for_each(3, None, task("a")), inner.into()]),
         task("never").into(),
     ]);
-    let run = world.submit("w-1", &workflow("w", flow)).await;
-    until("four launches", async || {
-        cluster.steps_launched().len() == 4
-    })
-    .await;
+    let run = world.submit_flow("w-1", flow).await;
+    launches(&cluster, 4).await;
     world.engine.cancel(&run, "not needed").await.unwrap();
     assert_eq!(world.ended(&run).await.state, "cancelled");
     world.engine.cancel(&run, "again").await.unwrap();
@@ -181,12 +174,8 @@ async fn cancelled_run_kills_its_tasks_and_starts_no_others() {
     })
     .await;
     assert_eq!(cluster.steps_launched().len(), 4);
-    let inner = world
-        .engine
-        .runs(None, 10, Some("inner"), None, Coverage::Whole)
-        .await
-        .unwrap();
-    assert_eq!(world.ended(&inner.items[0].id).await.state, "cancelled");
+    let inner = world.runs_of("inner").await;
+    assert_eq!(world.ended(&inner[0].id).await.state, "cancelled");
     until("no actors", async || {
         let text = world.engine.metrics_text();
         text.contains("meson_active_steps 0") && text.contains("meson_active_runs 0")
@@ -198,20 +187,12 @@ async fn cancelled_run_kills_its_tasks_and_starts_no_others() {
 #[actix::test]
 async fn cancelled_child_run_fails_its_step() {
     let dir = tempfile::tempdir().unwrap();
-    let cluster = hanging();
+    let cluster = Cluster::hanging();
     let world = World::open(dir.path(), &cluster).await;
     let sub = child("sub", workflow("inner", task("deep")));
-    let run = world.submit("w-1", &workflow("w", sub)).await;
-    until("a running step", async || {
-        cluster.steps_launched().len() == 1
-    })
-    .await;
-    let inner = async || {
-        let runs = world
-            .engine
-            .runs(None, 10, Some("inner"), None, Coverage::Whole);
-        runs.await.unwrap().items
-    };
+    let run = world.submit_flow("w-1", sub).await;
+    launches(&cluster, 1).await;
+    let inner = async || world.runs_of("inner").await;
     let child = inner().await[0].id.clone();
     world.engine.cancel(&child, "wrong month").await.unwrap();
     assert_eq!(world.ended(&run).await.state, "failed");
@@ -241,10 +222,7 @@ async fn run_with_more_attempts_than_actors_ends() {
     assert_eq!(world.ended(&run).await.state, "succeeded");
     broken.store(true, Ordering::Relaxed);
     let run = world.submit("w-2", &definition).await;
-    until("two more launches", async || {
-        cluster.steps_launched().len() == 11
-    })
-    .await;
+    launches(&cluster, 11).await;
     world.engine.cancel(&run, "").await.unwrap();
     assert_eq!(world.ended(&run).await.state, "cancelled");
     assert_eq!(cluster.steps_launched().len(), 11);
@@ -267,7 +245,7 @@ async fn retry_repeats_only_the_failed_steps() {
     let mut b = task("b");
     b.retries = 0;
     let flow = sequence([task("a").into(), b.into(), noop("c").into()]);
-    let run = world.submit("w-1", &workflow("w", flow)).await;
+    let run = world.submit_flow("w-1", flow).await;
     assert_eq!(world.ended(&run).await.state, "failed");
     broken.store(false, Ordering::SeqCst);
     world.engine.retry(&run, None).await.unwrap();
@@ -292,8 +270,8 @@ async fn explain_names_the_reason_of_waiting_steps() {
         sequence([task("big").into(), task("after").into()]),
         for_each(5, Some(2), task("many")),
     ]);
-    let run = world.submit("w-1", &workflow("w", flow)).await;
-    until("two launches", async || cluster.steps_launched().len() == 2).await;
+    let run = world.submit_flow("w-1", flow).await;
+    launches(&cluster, 2).await;
     until("a requested step", async || {
         world.engine.explain(&run, "big", None).await.unwrap().state == "requested"
     })
@@ -325,7 +303,7 @@ async fn explain_names_the_reason_of_waiting_steps() {
 #[actix::test]
 async fn bundle_is_stored_in_pieces_and_read_completely() {
     let dir = tempfile::tempdir().unwrap();
-    let cluster = hanging();
+    let cluster = Cluster::hanging();
     let world = World::open(dir.path(), &cluster).await;
     let bytes: Bytes = (0..1_500_000u32)
         .map(|n| (n % 251) as u8)
@@ -373,7 +351,7 @@ async fn ended_attempt_may_append_to_its_log_for_two_hours() {
     let clock = Arc::clone(&minutes);
     let now = move || meson_core::units::Timestamp(clock.load(Ordering::SeqCst) * 60_000);
     let world = World::open_with(dir.path(), &cluster, 2, |it| it.clock = Arc::new(now)).await;
-    let run = world.submit("w-1", &workflow("w", task("a"))).await;
+    let run = world.submit_flow("w-1", task("a")).await;
     world.ended(&run).await;
     let (engine, task) = (&world.engine, "w-1.a.1".parse().unwrap());
     for (minute, may_append) in [(100, true), (122, false)] {
@@ -395,7 +373,7 @@ async fn task_token_is_valid_for_its_attempt_only() {
         Fate::Hang
     });
     let world = World::open(dir.path(), &cluster).await;
-    world.submit("w-1", &workflow("w", task("a"))).await;
+    world.submit_flow("w-1", task("a")).await;
     until("a launch", async || seen.lock().unwrap().is_some()).await;
     let (task, token) = seen.lock().unwrap().clone().unwrap();
     assert!(world.engine.verify_task_token(&task, &token).is_some());
@@ -419,18 +397,14 @@ async fn task_token_is_valid_for_its_attempt_only() {
 #[actix::test]
 async fn long_poll_ends_with_new_events_or_after_its_time() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::open(dir.path(), &hanging()).await;
-    let run = world.submit("w-1", &workflow("w", task("a"))).await;
+    let world = World::open(dir.path(), &Cluster::hanging()).await;
+    let run = world.submit_flow("w-1", task("a")).await;
     until("a running step", async || {
         let view = world.engine.run(&run).await.unwrap();
         view.live.iter().any(|live| live.state == "running")
     })
     .await;
-    let seen = world
-        .engine
-        .events(&run, 0, 1_000, Duration::ZERO)
-        .await
-        .unwrap();
+    let seen = world.history(&run).await;
     let last = seen.last().unwrap().seq;
     let none = world
         .engine

@@ -1,15 +1,13 @@
 //! Tests of the event stream.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::BoxStream;
-use meson_engine::{EventBatch, StreamEvent, Submitter, Watched};
-use meson_protocol::api::DeployWorkflow;
+use meson_engine::{EventBatch, StreamEvent, Watched};
 
 use crate::flows::{noop, task, workflow};
-use crate::scripted::{Cluster, Fate};
+use crate::scripted::Cluster;
 use crate::world::{DEADLINE, World};
 
 type Stream = BoxStream<'static, EventBatch>;
@@ -43,25 +41,16 @@ fn ended(id: &'static str) -> impl Fn(&StreamEvent) -> bool {
 }
 
 async fn deploy(world: &World, name: &str) {
-    let request = DeployWorkflow {
-        definition: workflow(name, noop("a")),
-        bundle: None,
-        note: String::new(),
-    };
-    world
-        .engine
-        .deploy(request, Submitter::default())
-        .await
-        .unwrap();
+    world.deploy(&workflow(name, noop("a"))).await;
 }
 
 #[actix::test]
 async fn client_only_gets_what_it_watches() {
     let dir = tempfile::tempdir().unwrap();
-    let cluster = Cluster::new(Duration::ZERO, |_, _| Fate::Hang);
+    let cluster = Cluster::hanging();
     let world = World::open(dir.path(), &cluster).await;
     let engine = &world.engine;
-    let run = world.submit("w-1", &workflow("w", task("a"))).await;
+    let run = world.submit_flow("w-1", task("a")).await;
     let watched = Watched {
         runs: BTreeSet::from([run.clone()]),
         workflows: BTreeSet::from(["mine".to_owned()]),
@@ -107,10 +96,10 @@ async fn client_only_gets_what_it_watches() {
 #[actix::test]
 async fn pauses_of_runs_are_reported() {
     let dir = tempfile::tempdir().unwrap();
-    let cluster = Cluster::new(Duration::ZERO, |_, _| Fate::Hang);
+    let cluster = Cluster::hanging();
     let world = World::open(dir.path(), &cluster).await;
     let engine = &world.engine;
-    let run = world.submit("w-1", &workflow("w", task("a"))).await;
+    let run = world.submit_flow("w-1", task("a")).await;
     let mut stream = engine.watch(all(), None).await.unwrap();
     stream.next().await.unwrap();
     let is = |state: &'static str| move |event: &StreamEvent| matches!(event, StreamEvent::Run(run) if run.state == state);
@@ -161,7 +150,7 @@ async fn changes_before_a_restart_reset_the_stream() {
     let world = open().await;
     let mut stream = world.engine.watch(all(), None).await.unwrap();
     let begin = stream.next().await.unwrap().position;
-    world.submit("w-1", &workflow("w", task("a"))).await;
+    world.submit_flow("w-1", task("a")).await;
     read(&mut stream, &mut Vec::new(), ended("w-1")).await;
     drop(stream);
     world.close().await;
@@ -171,7 +160,7 @@ async fn changes_before_a_restart_reset_the_stream() {
     let mut old = world.engine.watch(all(), Some(&begin)).await.unwrap();
     let is_reset = |event: &StreamEvent| *event == StreamEvent::Reset;
     let position = read(&mut old, &mut Vec::new(), is_reset).await;
-    world.submit("w-2", &workflow("w", noop("a"))).await;
+    world.submit_flow("w-2", noop("a")).await;
     let mut new = world.engine.watch(all(), Some(&position)).await.unwrap();
     read(&mut new, &mut Vec::new(), ended("w-2")).await;
     read(&mut old, &mut Vec::new(), ended("w-2")).await;

@@ -90,7 +90,7 @@ async fn full_queue_drops_spans_and_stops_no_run() {
     let dir = tempfile::tempdir().unwrap();
     let (world, mut spans) = open(dir.path(), &Cluster::willing(), 1).await;
     let flow = for_each(1_500, None, noop("check"));
-    let run = world.submit("w-1", &workflow("w", flow)).await;
+    let run = world.submit_flow("w-1", flow).await;
     assert_eq!(world.ended(&run).await.state, "succeeded");
     // The run, and step and attempt of the first 1,000 iterations. One of them is in the queue.
     until("dropped spans", async || {

@@ -4,12 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use meson_core::definition::{Graph, NodeKind};
-use meson_core::expression::ArtifactRef;
-use meson_core::units::Bytes;
 use meson_core::version::ClusterVersion;
 use meson_engine::machine::stored_version;
 
-use crate::flows::{Flow, noop, producer, workflow};
+use crate::flows::{Flow, artifact_ref, noop, producer, workflow};
 use crate::scripted::{Cluster, Fate};
 use crate::world::{World, until};
 
@@ -17,12 +15,7 @@ use crate::world::{World, until};
 async fn artifact_gets_the_owner_of_its_run() {
     let dir = tempfile::tempdir().unwrap();
     let cluster = Cluster::new(Duration::ZERO, |_, _| {
-        let blob = ArtifactRef {
-            name: "model".to_owned(),
-            digest: format!("sha256:{}", "0".repeat(64)),
-            bytes: Bytes(1),
-            directory: false,
-        };
+        let blob = artifact_ref("model", 1);
         Fate::Succeed(BTreeMap::from([("model".to_owned(), blob.to_value())]))
     });
     let owners = async |world: &World| {

@@ -10,10 +10,11 @@ use meson_core::definition::Definition;
 use meson_core::ids::RunId;
 use meson_core::units::Timestamp;
 use meson_engine::clock::TokioClock;
-use meson_engine::{Engine, EngineOptions, ShardMachine};
-use meson_protocol::api::{RunSummary, SubmitRun};
+use meson_engine::{Coverage, Engine, EngineOptions, ShardMachine, Submitter};
+use meson_protocol::api::{DeployWorkflow, EventView, RunSummary, StartRun, SubmitRun};
 use meson_protocol::token::ClusterSecret;
 
+use crate::flows::{Flow, workflow};
 use crate::scripted::{Cluster, Factory};
 
 /// Long enough for a busy machine. A passing test never waits this long.
@@ -71,6 +72,38 @@ impl World {
             .id
     }
 
+    /// Submits a workflow with the name `w`.
+    pub(crate) async fn submit_flow(&self, id: &str, flow: impl Into<Flow>) -> RunId {
+        self.submit(id, &workflow("w", flow)).await
+    }
+
+    /// Returns the version, and whether it is new.
+    pub(crate) async fn deploy(&self, definition: &Definition) -> (u32, bool) {
+        let request = deployment(definition);
+        let deployed = self.engine.deploy(request, Submitter::default());
+        let deployed = deployed.await.unwrap();
+        (deployed.version, deployed.is_new)
+    }
+
+    pub(crate) async fn start_run(&self, workflow: &str) -> RunId {
+        let started = self
+            .engine
+            .start_run(workflow, StartRun::default(), Submitter::default());
+        started.await.unwrap().id
+    }
+
+    pub(crate) async fn runs_of(&self, workflow: &str) -> Vec<RunSummary> {
+        let page = self
+            .engine
+            .runs(None, 1_000, Some(workflow), None, Coverage::Whole);
+        page.await.unwrap().items
+    }
+
+    pub(crate) async fn history(&self, run: &RunId) -> Vec<EventView> {
+        let events = self.engine.events(run, 0, 1_000, Duration::ZERO);
+        events.await.unwrap()
+    }
+
     /// Waits until the run has ended, and returns its final state.
     pub(crate) async fn ended(&self, run: &RunId) -> RunSummary {
         let ended = async {
@@ -102,6 +135,20 @@ pub(crate) fn request(id: &str, definition: &Definition) -> SubmitRun {
         id: Some(id.parse().unwrap()),
         ..SubmitRun::new(definition.clone())
     }
+}
+
+pub(crate) fn deployment(definition: &Definition) -> DeployWorkflow {
+    DeployWorkflow {
+        definition: definition.clone(),
+        bundle: None,
+        note: String::new(),
+    }
+}
+
+/// Waits until the cluster has launched exactly this number of tasks.
+pub(crate) async fn launches(cluster: &Cluster, count: usize) {
+    let what = format!("{count} launches");
+    until(&what, async || cluster.steps_launched().len() == count).await;
 }
 
 /// Waits until `holds` returns true. `what` is the expected state, for the error message.
