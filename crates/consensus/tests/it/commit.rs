@@ -8,6 +8,13 @@ use tempfile::TempDir;
 
 use crate::support::{DEADLINE, get, leads, open, options, propose};
 
+fn with_limits(limits: Limits) -> Options {
+    Options {
+        limits,
+        ..options(1)
+    }
+}
+
 #[tokio::test]
 async fn a_command_returns_the_state_machines_response() {
     let dir = TempDir::new().unwrap();
@@ -138,14 +145,7 @@ async fn a_command_over_the_size_limit_is_refused() {
         command_bytes: 100,
         ..Limits::default()
     };
-    let node = open(
-        dir.path(),
-        Options {
-            limits,
-            ..options(1)
-        },
-    )
-    .await;
+    let node = open(dir.path(), with_limits(limits)).await;
     let shard = &node.shards()[0];
     let fence = leads(shard).await;
     let refused = shard.propose(fence, Bytes::from(vec![b'x'; 101])).await;
@@ -340,14 +340,7 @@ async fn a_full_queue_delays_proposers_and_loses_nothing() {
         entry_bytes: 40,
         ..Limits::default()
     };
-    let node = open(
-        dir.path(),
-        Options {
-            limits,
-            ..options(1)
-        },
-    )
-    .await;
+    let node = open(dir.path(), with_limits(limits)).await;
     let shard = Arc::new(node.shards()[0].clone());
     let fence = leads(&shard).await;
     let proposers: Vec<_> = (0..50)

@@ -9,7 +9,14 @@ use meson_consensus::{
 };
 use tempfile::TempDir;
 
-use crate::support::{DEADLINE, TextMachine, get, leads, open, options, propose};
+use crate::support::{DEADLINE, TextMachine, get, leads, open, options, propose, until};
+
+fn with_snapshots(shards: u16, snapshots: SnapshotPolicy) -> Options {
+    Options {
+        snapshots,
+        ..options(shards)
+    }
+}
 
 async fn refusal(dir: &TempDir, options: Options) -> OpenError {
     match ConsensusNode::open(dir.path(), options, Arc::new(TextMachine)).await {
@@ -166,39 +173,22 @@ async fn a_snapshot_shortens_the_log_without_losing_data() {
         keep_entries: 5,
         ..SnapshotPolicy::default()
     };
-    let node = open(
-        dir.path(),
-        Options {
-            snapshots,
-            ..options(1)
-        },
-    )
-    .await;
+    let node = open(dir.path(), with_snapshots(1, snapshots)).await;
     let shard = &node.shards()[0];
     let fence = leads(shard).await;
     for n in 0..200 {
         propose(shard, fence, format!("set key-{n:03} {n}")).await;
     }
-    tokio::time::timeout(DEADLINE, async {
-        while shard.status().purged_index < Some(LogIndex::new(100)) {
-            tokio::time::sleep(std::time::Duration::from_millis(5)).await;
-        }
+    until("the log is purged", || {
+        shard.status().purged_index >= Some(LogIndex::new(100))
     })
-    .await
-    .expect("the log is purged");
+    .await;
     let status = shard.status();
     assert!(status.snapshot_index > status.purged_index, "{status:?}");
     assert!(status.last_index >= Some(LogIndex::new(200)), "{status:?}");
     node.shutdown().await;
 
-    let node = open(
-        dir.path(),
-        Options {
-            snapshots,
-            ..options(1)
-        },
-    )
-    .await;
+    let node = open(dir.path(), with_snapshots(1, snapshots)).await;
     let shard = &node.shards()[0];
     leads(shard).await;
     let view = shard.read(Consistency::Linearizable).await.unwrap();
@@ -216,14 +206,7 @@ async fn a_log_with_many_bytes_is_shortened() {
         every_log_bytes: 200_000,
         keep_entries: 0,
     };
-    let node = open(
-        dir.path(),
-        Options {
-            snapshots,
-            ..options(1)
-        },
-    )
-    .await;
+    let node = open(dir.path(), with_snapshots(1, snapshots)).await;
     let shard = &node.shards()[0];
     let fence = leads(shard).await;
     for n in 0..40 {
@@ -254,14 +237,7 @@ async fn a_closed_node_can_be_reopened_at_once() {
         ..SnapshotPolicy::default()
     };
     for round in 0..25 {
-        let node = open(
-            dir.path(),
-            Options {
-                snapshots,
-                ..options(3)
-            },
-        )
-        .await;
+        let node = open(dir.path(), with_snapshots(3, snapshots)).await;
         for shard in node.shards() {
             let fence = leads(shard).await;
             for n in 0..4 {

@@ -11,7 +11,7 @@ use tempfile::TempDir;
 
 use crate::{
     network::{NodeNetwork, TestNetwork},
-    support::{DEADLINE, TextMachine, get, options, propose},
+    support::{DEADLINE, TextMachine, get, options, propose, until},
 };
 
 /// Long enough that a slow test machine causes no elections.
@@ -77,6 +77,12 @@ async fn member(
     ConsensusNode::open(dir.join(id.to_string()), options, Arc::new(TextMachine)).await
 }
 
+async fn shut_down(nodes: &BTreeMap<NodeId, ConsensusNode>) {
+    for node in nodes.values() {
+        node.shutdown().await;
+    }
+}
+
 fn copy(from: &Path, to: &Path) {
     std::fs::create_dir_all(to).expect("a folder");
     for entry in std::fs::read_dir(from).expect("a folder") {
@@ -95,13 +101,7 @@ fn copy(from: &Path, to: &Path) {
 async fn caught_up(node: &ConsensusNode, with: &ConsensusNode) {
     let applied = |node: &ConsensusNode| node.shards()[0].status().applied_index;
     let target = applied(with);
-    tokio::time::timeout(DEADLINE, async {
-        while applied(node) < target {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    })
-    .await
-    .expect("the node catches up");
+    until("the node catches up", || applied(node) >= target).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -155,9 +155,7 @@ async fn a_node_with_an_older_copy_of_its_data_stops_for_good() {
     drop((node, failures));
     let again = open().await.map(drop).unwrap_err();
     assert!(matches!(again, OpenError::Unfit { .. }), "{again}");
-    for node in nodes.values() {
-        node.shutdown().await;
-    }
+    shut_down(&nodes).await;
 }
 
 /// Waits until one of the selected nodes leads, and returns it.
@@ -218,9 +216,7 @@ async fn a_leader_that_is_cut_off_is_replaced() {
     })
     .await
     .expect("the old leader catches up");
-    for node in nodes.values() {
-        node.shutdown().await;
-    }
+    shut_down(&nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -238,9 +234,7 @@ async fn leader_without_a_majority_shuts_down_during_a_write() {
         .await
         .expect("the shutdown ends");
     assert!(stuck.await.unwrap().is_err());
-    for node in nodes.values() {
-        node.shutdown().await;
-    }
+    shut_down(&nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -264,13 +258,10 @@ async fn a_node_that_is_behind_a_busy_log_gets_one_snapshot() {
     for n in 0..100 {
         propose(shard, term, format!("set key-{n} {}", "v".repeat(40_000))).await;
     }
-    tokio::time::timeout(DEADLINE, async {
-        while shard.status().purged_index < Some(LogIndex::new(50)) {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
+    until("the log is purged", || {
+        shard.status().purged_index >= Some(LogIndex::new(50))
     })
-    .await
-    .expect("the log is purged");
+    .await;
     let sent = || first.status().traffic.sent(MessageKind::Snapshot).bytes;
     let before = sent();
     network.cut_off.lock().unwrap().clear();
@@ -298,9 +289,7 @@ async fn a_node_that_is_behind_a_busy_log_gets_one_snapshot() {
         "{sent}, {received}"
     );
     assert!(first.status().traffic.sent(MessageKind::Append).bytes > 4_000_000);
-    for node in nodes.values() {
-        node.shutdown().await;
-    }
+    shut_down(&nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -313,9 +302,7 @@ async fn another_node_leads_after_step_down() {
     let (second, next) = leader(&nodes, |id| id != first.node_id()).await;
     assert!(next > term);
     assert_eq!(get(&second.shards()[0], "key").await.as_deref(), Some("1"));
-    for node in nodes.values() {
-        node.shutdown().await;
-    }
+    shut_down(&nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -331,9 +318,7 @@ async fn transfer_makes_the_selected_voter_the_leader() {
     }
     let unknown = first.shards()[0].transfer(NodeId::new(9)).await;
     assert!(unknown.is_err(), "{unknown:?}");
-    for node in nodes.values() {
-        node.shutdown().await;
-    }
+    shut_down(&nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -357,9 +342,7 @@ async fn a_transfer_to_a_voter_that_is_behind_costs_no_election() {
     caught_up(&nodes[&behind], &first).await;
     shard.transfer(behind).await.unwrap();
     leader(&nodes, |id| id == behind).await;
-    for node in nodes.values() {
-        node.shutdown().await;
-    }
+    shut_down(&nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -380,9 +363,7 @@ async fn an_unreachable_node_does_not_become_a_voter() {
     );
     let status = shard.status();
     assert_eq!((status.voters.len(), status.replicas.len()), (3, 3));
-    for node in nodes.values() {
-        node.shutdown().await;
-    }
+    shut_down(&nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -427,9 +408,7 @@ async fn a_shard_serves_while_members_join_and_leave() {
     let status = now.shards()[0].status();
     assert!(!status.replicas.contains(&leaving), "{status:?}");
     assert_eq!(status.voters.len(), 3);
-    for node in nodes.values() {
-        node.shutdown().await;
-    }
+    shut_down(&nodes).await;
 }
 
 /// Waits until the shard rests: no node sends heartbeats any more.
@@ -514,9 +493,7 @@ async fn shard_without_work_rests_until_it_is_needed() {
     network.restarts.lock().unwrap().insert(lost, 1);
     let (fourth, _) = leader(&nodes, |id| id != lost).await;
     assert_eq!(get(&fourth.shards()[0], "key").await.as_deref(), Some("4"));
-    for node in nodes.values() {
-        node.shutdown().await;
-    }
+    shut_down(&nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -557,9 +534,7 @@ async fn leader_that_hears_nobody_is_replaced() {
         network.deaf.lock().unwrap().clear();
         caught_up(&first, &second).await;
     }
-    for node in nodes.values() {
-        node.shutdown().await;
-    }
+    shut_down(&nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -603,9 +578,7 @@ async fn an_erased_replica_is_empty_and_can_be_added_again() {
     shard.transfer(*id).await.unwrap();
     leader(&nodes, |it| it == *id).await;
     assert_eq!(get(lost, "key").await.as_deref(), Some("1"));
-    for node in nodes.values() {
-        node.shutdown().await;
-    }
+    shut_down(&nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -633,7 +606,5 @@ async fn an_erased_replica_elects_no_former_voter() {
         }
     };
     tokio::time::timeout(DEADLINE, refused).await.unwrap();
-    for node in nodes.values() {
-        node.shutdown().await;
-    }
+    shut_down(&nodes).await;
 }

@@ -94,3 +94,12 @@ pub(crate) async fn get(shard: &Shard, key: &str) -> Option<String> {
     let value = view.get(key.as_bytes()).expect("readable");
     value.map(|value| String::from_utf8(value.to_vec()).expect("text"))
 }
+
+pub(crate) async fn until(what: &str, holds: impl Fn() -> bool) {
+    let waited = async {
+        while !holds() {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    tokio::time::timeout(DEADLINE, waited).await.expect(what);
+}
