@@ -169,6 +169,12 @@ pub(crate) fn worker(name: &'static str, journal: &Journal) -> ChildSpec<Worker>
     })
 }
 
+/// Starts the worker `a`, whose journal nobody reads.
+pub(crate) fn start_worker(supervisor: &Supervisor) -> ChildRef<Worker> {
+    let spec = worker("a", &Journal::default());
+    supervisor.start_child(spec).unwrap()
+}
+
 /// Waits until the incarnation with this number, or a later one, runs.
 pub(crate) async fn running<A: Actor<Context = Context<A>>>(child: &ChildRef<A>, wanted: u64) {
     let mut phases = child.watch();

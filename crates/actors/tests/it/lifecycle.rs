@@ -7,15 +7,15 @@ use actix::{Actor, Context};
 use meson_actors::{ChildSpec, EndReason, Event, Failure, Restart, SendError, StartError};
 use meson_actors::{Supervisor, SupervisorOptions};
 
-use crate::common::{Count, Journal, Panic, Stop, Worker, run, running, supervisor, worker};
+use crate::common::{
+    Count, Journal, Panic, Stop, Worker, run, running, start_worker, supervisor, worker,
+};
 
 #[test]
 fn a_panic_restarts_the_actor_with_fresh_state() {
     run(async {
         let supervisor = supervisor();
-        let child = supervisor
-            .start_child(worker("a", &Journal::default()))
-            .unwrap();
+        let child = start_worker(&supervisor);
         assert_eq!(child.send(Count).await, Ok(1));
         assert_eq!(child.send(Count).await, Ok(2));
 
@@ -57,9 +57,7 @@ fn each_incarnation_loads_its_state_with_the_factory() {
 fn a_permanent_child_restarts_after_it_stopped() {
     run(async {
         let supervisor = supervisor();
-        let child = supervisor
-            .start_child(worker("a", &Journal::default()))
-            .unwrap();
+        let child = start_worker(&supervisor);
         child.try_send(Stop).unwrap();
         running(&child, 2).await;
         assert_eq!(child.send(Count).await, Ok(1));
@@ -87,9 +85,7 @@ fn a_transient_child_is_removed_after_it_stopped() {
         );
         assert!(!error.is_retryable());
         // The key can be used again.
-        supervisor
-            .start_child(worker("a", &Journal::default()))
-            .unwrap();
+        start_worker(&supervisor);
         supervisor.shutdown().await;
     });
 }

@@ -5,8 +5,8 @@ use std::time::Duration;
 use meson_actors::{Restart, SendError};
 
 use crate::common::{
-    Block, Count, Journal, Panic, Slow, Stop, Worker, run, run_in_real_time, running, supervisor,
-    worker,
+    Block, Count, Journal, Panic, Slow, Stop, Worker, run, run_in_real_time, running, start_worker,
+    supervisor, worker,
 };
 
 #[test]
@@ -69,9 +69,7 @@ fn unanswered_requests_count_against_the_mailbox_limit() {
 fn messages_are_handled_in_the_order_of_sending() {
     run(async {
         let supervisor = supervisor();
-        let child = supervisor
-            .start_child(worker("a", &Journal::default()))
-            .unwrap();
+        let child = start_worker(&supervisor);
         let replies: Vec<_> = (0..500).map(|_| child.send(Count)).collect();
         for (n, reply) in (1..).zip(replies) {
             assert_eq!(reply.await, Ok(n));
@@ -84,9 +82,7 @@ fn messages_are_handled_in_the_order_of_sending() {
 fn messages_queued_behind_a_crash_get_restarting() {
     run(async {
         let supervisor = supervisor();
-        let child = supervisor
-            .start_child(worker("a", &Journal::default()))
-            .unwrap();
+        let child = start_worker(&supervisor);
         let before = child.send(Count);
         let poison = child.send(Panic);
         let behind: Vec<_> = (0..10).map(|_| child.send(Count)).collect();
@@ -121,9 +117,7 @@ fn messages_queued_behind_a_stop_get_gone() {
 fn a_request_with_a_dropped_future_is_not_handled() {
     run(async {
         let supervisor = supervisor();
-        let child = supervisor
-            .start_child(worker("a", &Journal::default()))
-            .unwrap();
+        let child = start_worker(&supervisor);
         drop(child.send(Count));
         assert_eq!(child.send(Count).await, Ok(1));
         supervisor.shutdown().await;
@@ -161,9 +155,7 @@ fn an_actor_with_many_messages_lets_others_run() {
 fn ctx_wait_blocks_the_mailbox() {
     run(async {
         let supervisor = supervisor();
-        let child = supervisor
-            .start_child(worker("a", &Journal::default()))
-            .unwrap();
+        let child = start_worker(&supervisor);
         child.send(Block).await.unwrap();
         let waiting = child.send(Count);
         let reply = tokio::time::timeout(Duration::from_secs(600), waiting).await;
@@ -177,9 +169,7 @@ fn messages_from_other_threads_are_handled() {
     // A paused clock would advance while only the other thread is busy.
     run_in_real_time(async {
         let supervisor = supervisor();
-        let child = supervisor
-            .start_child(worker("a", &Journal::default()))
-            .unwrap();
+        let child = start_worker(&supervisor);
         let (done, all_done) = tokio::sync::oneshot::channel();
         let sender = child.clone();
         let thread = std::thread::spawn(move || {
@@ -205,9 +195,7 @@ fn handles_and_reply_futures_are_send() {
     is_send_sync::<meson_actors::Supervisor>();
     run(async {
         let supervisor = supervisor();
-        let child = supervisor
-            .start_child(worker("a", &Journal::default()))
-            .unwrap();
+        let child = start_worker(&supervisor);
         let reply = child.send(Count);
         is_send(&reply);
         reply.await.unwrap();

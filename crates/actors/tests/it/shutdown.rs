@@ -7,7 +7,9 @@ use meson_actors::{
 };
 use tokio::time::Instant;
 
-use crate::common::{Block, Count, Journal, Worker, run, running, supervisor, worker};
+use crate::common::{
+    Block, Count, Journal, Worker, run, running, start_worker, supervisor, worker,
+};
 
 /// A worker that delays its stop by `linger`.
 fn lingering(name: &'static str, journal: &Journal, linger: Duration) -> ChildSpec<Worker> {
@@ -93,9 +95,7 @@ fn shutdown_within_limits_the_sum_of_grace_periods() {
 fn a_blocked_actor_is_dropped_after_its_grace_period() {
     run(async {
         let supervisor = supervisor();
-        let child = supervisor
-            .start_child(worker("a", &Journal::default()))
-            .unwrap();
+        let child = start_worker(&supervisor);
         child.send(Block).await.unwrap();
         let waiting = child.send(Count);
         let began = Instant::now();

@@ -9,7 +9,9 @@ use meson_actors::{
     Supervisor, SupervisorOptions, SupervisorState,
 };
 
-use crate::common::{Count, Journal, Panic, Worker, run, running, supervisor, worker};
+use crate::common::{
+    Count, Journal, Panic, Worker, run, running, start_worker, supervisor, worker,
+};
 
 /// An actor that owns a supervisor, as a workflow owns the supervisor of its steps.
 struct Owner {
@@ -123,9 +125,7 @@ fn a_root_supervisor_reports_why_it_gave_up() {
 fn crashes_outside_the_window_do_not_escalate() {
     run(async {
         let supervisor = supervisor();
-        let child = supervisor
-            .start_child(worker("a", &Journal::default()))
-            .unwrap();
+        let child = start_worker(&supervisor);
         for _ in 0..20 {
             child.send(Panic).await.unwrap_err();
             tokio::time::sleep(Duration::from_secs(2)).await;
@@ -143,9 +143,7 @@ fn a_supervisor_uses_its_configured_intensity() {
             window: Duration::from_secs(1),
         };
         let supervisor = Supervisor::start(SupervisorOptions::new("strict").intensity(none));
-        let child = supervisor
-            .start_child(worker("a", &Journal::default()))
-            .unwrap();
+        let child = start_worker(&supervisor);
         child.send(Panic).await.unwrap_err();
         assert!(supervisor.escalated().await.is_some());
     });
