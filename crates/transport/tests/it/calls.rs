@@ -64,11 +64,7 @@ async fn a_call_ends_on_both_sides_at_its_deadline() {
     let (_ca, one, two) = pair();
     ask(&one, 2, ECHO).await.unwrap();
     let deadline = Duration::from_millis(100);
-    let error = one
-        .mesh
-        .call(PeerId::new(2), Urgency::Call, HANG, Bytes::new(), deadline)
-        .await
-        .unwrap_err();
+    let error = failed_call(&one, 2, Urgency::Call, HANG, deadline).await;
     assert!(matches!(error, CallError::Timeout { .. }), "{error}");
     two.handler.dropped.notified().await;
 }
@@ -76,12 +72,7 @@ async fn a_call_ends_on_both_sides_at_its_deadline() {
 #[tokio::test]
 async fn dropping_a_call_stops_its_handler() {
     let (_ca, one, two) = pair();
-    let mesh = one.mesh.clone();
-    let call = tokio::spawn(async move {
-        let peer = PeerId::new(2);
-        mesh.call(peer, Urgency::Call, HANG, Bytes::new(), LONG)
-            .await
-    });
+    let call = hanging_call(&one, 2);
     two.handler.began.notified().await;
     call.abort();
     two.handler.dropped.notified().await;
@@ -97,28 +88,14 @@ async fn a_call_without_a_connection_fails_as_unreachable() {
     one.mesh
         .set_members(member(2, silent.local_addr().unwrap()));
     let deadline = Duration::from_millis(100);
-    let error = one
-        .mesh
-        .call(PeerId::new(2), Urgency::Vote, ECHO, Bytes::new(), deadline)
-        .await
-        .unwrap_err();
+    let error = failed_call(&one, 2, Urgency::Vote, ECHO, deadline).await;
     assert!(matches!(error, CallError::Unreachable { .. }), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ten_thousand_frames_arrive_in_order() {
     let (_ca, one, _two) = pair();
-    let (mut sender, mut receiver) = one
-        .mesh
-        .open(
-            PeerId::new(2),
-            Urgency::Append,
-            Service(9),
-            "begin".into(),
-            LONG,
-        )
-        .await
-        .unwrap();
+    let (mut sender, mut receiver) = open_stream(&one, 2, Urgency::Append, Service(9)).await;
     assert_eq!(receiver.next().await.unwrap().unwrap(), "begin");
     let sending = tokio::spawn(async move {
         for number in 0..10_000_u32 {
@@ -138,11 +115,7 @@ async fn ten_thousand_frames_arrive_in_order() {
 #[tokio::test]
 async fn a_dropped_sender_interrupts_the_stream() {
     let (_ca, one, _two) = pair();
-    let (sender, mut receiver) = one
-        .mesh
-        .open(PeerId::new(2), Urgency::Call, ECHO, "begin".into(), LONG)
-        .await
-        .unwrap();
+    let (sender, mut receiver) = open_stream(&one, 2, Urgency::Call, ECHO).await;
     assert_eq!(receiver.next().await.unwrap().unwrap(), "begin");
     drop(sender);
     let error = receiver.next().await.unwrap_err();

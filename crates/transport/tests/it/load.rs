@@ -21,11 +21,7 @@ async fn a_large_transfer_does_not_delay_votes() {
         assert_eq!(answer.unwrap(), "vote");
     };
     // The handler does not read yet, so the transfer has begun and is blocked.
-    let (mut sender, mut receiver) = one
-        .mesh
-        .open(TWO, Urgency::Bulk, HANG, "begin".into(), LONG)
-        .await
-        .unwrap();
+    let (mut sender, mut receiver) = open_stream(&one, 2, Urgency::Bulk, HANG).await;
     let transfer = tokio::spawn(async move {
         let frame = Bytes::from(vec![9; 1 << 20]);
         for _ in 0..FRAMES {
@@ -106,11 +102,7 @@ async fn a_call_without_a_free_stream_fails_unsent() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_unread_stream_blocks_only_its_own_sender() {
     let (_ca, one, two) = pair();
-    let (mut sender, mut receiver) = one
-        .mesh
-        .open(TWO, Urgency::Append, HANG, "begin".into(), LONG)
-        .await
-        .unwrap();
+    let (mut sender, mut receiver) = open_stream(&one, 2, Urgency::Append, HANG).await;
     let frame = Bytes::from(vec![1; 1 << 20]);
     // Sends until the window is full. Dropping a `send` loses nothing.
     let mut sent = 0;

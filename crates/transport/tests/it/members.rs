@@ -10,17 +10,7 @@ use crate::support::*;
 #[tokio::test]
 async fn connections_of_a_removed_member_are_closed() {
     let (_ca, one, two) = pair();
-    let (mut sender, mut receiver) = two
-        .mesh
-        .open(
-            PeerId::new(1),
-            Urgency::Call,
-            Service(9),
-            "begin".into(),
-            LONG,
-        )
-        .await
-        .unwrap();
+    let (mut sender, mut receiver) = open_stream(&two, 1, Urgency::Call, Service(9)).await;
     receiver.next().await.unwrap();
     ask(&one, 2, ECHO).await.unwrap();
 
@@ -132,22 +122,14 @@ async fn nodes_without_a_common_version_refuse_each_other() {
     })
     .await;
     let deadline = Duration::from_millis(100);
-    let error = old
-        .mesh
-        .call(PeerId::new(2), Urgency::Call, ECHO, Bytes::new(), deadline)
-        .await
-        .unwrap_err();
+    let error = failed_call(&old, 2, Urgency::Call, ECHO, deadline).await;
     assert!(matches!(error, CallError::Unreachable { .. }), "{error}");
 }
 
 #[tokio::test]
 async fn a_shutdown_ends_all_tasks_and_informs_the_peers() {
     let (_ca, one, two) = pair();
-    let (_sender, mut receiver) = one
-        .mesh
-        .open(PeerId::new(2), Urgency::Call, HANG, "begin".into(), LONG)
-        .await
-        .unwrap();
+    let (_sender, mut receiver) = open_stream(&one, 2, Urgency::Call, HANG).await;
     ask(&one, 2, ECHO).await.unwrap();
     // The handler of that stream never ends by itself, so it is dropped.
     two.mesh.shutdown().await;

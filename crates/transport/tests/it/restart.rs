@@ -4,8 +4,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use bytes::Bytes;
-use meson_transport::{CallError, Identity, Members, MeshOptions, PeerId, Urgency};
+use meson_transport::{CallError, Identity, Members, MeshOptions, PeerId};
 use tokio::runtime::Runtime;
 
 use crate::support::*;
@@ -78,12 +77,7 @@ async fn the_handshake_reveals_a_restart_with_a_new_key() {
     let address = first.node.address();
     connect_all(&[&one, &first.node]);
     ask(&one, 2, ECHO).await.unwrap();
-    let mesh = one.mesh.clone();
-    let hanging = tokio::spawn(async move {
-        let peer = PeerId::new(2);
-        mesh.call(peer, Urgency::Call, HANG, Bytes::new(), LONG)
-            .await
-    });
+    let hanging = hanging_call(&one, 2);
     first.node.handler.began.notified().await;
     first.kill().await;
 
@@ -166,12 +160,7 @@ async fn an_idle_connection_stays_open_until_the_peer_dies() {
     .await;
     assert_eq!(one.mesh.peers()[0].last_error, None);
 
-    let mesh = one.mesh.clone();
-    let call = tokio::spawn(async move {
-        let peer = PeerId::new(2);
-        mesh.call(peer, Urgency::Call, HANG, Bytes::new(), LONG)
-            .await
-    });
+    let call = hanging_call(&one, 2);
     two.node.handler.began.notified().await;
     two.kill().await;
     let error = call.await.unwrap().unwrap_err();

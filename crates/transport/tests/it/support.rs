@@ -18,6 +18,7 @@ use rustls::pki_types::UnixTime;
 use rustls::time_provider::TimeProvider;
 use tempfile::TempDir;
 use tokio::sync::Notify;
+use tokio::task::JoinHandle;
 
 /// A deadline that only a hanging test reaches.
 pub(crate) const LONG: Duration = Duration::from_secs(300);
@@ -253,6 +254,37 @@ pub(crate) async fn ask(from: &Node, to: u64, service: Service) -> Result<Bytes,
     from.mesh
         .call(PeerId::new(to), Urgency::Call, service, body, LONG)
         .await
+}
+
+/// Makes a call without a body, which must fail.
+pub(crate) async fn failed_call(
+    from: &Node,
+    to: u64,
+    urgency: Urgency,
+    service: Service,
+    deadline: Duration,
+) -> CallError {
+    let to = PeerId::new(to);
+    let call = from.mesh.call(to, urgency, service, Bytes::new(), deadline);
+    call.await.unwrap_err()
+}
+
+/// Calls `HANG` in the background.
+pub(crate) fn hanging_call(from: &Node, to: u64) -> JoinHandle<Result<Bytes, CallError>> {
+    let (mesh, to) = (from.mesh.clone(), PeerId::new(to));
+    tokio::spawn(async move { mesh.call(to, Urgency::Call, HANG, Bytes::new(), LONG).await })
+}
+
+/// Opens a stream with the frame `begin`.
+pub(crate) async fn open_stream(
+    from: &Node,
+    to: u64,
+    urgency: Urgency,
+    service: Service,
+) -> (FrameSender, FrameReceiver) {
+    let to = PeerId::new(to);
+    let opened = from.mesh.open(to, urgency, service, "begin".into(), LONG);
+    opened.await.unwrap()
 }
 
 /// Waits until a condition holds.

@@ -4,19 +4,14 @@ use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use bytes::Bytes;
-use meson_transport::{CallError, PeerId, Urgency};
+use meson_transport::{CallError, Urgency};
 
 use crate::support::*;
 
 /// Checks that calls fail unsent.
 async fn cannot_reach(from: &Node, to: u64) {
     let deadline = Duration::from_millis(100);
-    let error = from
-        .mesh
-        .call(PeerId::new(to), Urgency::Call, ECHO, Bytes::new(), deadline)
-        .await
-        .unwrap_err();
+    let error = failed_call(from, to, Urgency::Call, ECHO, deadline).await;
     assert!(matches!(error, CallError::Unreachable { .. }), "{error}");
 }
 
