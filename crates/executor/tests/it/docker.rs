@@ -101,6 +101,12 @@ fn container(task: &str, script: &str) -> TaskPayload {
     payload
 }
 
+/// Waits until the container of a task has created the file `up`.
+async fn until_up(agent: &Agent, task: &str) {
+    let file = agent.sandbox.join(format!("tasks/{task}/work/up"));
+    eventually("the container", || file.exists().then_some(())).await;
+}
+
 fn containers_of(task: &str) -> String {
     docker(&["ps", "-aq", "--filter", &format!("label=meson.task={task}")]).unwrap()
 }
@@ -116,10 +122,7 @@ async fn a_container_gets_its_secret_and_its_log_hides_it() {
     payload.coordinators = vec![coordinator.server.url()];
     payload.spec.uses_secrets = true;
     agent.succeed(&payload).await;
-    eventually("the log", || {
-        (coordinator.log("d-1.login.1", "stdout") == "7 ***\n").then_some(())
-    })
-    .await;
+    coordinator.log_is("d-1.login.1", "stdout", "7 ***\n").await;
 }
 
 #[tokio::test]
@@ -303,14 +306,7 @@ async fn a_killed_container_gets_its_grace_period() {
         "trap 'echo saved; exit 0' TERM; echo up > /meson/work/up; while :; do sleep 0.1; done",
     );
     let task = agent.launch(&payload);
-    eventually("the container", || {
-        agent
-            .sandbox
-            .join("tasks/d-4.a.1/work/up")
-            .exists()
-            .then_some(())
-    })
-    .await;
+    until_up(&agent, "d-4.a.1").await;
     agent.kill(&task, Duration::from_secs(10));
     assert_eq!(agent.end(&task).await.state, TaskState::Killed);
     assert_eq!(
@@ -325,14 +321,7 @@ async fn containers_of_a_dead_executor_are_removed() {
     needs_docker!();
     let mut agent = Agent::start().await;
     let task = agent.launch(&container("d-5.a.1", "echo up > /meson/work/up; sleep 600"));
-    eventually("the container", || {
-        agent
-            .sandbox
-            .join("tasks/d-5.a.1/work/up")
-            .exists()
-            .then_some(())
-    })
-    .await;
+    until_up(&agent, "d-5.a.1").await;
     kill(Pid::from_raw(agent.executor_pid()), Signal::SIGKILL).unwrap();
     agent.exited().await;
     assert_eq!(containers_of(&task), "", "{}", agent.log());
@@ -342,14 +331,7 @@ async fn containers_of_a_dead_executor_are_removed() {
     let agent_id = [("MESOS_SLAVE_ID", id.as_str())];
     let mut agent = Agent::with(&agent_id).await;
     let task = agent.launch(&container("d-5.b.1", "echo up > /meson/work/up; sleep 600"));
-    eventually("the container", || {
-        agent
-            .sandbox
-            .join("tasks/d-5.b.1/work/up")
-            .exists()
-            .then_some(())
-    })
-    .await;
+    until_up(&agent, "d-5.b.1").await;
     let executor = agent.executor_pid();
     kill(Pid::from_raw(agent.guard_pid()), Signal::SIGSTOP).unwrap();
     kill(Pid::from_raw(executor), Signal::SIGKILL).unwrap();

@@ -15,14 +15,8 @@ async fn logs_are_uploaded_while_the_step_runs() {
     );
     payload.coordinators = vec![coordinator.server.url()];
     let task = agent.launch(&payload);
-    eventually("the first line", || {
-        (coordinator.log(&task, "stdout") == "early\n").then_some(())
-    })
-    .await;
-    eventually("the line on stderr", || {
-        (coordinator.log(&task, "stderr") == "oops\n").then_some(())
-    })
-    .await;
+    coordinator.log_is(&task, "stdout", "early\n").await;
+    coordinator.log_is(&task, "stderr", "oops\n").await;
     std::fs::write(agent.sandbox.join("tasks/r-1.a.1/work/go"), "").unwrap();
     assert_eq!(agent.end(&task).await.state, TaskState::Finished);
     assert_eq!(coordinator.log(&task, "stdout"), "early\nlate\n");
@@ -76,10 +70,7 @@ async fn a_log_waits_for_the_end_of_an_outage_but_its_step_does_not() {
     agent.succeed(&payload).await;
     coordinator.state.lock().unwrap().error = None;
     let expected: String = (0..200_000).map(|n| format!("{n}\n")).collect();
-    eventually("the whole log", || {
-        (coordinator.log("r-1.a.1", "stdout") == expected).then_some(())
-    })
-    .await;
+    coordinator.log_is("r-1.a.1", "stdout", &expected).await;
 }
 
 #[tokio::test]
@@ -106,16 +97,10 @@ async fn logs_are_sent_to_another_coordinator_after_an_error() {
     let task = agent.launch(&payload);
     agent.until_running(&task).await;
     other.state.lock().unwrap().error = None;
-    eventually("the first line", || {
-        (other.log(&task, "stdout") == "one\n").then_some(())
-    })
-    .await;
+    other.log_is(&task, "stdout", "one\n").await;
     std::fs::write(agent.sandbox.join("tasks/r-1.a.1/work/go"), "").unwrap();
     agent.end(&task).await;
-    eventually("the second line", || {
-        (other.log(&task, "stdout") == "one\ntwo\n").then_some(())
-    })
-    .await;
+    other.log_is(&task, "stdout", "one\ntwo\n").await;
     assert_eq!(broken.log(&task, "stdout"), "");
 }
 

@@ -5,7 +5,7 @@ use std::path::Path;
 use meson_protocol::task::{ExecutorMessage, TaskPayload};
 
 use crate::agent::Agent;
-use crate::support::{Coordinator, eventually, shell};
+use crate::support::{Coordinator, shell};
 
 const VALUE: &str = "hunter2-is-secret";
 
@@ -61,10 +61,7 @@ async fn a_step_gets_its_secret_but_no_report_contains_it() {
     let result = crate::agent::result(&agent.end(&task).await);
     assert_eq!(result.outputs["length"], VALUE.len());
     let expected = "in two pieces: ***\nPASSWORD=***\n";
-    eventually("the log", || {
-        (coordinator.log(&task, "stdout") == expected).then_some(())
-    })
-    .await;
+    coordinator.log_is(&task, "stdout", expected).await;
     assert_eq!(coordinator.log(&task, "stderr"), "***\n");
     // The step itself has written the progress file.
     let found = files_with(VALUE, &agent.sandbox);

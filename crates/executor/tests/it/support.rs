@@ -82,6 +82,12 @@ impl Coordinator {
         Self { state, server }
     }
 
+    /// Waits until a log has exactly this text.
+    pub(crate) async fn log_is(&self, task: &str, stream: &str, text: &str) {
+        let what = format!("{stream} of {task} to be `{text:.100}`");
+        eventually(&what, || (self.log(task, stream) == text).then_some(())).await;
+    }
+
     pub(crate) fn log(&self, task: &str, stream: &str) -> String {
         let state = self.state.lock().unwrap();
         String::from_utf8_lossy(
