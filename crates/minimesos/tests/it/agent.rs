@@ -43,6 +43,10 @@ impl TestCluster {
         }
     }
 
+    async fn launch(&self, tasks: &[Value]) {
+        self.scheduler.launch(tasks).await;
+    }
+
     fn read(&self, executor: &str, file: &str) -> String {
         std::fs::read_to_string(self.agent.sandbox(executor).join(file)).unwrap()
     }
@@ -52,7 +56,7 @@ impl TestCluster {
 async fn executors_get_a_sandbox_and_the_variables_of_mesos() {
     let cluster = TestCluster::new().await;
     let task = scripted("t", "echo hello; pwd; env", "finish");
-    cluster.scheduler.launch(&[task]).await;
+    cluster.launch(&[task]).await;
     let status = cluster.scheduler.status("t", "TASK_FINISHED").await;
     assert_eq!(status["source"], "SOURCE_EXECUTOR");
     assert_eq!(
@@ -92,7 +96,7 @@ async fn containers_above_their_memory_limit_are_killed() {
             {"name": "mem", "type": "SCALAR", "scalar": {"value": 64}},
         ]);
     }
-    cluster.scheduler.launch(&tasks).await;
+    cluster.launch(&tasks).await;
     let status = cluster.scheduler.status("greedy", "TASK_FAILED").await;
     assert_eq!(status["reason"], "REASON_CONTAINER_LIMITATION_MEMORY");
     assert_eq!(status["source"], "SOURCE_AGENT");
@@ -116,7 +120,6 @@ async fn containers_above_their_memory_limit_are_killed() {
 async fn a_crashed_executor_fails_its_running_tasks() {
     let cluster = TestCluster::new().await;
     cluster
-        .scheduler
         .launch(&[custom("a", "e", "finish"), custom("b", "e", "hold")])
         .await;
     let status = cluster.scheduler.status("a", "TASK_FINISHED").await;
@@ -125,7 +128,7 @@ async fn a_crashed_executor_fails_its_running_tasks() {
     let running = cluster.scheduler.status("b", "TASK_RUNNING").await;
 
     // The running executor gets another task.
-    cluster.scheduler.launch(&[custom("c", "e", "hold")]).await;
+    cluster.launch(&[custom("c", "e", "hold")]).await;
     let next = cluster.scheduler.status("c", "TASK_RUNNING").await;
     assert_eq!(
         next["container_status"]["container_id"],
@@ -164,7 +167,7 @@ async fn a_crashed_executor_fails_its_running_tasks() {
 #[actix_rt::test]
 async fn messages_reach_the_executor_and_the_scheduler() {
     let cluster = TestCluster::new().await;
-    cluster.scheduler.launch(&[custom("t", "e", "hold")]).await;
+    cluster.launch(&[custom("t", "e", "hold")]).await;
     let running = cluster.scheduler.status("t", "TASK_RUNNING").await;
     cluster
         .scheduler
@@ -187,7 +190,6 @@ async fn messages_reach_the_executor_and_the_scheduler() {
 async fn executors_survive_a_crash_of_the_agent() {
     let mut cluster = TestCluster::new().await;
     cluster
-        .scheduler
         .launch(&[
             custom("a", "e", "hold"),
             custom("b", "e", "late"),
@@ -231,10 +233,7 @@ async fn executors_survive_a_crash_of_the_agent() {
         );
     }
     // The agent can run a new task.
-    cluster
-        .scheduler
-        .launch(&[custom("f", "f", "finish")])
-        .await;
+    cluster.launch(&[custom("f", "f", "finish")]).await;
     let status = cluster.scheduler.status("f", "TASK_FINISHED").await;
     assert_eq!(status["agent_id"], before[0]["agent_id"]);
 }
@@ -257,7 +256,6 @@ async fn every_task_ends_despite_random_agent_crashes() {
     for (round, delay_ms) in [0, 3, 8, 15, 30, 60, 120, 250].into_iter().enumerate() {
         let (c, e) = (format!("c{round}"), format!("e{round}"));
         cluster
-            .scheduler
             .launch(&[custom(&c, &c, "finish"), custom(&e, "executor", "finish")])
             .await;
         tokio::time::sleep(Duration::from_millis(delay_ms)).await;
@@ -293,7 +291,7 @@ async fn every_task_ends_despite_random_agent_crashes() {
 #[actix_rt::test]
 async fn agents_return_to_a_restarted_master() {
     let mut cluster = TestCluster::new().await;
-    cluster.scheduler.launch(&[custom("t", "e", "late")]).await;
+    cluster.launch(&[custom("t", "e", "late")]).await;
     let running = cluster.scheduler.status("t", "TASK_RUNNING").await;
     let port = cluster.handle.addr.port();
     cluster.handle.stop().await;
@@ -318,7 +316,7 @@ async fn agents_return_to_a_restarted_master() {
 #[actix_rt::test]
 async fn executors_ended_during_an_agent_restart_are_noticed() {
     let mut cluster = TestCluster::new().await;
-    cluster.scheduler.launch(&[custom("t", "e", "hold")]).await;
+    cluster.launch(&[custom("t", "e", "hold")]).await;
     let running = cluster.scheduler.status("t", "TASK_RUNNING").await;
     cluster.agent.kill();
     let pid = running["container_status"]["executor_pid"]
@@ -336,7 +334,6 @@ async fn executors_ended_during_an_agent_restart_are_noticed() {
 async fn executors_end_with_the_agent_without_checkpointing() {
     let mut cluster = TestCluster::with(&[], json!({"checkpoint": false})).await;
     cluster
-        .scheduler
         .launch(&[custom("t", "t", "hold"), custom("u", "e", "hold")])
         .await;
     cluster.scheduler.status("t", "TASK_RUNNING").await;
@@ -350,10 +347,7 @@ async fn executors_end_with_the_agent_without_checkpointing() {
         agent.processes().is_empty().then_some(())
     })
     .await;
-    cluster
-        .scheduler
-        .launch(&[custom("v", "v", "finish")])
-        .await;
+    cluster.launch(&[custom("v", "v", "finish")]).await;
     cluster.scheduler.status("v", "TASK_FINISHED").await;
 }
 
@@ -363,7 +357,7 @@ async fn executors_that_never_subscribe_are_killed() {
     let mut task = custom("t", "e", "hold");
     task["executor"]["command"]["environment"] =
         json!({"variables": [{"name": "MUTE", "value": "1", "type": "VALUE"}]});
-    cluster.scheduler.launch(&[task]).await;
+    cluster.launch(&[task]).await;
     let status = cluster.scheduler.status("t", "TASK_FAILED").await;
     assert_eq!(status["reason"], "REASON_EXECUTOR_REGISTRATION_TIMEOUT");
     assert_eq!(status["message"], "Executor did not register within 1secs");
@@ -382,7 +376,7 @@ async fn executors_are_killed_after_their_grace_period() {
     task["executor"]["shutdown_grace_period"] = json!({"nanoseconds": 500_000_000});
     task["executor"]["command"]["environment"] =
         json!({"variables": [{"name": "DEAF", "value": "1", "type": "VALUE"}]});
-    cluster.scheduler.launch(&[task]).await;
+    cluster.launch(&[task]).await;
     let running = cluster.scheduler.status("t", "TASK_RUNNING").await;
     let begun = Instant::now();
     cluster
@@ -417,7 +411,7 @@ async fn local_files_are_copied_before_the_executor_starts() {
         json!([{"value": path("plain.txt"), "output_file": "../escape"}]);
     let mut missing = custom("missing", "e", "finish");
     missing["executor"]["command"]["uris"] = json!([{"value": path("nope")}]);
-    cluster.scheduler.launch(&[good, escaping, missing]).await;
+    cluster.launch(&[good, escaping, missing]).await;
     cluster.scheduler.status("good", "TASK_FINISHED").await;
     assert_eq!(
         cluster.read("good", "stdout"),
@@ -463,7 +457,7 @@ async fn unknown_users_lose_the_task() {
         std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o755)).unwrap();
     };
     open(cluster.folder.path());
-    cluster.scheduler.launch(&[unknown, other]).await;
+    cluster.launch(&[unknown, other]).await;
     let status = cluster.scheduler.status("unknown", "TASK_LOST").await;
     assert_eq!(status["reason"], "REASON_EXECUTOR_TERMINATED");
     assert!(status["message"].as_str().unwrap().contains("no-such-user"));
@@ -476,7 +470,6 @@ async fn unknown_users_lose_the_task() {
 async fn agents_get_a_new_id_after_leaving_the_cluster() {
     let mut cluster = TestCluster::new().await;
     cluster
-        .scheduler
         .launch(&[custom("t", "t", "hold"), custom("u", "e", "hold")])
         .await;
     let running = cluster.scheduler.status("t", "TASK_RUNNING").await;
@@ -488,10 +481,7 @@ async fn agents_get_a_new_id_after_leaving_the_cluster() {
     assert!(cluster.agent.ended().await.success());
     assert!(cluster.agent.processes().is_empty());
     cluster.agent.restart();
-    cluster
-        .scheduler
-        .launch(&[custom("v", "v", "finish")])
-        .await;
+    cluster.launch(&[custom("v", "v", "finish")]).await;
     let finished = cluster.scheduler.status("v", "TASK_FINISHED").await;
     assert_ne!(finished["agent_id"], running["agent_id"]);
 }
@@ -499,7 +489,7 @@ async fn agents_get_a_new_id_after_leaving_the_cluster() {
 #[actix_rt::test]
 async fn agents_cannot_change_while_executors_run() {
     let mut cluster = TestCluster::new().await;
-    cluster.scheduler.launch(&[custom("t", "t", "late")]).await;
+    cluster.launch(&[custom("t", "t", "late")]).await;
     let running = cluster.scheduler.status("t", "TASK_RUNNING").await;
     cluster.agent.kill();
     let changed = [SMALL, &["--attributes", "disk:ssd"]].concat();
@@ -543,10 +533,7 @@ async fn agents_cannot_change_while_executors_run() {
 #[actix_rt::test]
 async fn agents_cannot_share_a_work_directory() {
     let cluster = TestCluster::new().await;
-    cluster
-        .scheduler
-        .launch(&[custom("t", "t", "finish")])
-        .await;
+    cluster.launch(&[custom("t", "t", "finish")]).await;
     cluster.scheduler.status("t", "TASK_FINISHED").await;
     let output = std::process::Command::new(env!("CARGO_BIN_EXE_minimesos"))
         .args(["agent", "--master", &cluster.master, "--work-dir"])
@@ -561,7 +548,7 @@ async fn agents_cannot_share_a_work_directory() {
 #[actix_rt::test]
 async fn executors_survive_sigterm_of_the_agent() {
     let mut cluster = TestCluster::new().await;
-    cluster.scheduler.launch(&[custom("t", "t", "late")]).await;
+    cluster.launch(&[custom("t", "t", "late")]).await;
     let running = cluster.scheduler.status("t", "TASK_RUNNING").await;
     cluster.agent.signal(Signal::SIGTERM);
     assert!(cluster.agent.ended().await.success());
@@ -574,18 +561,12 @@ async fn executors_survive_sigterm_of_the_agent() {
 #[actix_rt::test]
 async fn tasks_of_one_executor_share_its_process() {
     let cluster = TestCluster::new().await;
-    cluster
-        .scheduler
-        .launch(&[custom("first", "e", "hold")])
-        .await;
+    cluster.launch(&[custom("first", "e", "hold")]).await;
     cluster.scheduler.status("first", "TASK_RUNNING").await;
     let mut processes = std::collections::BTreeSet::new();
     for round in 0..10 {
         let task = format!("t{round}");
-        cluster
-            .scheduler
-            .launch(&[custom(&task, "e", "finish")])
-            .await;
+        cluster.launch(&[custom(&task, "e", "finish")]).await;
         let status = cluster.scheduler.status(&task, "TASK_FINISHED").await;
         processes.insert(status["container_status"]["executor_pid"].to_string());
     }

@@ -13,7 +13,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
-use crate::support::{DEADLINE, http, master};
+use crate::support::{DEADLINE, http, master, master_state};
 
 fn info() -> FrameworkInfo {
     FrameworkInfo {
@@ -342,14 +342,7 @@ async fn the_registry_survives_a_restart_of_the_master() {
     drop(stream);
     master.stop().await;
     let master = start(options).await.unwrap();
-    let state: Value = http
-        .get(format!("{}/state", master.url()))
-        .send()
-        .await
-        .unwrap()
-        .json()
-        .await
-        .unwrap();
+    let state = master_state(&master.url()).await;
     assert_eq!(
         state["recovered_slaves"].as_array().unwrap().len(),
         1,

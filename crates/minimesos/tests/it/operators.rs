@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::support::{Agent, Scheduler, custom, http, master, until};
+use crate::support::{Agent, Scheduler, custom, http, master, master_state, until};
 
 async fn ask(url: &str, body: Value) -> Value {
     let answer = http()
@@ -35,14 +35,7 @@ async fn draining_kills_the_tasks_of_an_agent() {
     ask(&api, json!({"type": "DRAIN_AGENT", "drain_agent": drain})).await;
     let killed = scheduler.status("t", "TASK_KILLED").await;
     assert_eq!(killed["reason"], "REASON_AGENT_DRAINING");
-    let state: Value = http()
-        .get(format!("{}/state", master.url()))
-        .send()
-        .await
-        .unwrap()
-        .json()
-        .await
-        .unwrap();
+    let state = master_state(&master.url()).await;
     assert_eq!(state["slaves"][0]["active"], false);
     let before = scheduler.events().len();
     let back = json!({"type": "REACTIVATE_AGENT", "reactivate_agent": {"agent_id": agent_id}});

@@ -387,3 +387,8 @@ pub(crate) fn custom(task: &str, executor: &str, mode: &str) -> Value {
         },
     })
 }
+
+pub(crate) async fn master_state(url: &str) -> Value {
+    let response = http().get(format!("{url}/state")).send().await;
+    response.unwrap().json().await.unwrap()
+}
