@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 pub use meson_launcher::text;
-use meson_launcher::{Process, Programs, free_ports, left, run};
+use meson_launcher::{Process, Programs, config, free_ports, left, run};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
@@ -166,27 +166,14 @@ impl Dev {
                     .args(options);
             }
             How::Start(pools) => {
-                let data = self.data().display().to_string();
-                std::fs::create_dir_all(self.data().join("store")).expect("our own folder");
-                let config = self.folder.path().join("node.toml");
-                let text = format!(
-                    r#"
-[node]
-id = 1
-cluster = "test"
-data = "{data}"
-shards = 2
-[http]
-listen = "{address}"
-tokens = false
-insecure = true
-[store]
-url = "file://{data}/store"
-{pools}
-"#
-                );
-                std::fs::write(&config, text).expect("our own folder");
-                command.args(["start", "--config"]).arg(config);
+                let store = self.data().join("store");
+                let file = self.folder.path().join("node.toml");
+                std::fs::create_dir_all(&store).expect("our own folder");
+                let mut text = config::node("test", self.data()) + "id = 1\nshards = 2\n";
+                text += &format!("[http]\nlisten = {address:?}\ntokens = false\ninsecure = true\n");
+                text += &config::store(&store);
+                std::fs::write(&file, text + pools).expect("our own folder");
+                command.args(["start", "--config"]).arg(file);
             }
         }
         command
@@ -268,12 +255,7 @@ url = "file://{data}/store"
         }
         let output = self.mesonctl(&arguments);
         assert!(output.status.success(), "{}\n{}", text(&output), self.log());
-        String::from_utf8_lossy(&output.stdout)
-            .lines()
-            .next()
-            .unwrap_or_default()
-            .trim()
-            .to_owned()
+        run_id(&output)
     }
 
     /// Writes a workflow and its scripts into a folder of their own.
@@ -284,6 +266,11 @@ url = "file://{data}/store"
             std::fs::write(folder.join(file), text).expect("a file");
         }
         folder.join(files.first().expect("a workflow").0)
+    }
+
+    /// Writes a workflow without scripts, as `NAME.star`.
+    pub fn file(&self, name: &str, text: &str) -> PathBuf {
+        self.workflow(name, &[(&format!("{name}.star"), text)])
     }
 
     /// Returns the current state of a run.
@@ -297,6 +284,14 @@ url = "file://{data}/store"
             let run = self.try_json(&["status", id]).ok()?;
             (run["state"] != "running").then_some(run)
         })
+    }
+
+    /// Waits for the end of a run, which must succeed, and returns its last state.
+    #[track_caller]
+    pub fn succeeds(&self, id: &str) -> Value {
+        let run = self.ended(id, DEADLINE);
+        assert_eq!(run["state"], "succeeded", "{run:#}");
+        run
     }
 
     /// Waits until a step is in this state.
@@ -351,6 +346,12 @@ pub fn kill_all(folder: &Path) {
 /// Sends SIGKILL.
 pub fn kill_hard(pid: Pid) {
     kill(pid, Signal::SIGKILL).expect("it ran");
+}
+
+/// Returns the id that `mesonctl run` has printed.
+pub fn run_id(output: &Output) -> String {
+    let printed = String::from_utf8_lossy(&output.stdout);
+    printed.lines().next().expect("an id").trim().to_owned()
 }
 
 /// Returns a step of a run, as the API shows it.

@@ -87,26 +87,12 @@ impl Pool {
             secure,
         };
         let options = r#", memory = "measure", cache = """#;
-        let config = format!(
-            r#"
-            [node]
-            id = 1
-            cluster = "pool"
-            data = "coordinator"
-            [http]
-            listen = "127.0.0.1:{}"
-            tls = {secure}
-            tokens = {secure}
-            [store]
-            url = "file://{}/store"
-            {}
-            {SETTINGS}
-            {settings}
-            "#,
-            pool.http,
-            pool.path().display(),
-            config::pool(pool.leading_master(), executor, options).expect("a user"),
-        );
+        let listen = format!("127.0.0.1:{}", pool.http);
+        let mut config = config::node("pool", "coordinator") + "id = 1\n";
+        config += &format!("[http]\nlisten = {listen:?}\ntls = {secure}\ntokens = {secure}\n");
+        config += &config::store(&pool.path().join("store"));
+        config += &config::pool(pool.leading_master(), executor, options).expect("a user");
+        config += &format!("{SETTINGS}{settings}\n");
         std::fs::create_dir_all(pool.path().join("store")).expect("a folder");
         std::fs::write(pool.path().join("node.toml"), config).expect("a file");
         for master in 0..pool.masters.len() {

@@ -1,6 +1,6 @@
 //! Wrong input gets a clear error and exit code 2, and does not disturb other runs.
 
-use meson_tests::{DEADLINE, Dev, text, wait_for};
+use meson_tests::{DEADLINE, Dev, run_id, text, wait_for};
 
 #[test]
 fn workflow_errors_show_file_and_line() {
@@ -85,7 +85,7 @@ fn workflow_errors_show_file_and_line() {
 #[test]
 fn too_large_workflow_file_is_refused() {
     let dev = Dev::start(&["--agents", "1"]);
-    let file = dev.workflow("huge", &[("huge.star", "")]);
+    let file = dev.file("huge", "");
     std::fs::File::options()
         .write(true)
         .open(&file)
@@ -100,17 +100,13 @@ fn too_large_workflow_file_is_refused() {
 #[test]
 fn too_large_output_fails_the_step_and_is_named() {
     let dev = Dev::start(&["--agents", "1"]);
-    let file = dev.workflow(
+    let file = dev.file(
         "big",
-        &[("big.star", "big = command(run = \"printf 'text=\\\"' >> $MESON_OUTPUT; head -c 100000 /dev/zero | tr '\\\\0' x >> $MESON_OUTPUT; echo '\\\"' >> $MESON_OUTPUT\", outputs = [\"text\"], retries = 0)\nworkflow(name = \"big\", flow = start >> big >> end)\n")],
+        "big = command(run = \"printf 'text=\\\"' >> $MESON_OUTPUT; head -c 100000 /dev/zero | tr '\\\\0' x >> $MESON_OUTPUT; echo '\\\"' >> $MESON_OUTPUT\", outputs = [\"text\"], retries = 0)\nworkflow(name = \"big\", flow = start >> big >> end)\n",
     );
     let output = dev.mesonctl(&["run", &file.display().to_string(), "--wait"]);
     assert_eq!(output.status.code(), Some(1), "{}", text(&output));
-    let id = String::from_utf8_lossy(&output.stdout)
-        .lines()
-        .next()
-        .unwrap()
-        .to_owned();
+    let id = run_id(&output);
     let error = dev.run(&id)["steps"][0]["error"]
         .as_str()
         .unwrap()
@@ -121,9 +117,9 @@ fn too_large_output_fails_the_step_and_is_named() {
 #[test]
 fn step_that_fits_no_agent_is_explained() {
     let dev = Dev::start(&["--agents", "1", "--resources", "cpus:2;mem:2048;disk:1000"]);
-    let file = dev.workflow(
+    let file = dev.file(
         "vast",
-        &[("vast.star", "vast = command(run = \"true\", resources = {\"cpus\": 1, \"mem\": \"64g\"})\nworkflow(name = \"vast\", flow = start >> vast >> end)\n")],
+        "vast = command(run = \"true\", resources = {\"cpus\": 1, \"mem\": \"64g\"})\nworkflow(name = \"vast\", flow = start >> vast >> end)\n",
     );
     let id = dev.submit(&file, &[]);
     let explanation = wait_for("it is explained", DEADLINE, || {
@@ -142,9 +138,8 @@ fn step_that_fits_no_agent_is_explained() {
         summary.starts_with("no agent is large enough: mem: needs 64g"),
         "{summary}"
     );
-    let small = dev.workflow("small", &[("small.star", "small = command(run = \"true\")\nworkflow(name = \"small\", flow = start >> small >> end)\n")]);
-    let other = dev.submit(&small, &[]);
-    assert_eq!(dev.ended(&other, DEADLINE)["state"], "succeeded");
+    let small = dev.file("small", "small = command(run = \"true\")\nworkflow(name = \"small\", flow = start >> small >> end)\n");
+    dev.succeeds(&dev.submit(&small, &[]));
     assert!(dev.mesonctl(&["cancel", &id]).status.success());
     assert_eq!(dev.ended(&id, DEADLINE)["state"], "cancelled");
 }
@@ -152,16 +147,14 @@ fn step_that_fits_no_agent_is_explained() {
 #[test]
 fn nested_loops_over_long_lists_leave_other_runs_alone() {
     let dev = Dev::start(&["--agents", "1"]);
-    let nested = dev.workflow("nested", &[("nested.star", "users = param(default = [\"user-%d@example.com\" % n for n in range(1000)])\nhi = command(run = \"true\")\nworkflow(name = \"nested\", params = [users], flow = for_each(over = {\"i\": range(300)}, do = for_each(over = {\"u\": users}, do = hi)))\n")]);
-    let small = dev.workflow("small", &[("small.star", "small = command(run = \"true\")\nworkflow(name = \"small\", flow = start >> small >> end)\n")]);
+    let nested = dev.file("nested", "users = param(default = [\"user-%d@example.com\" % n for n in range(1000)])\nhi = command(run = \"true\")\nworkflow(name = \"nested\", params = [users], flow = for_each(over = {\"i\": range(300)}, do = for_each(over = {\"u\": users}, do = hi)))\n");
+    let small = dev.file("small", "small = command(run = \"true\")\nworkflow(name = \"small\", flow = start >> small >> end)\n");
     let id = dev.submit(&nested, &[]);
     wait_for("its steps run", DEADLINE, || {
         let done = &dev.run(&id)["steps"][0]["iterations"]["succeeded"];
         done.as_u64().filter(|done| *done > 0)
     });
-    let other = dev.submit(&small, &[]);
-    let other = dev.ended(&other, DEADLINE);
-    assert_eq!(other["state"], "succeeded");
+    dev.succeeds(&dev.submit(&small, &[]));
     assert!(dev.mesonctl(&["cancel", &id]).status.success());
     let cancelled = dev.ended(&id, DEADLINE);
     assert_eq!(cancelled["state"], "cancelled");

@@ -5,12 +5,9 @@ use meson_tests::{DEADLINE, Dev, find_step, text};
 #[test]
 fn matching_runs_are_changed_after_confirmation() {
     let dev = Dev::start(&[]);
-    let long = dev.workflow(
+    let long = dev.file(
         "long",
-        &[(
-            "long.star",
-            "long = command(run = \"sleep 300\")\nworkflow(name = \"long\", flow = long)\n",
-        )],
+        "long = command(run = \"sleep 300\")\nworkflow(name = \"long\", flow = long)\n",
     );
     let runs: Vec<String> = (0..3).map(|_| dev.submit(&long, &[])).collect();
     let of_long = ["--where", "workflow == 'long'"];
@@ -49,9 +46,9 @@ fn part_of_a_sweep_is_repeated() {
          workflow(name = \"sweep\", flow = for_each(over = {{\"lr\": [1, 2, 3, 4]}}, do = train, max_failures = \"100%\"))\n",
         flag.display()
     );
-    let file = dev.workflow("sweep", &[("sweep.star", &script)]);
+    let file = dev.file("sweep", &script);
     let id = dev.submit(&file, &[]);
-    assert_eq!(dev.ended(&id, DEADLINE)["state"], "succeeded");
+    dev.succeeds(&id);
     let status = dev.mesonctl(&["status", &id]);
     assert!(
         text(&status).contains("3 × loss is <n> (like iteration 1: lr=2)"),

@@ -1,6 +1,6 @@
 //! SIGKILL for each kind of process in the middle of a step.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use meson_tests::{Dev, find_step, kill_hard, wait_for};
@@ -8,7 +8,8 @@ use meson_tests::{Dev, find_step, kill_hard, wait_for};
 const SOON: Duration = meson_tests::DEADLINE;
 
 /// Submits a step that writes a line to a file when it starts, and ends when another file exists.
-fn patient(dev: &Dev) -> (std::path::PathBuf, std::path::PathBuf, std::path::PathBuf) {
+/// Returns the run and both files as soon as the step has started.
+fn patient(dev: &Dev) -> (String, PathBuf, PathBuf) {
     let starts = dev.data().join("starts");
     let gate = dev.data().join("gate");
     let script = format!(
@@ -16,11 +17,9 @@ fn patient(dev: &Dev) -> (std::path::PathBuf, std::path::PathBuf, std::path::Pat
         starts.display(),
         gate.display()
     );
-    (
-        dev.workflow("patient", &[("patient.star", &script)]),
-        starts,
-        gate,
-    )
+    let id = dev.submit(&dev.file("patient", &script), &[]);
+    started(&starts, 1);
+    (id, starts, gate)
 }
 
 fn count(starts: &Path) -> usize {
@@ -36,14 +35,11 @@ fn started(starts: &Path, times: usize) {
 #[test]
 fn killed_coordinator_resumes_and_repeats_no_step() {
     let mut dev = Dev::start(&[]);
-    let (file, starts, gate) = patient(&dev);
-    let id = dev.submit(&file, &[]);
-    started(&starts, 1);
+    let (id, starts, gate) = patient(&dev);
     dev.kill();
     dev.restart();
     std::fs::write(&gate, "").unwrap();
-    let run = dev.ended(&id, SOON);
-    assert_eq!(run["state"], "succeeded", "{run:#}");
+    let run = dev.succeeds(&id);
     assert_eq!(count(&starts), 1, "the running task is adopted");
     assert_eq!(find_step(&run, "wait").unwrap()["attempts"], 1, "{run:#}");
 }
@@ -51,14 +47,11 @@ fn killed_coordinator_resumes_and_repeats_no_step() {
 #[test]
 fn step_ending_while_coordinator_is_down_is_recorded() {
     let mut dev = Dev::start(&[]);
-    let (file, starts, gate) = patient(&dev);
-    let id = dev.submit(&file, &[]);
-    started(&starts, 1);
+    let (id, starts, gate) = patient(&dev);
     dev.kill();
     std::fs::write(&gate, "").unwrap();
     dev.restart();
-    let run = dev.ended(&id, SOON);
-    assert_eq!(run["state"], "succeeded", "{run:#}");
+    dev.succeeds(&id);
     assert_eq!(count(&starts), 1);
 }
 
@@ -71,7 +64,7 @@ fn steps_that_stop_slowly_start_again_after_a_restart() {
 workflow(name = "slow", flow = for_each({{"part": range(4)}}, train))"#,
         starts.display()
     );
-    dev.submit(&dev.workflow("slow", &[("slow.star", &script)]), &[]);
+    dev.submit(&dev.file("slow", &script), &[]);
     started(&starts, 4);
     dev.stop();
     dev.restart();
@@ -90,22 +83,19 @@ until [ -e $MESON_NOTICE ] || [ $MESON_ATTEMPT != 1 ]; do sleep 0.05; done
 touch $MESON_CHECKPOINT/kept $MESON_SAVE; sleep 600""")
 workflow(name = "train", flow = train)
 "#;
-    let run = dev.submit(&dev.workflow("train", &[("train.star", file)]), &[]);
+    let run = dev.submit(&dev.file("train", file), &[]);
     wait_for("the training runs", SOON, || {
         (dev.run(&run)["live"][0]["percent"] == 40).then_some(())
     });
     dev.stop();
     dev.restart();
-    let ended = dev.ended(&run, SOON);
-    assert_eq!(ended["state"], "succeeded", "{ended:#}\n{}", dev.log());
+    dev.succeeds(&run);
 }
 
 #[test]
 fn task_survives_restart_of_its_agent() {
     let dev = Dev::start(&["--agents", "1"]);
-    let (file, starts, gate) = patient(&dev);
-    let id = dev.submit(&file, &[]);
-    started(&starts, 1);
+    let (id, starts, gate) = patient(&dev);
     let agents = dev.processes("mesond agent");
     assert_eq!(agents.len(), 1);
     kill_hard(agents[0]);
@@ -116,8 +106,7 @@ fn task_survives_restart_of_its_agent() {
             .copied()
     });
     std::fs::write(&gate, "").unwrap();
-    let run = dev.ended(&id, SOON);
-    assert_eq!(run["state"], "succeeded", "{run:#}");
+    let run = dev.succeeds(&id);
     assert_eq!(
         (
             count(&starts),
@@ -131,16 +120,13 @@ fn task_survives_restart_of_its_agent() {
 #[test]
 fn killed_executor_is_an_infrastructure_failure() {
     let dev = Dev::start(&["--agents", "1"]);
-    let (file, starts, gate) = patient(&dev);
-    let id = dev.submit(&file, &[]);
-    started(&starts, 1);
+    let (id, starts, gate) = patient(&dev);
     for pid in dev.processes("meson-executor") {
         kill_hard(pid);
     }
     started(&starts, 2);
     std::fs::write(&gate, "").unwrap();
-    let run = dev.ended(&id, SOON);
-    assert_eq!(run["state"], "succeeded", "{run:#}");
+    let run = dev.succeeds(&id);
     let wait = find_step(&run, "wait").unwrap();
     assert_eq!(wait["attempts"], 2, "{run:#}");
     assert_eq!(
@@ -153,9 +139,7 @@ fn killed_executor_is_an_infrastructure_failure() {
 #[test]
 fn killed_step_process_uses_a_retry_of_the_step() {
     let dev = Dev::start(&["--agents", "1"]);
-    let (file, starts, gate) = patient(&dev);
-    let id = dev.submit(&file, &[]);
-    started(&starts, 1);
+    let (id, starts, gate) = patient(&dev);
     let pid: i32 = std::fs::read_to_string(&starts)
         .unwrap()
         .trim()
@@ -164,8 +148,7 @@ fn killed_step_process_uses_a_retry_of_the_step() {
     kill_hard(nix::unistd::Pid::from_raw(pid));
     started(&starts, 2);
     std::fs::write(&gate, "").unwrap();
-    let run = dev.ended(&id, SOON);
-    assert_eq!(run["state"], "succeeded", "{run:#}");
+    let run = dev.succeeds(&id);
     let wait = find_step(&run, "wait").unwrap();
     assert_eq!(
         wait["retries_used"],

@@ -27,7 +27,7 @@ fn random_file(path: &Path, bytes: u64) -> Vec<u8> {
 
 /// Runs a workflow to its end.
 fn run(dev: &Dev, flow: &str) -> Value {
-    let file = dev.workflow("flow", &[("flow.star", flow)]);
+    let file = dev.file("flow", flow);
     dev.ended(&dev.submit(&file, &[]), DEADLINE)
 }
 
@@ -87,8 +87,7 @@ def arrays():
 "#;
     let file = dev.workflow("arrays", &[("arrays.py", flow)]);
     for _ in 0..2 {
-        let run = dev.ended(&dev.submit(&file, &[]), DEADLINE);
-        assert_eq!(run["state"], "succeeded", "{run:#}");
+        let run = dev.succeeds(&dev.submit(&file, &[]));
         assert!(run.to_string().contains("30000000.0"), "{run:#}");
     }
     let names = Command::new("find")

@@ -38,8 +38,7 @@ fn packages_are_installed_once_for_all_workflows() {
             ("requirements.txt", requirements),
         ];
         let workflow = dev.workflow(name, &files);
-        let run = dev.ended(&dev.submit(&workflow, &[]), DEADLINE);
-        assert_eq!(run["state"], "succeeded", "{run:#}");
+        let run = dev.succeeds(&dev.submit(&workflow, &[]));
         let installed = find_step(&run, "python_environment").unwrap();
         assert_eq!(installed["state"], state, "{run:#}");
         let used = find_step(&run, "use").unwrap();
@@ -78,8 +77,7 @@ workflow(name = \"cached\", flow = fit >> other)
     let run = |fit: &str, other: &str| {
         let files = [("w.star", workflow), ("fit.sh", fit), ("other.sh", other)];
         let id = dev.submit(&dev.workflow("cached", &files), &[]);
-        let run = dev.ended(&id, DEADLINE);
-        assert_eq!(run["state"], "succeeded", "{run:#}");
+        let run = dev.succeeds(&id);
         let state = find_step(&run, "fit").unwrap()["state"].clone();
         (state, text(&dev.mesonctl(&["explain", &id, "fit"])))
     };

@@ -11,8 +11,7 @@ use meson_tests::{DEADLINE, Dev, available, find_step, root};
 fn sweep_finds_the_best_point_of_its_grid() {
     let dev = Dev::start(&[]);
     let id = dev.submit(&root().join("examples/sweep/sweep.star"), &[]);
-    let run = dev.ended(&id, DEADLINE);
-    assert_eq!(run["state"], "succeeded", "{run:#}");
+    let run = dev.succeeds(&id);
     let best = &find_step(&run, "best").unwrap()["outputs"];
     assert!(best["rmse"].as_f64().unwrap() < 0.2, "{best:#}");
     assert_eq!(find_step(&run, "fit").unwrap()["iterations"]["total"], 20);
@@ -22,8 +21,7 @@ fn sweep_finds_the_best_point_of_its_grid() {
 fn gang_of_four_tasks_trains_one_model() {
     let dev = Dev::start(&[]);
     let id = dev.submit(&root().join("examples/gang/gang.star"), &[]);
-    let run = dev.ended(&id, DEADLINE);
-    assert_eq!(run["state"], "succeeded", "{run:#}");
+    let run = dev.succeeds(&id);
     let trained = &find_step(&run, "train").unwrap()["outputs"];
     assert!(trained["loss"].as_f64().unwrap() < 0.02, "{trained:#}");
 }
@@ -32,8 +30,7 @@ fn gang_of_four_tasks_trains_one_model() {
 fn workflow_with_regions_runs_on_one_machine() {
     let dev = Dev::start(&[]);
     let id = dev.submit(&root().join("examples/regions/regions.star"), &[]);
-    let run = dev.ended(&id, DEADLINE);
-    assert_eq!(run["state"], "succeeded", "{run:#}");
+    let run = dev.succeeds(&id);
     let forecast = &find_step(&run, "forecast").unwrap()["outputs"];
     assert!(forecast["next"].as_f64().unwrap() > 400.0, "{forecast:#}");
 }
@@ -56,8 +53,7 @@ fn recommendations_reuse_the_model_and_agree_in_both_forms() {
     let file = root().join("examples/recommendations/recommendations.star");
     let ratings = format!("ratings={}", ratings.display());
     let id = dev.submit(&file, &[&ratings]);
-    let run = dev.ended(&id, DEADLINE);
-    assert_eq!(run["state"], "succeeded", "{run:#}");
+    let run = dev.succeeds(&id);
     let score = &find_step(&run, "check_all").unwrap()["outputs"]["score"];
     assert!(
         score["rmse"].as_f64().unwrap() < score["baseline"].as_f64().unwrap(),
@@ -84,8 +80,7 @@ fn recommendations_reuse_the_model_and_agree_in_both_forms() {
     // The form in Python repeats all the work of Spark.
     if let Some(form) = meson_tests::amount(None, Some("py")) {
         let in_python = dev.submit(&file.with_extension(form), &[&ratings]);
-        let in_python = dev.ended(&in_python, DEADLINE);
-        assert_eq!(in_python["state"], "succeeded", "{in_python:#}");
+        let in_python = dev.succeeds(&in_python);
         for output in ["winner", "scores"] {
             let of = |run| find_step(run, "select").unwrap()["outputs"][output].clone();
             assert!(!of(&run).is_null());

@@ -5,18 +5,18 @@ use meson_tests::{DEADLINE, Dev, text, wait_for};
 #[test]
 fn explain_lists_tasks_holding_resources_and_their_end() {
     let dev = Dev::start(&["--agents", "1", "--resources", "cpus:2;mem:2048;disk:1000"]);
-    let hog = dev.workflow(
+    let hog = dev.file(
         "hog",
-        &[("hog.star", "hog = command(run = \"sleep 300\", resources = {\"cpus\": 1.5, \"mem\": \"64m\"}, timeout = \"10m\")\nworkflow(name = \"hog\", owner = \"bob\", flow = start >> hog >> end)\n")],
+        "hog = command(run = \"sleep 300\", resources = {\"cpus\": 1.5, \"mem\": \"64m\"}, timeout = \"10m\")\nworkflow(name = \"hog\", owner = \"bob\", flow = start >> hog >> end)\n",
     );
     let holds = dev.submit(&hog, &[]);
     wait_for("the hog runs", DEADLINE, || {
         let run = dev.run(&holds);
         (run["steps"][0]["state"] == "running").then_some(())
     });
-    let sweep = dev.workflow(
+    let sweep = dev.file(
         "sweep",
-        &[("sweep.star", "one = command(run = \"true\", resources = {\"cpus\": 1, \"mem\": \"64m\"}, spread = \"agents\")\nafter = command(run = \"true\")\nworkflow(name = \"sweep\", owner = \"ada\", flow = start >> for_each(over = {\"n\": [1, 2, 3]}, do = one) >> after >> end)\n")],
+        "one = command(run = \"true\", resources = {\"cpus\": 1, \"mem\": \"64m\"}, spread = \"agents\")\nafter = command(run = \"true\")\nworkflow(name = \"sweep\", owner = \"ada\", flow = start >> for_each(over = {\"n\": [1, 2, 3]}, do = one) >> after >> end)\n",
     );
     let waits = dev.submit(&sweep, &[]);
     let explained = wait_for("explain names the holder", DEADLINE, || {
@@ -49,7 +49,7 @@ fn explain_lists_tasks_holding_resources_and_their_end() {
     }
 
     assert!(dev.mesonctl(&["cancel", &holds]).status.success());
-    assert_eq!(dev.ended(&waits, DEADLINE)["state"], "succeeded");
+    dev.succeeds(&waits);
     let done = dev.mesonctl(&["explain", &waits]);
     assert!(String::from_utf8_lossy(&done.stdout).contains("nothing waits"));
 }

@@ -48,8 +48,7 @@ fn values_pass_between_functions_in_python_and_r() {
         ("script.py", script),
     ];
     let id = dev.submit(&dev.workflow("functions", &files), &[]);
-    let run = dev.ended(&id, DEADLINE);
-    assert_eq!(run["state"], "succeeded", "{run:#}");
+    let run = dev.succeeds(&id);
     assert_eq!(find_step(&run, "best").unwrap()["outputs"]["top"], 2);
     assert_eq!(find_step(&run, "script").unwrap()["outputs"]["sum"], 4);
 }

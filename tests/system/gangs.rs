@@ -73,10 +73,9 @@ workflow(name = "gang", flow = start >> train >> after >> end)
 "#,
         writes = writes(&file)
     );
-    let file_star = dev.workflow("gang", &[("gang.star", &script)]);
+    let file_star = dev.file("gang", &script);
     let id = dev.submit(&file_star, &[]);
-    let run = dev.ended(&id, SOON);
-    assert_eq!(run["state"], "succeeded", "{run:#}");
+    let run = dev.succeeds(&id);
     let train = find_step(&run, "train").unwrap();
     assert_eq!(train["outputs"]["rank"], 0, "{run:#}");
     let starts = starts(&file);
@@ -112,9 +111,8 @@ workflow(name = "gang", flow = start >> train >> end)
         writes = writes(&file),
         file = file.display()
     );
-    let id = dev.submit(&dev.workflow("gang", &[("gang.star", &script)]), &[]);
-    let run = dev.ended(&id, SOON);
-    assert_eq!(run["state"], "succeeded", "{run:#}");
+    let id = dev.submit(&dev.file("gang", &script), &[]);
+    let run = dev.succeeds(&id);
     assert_eq!(budgets(&run), (2.into(), 1.into(), 0.into()), "{run:#}");
     assert_eq!(starts(&file).len(), 6);
     assert!(
@@ -131,7 +129,7 @@ wait = command(run = "exec sleep 31338", resources = {"cpus": 1, "mem": "64m"}, 
 train = command(run = "true", resources = {"cpus": 1, "mem": "64m"}, gang = gang(tasks = 3, distinct_agents = True))
 workflow(name = "gang", flow = wait | train)
 "#;
-    let id = dev.submit(&dev.workflow("gang", &[("gang.star", script)]), &[]);
+    let id = dev.submit(&dev.file("gang", script), &[]);
     let explained = wait_for("explain shows how many tasks have room", SOON, || {
         let explained = dev.try_json(&["explain", &id, "train"]).ok()?;
         let gang = &explained["waiting"]["gang"];

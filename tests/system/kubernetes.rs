@@ -51,9 +51,8 @@ fn pipeline_runs_in_pods_and_leaves_none() {
     let Some((cluster, dev)) = start() else {
         return;
     };
-    let run = dev.submit(&dev.workflow("flow", &[("flow.star", FLOW)]), &[]);
-    let ended = dev.ended(&run, DEADLINE);
-    assert_eq!(ended["state"], "succeeded", "{ended:#}\n{}", dev.log());
+    let run = dev.submit(&dev.file("flow", FLOW), &[]);
+    let ended = dev.succeeds(&run);
     let image = find_step(&ended, "image").expect("it has run");
     assert_eq!(image["outputs"]["sum"], 14);
     assert!(image["outputs"]["size"].as_u64() > Some(20_000), "{image}");
@@ -64,7 +63,7 @@ fn pipeline_runs_in_pods_and_leaves_none() {
     leaves_nothing(&cluster);
 
     let file = r#"workflow(name = "bad", flow = docker(name = "d", image = "localhost/steps:1"))"#;
-    let run = dev.submit(&dev.workflow("bad", &[("bad.star", file)]), &[]);
+    let run = dev.submit(&dev.file("bad", file), &[]);
     let ended = dev.ended(&run, DEADLINE);
     assert_eq!(ended["state"], "failed");
     assert!(ended.to_string().contains("entrypoint = ["), "{ended:#}");
@@ -91,7 +90,7 @@ fn attempt_outlives_coordinator_and_api_server() {
         wait(gates[0].port()),
         wait(gates[1].port()),
     );
-    let run = dev.submit(&dev.workflow("patient", &[("patient.star", &file)]), &[]);
+    let run = dev.submit(&dev.file("patient", &file), &[]);
     wait_for("the step reports its progress", DEADLINE, || {
         (dev.run(&run)["live"][0]["percent"] == 40).then_some(())
     });
@@ -115,8 +114,7 @@ fn attempt_outlives_coordinator_and_api_server() {
     ]);
     cluster.kubectl(&["uncordon", "node-1"]);
     open(gates[1]);
-    let ended = dev.ended(&run, DEADLINE);
-    assert_eq!(ended["state"], "succeeded", "{ended:#}\n{}", dev.log());
+    dev.succeeds(&run);
     leaves_nothing(&cluster);
 }
 
@@ -144,13 +142,13 @@ fn problems_of_kubernetes_are_explained() {
     let quota = ["create", "quota", "none", "--hard=pods=0"];
     cluster.kubectl(&quota);
     let file = r#"workflow(name = "w", flow = command(name = "c", run = "true"))"#;
-    let run = dev.submit(&dev.workflow("w", &[("w.star", file)]), &[]);
+    let run = dev.submit(&dev.file("w", file), &[]);
     remark("default", "exceeded quota");
     cluster.kubectl(&["delete", "quota", "none"]);
-    assert_eq!(dev.ended(&run, DEADLINE)["state"], "succeeded");
+    dev.succeeds(&run);
 
     let file = r#"workflow(name = "i", flow = docker(name = "d", image = "localhost/none:1", entrypoint = ["/bin/true"]))"#;
-    let run = dev.submit(&dev.workflow("i", &[("i.star", file)]), &[]);
+    let run = dev.submit(&dev.file("i", file), &[]);
     remark("default", "localhost/none:1");
     dev.json(&["cancel", &run]);
     let ended: Value = dev.ended(&run, DEADLINE);
@@ -175,9 +173,8 @@ fi""",
 )
 workflow(name = "gang", flow = team)
 "#;
-    let run = dev.submit(&dev.workflow("gang", &[("gang.star", file)]), &[]);
-    let ended = dev.ended(&run, DEADLINE);
-    assert_eq!(ended["state"], "succeeded", "{ended:#}\n{}", dev.log());
+    let run = dev.submit(&dev.file("gang", file), &[]);
+    let ended = dev.succeeds(&run);
     let team = find_step(&ended, "team").expect("it has run");
     assert_eq!(team["outputs"]["heard"], 1);
     leaves_nothing(&cluster);
@@ -283,13 +280,9 @@ fn steps_run_on_a_tainted_gpu_node_within_quotas() {
             r#"fill = command(run = "test -n $USER && head -c 100000000 /dev/zero > /dev/shm/batch", pool = "gpu_pool", resources = {{"cpus": 0.1, "mem": "512m", "gpus": {gpus}}})
 workflow(name = "load", flow = fill)"#
         );
-        dev.submit(&dev.workflow("load", &[("load.star", &flow)]), &[])
+        dev.submit(&dev.file("load", &flow), &[])
     };
-    let succeeds = |run: String| {
-        let ended = dev.ended(&run, DEADLINE);
-        assert_eq!(ended["state"], "succeeded", "{ended:#}\n{}", dev.log());
-    };
-    succeeds(submit(1));
+    dev.succeeds(&submit(1));
     let refused = dev.ended(&submit(2), DEADLINE).to_string();
     assert!(refused.contains("more than the whole quota"), "{refused}");
     let none = r#"{"spec":{"hard":{"requests.nvidia.com/gpu":"0"}}}"#;
@@ -304,7 +297,7 @@ workflow(name = "load", flow = fill)"#
             .contains("exceeded")
             .then_some(())
     });
-    succeeds(submit(0));
+    dev.succeeds(&submit(0));
     let why = dev.json(&["explain", &above, "fill"])["summary"].to_string();
     assert!(why.contains("waits for a quota: "), "{why}");
     dev.json(&["cancel", &above]);
@@ -334,7 +327,7 @@ fn step_on_a_frozen_node_is_replaced_or_continues_later() {
     };
     let [hasty, patient] = ["1s", "1h"].map(|time| {
         let flow = format!(r#"workflow(name = "long", flow = command(name = "train", run = "sleep 9999", unreachable = "{time}"))"#);
-        dev.submit(&dev.workflow("long", &[("long.star", &flow)]), &[])
+        dev.submit(&dev.file("long", &flow), &[])
     });
     for run in [&hasty, &patient] {
         dev.step_is(run, "train", "running", DEADLINE);
@@ -411,9 +404,8 @@ read = docker(
 )
 workflow(name = "read", flow = read)
 "#;
-    let run = dev.submit(&dev.workflow("read", &[("read.star", file)]), &[]);
-    let ended = dev.ended(&run, DEADLINE);
-    assert_eq!(ended["state"], "succeeded", "{ended:#}\n{}", dev.log());
+    let run = dev.submit(&dev.file("read", file), &[]);
+    let ended = dev.succeeds(&run);
     let read = find_step(&ended, "read").expect("it has run");
     let outputs = &read["outputs"];
     assert_eq!(

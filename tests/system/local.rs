@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use meson_tests::{DEADLINE, Dev, available, path, text};
+use meson_tests::{Dev, available, path, text};
 
 const WORKFLOW: &str =
     r#"workflow(name = "hello", flow = command(name = "greet", run = "echo hello"))"#;
@@ -74,8 +74,8 @@ fn step_can_request_all_processors_of_the_machine() {
 large = command(run = "true", resources = {{"cpus": {cpus}}})
 workflow(name = "all", flow = for_each(over = {{"n": range(8)}}, do = small) >> large)"#
     );
-    let run = dev.submit(&dev.workflow("all", &[("all.star", &flow)]), &[]);
-    assert_eq!(dev.ended(&run, DEADLINE)["state"], "succeeded");
+    let run = dev.submit(&dev.file("all", &flow), &[]);
+    dev.succeeds(&run);
 }
 
 #[test]

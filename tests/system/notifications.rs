@@ -76,7 +76,7 @@ fn run(dev: &Dev, condition: &str, notify: &str) -> String {
     let script = format!(
         "check = noop()\nworkflow(name = \"report\", flow = repeat(do = check, until = \"{condition}\", max_rounds = 1), notify = [\"{notify}\"])\n"
     );
-    let file = dev.workflow("report", &[("report.star", &script)]);
+    let file = dev.file("report", &script);
     let output = dev.mesonctl(&["deploy", &file.display().to_string()]);
     assert!(output.status.success(), "{}", text(&output));
     let output = dev.mesonctl(&["run", "report", "--wait"]);

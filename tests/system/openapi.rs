@@ -29,7 +29,7 @@ fn responses_match_the_openapi_document() {
         return;
     }
     let dev = Dev::start(&[]);
-    let file = dev.workflow("sample", &[("sample.star", WORKFLOW)]);
+    let file = dev.file("sample", WORKFLOW);
     let deployed = dev.mesonctl(&["deploy", &file.display().to_string()]);
     assert!(deployed.status.success(), "{}", text(&deployed));
     let run = dev.submit(&file, &[]);

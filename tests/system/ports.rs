@@ -87,8 +87,7 @@ workflow(name = "serve", flow = start >> for_each(over = {{"n": [1, 2, 3]}}, do 
     // The second round uses ports that were returned.
     for round in 0..2 {
         let id = dev.submit(&file, &[]);
-        let run = dev.ended(&id, SOON);
-        assert_eq!(run["state"], "succeeded", "{run:#}\n{}", dev.log());
+        let run = dev.succeeds(&id);
         let lists = &find_step(&run, "all").unwrap()["outputs"]["ports"];
         let lists: Vec<Vec<u64>> = lists.as_array().unwrap().iter().map(numbers).collect();
         assert!(lists.iter().all(|ports| ports.len() == 2), "{lists:?}");
@@ -111,8 +110,7 @@ meet = python(script = "meet.py", outputs = ["came"], gang = gang(tasks = 4),
 workflow(name = "meet", flow = start >> meet >> end)
 "#;
     let file = dev.workflow("meet", &[("meet.star", script), ("meet.py", MEET)]);
-    let run = dev.ended(&dev.submit(&file, &[]), SOON);
-    assert_eq!(run["state"], "succeeded", "{run:#}\n{}", dev.log());
+    let run = dev.succeeds(&dev.submit(&file, &[]));
     let meet = find_step(&run, "meet").unwrap();
     let came = meet["outputs"]["came"].as_array().unwrap();
     let ranks: Vec<u64> = came.iter().map(|task| task[0].as_u64().unwrap()).collect();
@@ -126,15 +124,15 @@ workflow(name = "meet", flow = start >> meet >> end)
 #[test]
 fn explain_lists_holders_of_ports_until_they_are_free() {
     let (dev, _) = one_agent(3);
-    let hold = dev.workflow(
+    let hold = dev.file(
         "hold",
-        &[("hold.star", "hold = command(run = \"exec sleep 31339\", resources = {\"cpus\": 0.5, \"mem\": \"64m\", \"ports\": 2})\nworkflow(name = \"hold\", flow = start >> hold >> end)\n")],
+        "hold = command(run = \"exec sleep 31339\", resources = {\"cpus\": 0.5, \"mem\": \"64m\", \"ports\": 2})\nworkflow(name = \"hold\", flow = start >> hold >> end)\n",
     );
     let holds = dev.submit(&hold, &[]);
     dev.step_is(&holds, "hold", "running", SOON);
-    let want = dev.workflow(
+    let want = dev.file(
         "want",
-        &[("want.star", "want = command(run = \"echo 'ports=\\\"'$MESON_PORTS'\\\"' >> $MESON_OUTPUT\", outputs = [\"ports\"], resources = {\"cpus\": 0.5, \"mem\": \"64m\", \"ports\": 3})\nworkflow(name = \"want\", flow = start >> want >> end)\n")],
+        "want = command(run = \"echo 'ports=\\\"'$MESON_PORTS'\\\"' >> $MESON_OUTPUT\", outputs = [\"ports\"], resources = {\"cpus\": 0.5, \"mem\": \"64m\", \"ports\": 3})\nworkflow(name = \"want\", flow = start >> want >> end)\n",
     );
     let wants = dev.submit(&want, &[]);
     let explained = wait_for("explain names the holders", SOON, || {
@@ -147,8 +145,7 @@ fn explain_lists_holders_of_ports_until_they_are_free() {
         "{explained:#}"
     );
     assert!(dev.mesonctl(&["cancel", &holds]).status.success());
-    let run = dev.ended(&wants, SOON);
-    assert_eq!(run["state"], "succeeded", "{run:#}");
+    let run = dev.succeeds(&wants);
     let ports = &find_step(&run, "want").unwrap()["outputs"]["ports"];
     assert_eq!(ports.as_str().unwrap().split(',').count(), 3, "{ports}");
 }

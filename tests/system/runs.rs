@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use meson_tests::{Dev, find_step, root, text, wait_for};
+use meson_tests::{Dev, find_step, root, run_id, text, wait_for};
 
 const SOON: Duration = meson_tests::DEADLINE;
 
@@ -20,11 +20,7 @@ fn hello_world_runs_with_output_and_log() {
         "who=Meson",
     ]);
     assert!(output.status.success(), "{}", text(&output));
-    let id = String::from_utf8_lossy(&output.stdout)
-        .lines()
-        .next()
-        .unwrap()
-        .to_owned();
+    let id = run_id(&output);
     let run = dev.run(&id);
     assert_eq!(run["state"], "succeeded", "{run:#}");
     assert_eq!(
@@ -42,11 +38,9 @@ fn hello_world_runs_with_output_and_log() {
 #[test]
 fn outputs_pass_through_branches_loops_and_conditions() {
     let dev = Dev::start(&[]);
-    let file = dev.workflow(
+    let file = dev.file(
         "flow",
-        &[(
-            "flow.star",
-            r#"
+        r#"
 numbers = command(run = "echo 'items=[1,2,3]' >> $MESON_OUTPUT", outputs = ["items"])
 square = command(run = "echo n=$((MESON_ITEM_X * MESON_ITEM_X)) >> $MESON_OUTPUT", outputs = ["n"])
 side = command(run = "echo 'word=\"side\"' >> $MESON_OUTPUT", outputs = ["word"])
@@ -60,11 +54,9 @@ workflow(
         >> when(cond = "total.sum == 14 && side.word == 'side'", then = yes, otherwise = no) >> end,
 )
 "#,
-        )],
     );
     let id = dev.submit(&file, &[]);
-    let run = dev.ended(&id, SOON);
-    assert_eq!(run["state"], "succeeded", "{run:#}");
+    let run = dev.succeeds(&id);
     assert_eq!(find_step(&run, "total").unwrap()["outputs"]["sum"], 14);
     assert_eq!(find_step(&run, "no").unwrap()["state"], "skipped");
     assert_eq!(
@@ -76,17 +68,13 @@ workflow(
 #[test]
 fn run_fails_with_the_error_of_its_step_after_retries() {
     let dev = Dev::start(&[]);
-    let file = dev.workflow(
+    let file = dev.file(
         "fails",
-        &[("fails.star", "bad = command(run = \"echo it hurts >&2; exit 3\", retries = 1)\nafter = noop()\nworkflow(name = \"fails\", flow = start >> bad >> after >> end)\n")],
+        "bad = command(run = \"echo it hurts >&2; exit 3\", retries = 1)\nafter = noop()\nworkflow(name = \"fails\", flow = start >> bad >> after >> end)\n",
     );
     let output = dev.mesonctl(&["run", &file.display().to_string(), "--wait"]);
     assert_eq!(output.status.code(), Some(1), "{}", text(&output));
-    let id = String::from_utf8_lossy(&output.stdout)
-        .lines()
-        .next()
-        .unwrap()
-        .to_owned();
+    let id = run_id(&output);
     let run = dev.run(&id);
     let bad = find_step(&run, "bad").unwrap();
     assert_eq!(
@@ -107,9 +95,9 @@ fn run_fails_with_the_error_of_its_step_after_retries() {
 #[test]
 fn cancelled_run_leaves_no_process() {
     let dev = Dev::start(&[]);
-    let file = dev.workflow(
+    let file = dev.file(
         "long",
-        &[("long.star", "long = command(run = \"sleep 987654 & sleep 987655\")\nworkflow(name = \"long\", flow = start >> long >> end)\n")],
+        "long = command(run = \"sleep 987654 & sleep 987655\")\nworkflow(name = \"long\", flow = start >> long >> end)\n",
     );
     let id = dev.submit(&file, &[]);
     dev.step_is(&id, "long", "running", SOON);
@@ -129,13 +117,12 @@ fn retry_continues_a_failed_run_at_the_failed_step() {
         "first = command(run = \"true\")\nsecond = command(run = \"test -e {}\", retries = 0)\nworkflow(name = \"again\", flow = start >> first >> second >> end)\n",
         flag.display()
     );
-    let file = dev.workflow("again", &[("again.star", &script)]);
+    let file = dev.file("again", &script);
     let id = dev.submit(&file, &[]);
     assert_eq!(dev.ended(&id, SOON)["state"], "failed");
     std::fs::write(&flag, "").unwrap();
     assert!(dev.mesonctl(&["retry", &id]).status.success());
-    let run = dev.ended(&id, SOON);
-    assert_eq!(run["state"], "succeeded", "{run:#}");
+    let run = dev.succeeds(&id);
     assert_eq!(
         find_step(&run, "first").unwrap()["attempts"],
         1,
@@ -147,12 +134,9 @@ fn retry_continues_a_failed_run_at_the_failed_step() {
 #[test]
 fn step_with_existing_artifact_is_skipped_unless_forced() {
     let dev = Dev::start(&[]);
-    let file = dev.workflow(
+    let file = dev.file(
         "memo",
-        &[(
-            "memo.star",
-            "make = command(run = \"date +%N > $MESON_ARTIFACT_MODEL\", produces = artifact(\"model\", id = \"model-1\"))\nshow = command(run = \"cat $MESON_INPUT_MODEL\", inputs = {\"model\": make.model})\nworkflow(name = \"memo\", flow = start >> make >> show >> end)\n",
-        )],
+        "make = command(run = \"date +%N > $MESON_ARTIFACT_MODEL\", produces = artifact(\"model\", id = \"model-1\"))\nshow = command(run = \"cat $MESON_INPUT_MODEL\", inputs = {\"model\": make.model})\nworkflow(name = \"memo\", flow = start >> make >> show >> end)\n",
     );
     let state = |id: &str| find_step(&dev.ended(id, SOON), "make").unwrap()["state"].clone();
     let first = dev.submit(&file, &[]);
@@ -167,11 +151,7 @@ fn step_with_existing_artifact_is_skipped_unless_forced() {
     assert_eq!(log(&first), log(&second), "the same model");
 
     let output = dev.mesonctl(&["run", &file.display().to_string(), "--wait", "--force"]);
-    let third = String::from_utf8_lossy(&output.stdout)
-        .lines()
-        .next()
-        .unwrap()
-        .to_owned();
+    let third = run_id(&output);
     assert_eq!(state(&third), "succeeded");
 
     let artifacts = dev.json(&["artifacts"]);

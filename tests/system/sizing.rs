@@ -34,7 +34,7 @@ fn used_resources_are_shown_and_amounts_suggested() {
         "hold = command(run = \"{}\", resources = {{\"cpus\": 0.5, \"mem\": \"700m\"}})\nidle = noop()\nworkflow(name = \"measured\", flow = start >> hold >> idle >> end)\n",
         holds(80)
     );
-    let file = dev.workflow("measured", &[("measured.star", &script)]);
+    let file = dev.file("measured", &script);
     let mut last = Value::Null;
     for runs in 1..=3 {
         let profile = dev.json(&["profile", "measured"]);
@@ -86,10 +86,9 @@ fn loop_learns_resources_and_the_next_run_uses_them() {
         "hold = command(run = \"{}\", resources = auto(cpus = 0.1, mem = \"400m\", max_mem = \"1g\"))\nworkflow(name = \"learner\", flow = start >> for_each(over = {{\"n\": range(14)}}, do = hold) >> end)\n",
         holds(60)
     );
-    let file = dev.workflow("learner", &[("learner.star", &script)]);
+    let file = dev.file("learner", &script);
     let id = dev.submit(&file, &[]);
-    let run = dev.ended(&id, SOON);
-    assert_eq!(run["state"], "succeeded", "{run:#}");
+    let run = dev.succeeds(&id);
     let sized = texts(&dev, &id, "attempt_sized");
     let of = |words: &str| sized.iter().filter(|text| text.contains(words)).count();
     assert!(of("as stated") >= 8, "{sized:#?}");
@@ -103,8 +102,7 @@ fn loop_learns_resources_and_the_next_run_uses_them() {
     assert_eq!(usage["attempts"], 14, "{usage:#}");
 
     let id = dev.submit(&file, &[]);
-    let run = dev.ended(&id, SOON);
-    assert_eq!(run["state"], "succeeded", "{run:#}");
+    dev.succeeds(&id);
     let sized = texts(&dev, &id, "attempt_sized");
     assert!(
         sized
@@ -121,10 +119,9 @@ fn out_of_memory_attempt_repeats_with_more_memory() {
         "hold = command(run = \"{}\", retries = 0, resources = auto(cpus = 0.5, mem = \"64m\", max_mem = \"1g\"))\nworkflow(name = \"hungry\", flow = start >> hold >> end)\n",
         holds(150)
     );
-    let file = dev.workflow("hungry", &[("hungry.star", &script)]);
+    let file = dev.file("hungry", &script);
     let id = dev.submit(&file, &[]);
-    let run = dev.ended(&id, SOON);
-    assert_eq!(run["state"], "succeeded", "{run:#}");
+    let run = dev.succeeds(&id);
     let hold = find_step(&run, "hold").unwrap();
     assert_eq!(hold["attempts"], 3, "64m, 128m, 256m: {run:#}");
     assert_eq!(hold["retries_used"]["out_of_memory"], 2, "{run:#}");
@@ -149,10 +146,9 @@ fn container_memory_limit_is_an_infrastructure_failure() {
         "hold = command(run = \"{}\", retries = 0, resources = auto(cpus = 0.5, mem = \"64m\", max_mem = \"2g\"))\nworkflow(name = \"limited\", flow = start >> hold >> end)\n",
         holds(400)
     );
-    let file = dev.workflow("limited", &[("limited.star", &script)]);
+    let file = dev.file("limited", &script);
     let id = dev.submit(&file, &[]);
-    let run = dev.ended(&id, SOON);
-    assert_eq!(run["state"], "succeeded", "{run:#}");
+    let run = dev.succeeds(&id);
     let hold = find_step(&run, "hold").unwrap();
     assert!(
         hold["retries_used"]["out_of_memory"].as_u64() >= Some(2),

@@ -28,7 +28,7 @@ fn patient(dev: &Dev) -> (PathBuf, PathBuf, PathBuf) {
         starts.display(),
         gate.display()
     );
-    let file = dev.workflow("patient", &[("patient.star", &script)]);
+    let file = dev.file("patient", &script);
     (file, starts, gate)
 }
 
@@ -99,8 +99,7 @@ workflow(
         ],
     );
     let id = dev.submit(&file, &[]);
-    let run = dev.ended(&id, SOON);
-    assert_eq!(run["state"], "succeeded", "{run:#}");
+    let run = dev.succeeds(&id);
     assert_eq!(find_step(&run, "total").unwrap()["outputs"]["sum"], 65);
     assert_eq!(find_step(&run, "gpu").unwrap()["outputs"]["node"], "n1");
     assert_eq!(
@@ -120,9 +119,9 @@ fn failed_job_uses_a_retry_of_its_step() {
     let Some((_slurm, dev)) = start(&ONE) else {
         return;
     };
-    let file = dev.workflow(
+    let file = dev.file(
         "fails",
-        &[("fails.star", "bad = command(run = \"echo it hurts >&2; exit 3\", retries = 1)\nworkflow(name = \"fails\", flow = start >> bad >> end)\n")],
+        "bad = command(run = \"echo it hurts >&2; exit 3\", retries = 1)\nworkflow(name = \"fails\", flow = start >> bad >> end)\n",
     );
     let id = dev.submit(&file, &[]);
     let run = dev.ended(&id, SOON);
@@ -144,9 +143,9 @@ fn cancelled_run_ends_its_jobs_and_processes() {
     let Some((slurm, dev)) = start(&ONE) else {
         return;
     };
-    let file = dev.workflow(
+    let file = dev.file(
         "long",
-        &[("long.star", "long = command(run = \"sleep 876543 & sleep 876544\")\nworkflow(name = \"long\", flow = start >> long >> end)\n")],
+        "long = command(run = \"sleep 876543 & sleep 876544\")\nworkflow(name = \"long\", flow = start >> long >> end)\n",
     );
     let id = dev.submit(&file, &[]);
     let sleepers = || {
@@ -184,8 +183,7 @@ fn killed_coordinator_adopts_its_job() {
         slurm.live_jobs().is_empty().then_some(())
     });
     dev.restart();
-    let run = dev.ended(&id, SOON);
-    assert_eq!(run["state"], "succeeded", "{run:#}");
+    let run = dev.succeeds(&id);
     assert_eq!(pids(&starts).len(), 1, "adopted");
     assert_eq!(find_step(&run, "wait").unwrap()["attempts"], 1, "{run:#}");
     assert_eq!(find_step(&run, "last").unwrap()["outputs"]["m"], 14);
@@ -207,17 +205,16 @@ fn killed_controller_costs_no_attempt() {
             .then_some(())
     });
     // A run that is submitted meanwhile waits, and `explain` names the reason.
-    let other = dev.workflow(
+    let other = dev.file(
         "other",
-        &[("other.star", "other = command(run = \"true\")\nworkflow(name = \"other\", flow = start >> other >> end)\n")],
+        "other = command(run = \"true\")\nworkflow(name = \"other\", flow = start >> other >> end)\n",
     );
     let second = dev.submit(&other, &[]);
     reasons(&dev, &second, "other", "does not answer");
     slurm.restart_controller();
     std::fs::write(&gate, "").unwrap();
     for id in [&id, &second] {
-        let run = dev.ended(id, SOON);
-        assert_eq!(run["state"], "succeeded", "{run:#}");
+        let run = dev.succeeds(id);
         for step in run["steps"].as_array().unwrap() {
             assert_eq!(step["attempts"], 1, "{run:#}");
         }
@@ -239,9 +236,9 @@ fn drained_nodes_are_explained_and_used_when_back() {
             "Reason=disk is bad",
         ],
     );
-    let file = dev.workflow(
+    let file = dev.file(
         "small",
-        &[("small.star", "small = command(run = \"true\")\nworkflow(name = \"small\", flow = start >> small >> end)\n")],
+        "small = command(run = \"true\")\nworkflow(name = \"small\", flow = start >> small >> end)\n",
     );
     let id = dev.submit(&file, &[]);
     reasons(
@@ -251,8 +248,7 @@ fn drained_nodes_are_explained_and_used_when_back() {
         "node n2 takes no jobs: drain: disk is bad",
     );
     slurm.run("scontrol", &["update", "NodeName=n2", "State=RESUME"]);
-    let run = dev.ended(&id, SOON);
-    assert_eq!(run["state"], "succeeded", "{run:#}");
+    let run = dev.succeeds(&id);
     assert_eq!(find_step(&run, "small").unwrap()["attempts"], 1);
 
     // Node n2 has one core with two threads. A job gets the whole core. The second step must wait in Meson's
@@ -265,7 +261,7 @@ workflow(name = "pair", flow = for_each(over = {{"n": range(2)}}, do = pair))
 "#,
         gate.display()
     );
-    let id = dev.submit(&dev.workflow("pair", &[("pair.star", &pair)]), &[]);
+    let id = dev.submit(&dev.file("pair", &pair), &[]);
     let pool = wait_for("a step runs", SOON, || {
         let pool = dev.try_json(&["pool"]).ok()?[0].clone();
         (pool["live"] != 0 && pool["starting"] == 0).then_some(pool)
@@ -277,8 +273,7 @@ workflow(name = "pair", flow = for_each(over = {{"n": range(2)}}, do = pair))
         (nodes.contains("n1") && nodes.contains("n2")).then_some(())
     });
     std::fs::write(gate, "").unwrap();
-    let run = dev.ended(&id, SOON);
-    assert_eq!(run["state"], "succeeded", "{run:#}");
+    dev.succeeds(&id);
 }
 
 #[test]
@@ -286,9 +281,9 @@ fn step_that_fits_no_node_gets_the_smallest_change() {
     let Some((_slurm, dev)) = start(&TWO) else {
         return;
     };
-    let file = dev.workflow(
+    let file = dev.file(
         "vast",
-        &[("vast.star", "vast = command(run = \"true\", resources = {\"cpus\": 1, \"mem\": \"64g\"})\nworkflow(name = \"vast\", flow = start >> vast >> end)\n")],
+        "vast = command(run = \"true\", resources = {\"cpus\": 1, \"mem\": \"64g\"})\nworkflow(name = \"vast\", flow = start >> vast >> end)\n",
     );
     let id = dev.submit(&file, &[]);
     let explanation = reasons(&dev, &id, "vast", "mem: needs 64g");
@@ -296,9 +291,9 @@ fn step_that_fits_no_node_gets_the_smallest_change() {
         explanation["would_fit"].to_string().contains("mem ≤"),
         "{explanation:#}"
     );
-    let file = dev.workflow(
+    let file = dev.file(
         "serve",
-        &[("serve.star", "serve = command(run = \"true\", resources = {\"cpus\": 1, \"mem\": \"64m\", \"ports\": 1})\nworkflow(name = \"serve\", flow = start >> serve >> end)\n")],
+        "serve = command(run = \"true\", resources = {\"cpus\": 1, \"mem\": \"64m\", \"ports\": 1})\nworkflow(name = \"serve\", flow = start >> serve >> end)\n",
     );
     let id = dev.submit(&file, &[]);
     let explanation = reasons(&dev, &id, "serve", "Slurm nodes have no ports");
@@ -322,8 +317,7 @@ fn killed_executor_is_an_infrastructure_failure() {
     }
     started(&starts, 2);
     std::fs::write(&gate, "").unwrap();
-    let run = dev.ended(&id, SOON);
-    assert_eq!(run["state"], "succeeded", "{run:#}");
+    let run = dev.succeeds(&id);
     let wait = find_step(&run, "wait").unwrap();
     assert_eq!(
         (&wait["attempts"], &wait["retries_used"]["platform"]),
@@ -382,9 +376,9 @@ fn missing_partition_is_named_by_explain() {
         return;
     };
     let dev = Dev::with_pools(&slurm.pool("").replace("\"main\"", "\"nope\""));
-    let file = dev.workflow(
+    let file = dev.file(
         "small",
-        &[("small.star", "small = command(run = \"true\")\nworkflow(name = \"small\", flow = start >> small >> end)\n")],
+        "small = command(run = \"true\")\nworkflow(name = \"small\", flow = start >> small >> end)\n",
     );
     let id = dev.submit(&file, &[]);
     reasons(&dev, &id, "small", "Partition nope not found");
@@ -421,10 +415,9 @@ who   = command(run = run, outputs = ["who", "pwd", "home"], retries = 0)
 of_ml = command(run = run, outputs = ["who", "pwd", "home"], retries = 0, owner = "ml")
 workflow(name = "who", flow = start >> (who | of_ml) >> end)
 "#;
-    let file = dev.workflow("who", &[("who.star", script)]);
+    let file = dev.file("who", script);
     let id = dev.submit(&file, &[]);
-    let run = dev.ended(&id, SOON);
-    assert_eq!(run["state"], "succeeded", "{run:#}");
+    let run = dev.succeeds(&id);
     let of_ml = &find_step(&run, "of_ml").unwrap()["outputs"];
     assert_eq!(of_ml["who"], "games");
     let outputs = &find_step(&run, "who").unwrap()["outputs"];
@@ -455,9 +448,8 @@ workflow(name = "gang", flow = start >> train >> end)
 "#,
         starts = starts.display()
     );
-    let id = dev.submit(&dev.workflow("gang", &[("gang.star", &script)]), &[]);
-    let run = dev.ended(&id, SOON);
-    assert_eq!(run["state"], "succeeded", "{run:#}");
+    let id = dev.submit(&dev.file("gang", &script), &[]);
+    let run = dev.succeeds(&id);
     assert_eq!(find_step(&run, "train").unwrap()["outputs"]["rank"], 0);
     let text = std::fs::read_to_string(&starts).unwrap();
     let mut lines: Vec<&str> = text.lines().collect();
@@ -512,7 +504,7 @@ def step(name, **more):
     return command(name = name, run = "echo node=\\\"$SLURMD_NODENAME\\\" >> $MESON_OUTPUT", outputs = ["node"], **more)
 workflow(name = "both", flow = step("inside", pool = "inside") | step("outside"))
 "#;
-    let run = dev.submit(&dev.workflow("both", &[("both.star", file)]), &[]);
+    let run = dev.submit(&dev.file("both", file), &[]);
     let ended = dev.ended(&run, SOON);
     for (step, node) in [("inside", "n1"), ("outside", "n2")] {
         let step = find_step(&ended, step).unwrap();
@@ -558,7 +550,7 @@ def step(name, **more):
     return command(name = name, run = "echo node=\\\"$SLURMD_NODENAME\\\" >> $MESON_OUTPUT", outputs = ["node"], timeout = "8h", **more)
 workflow(name = "busy", flow = step("any") >> step("ssd", where = "attributes.ssd == 'true'") >> step("bad", env = {"MESON_SBATCH": "--uid=0"}))
 "#;
-    let id = dev.submit(&dev.workflow("busy", &[("busy.star", file)]), &[]);
+    let id = dev.submit(&dev.file("busy", file), &[]);
     reasons(&dev, &id, "any", "Slurm job 3 is pending (Resources)");
     assert_eq!(
         slurm.run("squeue", &["--noheader", "--job=3", "--format=%l"]),

@@ -1,6 +1,6 @@
 //! `mesonctl step` runs one step of a workflow file alone.
 
-use meson_tests::{DEADLINE, Dev, text};
+use meson_tests::{Dev, text};
 
 const FILE: &str = r#"
 split = command(run = "echo 'rows=[1,2,3]' >> $MESON_OUTPUT", outputs = ["rows"])
@@ -18,7 +18,7 @@ workflow(name = "alone", flow = split >> for_each({"region": ["eu", "apac"]}, sc
 #[test]
 fn step_runs_alone_with_given_values_or_those_of_a_run() {
     let dev = Dev::start(&[]);
-    let path = dev.workflow("alone", &[("alone.star", FILE)]);
+    let path = dev.file("alone", FILE);
     let file = path.display().to_string();
     let step = |args: &[&str]| dev.mesonctl(&[&["step", &file], args].concat());
 
@@ -36,7 +36,7 @@ fn step_runs_alone_with_given_values_or_those_of_a_run() {
     assert_eq!(printed.lines().collect::<Vec<_>>(), ["fitting eu", "n = 5"]);
 
     let run = dev.submit(&path, &[]);
-    assert_eq!(dev.ended(&run, DEADLINE)["state"], "succeeded");
+    dev.succeeds(&run);
     // `scale` has another value for each region, and `total` reads a list.
     let output = step(&["fit", "--set", "region=apac", "--from", &run]);
     assert!(text(&output).contains("n = 12"), "{}", text(&output));

@@ -52,7 +52,7 @@ workflow(name = "store", flow = start >> (secret | model) >> use >> end)
 "#,
         gate.display()
     );
-    let file = dev.workflow("store", &[("store.star", &script)]);
+    let file = dev.file("store", &script);
     let id = dev.submit(&file, &[]);
     dev.step_is(&id, "use", "running", DEADLINE);
 
@@ -93,8 +93,7 @@ workflow(name = "store", flow = start >> (secret | model) >> use >> end)
     assert_eq!(ask(&dev, "", "PUT", &output(&fresh, 5), b"fresh").0, 401);
 
     std::fs::write(gate, "").expect("a file");
-    let run = dev.ended(&id, DEADLINE);
-    assert_eq!(run["state"], "succeeded", "{run:#}");
+    dev.succeeds(&id);
 }
 
 /// Starts a run with this flow, and returns its id.
@@ -165,9 +164,8 @@ pub(crate) fn downloads(dev: &Dev) -> bool {
     let flow = r#"
 make = command(run = "echo 7 > $MESON_ARTIFACT_SEVEN", produces = artifact("seven", id = "1"))
 workflow(name = "cached", flow = make >> command(run = "grep 7 ${{ make.seven }}", name = "read"))"#;
-    let file = dev.workflow("cached", &[("cached.star", flow)]);
-    let run = dev.ended(&dev.submit(&file, &[]), DEADLINE);
-    assert_eq!(run["state"], "succeeded", "{run:#}");
+    let file = dev.file("cached", flow);
+    dev.succeeds(&dev.submit(&file, &[]));
     let (_, metrics) = ask(dev, "", "GET", "/metrics", b"");
     String::from_utf8_lossy(&metrics).contains("inputs/{digest}")
 }
@@ -185,7 +183,7 @@ fn cache_of_a_laptop_outlasts_its_executors() {
 fn parts_of_a_running_log_are_merged() {
     let dev = Dev::start(&[]);
     let flow = r#"workflow(name = "slow", flow = command(run = "for n in $(seq 9999); do echo $n; sleep 0.1; done", name = "talk"))"#;
-    let id = dev.submit(&dev.workflow("slow", &[("slow.star", flow)]), &[]);
+    let id = dev.submit(&dev.file("slow", flow), &[]);
     let folder = dev
         .data()
         .join(format!("store/logs/{id}/talk/=/000001/stdout"));
@@ -214,8 +212,8 @@ slow = command(run = """
     done""")
 fast = command(run = "for n in $(seq 3000); do echo o$n; echo e$n >&2; done", one_log = True)
 workflow(name = "order", flow = slow >> fast)"#;
-    let id = dev.submit(&dev.workflow("order", &[("order.star", flow)]), &[]);
-    assert_eq!(dev.ended(&id, DEADLINE)["state"], "succeeded");
+    let id = dev.submit(&dev.file("order", flow), &[]);
+    dev.succeeds(&id);
     for (step, count) in [("slow", 3), ("fast", 3000)] {
         let expected: String = (1..=count).map(|n| format!("o{n}\ne{n}\n")).collect();
         wait_for("the whole log", DEADLINE, || {

@@ -25,9 +25,8 @@ all = command(
 workflow(name = "sweep", flow = for_each({{"n": range(20)}}, each, max_parallel = 2) >> all)
 "#
     );
-    let run = dev.submit(&dev.workflow("sweep", &[("sweep.star", &file)]), &[]);
-    let ended = dev.ended(&run, DEADLINE);
-    assert_eq!(ended["state"], "succeeded", "{ended:#}\n{}", dev.log());
+    let run = dev.submit(&dev.file("sweep", &file), &[]);
+    let ended = dev.succeeds(&run);
     let outputs = &find_step(&ended, "all").expect("it has run")["outputs"];
     assert_eq!(outputs["n"], json!(Vec::from_iter(0..20)));
     let log = text(&dev.mesonctl(&["logs", &run, "each", "--iteration", "17"]));
@@ -70,7 +69,7 @@ workflow(name = "two", flow = first >> second)
         starts = starts.display(),
         gate = gate.display(),
     );
-    let file = dev.workflow("two", &[("two.star", &file)]);
+    let file = dev.file("two", &file);
     let start = |dev: &Dev| {
         let run = dev.submit(&file, &[]);
         wait_for("the step reports its progress", DEADLINE, || {
@@ -113,9 +112,8 @@ def step(name, owner):
     return command(name = name, owner = owner, run = "echo task=$PPID >> $MESON_OUTPUT", outputs = ["task"])
 workflow(name = "owners", flow = step("a", "ada") >> step("b", "ada") >> step("c", "bob"))
 "#;
-    let run = dev.submit(&dev.workflow("owners", &[("owners.star", file)]), &[]);
-    let ended = dev.ended(&run, DEADLINE);
-    assert_eq!(ended["state"], "succeeded", "{ended:#}");
+    let run = dev.submit(&dev.file("owners", file), &[]);
+    let ended = dev.succeeds(&run);
     let task = |step| &find_step(&ended, step).unwrap()["outputs"]["task"];
     assert_eq!(task("a"), task("b"));
     assert_ne!(task("b"), task("c"));
@@ -152,16 +150,15 @@ workflow(name = "slow", flow = rows >> first >> read)
         env = json!(server.variables()),
         gate = gate.display(),
     );
-    let run = dev.submit(&dev.workflow("slow", &[("slow.star", &file)]), &[]);
+    let run = dev.submit(&dev.file("slow", &file), &[]);
     dev.step_is(&run, "first", "running", DEADLINE);
     server.freeze(true);
     std::fs::write(gate, "").unwrap();
     dev.step_is(&run, "first", "succeeded", DEADLINE);
 
     let file = r#"workflow(name = "late", flow = command(name = "hang", run = "sleep 999", timeout = "4s"))"#;
-    let late = dev.submit(&dev.workflow("late", &[("late.star", file)]), &[]);
+    let late = dev.submit(&dev.file("late", file), &[]);
     dev.step_is(&late, "hang", "timed_out", DEADLINE);
     server.freeze(false);
-    let ended = dev.ended(&run, DEADLINE);
-    assert_eq!(ended["state"], "succeeded", "{ended:#}");
+    dev.succeeds(&run);
 }

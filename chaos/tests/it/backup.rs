@@ -8,29 +8,18 @@ use meson_launcher::{Group, Programs, config, free_ports};
 use crate::{
     cluster::{alone, bin},
     regions::until,
-    upkeep::{Three, json, mesonctl, text},
+    upkeep::{Three, json, mesonctl, succeeds, text},
 };
 
 const NODES: [u64; 3] = [4, 5, 6];
 
 /// Writes a configuration for three new nodes in a folder of their own.
 fn configure(folder: &Path, store: &Path, ports: &[u16]) -> String {
-    let mut config = format!(
-        r#"
-[node]
-cluster = "restored"
-data = "data-{{node}}"
-secret = "secret"
-shards = {}
-[http]
-[store]
-url = "file://{}"
-[cluster]
-certificates = "certs/node-{{node}}"
-"#,
-        Settings::default().shards,
-        store.display(),
-    );
+    let shards = Settings::default().shards;
+    let mut config = config::node("restored", "data-{node}");
+    config += &format!("secret = 'secret'\nshards = {shards}\n[http]\n");
+    config += &config::store(store);
+    config += "[cluster]\ncertificates = 'certs/node-{node}'\n";
     let executor = bin().join("meson-executor");
     config += &config::pool(["http://127.0.0.1:1"], &executor, "").expect("a user");
     for (node, ports) in NODES.iter().zip(ports.chunks(2)) {
@@ -57,8 +46,7 @@ async fn new_nodes_continue_from_the_backup_of_a_lost_cluster() {
     let folder = three.folder.path().join("restored");
     std::fs::create_dir(&folder).expect("a folder");
     let backup = folder.join("backup").display().to_string();
-    let copied = mesonctl(&three.urls, &["backup", &backup]).await;
-    assert!(copied.status.success(), "{}", text(&copied));
+    succeeds(&three.urls, &["backup", &backup]).await;
     let again = mesonctl(&three.urls, &["backup", &backup]).await;
     assert!(text(&again).contains("exists already"), "{}", text(&again));
     let old = three.cluster.folder().to_owned();
@@ -98,11 +86,9 @@ async fn new_nodes_continue_from_the_backup_of_a_lost_cluster() {
     })
     .await;
     assert_eq!(json(&urls, &["history", &run]).await, history);
-    let bundles = mesonctl(&urls, &["retry", &run, "--from", "a"]).await;
-    assert!(bundles.status.success(), "{}", text(&bundles));
+    succeeds(&urls, &["retry", &run, "--from", "a"]).await;
     let file = folder.join("new.star");
     let workflow = "a = noop()\nworkflow(name = \"new\", flow = start >> a >> end)\n";
     std::fs::write(&file, workflow).expect("a file");
-    let new = mesonctl(&urls, &["run", &file.display().to_string(), "--wait"]).await;
-    assert!(new.status.success(), "{}", text(&new));
+    succeeds(&urls, &["run", &file.display().to_string(), "--wait"]).await;
 }

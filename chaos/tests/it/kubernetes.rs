@@ -12,7 +12,7 @@ use tokio::task::block_in_place;
 use crate::{
     cluster::alone,
     regions::until,
-    upkeep::{Three, json, mesonctl, text},
+    upkeep::{Three, json, mesonctl, succeeds, text},
 };
 
 /// Copies the pipeline. Its last step uses the image that the nodes have.
@@ -57,13 +57,8 @@ async fn recommendation_pipeline_survives_failures() {
     .await;
     let file = pipeline(three.folder.path());
     let ratings = format!("ratings={}", spark.ratings.display());
-    let submitted = mesonctl(&three.urls, &["run", &file, "--param", &ratings]).await;
-    assert!(submitted.status.success(), "{}", text(&submitted));
-    let run = text(&submitted)
-        .lines()
-        .next()
-        .unwrap_or_default()
-        .to_owned();
+    let submitted = succeeds(&three.urls, &["run", &file, "--param", &ratings]).await;
+    let run = meson_tests::run_id(&submitted);
     let urls = three.urls.clone();
     let show = async || json(&urls, &["status", &run]).await;
 

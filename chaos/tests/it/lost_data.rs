@@ -7,7 +7,7 @@ use meson_harness::cluster::{Http, Reading};
 use crate::{
     cluster::alone,
     regions::until,
-    upkeep::{DEADLINE, Three, json, mesonctl, text},
+    upkeep::{DEADLINE, Three, json, mesonctl, succeeds, text},
 };
 
 fn copy(from: &Path, to: &Path) {
@@ -117,8 +117,7 @@ async fn node_with_lost_or_old_data_stops_and_others_continue() {
         !refused.status.success() && said.contains("nodes 3 are down"),
         "{said}"
     );
-    let removed = mesonctl(&three.urls, &["cluster", "remove", "3"]).await;
-    assert!(removed.status.success(), "{}", text(&removed));
+    succeeds(&three.urls, &["cluster", "remove", "3"]).await;
     works(&three).await;
     three.cluster.stop().await;
 }

@@ -10,6 +10,7 @@ use std::{
 };
 
 use meson_harness::{cluster::Cluster, history::Recorder, settings::Settings};
+use meson_launcher::Programs;
 pub(crate) use meson_launcher::text;
 use serde_json::Value;
 use tokio::{process::Command, sync::watch, time::timeout};
@@ -60,9 +61,7 @@ impl Three {
     }
 
     pub(crate) async fn submit(&self, file: &str) -> String {
-        let output = mesonctl(&self.urls, &["run", file]).await;
-        assert!(output.status.success(), "{}", text(&output));
-        text(&output).lines().next().unwrap_or_default().to_owned()
+        meson_tests::run_id(&succeeds(&self.urls, &["run", file]).await)
     }
 
     pub(crate) async fn ended(&self, run: &str) -> Value {
@@ -81,16 +80,19 @@ impl Three {
 }
 
 pub(crate) async fn mesonctl(urls: &str, arguments: &[&str]) -> Output {
-    let mut command = Command::new(bin().join("mesonctl"));
-    command.args(arguments).env("MESON_URL", urls);
+    let mut command = Command::from(Programs(bin()).mesonctl(urls, arguments));
     command.output().await.expect("mesonctl is built")
 }
 
+/// Runs a command of `mesonctl` that must succeed.
+pub(crate) async fn succeeds(urls: &str, arguments: &[&str]) -> Output {
+    let output = mesonctl(urls, arguments).await;
+    assert!(output.status.success(), "{arguments:?}: {}", text(&output));
+    output
+}
+
 pub(crate) async fn json(urls: &str, arguments: &[&str]) -> Value {
-    let mut all = arguments.to_vec();
-    all.push("--json");
-    let output = mesonctl(urls, &all).await;
-    assert!(output.status.success(), "{}", text(&output));
+    let output = succeeds(urls, &[arguments, &["--json"]].concat()).await;
     serde_json::from_slice(&output.stdout).expect("JSON")
 }
 
@@ -236,8 +238,7 @@ async fn client_gets_the_end_of_a_run_after_a_leader_change() {
     let poll = client.get(format!("{url}/v1/runs/{run}/events?after={last}&wait=25"));
     let poll = tokio::spawn(poll.send());
     let (shard, to) = (shard.to_string(), to.to_string());
-    let moved = mesonctl(&three.urls, &["cluster", "transfer", &shard, &to]).await;
-    assert!(moved.status.success(), "{}", text(&moved));
+    succeeds(&three.urls, &["cluster", "transfer", &shard, &to]).await;
     std::fs::write(&gate, "").expect("a file");
     let news = timeout(DEADLINE, poll)
         .await

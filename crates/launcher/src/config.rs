@@ -12,6 +12,16 @@ pub fn user() -> Result<String> {
     Ok(user.context("this user has no name")?.name)
 }
 
+pub fn node(cluster: &str, data: impl AsRef<Path>) -> String {
+    let data = data.as_ref();
+    format!("[node]\ncluster = {cluster:?}\ndata = {data:?}\n")
+}
+
+/// Returns a store in this folder.
+pub fn store(folder: &Path) -> String {
+    format!("\n[store]\nurl = \"file://{}\"\n", folder.display())
+}
+
 /// Returns a Mesos pool whose steps run as this user. `options` has further keys of the executor, each after a comma.
 pub fn pool(masters: impl Debug, executor: &Path, options: &str) -> Result<String> {
     let user = user()?;

@@ -60,7 +60,7 @@ fn definitions_in_json_are_valid() {
 fn old_words_warn_on_stderr_but_not_in_json() {
     let dev = Dev::start(&[]);
     let workflow = "a = noop(sla = \"2h\")\nworkflow(name = \"old\", flow = a)";
-    let file = dev.workflow("old", &[("old.star", workflow)]);
+    let file = dev.file("old", workflow);
     let file = file.to_str().unwrap();
     for command in [
         &["check", file][..],

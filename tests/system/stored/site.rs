@@ -101,24 +101,11 @@ impl Site {
 
     /// Writes the configuration. Without `members`, the coordinator has no cluster.
     pub(super) fn configure(&mut self, data: &str, members: &[u64]) {
-        let mut config = format!(
-            r#"
-            [node]
-            cluster = "pool"
-            data = "{data}"
-            secret = "coordinator/secret"
-            [retention]
-            runs = "forever"
-            artifacts = "forever"
-            [notify.team]
-            command = ["true"]
-            [store]
-            url = "file://{}"
-            [http]
-            tokens = true
-            "#,
-            self.path("store").display(),
-        );
+        let mut config = config::node("pool", data) + "secret = 'coordinator/secret'\n";
+        config += "[retention]\nruns = 'forever'\nartifacts = 'forever'\n";
+        config += "[notify.team]\ncommand = ['true']\n";
+        config += &config::store(&self.path("store"));
+        config += "[http]\ntokens = true\n";
         let addresses: Vec<_> = (0..members.len().max(1)).map(|_| free_address()).collect();
         self.urls = addresses.iter().map(|it| format!("http://{it}")).collect();
         if members.is_empty() {

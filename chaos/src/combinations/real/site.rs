@@ -32,12 +32,11 @@ impl Site {
         let mut agent = programs.agent(&master, &resources, &folder.join("agent"));
         running.start("agent", &mut agent)?;
         let (port, secret) = (free_ports(1)?[0], home.join("secret"));
-        let store = format!("file://{}/store", home.display());
-        let pool = config::pool([master], &programs.0.join("meson-executor"), "")?;
-        let text = format!(
-            "[node]\nid = {node}\ncluster = 'games'\ndata = 'data'\nshards = 2\nsecret = {secret:?}\n\
-             [http]\nlisten = '127.0.0.1:{port}'\n[store]\nurl = {store:?}\n{pool}"
-        );
+        let mut text = config::node("games", "data");
+        text += &format!("id = {node}\nshards = 2\nsecret = {secret:?}\n");
+        text += &format!("[http]\nlisten = '127.0.0.1:{port}'\n");
+        text += &config::store(&home.join("store"));
+        text += &config::pool([master], &programs.0.join("meson-executor"), "")?;
         let file = folder.join("node.toml");
         fs::write(&file, text)?;
         if let Some(backup) = backup {
