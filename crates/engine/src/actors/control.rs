@@ -66,9 +66,8 @@ impl ShardCall<ActorLeader> for ChangeRun {
 
     async fn serve(self, leader: ActorLeader) -> Result<(), EngineError> {
         let Self { run, input } = self;
-        let (node, shard) = (&leader.node, &leader.shard);
         // The run's actor could not commit the events.
-        machine::require(shard, input.needs()).await?;
+        machine::require(&leader.shard, input.needs()).await?;
         // The time limit of the call ends this loop.
         loop {
             let stuck = leader.read().await?.stuck(&run)?;
@@ -80,7 +79,7 @@ impl ShardCall<ActorLeader> for ChangeRun {
                         remedy: "resume it with `mesonctl retry RUN`, or cancel it".to_owned(),
                     });
                 };
-                return stuck::cancel(node, shard, leader.term, &run, reason).await;
+                return stuck::cancel(&leader, &run, reason).await;
             }
             let report = Report {
                 input: input.clone(),
@@ -141,6 +140,6 @@ impl ShardCall<ActorLeader> for ResumeRun {
     const ACTION: &'static str = "resume the run";
 
     async fn serve(self, leader: ActorLeader) -> Result<(), EngineError> {
-        stuck::resume(&leader.node, &leader.shard, leader.term, &self.run).await
+        stuck::resume(&leader, &self.run).await
     }
 }

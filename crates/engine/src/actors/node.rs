@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use dashmap::{DashMap, DashSet};
 use meson_actors::SendError;
-use meson_consensus::ShardId;
+use meson_consensus::{Shard, ShardId, Term};
 use meson_core::ids::RunId;
 use serde::Serialize;
 
@@ -132,6 +132,12 @@ impl ActorNode {
     /// Prepares such a call for the other methods of [`Node`].
     pub(crate) fn attach<C>(&self, call: C) -> Attached<C> {
         Attached(call, self.clone())
+    }
+
+    /// Returns this coordinator as the leader of a shard in a known term.
+    pub(super) fn leader_in(&self, shard: &Shard, term: Term) -> ActorLeader {
+        let (node, shard) = (self.node.clone(), shard.clone());
+        self.clone().lead(Leader { node, shard, term })
     }
 
     pub(crate) fn lead(self, leader: Leader) -> ActorLeader {

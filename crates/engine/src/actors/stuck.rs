@@ -11,54 +11,46 @@
 //! continue, and are adopted when the actor starts again. If the run is cancelled, the brokers kill
 //! them.
 
-use meson_consensus::{Shard, Term};
 use meson_core::ids::RunId;
 use meson_core::run::{RunState, abandon};
 
-use super::ActorNode;
+use super::ActorLeader;
 use super::messages::StuckCleared;
 use crate::foundation::error::EngineError;
-use crate::machine::{self, Command, Reader, Response, Stuck};
+use crate::machine::{self, Command, Response, Stuck};
 
 /// Marks a run as stuck. Returns false if the run has ended.
 pub(super) async fn mark(
-    node: &ActorNode,
-    shard: &Shard,
-    term: Term,
+    leader: &ActorLeader,
     run: &RunId,
     reason: String,
 ) -> Result<bool, EngineError> {
     let stuck = Stuck {
         reason,
-        at: node.now(),
-        release: node.options().release.clone(),
+        at: leader.node.now(),
+        release: leader.node.options().release.clone(),
     };
-    let marked = set_mark(shard, term, run, Some(stuck)).await?;
-    node.updates().publish(run);
-    node.inboxes().run_changed(shard.id(), run);
+    let marked = set_mark(leader, run, Some(stuck)).await?;
+    leader.node.updates().publish(run);
+    leader.node.inboxes().run_changed(leader.shard.id(), run);
     Ok(marked)
 }
 
 /// Removes the mark and starts the run's actor. Does nothing if the run is not stuck.
-pub(super) async fn resume(
-    node: &ActorNode,
-    shard: &Shard,
-    term: Term,
-    run: &RunId,
-) -> Result<(), EngineError> {
-    set_mark(shard, term, run, None).await?;
-    notify_guardian(node, shard, run, true).await;
+pub(super) async fn resume(leader: &ActorLeader, run: &RunId) -> Result<(), EngineError> {
+    set_mark(leader, run, None).await?;
+    notify_guardian(leader, run, true).await;
     Ok(())
 }
 
 async fn set_mark(
-    shard: &Shard,
-    term: Term,
+    leader: &ActorLeader,
     run: &RunId,
     stuck: Option<Stuck>,
 ) -> Result<bool, EngineError> {
     let run = run.clone();
-    match machine::propose(shard, term, &Command::MarkStuck { run, stuck }).await? {
+    let command = Command::MarkStuck { run, stuck };
+    match machine::propose(&leader.shard, leader.term, &command).await? {
         Response::Done => Ok(true),
         Response::NoSuchRun => Ok(false),
         other => Err(other.unexpected("change the mark of a stuck run")),
@@ -67,19 +59,17 @@ async fn set_mark(
 
 /// Cancels a stuck run.
 pub(super) async fn cancel(
-    node: &ActorNode,
-    shard: &Shard,
-    term: Term,
+    leader: &ActorLeader,
     run: &RunId,
     reason: &str,
 ) -> Result<(), EngineError> {
-    end(node, shard, term, run, RunState::Cancelled, reason).await?;
-    notify_guardian(node, shard, run, false).await;
+    end(leader, run, RunState::Cancelled, reason).await?;
+    notify_guardian(leader, run, false).await;
     Ok(())
 }
 
-async fn notify_guardian(node: &ActorNode, shard: &Shard, run: &RunId, start: bool) {
-    if let Some(guardian) = node.guardian(shard.id()) {
+async fn notify_guardian(leader: &ActorLeader, run: &RunId, start: bool) {
+    if let Some(guardian) = leader.node.guardian(leader.shard.id()) {
         let run = run.clone();
         if let Err(error) = guardian.send(StuckCleared { run, start }).await {
             // Its next incarnation reads the mark from the shard's state.
@@ -90,9 +80,7 @@ async fn notify_guardian(node: &ActorNode, shard: &Shard, run: &RunId, start: bo
 
 /// Ends a run without its actor. The actor must not propose events at the same time.
 pub(super) async fn end(
-    node: &ActorNode,
-    shard: &Shard,
-    term: Term,
+    leader: &ActorLeader,
     run: &RunId,
     state: RunState,
     reason: &str,
@@ -100,24 +88,24 @@ pub(super) async fn end(
     // Each command ends a part of the run.
     loop {
         let command = {
-            let reader = Reader::latest(shard).await?;
+            let reader = leader.read().await?;
             // Fails if the status is damaged. `abandon` would treat it as missing.
             reader.status(run)?;
-            let events = abandon(&reader.records(run), state, reason, node.now());
+            let events = abandon(&reader.records(run), state, reason, leader.node.now());
             if events.is_empty() {
-                node.inboxes().run_changed(shard.id(), run);
+                leader.node.inboxes().run_changed(leader.shard.id(), run);
                 return Ok(());
             }
             let encoded = events.iter().map(|event| event.encode().map(Into::into));
             Command::RunEvents {
                 run: run.clone(),
                 first_seq: reader.last_seq(run)? + 1,
-                at: node.now(),
+                at: leader.node.now(),
                 events: encoded.collect::<Result<_, _>>().map_err(machine::codec)?,
             }
         };
-        match machine::propose(shard, term, &command).await? {
-            Response::Done => node.run_changed(shard.id(), run),
+        match machine::propose(&leader.shard, leader.term, &command).await? {
+            Response::Done => leader.node.run_changed(leader.shard.id(), run),
             other => return Err(other.unexpected("end the run")),
         }
     }

@@ -114,9 +114,9 @@ impl Guardian {
                 continue;
             }
             info!(%run, release = stuck.release, "trying a run again that got stuck with another release");
-            let (node, shard) = (self.node.clone(), self.shard.clone());
+            let leader = self.node.leader_in(&self.shard, term);
             let resumed = async move {
-                if let Err(error) = stuck::resume(&node, &shard, term, &run).await {
+                if let Err(error) = stuck::resume(&leader, &run).await {
                     warn!(%run, %error, "cannot resume a stuck run");
                 }
             };
@@ -128,9 +128,9 @@ impl Guardian {
     fn mark_stuck(&mut self, term: Term, run: RunId, reason: String, ctx: &mut Context<Self>) {
         let Some(team) = self.team(term) else { return };
         team.stuck.add(run.clone());
-        let (node, shard) = (self.node.clone(), self.shard.clone());
+        let leader = self.node.leader_in(&self.shard, term);
         let marked = async move {
-            let marked = stuck::mark(&node, &shard, term, &run, reason.clone()).await;
+            let marked = stuck::mark(&leader, &run, reason.clone()).await;
             (marked, run, reason)
         };
         ctx.spawn(

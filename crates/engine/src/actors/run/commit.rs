@@ -11,8 +11,8 @@ use meson_protocol::logs::LogEnd;
 use tokio::time::Instant;
 use tracing::{debug, error, warn};
 
+use super::RunActor;
 use super::inbox::{PendingInput, Reply};
-use super::{RunActor, RunSeed};
 use crate::actors::messages::ReportError;
 use crate::actors::stuck;
 use crate::foundation::error::{EngineError, ErrorKind};
@@ -249,14 +249,8 @@ impl RunActor {
         let seed = self.seed.clone();
         error!(run = %seed.run, reason, "run failed");
         let ended = async move {
-            let RunSeed {
-                node,
-                shard,
-                term,
-                run,
-                ..
-            } = &seed;
-            let end = stuck::end(node, shard, *term, run, RunState::Failed, &reason);
+            let leader = seed.node.leader_in(&seed.shard, seed.term);
+            let end = stuck::end(&leader, &seed.run, RunState::Failed, &reason);
             seed.track(end).await
         };
         ctx.spawn(ended.into_actor(self).map(|ended, actor, ctx| {
