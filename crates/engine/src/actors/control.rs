@@ -106,8 +106,7 @@ where
     {
         // If the actor cannot load the run, the caller gets the reason.
         let reader = leader.read().await?;
-        let header = reader.existing_header(run)?;
-        reader.plan(&header, leader.node.definitions())?;
+        reader.plan_of(run, leader.node.definitions())?;
     }
     if let Some(actor) = leader.actor(run).await {
         match Recipient::<M>::send(&*actor, message).await {

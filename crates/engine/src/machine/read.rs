@@ -180,6 +180,15 @@ impl Reader {
         cache.with_callees(submitted, &self.records(&header.id))
     }
 
+    /// Returns the plan of a run that must exist.
+    pub(crate) fn plan_of(
+        &self,
+        run: &RunId,
+        cache: &Definitions,
+    ) -> Result<Arc<Plan>, EngineError> {
+        self.plan(&self.existing_header(run)?, cache)
+    }
+
     /// Returns the events of a run after number `after`, the oldest first.
     pub(crate) fn events(
         &self,

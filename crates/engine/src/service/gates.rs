@@ -278,8 +278,7 @@ impl Decide {
     /// Returns the instance of the step, and the decision with its choice.
     async fn check(&self, leader: &Leader) -> Result<(Instance, Decision), EngineError> {
         let reader = leader.read().await?;
-        let header = reader.existing_header(&self.run)?;
-        let plan = reader.plan(&header, leader.node.definitions())?;
+        let plan = reader.plan_of(&self.run, leader.node.definitions())?;
         let found = plan.definition().step_named(&self.step);
         let (node, step) = found
             .ok_or_else(|| EngineError::unknown_step(&self.run, &self.step, plan.definition()))?;

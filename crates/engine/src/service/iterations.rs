@@ -112,8 +112,7 @@ pub(super) async fn read_step<T: Send + 'static>(
     read: impl FnOnce(&Plan, &dyn Records, NodeId) -> T + Send + 'static,
 ) -> Result<T, EngineError> {
     let reader = leader.read().await?;
-    let header = reader.existing_header(&run)?;
-    let plan = reader.plan(&header, leader.node.definitions())?;
+    let plan = reader.plan_of(&run, leader.node.definitions())?;
     let unknown = || EngineError::unknown_step(&run, step, plan.definition());
     let step = plan.step_named(step).ok_or_else(unknown)?;
     let result = meson_consensus::blocking(move || read(&plan, &reader.records(&run), step));

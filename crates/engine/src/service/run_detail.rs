@@ -34,9 +34,7 @@ pub(super) fn run_detail(
         remaining_s: None,
     };
     let records = reader.records(run);
-    let plan = reader
-        .existing_header(run)
-        .and_then(|header| reader.plan(&header, node.definitions()));
+    let plan = reader.plan_of(run, node.definitions());
     let plan = match (plan, &stuck) {
         (Ok(plan), _) => plan,
         (Err(_), Some(stuck)) => return Ok(detail(unreadable(run, &records, stuck), Vec::new())),

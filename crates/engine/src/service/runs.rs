@@ -449,8 +449,7 @@ impl ShardCall for ReadDefinition {
 
     async fn serve(self, leader: Leader) -> Result<Json<Arc<Definition>>, EngineError> {
         let reader = leader.read().await?;
-        let header = reader.existing_header(&self.run)?;
-        let plan = reader.plan(&header, leader.node.definitions())?;
+        let plan = reader.plan_of(&self.run, leader.node.definitions())?;
         Ok(Json(Arc::clone(plan.definition())))
     }
 }
