@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use meson_broker::messages::{AttemptState, Signal, Update};
 use meson_core::ids::{Attempt, Instance, IterPath, NodeId, TaskId};
-use meson_core::run::{FailureCause, FailureClass, Input, Outcome, Seat, TaskPlacement};
+use meson_core::run::{Failure, FailureCause, FailureClass, Input, Outcome, Seat, TaskPlacement};
 use meson_core::sizing::Usage;
 use meson_protocol::task::TaskResult;
 use proptest::prelude::*;
@@ -89,6 +89,13 @@ fn outcome(actions: &[Action]) -> Option<&Outcome> {
     match reported(actions) {
         Some(Input::Ended { outcome, .. }) => Some(outcome),
         _ => None,
+    }
+}
+
+fn failure_in(actions: &[Action]) -> &Failure {
+    match outcome(actions) {
+        Some(Outcome::Failed(failure)) => failure,
+        _ => panic!("{actions:?}"),
     }
 }
 
@@ -271,10 +278,7 @@ fn launch_timeout_reconciles_the_task() {
         data: Bytes::new(),
     };
     let actions = step.on(update(gone, None));
-    let Some(Outcome::Failed(failure)) = outcome(&actions) else {
-        panic!("{actions:?}")
-    };
-    assert_eq!(failure.class, FailureClass::Infrastructure);
+    assert_eq!(failure_in(&actions).class, FailureClass::Infrastructure);
 }
 
 #[test]
@@ -295,10 +299,7 @@ fn task_that_its_agent_never_received_is_given_up() {
             agent: Some("a1".into())
         }
     );
-    let Some(Outcome::Failed(failure)) = outcome(&actions) else {
-        panic!("{actions:?}")
-    };
-    assert_eq!(failure.class, FailureClass::Infrastructure);
+    assert_eq!(failure_in(&actions).class, FailureClass::Infrastructure);
 }
 
 #[test]
@@ -372,10 +373,7 @@ fn end_without_outputs_waits_for_the_update_with_outputs() {
     ));
     assert!(step.on(Event::ResultTimeout { rank: 0 }).is_empty());
     let actions = other.on(Event::ResultTimeout { rank: 0 });
-    let Some(Outcome::Failed(failure)) = outcome(&actions) else {
-        panic!("{actions:?}")
-    };
-    assert_eq!(failure.class, FailureClass::Infrastructure);
+    assert_eq!(failure_in(&actions).class, FailureClass::Infrastructure);
 }
 
 #[test]
@@ -438,9 +436,7 @@ fn kill_is_repeated_until_the_task_has_ended() {
 #[test]
 fn kill_from_outside_is_an_infrastructure_failure() {
     let actions = launched().on(update(AttemptState::Killed, Some(1)));
-    let Some(Outcome::Failed(failure)) = outcome(&actions) else {
-        panic!("{actions:?}")
-    };
+    let failure = failure_in(&actions);
     assert_eq!(
         (failure.class, failure.retryable),
         (FailureClass::Infrastructure, true)
