@@ -1,4 +1,3 @@
-use meson_mesos::scheduler::{Reconcile, ReconcileTask};
 use meson_mesos::types::StatusReason;
 
 use super::*;
@@ -13,13 +12,9 @@ fn quick() -> Config {
     }
 }
 
-/// The first message of a returning agent that has one task.
-fn returning_hello(
-    agent: &TestAgent,
-    scheduler: &Scheduler,
-    task: TaskInfo,
-    state: TaskState,
-) -> Hello {
+/// The first message of a returning agent that has one running task.
+fn returning_hello(agent: &TestAgent, scheduler: &Scheduler, id: &str) -> Hello {
+    let task = task_on("e", id, agent, 1.0);
     let executor = task.executor.clone().unwrap();
     let mut hello = hello(machine());
     hello.agent.id = Some(agent.id.clone());
@@ -28,7 +23,7 @@ fn returning_hello(
         executor,
         tasks: vec![RunningTask {
             task,
-            state,
+            state: TaskState::Running,
             latest: None,
         }],
     }];
@@ -37,14 +32,6 @@ fn returning_hello(
         ..aware()
     }];
     hello
-}
-
-fn ask(id: &str, agent_id: Option<&AgentId>) -> Call {
-    let task = ReconcileTask {
-        task_id: id.into(),
-        agent_id: agent_id.cloned(),
-    };
-    Call::Reconcile(Reconcile { tasks: vec![task] })
 }
 
 /// Responds to all pings for this time.
@@ -141,12 +128,7 @@ fn unreachable_tasks_can_return() {
             harness.running(framework, |agent| task_on("e", "t", agent, 1.0));
         let outputs = harness.seconds(4.0);
         assert_eq!(updates(&outputs, &scheduler)[0].state, lost_as);
-        let hello = returning_hello(
-            &agent,
-            &scheduler,
-            task_on("e", "t", &agent, 1.0),
-            TaskState::Running,
-        );
+        let hello = returning_hello(&agent, &scheduler, "t");
         let (back, outputs) = harness.hello(hello);
         assert_eq!(back.id, agent.id);
         let status = &updates(&outputs, &scheduler)[0];
@@ -210,12 +192,7 @@ fn tasks_missing_after_an_agent_restart_are_dropped() {
     harness.input(Input::AgentGone {
         stream: agent.stream.clone(),
     });
-    let hello = returning_hello(
-        &agent,
-        &scheduler,
-        task_on("e", "kept", &agent, 1.0),
-        TaskState::Running,
-    );
+    let hello = returning_hello(&agent, &scheduler, "kept");
     let (_, outputs) = harness.hello(hello);
     let statuses = updates(&outputs, &scheduler);
     assert_eq!(statuses.len(), 1, "{statuses:?}");
@@ -240,12 +217,7 @@ fn kills_wait_for_a_disconnected_agent() {
     };
     let outputs = harness.accepted(&scheduler, Call::Kill(kill));
     assert!(events(&outputs, &scheduler).is_empty());
-    let hello = returning_hello(
-        &agent,
-        &scheduler,
-        task_on("e", "t", &agent, 1.0),
-        TaskState::Running,
-    );
+    let hello = returning_hello(&agent, &scheduler, "t");
     let (back, outputs) = harness.hello(hello);
     assert!(
         to_agent(&outputs, &back)
@@ -280,12 +252,7 @@ fn agents_marked_gone_cannot_return() {
         updates(&outputs, &scheduler)[0].state,
         TaskState::GoneByOperator
     );
-    let hello = returning_hello(
-        &agent,
-        &scheduler,
-        task_on("e", "t", &agent, 1.0),
-        TaskState::Running,
-    );
+    let hello = returning_hello(&agent, &scheduler, "t");
     let (_, outputs) = harness.hello(hello);
     assert!(outputs.iter().any(|o| matches!(o, Output::ToAgent { message, .. } if matches!(**message, ToAgent::Refused { .. }))));
     let outputs = harness.accepted(&scheduler, ask("t", Some(&agent.id)));
@@ -339,12 +306,7 @@ fn reconciliation_waits_for_recovered_agents() {
         let outputs = harness.accepted(&scheduler, ask("t", agent_id));
         assert!(events(&outputs, &scheduler).is_empty());
     }
-    let hello = returning_hello(
-        &agent,
-        &scheduler,
-        task_on("e", "t", &agent, 1.0),
-        TaskState::Running,
-    );
+    let hello = returning_hello(&agent, &scheduler, "t");
     let (back, outputs) = harness.hello(hello);
     assert_eq!(back.id, agent.id);
     assert!(
@@ -370,12 +332,7 @@ fn recovered_agents_expire_after_ten_minutes() {
 #[test]
 fn agents_can_return_before_their_framework() {
     let (mut harness, scheduler, agent) = restarted();
-    let hello = returning_hello(
-        &agent,
-        &scheduler,
-        task_on("e", "t", &agent, 1.0),
-        TaskState::Running,
-    );
+    let hello = returning_hello(&agent, &scheduler, "t");
     let (back, outputs) = harness.hello(hello);
     assert!(
         !to_agent(&outputs, &back)
@@ -400,12 +357,7 @@ fn tasks_are_unknown_without_a_registry() {
         TaskState::Unknown,
         "the task is running"
     );
-    let hello = returning_hello(
-        &agent,
-        &scheduler,
-        task_on("e", "t", &agent, 1.0),
-        TaskState::Running,
-    );
+    let hello = returning_hello(&agent, &scheduler, "t");
     let (_, outputs) = harness.hello(hello);
     let status = &updates(&outputs, &scheduler)[0];
     assert_eq!(

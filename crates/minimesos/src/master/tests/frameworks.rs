@@ -1,4 +1,4 @@
-use meson_mesos::scheduler::{Reconcile, Roles, UpdateFramework};
+use meson_mesos::scheduler::{Roles, UpdateFramework};
 
 use super::*;
 use crate::master::OperatorCall;

@@ -19,12 +19,7 @@ fn error_of(outputs: &[Output], scheduler: &Scheduler) -> String {
 fn accepted_tasks_are_completed_and_sent() {
     let mut harness = Harness::new();
     let (scheduler, agent, offer) = harness.offered(aware());
-    let outputs = harness.accept(
-        &scheduler,
-        &[&offer.id],
-        vec![task_on("e", "t", &agent, 1.0)],
-        None,
-    );
+    let outputs = harness.launch(&scheduler, &offer, task_on("e", "t", &agent, 1.0), None);
     let sent = to_agent(&outputs, &agent);
     let [ToAgent::RunTask { framework, task }] = &sent[..] else {
         panic!("{sent:?}")
@@ -50,7 +45,7 @@ fn accepted_tasks_are_completed_and_sent() {
 fn unused_resources_get_the_filter() {
     let mut harness = Harness::new();
     let (scheduler, agent, offer) = harness.offered(aware());
-    harness.accept(&scheduler, &[&offer.id], vec![task("t", &agent, 1.0)], None);
+    harness.launch(&scheduler, &offer, task("t", &agent, 1.0), None);
     assert!(offers(&harness.seconds(4.9), &scheduler).is_empty());
     let rest = offers(&harness.seconds(1.2), &scheduler).remove(0);
     assert!((cpus(&rest) - 3.0).abs() < 1e-9);
@@ -190,18 +185,9 @@ fn offers_of_one_agent_can_be_combined() {
     let mut harness = Harness::new();
     let (scheduler, agent, first) = harness.offered(aware());
     // A task ends while the rest is offered, so the agent has two outstanding offers.
-    harness.accept(
-        &scheduler,
-        &[&first.id],
-        vec![task("t", &agent, 2.0)],
-        Some(0.0),
-    );
+    harness.launch(&scheduler, &first, task("t", &agent, 2.0), Some(0.0));
     let rest = offers(&harness.seconds(1.0), &scheduler).remove(0);
-    harness.update(
-        &agent,
-        &scheduler,
-        status("t", TaskState::Finished, "0123456789abcdef"),
-    );
+    harness.report(&agent, &scheduler, "t", TaskState::Finished);
     let more = offers(&harness.seconds(1.0), &scheduler).remove(0);
     let outputs = harness.accept(
         &scheduler,
@@ -300,10 +286,10 @@ fn offers_of_other_frameworks_are_rejected() {
 fn executors_count_once_and_cannot_change() {
     let mut harness = Harness::new();
     let (scheduler, agent, offer) = harness.offered(aware());
-    harness.accept(
+    harness.launch(
         &scheduler,
-        &[&offer.id],
-        vec![task_on("e", "t-1", &agent, 1.0)],
+        &offer,
+        task_on("e", "t-1", &agent, 1.0),
         Some(0.0),
     );
     let offer = offers(&harness.seconds(1.0), &scheduler).remove(0);

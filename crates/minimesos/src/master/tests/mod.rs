@@ -12,7 +12,7 @@ mod tasks;
 
 use std::time::Duration;
 
-use meson_mesos::scheduler::{Accept, Call, Decline, Event, Subscribe};
+use meson_mesos::scheduler::{Accept, Call, Decline, Event, Reconcile, ReconcileTask, Subscribe};
 use meson_mesos::types::{
     AgentId, AgentInfo, CapabilityType, CommandInfo, Data, ExecutorId, ExecutorInfo, Filters,
     FrameworkId, FrameworkInfo, MasterInfo, Offer, OfferId, Operation, Resource, StatusSource,
@@ -122,6 +122,14 @@ fn status(id: &str, state: TaskState, uuid: &str) -> TaskStatus {
         data: Some("result".into()),
         ..TaskStatus::new(id.into(), state)
     }
+}
+
+fn ask(id: &str, agent_id: Option<&AgentId>) -> Call {
+    let task = ReconcileTask {
+        task_id: id.into(),
+        agent_id: agent_id.cloned(),
+    };
+    Call::Reconcile(Reconcile { tasks: vec![task] })
 }
 
 /// Returns the events that were sent on one stream of a scheduler.
@@ -342,6 +350,28 @@ impl Harness {
                 latest_state,
             },
         )
+    }
+
+    /// Sends an update with the UUID `0123456789abcdef`.
+    fn report(
+        &mut self,
+        agent: &TestAgent,
+        scheduler: &Scheduler,
+        id: &str,
+        state: TaskState,
+    ) -> Vec<Output> {
+        self.update(agent, scheduler, status(id, state, "0123456789abcdef"))
+    }
+
+    /// Accepts one offer for one task.
+    fn launch(
+        &mut self,
+        scheduler: &Scheduler,
+        offer: &Offer,
+        task: TaskInfo,
+        refuse: Option<f64>,
+    ) -> Vec<Output> {
+        self.accept(scheduler, &[&offer.id], vec![task], refuse)
     }
 
     fn accept(

@@ -77,12 +77,7 @@ fn suppress_stops_new_offers() {
     let (scheduler, agent, offer) = harness.offered(aware());
     let outputs = harness.accepted(&scheduler, Call::Suppress(Roles::default()));
     assert!(events(&outputs, &scheduler).is_empty());
-    let outputs = harness.accept(
-        &scheduler,
-        &[&offer.id],
-        vec![task("t", &agent, 1.0)],
-        Some(0.0),
-    );
+    let outputs = harness.launch(&scheduler, &offer, task("t", &agent, 1.0), Some(0.0));
     assert_eq!(to_agent(&outputs, &agent).len(), 1);
     assert!(offers(&harness.seconds(10.0), &scheduler).is_empty());
     let outputs = harness.accepted(&scheduler, Call::Revive(Roles::default()));
@@ -107,18 +102,9 @@ fn revive_and_suppress_ignore_unknown_roles() {
 fn filters_apply_to_equal_or_smaller_offers() {
     let mut harness = Harness::new();
     let (scheduler, agent, offer) = harness.offered(aware());
-    harness.accept(
-        &scheduler,
-        &[&offer.id],
-        vec![task("t", &agent, 1.0)],
-        Some(30.0),
-    );
+    harness.launch(&scheduler, &offer, task("t", &agent, 1.0), Some(30.0));
     assert!(offers(&harness.seconds(5.0), &scheduler).is_empty());
-    harness.update(
-        &agent,
-        &scheduler,
-        status("t", TaskState::Finished, "0123456789abcdef"),
-    );
+    harness.report(&agent, &scheduler, "t", TaskState::Finished);
     let offer = offers(&harness.seconds(1.0), &scheduler).remove(0);
     assert!(
         (cpus(&offer) - 4.0).abs() < 1e-9,
@@ -264,10 +250,10 @@ fn gpus_and_remote_regions_require_capabilities() {
 fn offers_list_live_executors() {
     let mut harness = Harness::new();
     let (scheduler, agent, offer) = harness.offered(aware());
-    harness.accept(
+    harness.launch(
         &scheduler,
-        &[&offer.id],
-        vec![task_on("warm", "t", &agent, 1.0)],
+        &offer,
+        task_on("warm", "t", &agent, 1.0),
         Some(0.0),
     );
     let offer = offers(&harness.seconds(1.0), &scheduler).remove(0);

@@ -1,15 +1,7 @@
-use meson_mesos::scheduler::{Acknowledge, Kill, Message, Reconcile, ReconcileTask, Shutdown};
+use meson_mesos::scheduler::{Acknowledge, Kill, Message, Shutdown};
 use meson_mesos::types::StatusReason;
 
 use super::*;
-
-fn ask(id: &str, agent_id: Option<&AgentId>) -> Call {
-    let task = ReconcileTask {
-        task_id: id.into(),
-        agent_id: agent_id.cloned(),
-    };
-    Call::Reconcile(Reconcile { tasks: vec![task] })
-}
 
 fn acknowledge(agent: &TestAgent, id: &str, uuid: &str) -> Call {
     Call::Acknowledge(Acknowledge {
@@ -40,11 +32,7 @@ fn updates_are_forwarded_unchanged() {
 fn updates_of_unlaunched_tasks_are_forwarded() {
     let mut harness = Harness::new();
     let (scheduler, agent, _) = harness.offered(aware());
-    let outputs = harness.update(
-        &agent,
-        &scheduler,
-        status("no-such-task", TaskState::Running, "0123456789abcdef"),
-    );
+    let outputs = harness.report(&agent, &scheduler, "no-such-task", TaskState::Running);
     assert_eq!(updates(&outputs, &scheduler).len(), 1);
 }
 
@@ -52,11 +40,7 @@ fn updates_of_unlaunched_tasks_are_forwarded() {
 fn acknowledged_finished_tasks_are_removed() {
     let mut harness = Harness::new();
     let (scheduler, agent, _) = harness.running(aware(), |agent| task("t", agent, 1.0));
-    harness.update(
-        &agent,
-        &scheduler,
-        status("t", TaskState::Finished, "0123456789abcdef"),
-    );
+    harness.report(&agent, &scheduler, "t", TaskState::Finished);
     let outputs = harness.accepted(&scheduler, ask("t", None));
     assert_eq!(
         updates(&outputs, &scheduler)[0].state,
@@ -79,11 +63,7 @@ fn acknowledged_finished_tasks_are_removed() {
 fn older_acknowledgements_keep_the_task() {
     let mut harness = Harness::new();
     let (scheduler, agent, _) = harness.running(aware(), |agent| task("t", agent, 1.0));
-    harness.update(
-        &agent,
-        &scheduler,
-        status("t", TaskState::Finished, "0123456789abcdef"),
-    );
+    harness.report(&agent, &scheduler, "t", TaskState::Finished);
     harness.accepted(&scheduler, acknowledge(&agent, "t", "running-uuid-000"));
     let outputs = harness.accepted(&scheduler, ask("t", None));
     assert_eq!(updates(&outputs, &scheduler)[0].state, TaskState::Finished);
@@ -135,7 +115,7 @@ fn reconciliation_omits_data_and_uuid() {
 fn tasks_without_updates_are_staging() {
     let mut harness = Harness::new();
     let (scheduler, agent, offer) = harness.offered(aware());
-    harness.accept(&scheduler, &[&offer.id], vec![task("t", &agent, 1.0)], None);
+    harness.launch(&scheduler, &offer, task("t", &agent, 1.0), None);
     let outputs = harness.accepted(&scheduler, ask("t", None));
     assert_eq!(updates(&outputs, &scheduler)[0].state, TaskState::Staging);
 }
@@ -252,11 +232,7 @@ fn updates_of_removed_frameworks_shut_them_down() {
     let mut harness = Harness::new();
     let (scheduler, agent, _) = harness.running(aware(), |agent| task("t", agent, 1.0));
     harness.accepted(&scheduler, Call::Teardown);
-    let outputs = harness.update(
-        &agent,
-        &scheduler,
-        status("t", TaskState::Killed, "0123456789abcdef"),
-    );
+    let outputs = harness.report(&agent, &scheduler, "t", TaskState::Killed);
     assert!(matches!(
         to_agent(&outputs, &agent)[..],
         [ToAgent::ShutdownFramework { .. }]

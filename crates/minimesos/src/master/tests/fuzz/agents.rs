@@ -48,11 +48,7 @@ fn invalid_agent_resources_are_tolerated() {
         let outputs = harness.seconds(3.0);
         held.extend(offers(&outputs, &scheduler));
         prop_assert!(held.len() < 20);
-        harness.update(
-            &agent,
-            &scheduler,
-            status("t", TaskState::Finished, "0123456789abcdef"),
-        );
+        harness.report(&agent, &scheduler, "t", TaskState::Finished);
         harness.seconds(3.0);
         prop_assert!(harness.master.size() < 60, "{}", harness.master.size());
         prop_assert!(harness.master.summary().is_object());
@@ -86,7 +82,7 @@ fn updates_of_unknown_tasks_are_not_stored() {
 #[test]
 fn repeated_updates_are_stored_once() {
     let (mut harness, scheduler, agent, offer) = harness_with_offer();
-    harness.accept(&scheduler, &[&offer.id], vec![task("t", &agent, 1.0)], None);
+    harness.launch(&scheduler, &offer, task("t", &agent, 1.0), None);
     let running = || status("t", TaskState::Running, "0123456789abcdef");
     harness.update(&agent, &scheduler, running());
     let before = harness.master.size();
@@ -108,7 +104,7 @@ fn repeated_updates_are_stored_once() {
 #[test]
 fn large_updates_are_forwarded_but_not_stored() {
     let (mut harness, scheduler, agent, offer) = harness_with_offer();
-    harness.accept(&scheduler, &[&offer.id], vec![task("t", &agent, 1.0)], None);
+    harness.launch(&scheduler, &offer, task("t", &agent, 1.0), None);
     let big = TaskStatus {
         data: Some(Data::from(vec![7; 5 << 20])),
         ..status("t", TaskState::Running, "0123456789abcdef")
@@ -154,12 +150,7 @@ fn random_agent_calls_never_panic() {
     );
     let run = |cases: Vec<Said>| {
         let (mut harness, scheduler, agent, offer) = harness_with_offer();
-        harness.accept(
-            &scheduler,
-            &[&offer.id],
-            vec![task("t", &agent, 1.0)],
-            Some(0.0),
-        );
+        harness.launch(&scheduler, &offer, task("t", &agent, 1.0), Some(0.0));
         for (task_id, framework_id, state, latest, uuid, kind) in cases {
             let framework_id = FrameworkId::new(framework_id);
             let call = match kind {
@@ -216,12 +207,7 @@ fn records_of_removed_agents_are_limited() {
         let (agent, outputs) = harness.hello(hello(machine()));
         let offer = offers(&outputs, &scheduler).pop().unwrap();
         let id = format!("t{round}");
-        harness.accept(
-            &scheduler,
-            &[&offer.id],
-            vec![task(&id, &agent, 1.0)],
-            Some(3600.0),
-        );
+        harness.launch(&scheduler, &offer, task(&id, &agent, 1.0), Some(3600.0));
         harness.agent_call(&agent, FromAgent::Unregister);
         if round % 1_200 == 1_199 {
             sizes.push(harness.master.size());
