@@ -12,6 +12,7 @@ use meson_mesos::types::{
 use proptest::prelude::*;
 
 use super::records::{ProcessId, RunRecord, TaskRecord};
+use super::tests::ids;
 use super::*;
 
 /// An event. Small numbers identify tasks and executors.
@@ -86,14 +87,6 @@ fn settings() -> Settings {
     }
 }
 
-fn ids(seed: u128) -> Box<dyn FnMut() -> Uuid + Send> {
-    let mut next = seed << 64;
-    Box::new(move || {
-        next += 1;
-        Uuid::from_u128(next)
-    })
-}
-
 fn framework_id() -> FrameworkId {
     FrameworkId::new("F")
 }
@@ -105,8 +98,9 @@ fn executor_id(executor: u8) -> ExecutorId {
 impl Simulation {
     fn new() -> Self {
         let now = Moment(Duration::from_secs(1000));
+        let ids = ids(1 << 64);
         let (state, out) =
-            AgentState::recover(settings(), AgentInfo::default(), Vec::new(), ids(1), now);
+            AgentState::recover(settings(), AgentInfo::default(), Vec::new(), ids, now);
         let mut simulation = Self {
             state,
             now,
@@ -400,8 +394,8 @@ impl Simulation {
             ..AgentInfo::default()
         };
         self.uuids += 1 << 32;
-        let (state, out) =
-            AgentState::recover(settings(), info, recovered, ids(self.uuids), self.now);
+        let ids = ids(self.uuids << 64);
+        let (state, out) = AgentState::recover(settings(), info, recovered, ids, self.now);
         self.state = state;
         self.execute(out);
     }

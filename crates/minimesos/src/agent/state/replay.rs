@@ -11,6 +11,7 @@ use meson_mesos::types::TaskInfo;
 use serde_json::Value as Json;
 
 use super::records::{ProcessId, RunRecord, TaskRecord};
+use super::tests::ids;
 use super::*;
 use crate::agent::http;
 
@@ -332,14 +333,6 @@ fn settings() -> Settings {
         },
         limit_memory: false,
     }
-}
-
-fn ids(first: u128) -> Box<dyn FnMut() -> Uuid + Send> {
-    let mut next = first;
-    Box::new(move || {
-        next += 1;
-        Uuid::from_u128(next)
-    })
 }
 
 #[test]

@@ -42,8 +42,9 @@ fn settings() -> Settings {
     }
 }
 
-fn counter() -> Box<dyn FnMut() -> Uuid + Send> {
-    let mut next = 0;
+/// Returns a source of the ids after `last`.
+pub(super) fn ids(last: u128) -> Box<dyn FnMut() -> Uuid + Send> {
+    let mut next = last;
     Box::new(move || {
         next += 1;
         Uuid::from_u128(next)
@@ -75,7 +76,7 @@ impl Harness {
 
     fn recovered(recovered: Vec<Recovered>) -> Self {
         let now = Moment(seconds(1_000_000));
-        let (state, out) = AgentState::recover(settings(), agent_info(), recovered, counter(), now);
+        let (state, out) = AgentState::recover(settings(), agent_info(), recovered, ids(0), now);
         Self {
             state,
             now,
@@ -147,6 +148,14 @@ impl Harness {
             .unwrap()
     }
 
+    /// Runs a task on executor `e`, and starts its container.
+    fn start_custom(&mut self, task: &str) -> ContainerId {
+        self.run_custom(task);
+        let container = self.container();
+        self.started(&container);
+        container
+    }
+
     fn call(&mut self, executor: &str, call: Call) -> RequestId {
         self.requests += 1;
         let request = RequestId(self.requests);
@@ -180,9 +189,7 @@ impl Harness {
     /// Creates a running executor `e` with the task `t`.
     fn with_running_task() -> (Self, ContainerId, RequestId) {
         let mut harness = Self::new();
-        harness.run_custom("t");
-        let container = harness.container();
-        harness.started(&container);
+        let container = harness.start_custom("t");
         let stream = harness.subscribe("e");
         harness.update("e", status("t", TaskState::Running, 1));
         harness.acknowledge("t", 1);

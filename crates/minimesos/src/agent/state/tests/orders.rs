@@ -5,9 +5,7 @@ use super::*;
 #[test]
 fn queued_tasks_are_killed_by_the_agent() {
     let mut harness = Harness::new();
-    harness.run_custom("t");
-    let container = harness.container();
-    harness.started(&container);
+    harness.start_custom("t");
     harness.take();
     harness.kill("t");
     let update = harness.only_update();

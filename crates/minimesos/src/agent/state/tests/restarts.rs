@@ -45,9 +45,7 @@ impl Disk {
 fn crashed() -> (Disk, ContainerId) {
     let mut harness = Harness::new();
     let mut disk = Disk::default();
-    harness.run_custom("t");
-    let container = harness.container();
-    harness.started(&container);
+    let container = harness.start_custom("t");
     harness.subscribe("e");
     harness.update("e", status("t", TaskState::Running, 1));
     harness.acknowledge("t", 1);
@@ -76,9 +74,7 @@ fn registration_waits_only_for_live_executors() {
 fn tasks_not_delivered_before_a_crash_are_lost() {
     let mut harness = Harness::new();
     let mut disk = Disk::default();
-    harness.run_custom("t");
-    let container = harness.container();
-    harness.started(&container);
+    harness.start_custom("t");
     disk.apply(&harness.take());
 
     let mut harness = Harness::recovered(disk.recovered(true));
@@ -139,9 +135,7 @@ fn tasks_of_dead_executors_fail_after_a_restart() {
 fn unacknowledged_updates_are_sent_after_a_crash() {
     let mut harness = Harness::new();
     let mut disk = Disk::default();
-    harness.run_custom("t");
-    let container = harness.container();
-    harness.started(&container);
+    harness.start_custom("t");
     harness.subscribe("e");
     harness.update("e", status("t", TaskState::Running, 1));
     disk.apply(&harness.take());
@@ -181,9 +175,7 @@ fn unacknowledged_updates_are_sent_after_a_crash() {
 fn finished_tasks_keep_their_update_across_a_restart() {
     let mut harness = Harness::new();
     let mut disk = Disk::default();
-    harness.run_custom("t");
-    let container = harness.container();
-    harness.started(&container);
+    let container = harness.start_custom("t");
     harness.subscribe("e");
     harness.update("e", status("t", TaskState::Finished, 1));
     harness.end(&container, 0);
