@@ -170,53 +170,34 @@ impl AgentRemoval {
         hostname: &str,
         now: Moment,
     ) -> TaskStatus {
-        let agent = Some(agent_id);
-        match self {
-            Self::Unreachable => TaskStatus {
-                unreachable_time: Some(TimeInfo {
-                    nanoseconds: now.as_nanoseconds(),
-                }),
-                ..master_status(
-                    task_id,
-                    framework.or_lost(TaskState::Unreachable),
-                    StatusReason::AgentRemoved,
-                    "health check timed out",
-                    agent,
-                    now,
-                )
-            },
-            // Also for PARTITION_AWARE frameworks.
-            Self::Unregistered => {
-                let message = format!("Agent {hostname} removed: the agent unregistered");
-                master_status(
-                    task_id,
-                    TaskState::Lost,
-                    StatusReason::AgentRemoved,
-                    message,
-                    agent,
-                    now,
-                )
-            }
-            Self::MachineDown => {
-                let message =
-                    format!("Agent {hostname} removed: Operator initiated 'Machine DOWN'");
-                master_status(
-                    task_id,
-                    TaskState::Lost,
-                    StatusReason::AgentRemoved,
-                    message,
-                    agent,
-                    now,
-                )
-            }
-            Self::Gone => master_status(
-                task_id,
-                framework.or_lost(TaskState::GoneByOperator),
-                StatusReason::AgentRemovedByOperator,
-                "Agent has been marked gone",
-                agent,
-                now,
+        let (state, message) = match self {
+            Self::Unreachable => (
+                framework.or_lost(TaskState::Unreachable),
+                "health check timed out".to_owned(),
             ),
+            // Also for PARTITION_AWARE frameworks.
+            Self::Unregistered => (
+                TaskState::Lost,
+                format!("Agent {hostname} removed: the agent unregistered"),
+            ),
+            Self::MachineDown => (
+                TaskState::Lost,
+                format!("Agent {hostname} removed: Operator initiated 'Machine DOWN'"),
+            ),
+            Self::Gone => (
+                framework.or_lost(TaskState::GoneByOperator),
+                "Agent has been marked gone".to_owned(),
+            ),
+        };
+        let reason = match self {
+            Self::Gone => StatusReason::AgentRemovedByOperator,
+            _ => StatusReason::AgentRemoved,
+        };
+        let mut status = master_status(task_id, state, reason, message, Some(agent_id), now);
+        if matches!(self, Self::Unreachable) {
+            let nanoseconds = now.as_nanoseconds();
+            status.unreachable_time = Some(TimeInfo { nanoseconds });
         }
+        status
     }
 }
