@@ -5,9 +5,9 @@ use futures::StreamExt;
 use meson_actors::{Supervisor, SupervisorOptions};
 use meson_core::matching::{Agent, Shape};
 use meson_core::resources::{MilliCpus, Resources};
-use meson_core::units::Bytes;
 
 use super::*;
+use crate::fixtures::{resources, task};
 use crate::manager::{Capacity, Event, Session, SessionError};
 use crate::session::tests::{Host, context};
 
@@ -17,11 +17,7 @@ struct Manager(mpsc::Sender<Command>);
 #[async_trait]
 impl ResourceManager for Manager {
     async fn open_session(&self, _: Option<String>) -> Result<Session, SessionError> {
-        let free = Resources {
-            cpus: MilliCpus(4_000),
-            mem: Bytes::from_mib(4_096),
-            ..Resources::ZERO
-        };
+        let free = resources(4, 4_096);
         let capacity = Event::Capacity(Capacity {
             role: "*".to_owned(),
             agent: Arc::new(Agent::new("a", "a", "", "", BTreeMap::new())),
@@ -70,10 +66,6 @@ async fn start(supervisor: &Supervisor, commands: mpsc::Sender<Command>) -> crat
             None => tokio::time::sleep(Duration::from_millis(5)).await,
         }
     }
-}
-
-fn task(n: u32) -> TaskId {
-    format!("run-1.step.{n}.1").parse().unwrap()
 }
 
 fn enqueue(n: u32, term: u64, observer: &Recipient<Signal>) -> Enqueue {

@@ -27,6 +27,8 @@
 //! `CHECKLIST.md` lists the rules for a good Mesos framework with the tests for each.
 
 mod actor;
+#[cfg(test)]
+mod fixtures;
 pub mod host;
 pub mod manager;
 pub mod mesos;

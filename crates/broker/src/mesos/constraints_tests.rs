@@ -1,19 +1,14 @@
 use meson_core::expression::Expression;
-use meson_core::resources::MilliCpus;
-use meson_core::units::Bytes;
 use meson_mesos::types::Attribute;
 use proptest::prelude::*;
 
 use super::*;
+use crate::fixtures::resources;
 use crate::mesos::offers::attribute_value;
 
 fn shape(cpus: u64, require: Option<&str>) -> Shape {
     Shape {
-        resources: Resources {
-            cpus: MilliCpus(cpus * 1000),
-            mem: Bytes::from_mib(64),
-            ..Resources::ZERO
-        },
+        resources: resources(cpus, 64),
         require: require.map(|source| Expression(source.to_owned())),
         ..Shape::default()
     }

@@ -138,10 +138,7 @@ mod tests {
     use meson_core::units::Duration;
 
     use super::*;
-
-    fn task(n: u32) -> TaskId {
-        format!("r-1.s.{n}.1").parse().unwrap()
-    }
+    use crate::fixtures::task;
 
     fn update(
         breaker: &mut CircuitBreaker,

@@ -224,10 +224,7 @@ impl Reconciler {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn task(n: u32) -> TaskId {
-        format!("r-1.s.{n}.1").parse().unwrap()
-    }
+    use crate::fixtures::task;
 
     fn asked(due: &DueQuestions) -> usize {
         assert!(due.ask.iter().all(|(_, agent)| agent.is_some()));

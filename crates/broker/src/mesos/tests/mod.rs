@@ -9,7 +9,6 @@ use std::ops::Deref;
 
 use meson_core::ids::TaskId;
 use meson_core::matching::Shape;
-use meson_core::resources::{MilliCpus, Resources};
 use meson_core::run::FailureClass;
 use meson_core::units::{Bytes as Size, Timestamp};
 use meson_mesos::scheduler::{Call, Event, Offers, Rescind, Update};
@@ -19,6 +18,7 @@ use meson_mesos::types::{
 };
 
 use super::{ExecutorTemplate, OfferOptions, Reaction, Scheduler, StepUsers, Translated};
+use crate::fixtures::{resources, shape, task};
 use crate::messages::AttemptState;
 use crate::settings::Settings;
 use crate::state::{Input, Output, TaskSignal};
@@ -35,18 +35,6 @@ impl Deref for Reaction {
     fn deref(&self) -> &[Output] {
         &self.outputs
     }
-}
-
-fn resources(cpus: u64, mib: u64) -> Resources {
-    Resources {
-        cpus: MilliCpus(cpus * 1000),
-        mem: Size::from_mib(mib),
-        ..Resources::ZERO
-    }
-}
-
-fn task(n: u32) -> TaskId {
-    format!("run-1.step.{n}.1").parse().unwrap()
 }
 
 fn offer(id: &str, agent: &str, cpus: u64) -> Offer {
@@ -163,13 +151,6 @@ impl World {
         world.confirm(n);
         world.update(n, TaskState::Running, "1");
         world
-    }
-}
-
-fn shape(cpus: u64) -> Shape {
-    Shape {
-        resources: resources(cpus, 64),
-        ..Shape::default()
     }
 }
 

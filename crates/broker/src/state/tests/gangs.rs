@@ -196,10 +196,7 @@ fn end_of_an_unneeded_task_is_acknowledged() {
     world.input(Input::Unobserved(member(1)));
     let out = world.wait(60_000);
     assert!(out.contains(&Output::CheckWanted(member(1))));
-    let out = world.input(Input::Wanted {
-        task: member(1),
-        wanted: Some(false),
-    });
+    let out = world.wanted(member(1), Some(false));
     assert_eq!(count(&out, is_acknowledge), 1);
     assert_eq!(world.broker.live(), 2);
 }

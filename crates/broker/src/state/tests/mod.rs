@@ -24,6 +24,7 @@ use meson_core::units::{Bytes as Size, Duration};
 use meson_protocol::task::TaskPayload;
 
 use super::*;
+use crate::fixtures::{resources, shape, task};
 use crate::manager::{Capacity, CapacityKey, Command, Event, LaunchTask, TaskFailure, TaskReport};
 use crate::messages::AttemptState;
 use crate::stats::{ReleaseReason, Timing};
@@ -34,25 +35,6 @@ struct World {
     now: Timestamp,
     /// Launches and releases in this session.
     commands: u64,
-}
-
-fn resources(cpus: u64, mib: u64) -> Resources {
-    Resources {
-        cpus: MilliCpus(cpus * 1000),
-        mem: Size::from_mib(mib),
-        ..Resources::ZERO
-    }
-}
-
-fn task(n: u32) -> TaskId {
-    format!("run-1.step.{n}.1").parse().unwrap()
-}
-
-fn shape(cpus: u64) -> Shape {
-    Shape {
-        resources: resources(cpus, 64),
-        ..Shape::default()
-    }
 }
 
 fn key(agent: &str) -> CapacityKey {
@@ -188,6 +170,18 @@ impl World {
     /// Sends an update of a task on agent `a`. Without `uuid`, it needs no acknowledgement.
     fn update(&mut self, n: u32, report: TaskReport, uuid: Option<&[u8]>) -> Vec<Output> {
         self.event(update(task(n), "a", report, uuid))
+    }
+
+    /// Asks to kill a task, without naming its agent.
+    fn cancel(&mut self, n: u32) -> Vec<Output> {
+        self.input(Input::Kill {
+            task: task(n),
+            agent: None,
+        })
+    }
+
+    fn wanted(&mut self, task: TaskId, wanted: Option<bool>) -> Vec<Output> {
+        self.input(Input::Wanted { task, wanted })
     }
 
     fn adopt(&mut self, task: TaskId) -> Vec<Output> {

@@ -66,10 +66,7 @@ fn withdrawn_capacity_costs_an_unconfirmed_task_nothing() {
 fn killed_request_leaves_the_queue() {
     let mut world = World::new();
     world.enqueue(1, 1);
-    let out = world.input(Input::Kill {
-        task: task(1),
-        agent: None,
-    });
+    let out = world.cancel(1);
     assert!(out.contains(&Output::Signal(task(1), TaskSignal::Withdrawn)));
     assert!(placed(&world.report("a", 4)).is_empty());
 }

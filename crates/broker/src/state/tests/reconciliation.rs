@@ -21,10 +21,7 @@ fn tasks_that_no_run_needs_are_killed() {
         assert!(commands(&out).is_empty(), "a step actor may still come");
         let out = world.wait(30_000);
         assert!(out.contains(&Output::CheckWanted(task(9))), "{out:?}");
-        let out = world.input(Input::Wanted {
-            task: task(9),
-            wanted,
-        });
+        let out = world.wanted(task(9), wanted);
         assert_eq!(count(&out, is_kill), killed, "{wanted:?}");
     }
 }
@@ -69,10 +66,7 @@ fn uncertain_launch_is_reconciled_at_once() {
 #[test]
 fn kill_is_repeated_until_the_task_ends() {
     let mut world = World::running(1);
-    let out = world.input(Input::Kill {
-        task: task(1),
-        agent: None,
-    });
+    let out = world.cancel(1);
     assert_eq!(count(&out, is_kill), 1);
     assert_eq!(count(&world.wait(10_000), is_kill), 1);
     let killed = TaskReport::Killed(TaskFailure::infrastructure("killed"));

@@ -76,10 +76,7 @@ fn demand_grows_when_requests_arrive_and_tasks_end() {
     assert_eq!(count(&world.wait(60_000), is_grown_demand), 0);
     let out = world.update(1, FINISHED, Some(b"2"));
     assert_eq!(count(&out, is_grown_demand), 1);
-    let out = world.input(Input::Kill {
-        task: task(2),
-        agent: None,
-    });
+    let out = world.cancel(2);
     let demands = commands(&out).into_iter().filter_map(|it| match it {
         Command::Demand(demand) => Some(demand),
         _ => None,

@@ -112,10 +112,7 @@ fn lost_task_that_returns_is_killed() {
     assert!(states(&out).is_empty(), "its attempt has ended: {out:?}");
     let out = world.wait(30_000);
     assert!(out.contains(&Output::CheckWanted(task(1))), "{out:?}");
-    let out = world.input(Input::Wanted {
-        task: task(1),
-        wanted: Some(false),
-    });
+    let out = world.wanted(task(1), Some(false));
     assert_eq!(count(&out, is_kill), 1);
 }
 
@@ -154,10 +151,7 @@ fn unknown_task_is_lost_only_after_100_seconds() {
 fn killed_unreachable_task_is_killed_again_when_it_returns() {
     let mut world = World::running(1);
     world.update(1, TaskReport::Unreachable, None);
-    let out = world.input(Input::Kill {
-        task: task(1),
-        agent: None,
-    });
+    let out = world.cancel(1);
     assert_eq!(count(&out, is_kill), 1);
     let kills = (0..600).map(|_| count(&world.wait(1_000), is_kill));
     let kills: usize = kills.sum();
@@ -173,10 +167,7 @@ fn only_requested_kills_are_no_failures() {
     let out = world.update(1, killed(), Some(b"2"));
     assert_eq!(failure(&out), Some(FailureClass::Infrastructure));
     let mut world = World::running(1);
-    world.input(Input::Kill {
-        task: task(1),
-        agent: None,
-    });
+    world.cancel(1);
     let out = world.update(1, killed(), Some(b"2"));
     assert_eq!(states(&out), [&AttemptState::Killed]);
 }
