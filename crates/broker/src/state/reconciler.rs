@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use meson_backoff::Backoff;
 use meson_core::ids::TaskId;
 use meson_core::units::{Duration, Timestamp};
 
@@ -185,14 +186,15 @@ impl Reconciler {
                 self.schedule.remove(&(next, task));
                 continue;
             };
-            let wait = FIRST_WAIT.0.saturating_mul(1 << question.asked.min(16));
+            let mut waits = Backoff::new(FIRST_WAIT.to_std(), LONGEST_WAIT.to_std());
+            let wait = Duration::from_secs(waits.delay_after(question.asked).as_secs());
             question.asked = question.asked.saturating_add(1);
             question.asked_at = Some(now);
             if question.asked == UNANSWERED && question.unknown == 0 {
                 due.unanswered.push(task.clone());
             }
             let agent = question.agent.clone();
-            self.reschedule(&task, now.after(Duration(wait).min(LONGEST_WAIT)));
+            self.reschedule(&task, now.after(wait));
             due.ask.push((task, agent));
             asked += 1;
             self.window = Some((since, asked));
