@@ -1,6 +1,7 @@
 //! Reads the arguments of a call, and converts Starlark values. Errors name the expected type.
 
 use std::collections::BTreeMap;
+use std::sync::OnceLock;
 
 use meson_core::expression::Template;
 use serde_json::Value as Json;
@@ -124,6 +125,15 @@ impl<'v> Arguments<'v> {
             _ => fault,
         }
         .arg(name)
+    }
+
+    /// Returns the checked argument `name`. Without it, the name can be set later.
+    pub(crate) fn given_name(&self, what: &'static str) -> Result<OnceLock<String>, Fault> {
+        let Some(text) = self.string("name")? else {
+            return Ok(OnceLock::new());
+        };
+        check_name(what, &text).map_err(|fault| fault.arg("name"))?;
+        Ok(text.into())
     }
 
     pub(crate) fn string(&self, name: &str) -> Result<Option<String>, Fault> {

@@ -1,7 +1,5 @@
 //! The arguments that every step function takes.
 
-use std::sync::OnceLock;
-
 use meson_core::definition::{
     Command, DEFAULT_RETRIES, ProcessOptions, ProducedArtifact, Step, StepKind, UnreachablePolicy,
 };
@@ -33,11 +31,7 @@ pub(super) fn step(
     eval: &Evaluator<'_, '_, '_>,
 ) -> Result<StepValue, Fault> {
     let session = context(eval)?.session;
-    let name = OnceLock::new();
-    if let Some(text) = args.string("name")? {
-        check_name("step", &text).map_err(|fault| fault.arg("name"))?;
-        let _ = name.set(text);
-    }
+    let name = args.given_name("step")?;
     let outputs = args.names("outputs")?;
     let produces = produces(&args, &outputs)?;
     let (resources, auto) = resources(&args)?;

@@ -1,7 +1,6 @@
 //! `wait_for` and `approval`: steps that wait for a signal, or for the decision of a person.
 
 use std::collections::BTreeMap;
-use std::sync::OnceLock;
 
 use meson_core::definition::{APPROVAL_OUTPUTS, Step, StepKind};
 use meson_core::expression::{Expression, Template};
@@ -17,7 +16,6 @@ use super::site;
 use crate::arguments::{Arguments, strip_braces};
 use crate::fault::Fault;
 use crate::model::{Extras, StepDef};
-use crate::names::check_name;
 use crate::session::context;
 use crate::signatures::{APPROVAL, WAIT_FOR};
 use crate::values::StepValue;
@@ -34,11 +32,7 @@ pub(super) fn step(
     eval: &Evaluator<'_, '_, '_>,
 ) -> Result<StepValue, Fault> {
     let session = context(eval)?.session;
-    let name = OnceLock::new();
-    if let Some(text) = args.string("name")? {
-        check_name("step", &text).map_err(|fault| fault.arg("name"))?;
-        let _ = name.set(text);
-    }
+    let name = args.given_name("step")?;
     let step = Step {
         title: args.string("title")?.unwrap_or_default(),
         outputs,

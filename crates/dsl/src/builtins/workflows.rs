@@ -1,6 +1,6 @@
 //! `param`, `artifact` and `workflow`.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use meson_core::definition::{Automation, ParamType, ProducedArtifact, Replication};
 use serde_json::Value as Json;
@@ -57,11 +57,7 @@ pub(super) fn functions(builder: &mut GlobalsBuilder) {
         eval: &mut Evaluator<'v, '_, '_>,
     ) -> starlark::Result<ParamValue> {
         let args = Arguments::new("param", PARAM, &positional.items, named, 2)?;
-        let name = OnceLock::new();
-        if let Some(text) = args.string("name")? {
-            check_name("parameter", &text).map_err(|fault| fault.arg("name"))?;
-            let _ = name.set(text);
-        }
+        let name = args.given_name("parameter")?;
         let default = match args.take("default") {
             None => None,
             Some(value) => Some(json(value).ok_or_else(|| {
