@@ -157,6 +157,15 @@ pub struct Instance {
 }
 
 impl Instance {
+    pub fn new(node: NodeId, path: IterPath) -> Self {
+        Self { node, path }
+    }
+
+    /// Returns the instance of a node in an iteration of this loop.
+    pub(crate) fn inside(&self, node: NodeId, index: u32) -> Self {
+        Self::new(node, self.path.child(index))
+    }
+
     /// Returns the instance of another node in the same iteration.
     #[must_use]
     pub fn at(&self, node: NodeId) -> Self {

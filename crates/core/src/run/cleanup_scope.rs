@@ -43,9 +43,6 @@ impl Plan {
             Some(NodeKind::Sequence(children)) => children,
             _ => &[],
         };
-        nodes.iter().map(|node| Instance {
-            node: *node,
-            path: instance.path.clone(),
-        })
+        nodes.iter().map(|node| instance.at(*node))
     }
 }

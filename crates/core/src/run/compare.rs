@@ -162,10 +162,7 @@ pub fn facts(plan: &Plan, records: &dyn Records, steps: &[StepAt]) -> Vec<Fact> 
         for (name, value) in settings(step) {
             add(FactKind::Setting, name, value);
         }
-        let instance = Instance {
-            node,
-            path: at.path.clone(),
-        };
+        let instance = Instance::new(node, at.path.clone());
         if !plan.fits(&instance) {
             continue;
         }

@@ -109,10 +109,10 @@ impl Scan {
 
     /// Returns the smallest key that these records can have.
     pub fn first_key(&self) -> RecordKey {
-        self.family.key(Instance {
-            node: self.node.unwrap_or(NodeId(0)),
-            path: self.prefix.clone(),
-        })
+        self.family.key(Instance::new(
+            self.node.unwrap_or(NodeId(0)),
+            self.prefix.clone(),
+        ))
     }
 
     pub fn contains(&self, key: &RecordKey) -> bool {
@@ -205,10 +205,7 @@ impl RecordKey {
         let bare = numbers.is_empty();
         let instance = |numbers: Vec<u32>| {
             let (&node, path) = numbers.split_first()?;
-            Some(Instance {
-                node: NodeId(node),
-                path: IterPath(path.into()),
-            })
+            Some(Instance::new(NodeId(node), IterPath(path.into())))
         };
         match tag {
             0 if bare => Some(Self::Header),
@@ -240,10 +237,7 @@ mod tests {
     use super::*;
 
     fn instance(node: u32, path: &[u32]) -> Instance {
-        Instance {
-            node: NodeId(node),
-            path: IterPath(path.into()),
-        }
+        Instance::new(NodeId(node), IterPath(path.into()))
     }
 
     fn some() -> Vec<RecordKey> {

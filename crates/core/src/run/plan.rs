@@ -173,10 +173,7 @@ impl Plan {
     /// Returns the loop of a call, and its iteration.
     pub(super) fn call(&self, CallId(callee, iteration): CallId) -> Option<(Instance, Instance)> {
         let calls = self.root().at(*self.callees().get(callee as usize)?);
-        let body = Instance {
-            node: *self.kind(calls.node).children().first()?,
-            path: calls.path.child(iteration),
-        };
+        let body = calls.inside(*self.kind(calls.node).children().first()?, iteration);
         Some((calls, body))
     }
 
@@ -242,17 +239,14 @@ impl Plan {
             .positions
             .get(instance.node.0 as usize)
             .map_or(usize::MAX, |position| position.lists_depth);
-        Instance {
-            node: instance.node,
-            path: instance.path.prefix(depth.min(instance.path.0.len())),
-        }
+        Instance::new(
+            instance.node,
+            instance.path.prefix(depth.min(instance.path.0.len())),
+        )
     }
 
     pub(super) fn root(&self) -> Instance {
-        Instance {
-            node: self.definition.root,
-            path: IterPath::default(),
-        }
+        Instance::new(self.definition.root, IterPath::default())
     }
 
     pub(super) fn kind(&self, node: NodeId) -> &NodeKind {

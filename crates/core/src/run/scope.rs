@@ -85,10 +85,7 @@ impl<'a> Scope<'a> {
             plan.step_named(name).is_some_and(|node| {
                 let common = common_loops(plan, node, self.at.node);
                 let node = plan.loops(node).get(common).copied().unwrap_or(node);
-                let instance = Instance {
-                    node,
-                    path: self.at.path.prefix(common),
-                };
+                let instance = Instance::new(node, self.at.path.prefix(common));
                 !self.state.is_done(&instance)
                     || self
                         .state
@@ -222,17 +219,11 @@ impl<'a> Scope<'a> {
         let common = common_loops(plan, node, self.at.node);
         let path = self.at.path.prefix(common);
         // Only outputs of ended loops are cached, because they no longer change.
-        let ended = step_loops.get(common).is_some_and(|around| {
-            self.state.is_done(&Instance {
-                node: *around,
-                path: path.clone(),
-            })
-        });
+        let ended = step_loops
+            .get(common)
+            .is_some_and(|around| self.state.is_done(&Instance::new(*around, path.clone())));
         let memory = self.state.records.output_cache().filter(|_| ended);
-        let of = Instance {
-            node,
-            path: path.clone(),
-        };
+        let of = Instance::new(node, path.clone());
         let wanted = (self.state.generation(), of, output.to_owned());
         if let Some((value, bytes)) = memory.and_then(|memory| memory.get(&wanted))
             && let Some(left) = bytes_left.checked_sub(bytes)
@@ -261,10 +252,7 @@ impl<'a> Scope<'a> {
         let common = common_loops(plan, node, self.at.node);
         let mut path = self.at.path.prefix(common);
         for &around in plan.loops(node).get(common..)? {
-            let instance = Instance {
-                node: around,
-                path: path.clone(),
-            };
+            let instance = Instance::new(around, path.clone());
             match self.state.group(&instance)?.kind {
                 GroupProgress::Repeat { round, .. } => path = path.child(round),
                 GroupProgress::ForEach(progress) => return Some((path, progress.total?)),
@@ -311,10 +299,7 @@ impl<'a> Scope<'a> {
         };
         let group = self
             .state
-            .group(&Instance {
-                node: around,
-                path: path.clone(),
-            })
+            .group(&Instance::new(around, path.clone()))
             .map(|group| group.kind.clone());
         match group {
             Some(GroupProgress::Repeat { round, .. }) => {
@@ -381,10 +366,7 @@ impl<'a> Scope<'a> {
                 && let Some(variable) = over.iter().position(|(variable, _)| variable == name)
             {
                 let index = self.at.path.0.get(level).copied().unwrap_or(0);
-                let instance = Instance {
-                    node: *around,
-                    path: self.at.path.prefix(level),
-                };
+                let instance = Instance::new(*around, self.at.path.prefix(level));
                 return item(&self.state, &instance, over, variable, index).map(Some);
             }
             if let NodeKind::Repeat { carry, body, .. } = self.state.plan.kind(*around)
@@ -456,10 +438,7 @@ impl<'a> Scope<'a> {
         for (level, around) in self.state.plan.loops(self.at.node).iter().enumerate() {
             if let NodeKind::ForEach { over, .. } = self.state.plan.kind(*around) {
                 let index = self.at.path.0.get(level).copied().unwrap_or(0);
-                let instance = Instance {
-                    node: *around,
-                    path: self.at.path.prefix(level),
-                };
+                let instance = Instance::new(*around, self.at.path.prefix(level));
                 for (variable, (name, _)) in over.iter().enumerate() {
                     items.push((
                         name.clone(),

@@ -100,10 +100,7 @@ pub fn select(
         ..LoopProgress::default()
     };
     for index in 0..progress.total.unwrap_or(0) {
-        let iteration = Instance {
-            node: *body,
-            path: of.path.child(index),
-        };
+        let iteration = of.inside(*body, index);
         if state.is_done(&iteration) {
             continue;
         }
@@ -201,10 +198,7 @@ fn variables_of(plan: &Plan, around: NodeId) -> Vec<&str> {
 /// succeed.
 fn stopped_step(state: &State<'_>, iteration: &Instance, steps: &[NodeId]) -> Option<StepRecord> {
     let record = |node: &NodeId| {
-        let step = state.step(&Instance {
-            node: *node,
-            path: iteration.path.clone(),
-        })?;
+        let step = state.step(&iteration.at(*node))?;
         (!step.state.is_success()).then(|| step.into_owned())
     };
     let mut stopped = steps.iter().filter_map(record);

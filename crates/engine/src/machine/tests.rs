@@ -353,10 +353,7 @@ async fn state_of_a_later_cluster_version_is_refused() {
 
 pub(super) fn measured(node: u32, step: &str, mib: u64) -> RunEvent {
     RunEvent::AttemptMeasured {
-        instance: Instance {
-            node: meson_core::ids::NodeId(node),
-            path: IterPath::default(),
-        },
+        instance: Instance::new(meson_core::ids::NodeId(node), IterPath::default()),
         attempt: Attempt(1),
         step: step.to_owned(),
         asked_cpus: MilliCpus(1_000),

@@ -285,10 +285,7 @@ impl Decide {
         let StepKind::Approval { choices, .. } = &step.kind else {
             return Err(self.refused(format!("{} is not an approval", self.step)));
         };
-        let mut instance = Instance {
-            node,
-            path: self.iteration.clone(),
-        };
+        let mut instance = Instance::new(node, self.iteration.clone());
         // The only call of a dynamic function needs no number.
         if let ([calls], []) = (plan.loops(node), &self.iteration.0[..])
             && plan.callees().contains(calls)

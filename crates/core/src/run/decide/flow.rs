@@ -59,10 +59,7 @@ impl Transition<'_> {
                 });
                 // A dynamic function enters its callees itself.
                 for branch in branches.iter().filter(|it| !plan.kind(**it).is_calls()) {
-                    let branch = Instance {
-                        node: *branch,
-                        path: instance.path.clone(),
-                    };
+                    let branch = instance.at(*branch);
                     self.queue.push_back(if self.state().is_left_out(&branch) {
                         Task::Ended(branch, Err("it was not a part of the last retry".into()))
                     } else {

@@ -195,10 +195,7 @@ impl Transition<'_> {
             if self.starts == 0 || self.checks == 0 {
                 return true;
             }
-            let child = Instance {
-                node: rules.body,
-                path: instance.path.child(progress.next),
-            };
+            let child = instance.inside(rules.body, progress.next);
             progress.next += 1;
             if retried {
                 self.checks -= 1;

@@ -19,10 +19,7 @@ impl Transition<'_> {
             Some(GroupProgress::Repeat { round, base }) => (round, base),
             _ => (0, 0),
         };
-        let inside = Instance {
-            node: body,
-            path: instance.path.child(round),
-        };
+        let inside = instance.inside(body, round);
         // After a retry, the round is done if the loop had reached its limit, or if a user has skipped the rest of it.
         // A loop that must go on gets the full number of rounds again.
         let is_done = self.state().is_done(&inside);
@@ -56,10 +53,7 @@ impl Transition<'_> {
         if end.is_err() {
             return self.end(instance, end);
         }
-        let inside = Instance {
-            node: body,
-            path: instance.path.child(round),
-        };
+        let inside = instance.inside(body, round);
         match self.holds(until, &inside) {
             Ok(true) => self.end(instance, Ok(())),
             Err(error) => self.end(instance, Err(format!("until: {error}").into())),
@@ -93,10 +87,7 @@ impl Transition<'_> {
                 NodeKind::Step(_) | NodeKind::ForEach { .. }
             )
         });
-        let inside = Instance {
-            node: body,
-            path: instance.path.child(round),
-        };
+        let inside = instance.inside(body, round);
         self.emit(RunEvent::RoundStarted {
             instance,
             round,

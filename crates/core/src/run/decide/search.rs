@@ -31,10 +31,7 @@ fn not_logged(metric: &str, when: &str) -> Failure {
 }
 
 pub(super) fn iteration(around: &Instance, body: NodeId, index: usize) -> Instance {
-    Instance {
-        node: body,
-        path: around.path.child(u32::try_from(index).unwrap_or(u32::MAX)),
-    }
+    around.inside(body, u32::try_from(index).unwrap_or(u32::MAX))
 }
 
 impl Transition<'_> {

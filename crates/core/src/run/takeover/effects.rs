@@ -64,10 +64,7 @@ pub(super) struct Effects {
 }
 
 fn has_below(all: &BTreeSet<Instance>, node: NodeId, path: &IterPath) -> bool {
-    let first = Instance {
-        node,
-        path: path.clone(),
-    };
+    let first = Instance::new(node, path.clone());
     all.range(first..)
         .next()
         .is_some_and(|it| it.node == node && it.path.0.starts_with(&path.0))
@@ -97,10 +94,8 @@ impl Effects {
 
     /// Returns whether an earlier dynamic call of the same step has done other work, and had ended before the instance.
     fn follows_own_change(&self, new: Side<'_>) -> bool {
-        let [first, own] = [0, 1].map(|depth| Instance {
-            node: new.at.node,
-            path: new.at.path.prefix(depth),
-        });
+        let [first, own] =
+            [0, 1].map(|depth| Instance::new(new.at.node, new.at.path.prefix(depth)));
         let entered_at = step_record(new.records, new.at).map(|it| it.entered_at);
         let earlier = [&self.changed, &self.added].map(|it| it.range(&first..&own));
         let mut records = earlier

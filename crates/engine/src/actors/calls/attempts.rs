@@ -49,10 +49,7 @@ impl ShardCall<ActorLeader> for MarkReport {
             return Ok(());
         };
         let input = Input::ReportWritten {
-            instance: Instance {
-                node,
-                path: task.path,
-            },
+            instance: Instance::new(node, task.path),
             attempt: record.attempt,
         };
         let run = task.run;

@@ -66,13 +66,7 @@ impl ShardCall<ActorLeader> for Save {
         }
         let node = found.as_ref().and_then(|it| it.plan.step_named(&task.step));
         if let Some(node) = node.filter(|_| folder.is_some() || score.is_some()) {
-            let (instance, attempt) = (
-                Instance {
-                    node,
-                    path: task.path.clone(),
-                },
-                task.attempt,
-            );
+            let (instance, attempt) = (Instance::new(node, task.path.clone()), task.attempt);
             let is_out_of_step =
                 found
                     .as_ref()

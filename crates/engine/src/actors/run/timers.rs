@@ -59,10 +59,7 @@ mod tests {
     use super::*;
 
     fn deadline(at: u64) -> Deadline {
-        let instance = Instance {
-            node: NodeId(1),
-            path: IterPath::default(),
-        };
+        let instance = Instance::new(NodeId(1), IterPath::default());
         (Timestamp(at), instance, Attempt(1))
     }
 

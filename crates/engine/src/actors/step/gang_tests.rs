@@ -29,10 +29,7 @@ fn seats() -> Vec<TaskPlacement> {
 }
 
 fn gang(launched_on: Vec<TaskPlacement>) -> StepState {
-    let instance = Instance {
-        node: NodeId(1),
-        path: IterPath::default(),
-    };
+    let instance = Instance::new(NodeId(1), IterPath::default());
     StepState::new(task(), instance, "eu".to_owned(), TASKS, launched_on)
 }
 

@@ -23,10 +23,7 @@ fn seat(agent: &str) -> TaskPlacement {
 }
 
 fn step(launched_on: Option<&str>) -> StepState {
-    let instance = Instance {
-        node: NodeId(1),
-        path: IterPath::default(),
-    };
+    let instance = Instance::new(NodeId(1), IterPath::default());
     StepState::new(
         task(),
         instance,
