@@ -25,6 +25,10 @@ groups:
         expr: sum(meson_runs_stuck) > 0
         annotations:
           summary: "{{ $value }} runs are stuck: mesonctl runs --state stuck"
+      - alert: MesonJobCrashes
+        expr: meson_jobs_failed > 0 or increase(meson_job_crashes_total[6h]) > 0
+        annotations:
+          summary: "A background job of {{ $labels.instance }} crashes repeatedly: see /health"
       - alert: MesonNotificationsGivenUp
         expr: sum(increase(meson_notifications_given_up_total[1h])) > 0
         annotations:

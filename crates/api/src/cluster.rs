@@ -119,11 +119,12 @@ pub(crate) async fn remove(
 pub(crate) async fn health(state: Data<ApiOptions>) -> HttpResponse {
     let health = state.engine.health();
     if !health.ready {
-        return not_ready().with_problems(health.problems);
+        return not_ready().with_problems(health.problems, health.jobs);
     }
     HttpResponse::Ok().json(HealthView {
         ready: true,
         problems: health.problems,
+        jobs: health.jobs,
         error: None,
     })
 }

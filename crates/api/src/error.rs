@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use actix_web::http::{StatusCode, header};
 use actix_web::{HttpResponse, ResponseError};
 use meson_engine::error::{EngineError, ErrorKind};
-use meson_protocol::api::{ErrorBody, ErrorDetail, HealthView};
+use meson_protocol::api::{ErrorBody, ErrorDetail, HealthView, JobView};
 
 /// The server cannot start.
 #[derive(Debug, thiserror::Error)]
@@ -84,10 +84,11 @@ impl Refusal {
     }
 
     /// Returns the response of a coordinator that is not ready.
-    pub(crate) fn with_problems(self, problems: Vec<String>) -> HttpResponse {
+    pub(crate) fn with_problems(self, problems: Vec<String>, jobs: Vec<JobView>) -> HttpResponse {
         HttpResponse::build(self.status).json(HealthView {
             ready: false,
             problems,
+            jobs,
             error: Some(*self.detail),
         })
     }

@@ -64,7 +64,8 @@ impl Api {
         let failed = |reason| ApiError::at(&listener, reason);
         let addr = listener.local_addr().map_err(failed)?;
         let state = web::Data::new(options);
-        let access = web::Data::new(Access::new(&state.access)?);
+        let jobs = state.engine.jobs().clone();
+        let access = web::Data::new(Access::new(&state.access, &jobs)?);
         let providers = Providers::new(&state.access.providers, state.engine.sign_on_key());
         let providers = web::Data::new(providers.map_err(ApiError::SignOn)?);
         let requests = web::Data::new(Requests::new(state.engine.metrics()));
@@ -122,8 +123,9 @@ impl Api {
         let server = server.map_err(failed)?.run();
         let handle = server.handle();
         actix_web::rt::spawn(async move {
-            if let Err(error) = server.await {
-                tracing::error!(%error, "HTTP server failed");
+            let ended = actix_web::rt::spawn(server).await;
+            if let Err(error) = ended.unwrap_or_else(|panic| Err(panic.into())) {
+                jobs.fail(format!("its HTTP server stopped: {error}"));
             }
         });
         Ok(Self {

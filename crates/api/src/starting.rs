@@ -72,7 +72,7 @@ impl Starting {
 async fn health(reason: Data<watch::Receiver<String>>) -> HttpResponse {
     let refusal = starting(&reason);
     let problems = vec![refusal.to_string()];
-    refusal.with_problems(problems)
+    refusal.with_problems(problems, Vec::new())
 }
 
 async fn not_yet(reason: Data<watch::Receiver<String>>) -> Result<HttpResponse, Refusal> {

@@ -48,6 +48,7 @@ pub use foundation::layout::{Group, Layout, ShardKey};
 pub use foundation::notifier::Notifier;
 pub use foundation::options::{EngineLimits, EngineOptions, EngineTiming, Retention, Traces};
 pub use foundation::shape_error::ShapeError;
+pub use foundation::supervision::{AtLimit, Jobs};
 pub use foundation::topology::Topology;
 pub use foundation::{clock, error, metrics, options};
 pub use jobs::retention::ownership::StoredState;

@@ -97,7 +97,7 @@ impl Certificates {
     }
 
     /// Renews and monitors the certificates while the node runs.
-    pub(crate) async fn maintain(mut self, mesh: Option<Mesh>, metrics: Metrics) {
+    pub(crate) async fn maintain(&mut self, mesh: Option<Mesh>, metrics: Metrics) {
         loop {
             let now = system::system_time();
             for expiry in &self.loaded.expiries {

@@ -174,7 +174,7 @@ impl Claim {
 
     /// Adopts a store without an owner, and keeps the marker up to date. Returns the reason when this node must stop.
     pub(crate) async fn maintain(
-        mut self,
+        &mut self,
         engine: Engine,
         warnings: watch::Sender<Vec<String>>,
     ) -> String {

@@ -10,9 +10,8 @@ use meson_api::{Api, ApiOptions, Starting};
 use meson_consensus::{ConsensusNode, NodeId};
 use meson_engine::machine::ShardMachine;
 use meson_engine::options::{DRILL, EngineOptions};
-use meson_engine::{Engine, bootstrap, cluster_clock};
-use tokio::sync::watch;
-use tokio::task::JoinHandle;
+use meson_engine::{AtLimit, Engine, bootstrap, cluster_clock};
+use tokio::sync::{Mutex, watch};
 
 use crate::certificates::Certificates;
 use crate::claim::Claim;
@@ -41,7 +40,6 @@ pub(crate) struct Coordinator {
     member: Option<ClusterNode>,
     /// Why this node must stop for good.
     retired: watch::Receiver<Option<String>>,
-    claiming: Option<JoinHandle<()>>,
 }
 
 /// Runs `mesond start` until the process receives SIGINT or SIGTERM.
@@ -106,11 +104,12 @@ impl Coordinator {
         options.coordinators = advertise;
         options.follows_members = config.http.follows_members;
         options.authority = certificates.authority();
-        let store_problems = Vec::from_iter(stores.all().iter().cloned().map(store::problems));
+        let store_problems =
+            Vec::from_iter(stores.all().iter().map(|_| store::Problems::default()));
         let (warn, warnings) = watch::channel(Vec::from_iter(is_drill.then(|| DRILL.to_owned())));
         options.warnings = [
             vec![certificates.warnings()],
-            store_problems.clone(),
+            Vec::from_iter(store_problems.iter().map(store::Problems::subscribe)),
             vec![warnings],
         ]
         .concat();
@@ -176,21 +175,39 @@ impl Coordinator {
         topology::check_data(&topology, &consensus).await?;
         options.topology = Some(topology);
         let engine = Engine::start(consensus.clone(), options);
-        tokio::spawn(store::publish(store_problems, engine.metrics().clone()));
+        store::start(&engine, stores.all(), &store_problems);
+        let (jobs, metrics) = (engine.jobs(), engine.metrics());
         let (retire, retired) = watch::channel(None);
-        let claiming = (!is_drill).then(|| {
-            let reason = claim.maintain(engine.clone(), warn);
-            tokio::spawn(async move { drop(retire.send(Some(reason.await))) })
-        });
+        if !is_drill {
+            let input = (Arc::new(Mutex::new(claim)), engine.clone(), warn, retire);
+            jobs.start("claim stores", AtLimit::FailNode, input, |it| async move {
+                let (claim, engine, warn, retire) = it;
+                let reason = claim.lock().await.maintain(engine, warn).await;
+                retire.send_replace(Some(reason));
+            });
+        }
         if let Some(exporter) = exporter {
-            tokio::spawn(exporter.run(engine.metrics().clone()));
+            let input = (Arc::new(Mutex::new(exporter)), metrics.clone());
+            jobs.start("send traces", AtLimit::Rest, input, |it| async move {
+                let (exporter, metrics) = it;
+                exporter.lock().await.run(metrics).await;
+            });
         }
         if let Some(member) = &member {
             member.serve(&consensus, &engine, data);
         }
         starting.stop().await;
         let mesh = member.as_ref().map(ClusterNode::mesh);
-        tokio::spawn(certificates.maintain(mesh, engine.metrics().clone()));
+        let input = (Arc::new(Mutex::new(certificates)), mesh, metrics.clone());
+        jobs.start(
+            "renew certificates",
+            AtLimit::Rest,
+            input,
+            |it| async move {
+                let (certificates, mesh, metrics) = it;
+                certificates.lock().await.maintain(mesh, metrics).await;
+            },
+        );
         let api = Api::start_with(
             listener,
             https,
@@ -211,7 +228,6 @@ impl Coordinator {
             scheme,
             member,
             retired,
-            claiming,
         })
     }
 
@@ -250,7 +266,6 @@ impl Coordinator {
 
     /// Stops the API first, then the actors, and the log last.
     pub(crate) async fn stop(self, watchdog: &Watchdog) {
-        self.claiming.iter().for_each(JoinHandle::abort);
         if self.member.is_some() {
             watchdog.enter("transfer the leadership of shards");
             self.engine.leave(DRAIN_TIMEOUT).await;

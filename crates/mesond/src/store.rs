@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use meson_artifacts::{BlobStore, Store};
 use meson_engine::metrics::Metrics;
+use meson_engine::{AtLimit, Engine};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
@@ -22,52 +23,50 @@ pub(crate) async fn problem(blobs: &BlobStore) -> Option<String> {
     }
 }
 
-/// Starts the checks. The receiver contains the current problem, or is empty.
-pub(crate) fn problems(store: Store) -> watch::Receiver<Vec<String>> {
-    let (found, problems) = watch::channel(Vec::new());
-    tokio::spawn(async move {
-        while !found.is_closed() {
-            let problem = problem(&store.blobs).await;
-            store.set_up(problem.is_none());
-            let pause = match &problem {
-                None => CHECK_EVERY,
-                Some(_) => RECHECK_EVERY,
-            };
-            let problem = problem.map(|problem| {
-                let name = store.name();
-                format!("cannot use the object {name}: {problem}; logs and artifacts cannot be stored or read")
-            });
-            found.send_if_modified(|known| {
-                let problems: Vec<String> = problem.into_iter().collect();
-                // Logs only the first error, because its text may change with each check.
-                match (known.first(), problems.first()) {
-                    (None, Some(problem)) => tracing::warn!(problem, "object store unavailable"),
-                    (Some(_), None) => tracing::info!("object store available again"),
-                    _ => {}
-                }
-                let changed = *known != problems;
-                *known = problems;
-                changed
-            });
-            tokio::select! {
-                () = sleep(pause) => {}
-                // A request has found an outage. Only a check can end it.
-                () = store.down(), if pause == CHECK_EVERY => {}
-            }
-        }
-    });
-    problems
+/// The current problem of a store, or nothing.
+pub(crate) type Problems = watch::Sender<Vec<String>>;
+
+/// Starts the checks. `all` has an element for each store.
+pub(crate) fn start(engine: &Engine, stores: &[Store], all: &[Problems]) {
+    let (jobs, metrics) = (engine.jobs(), engine.metrics());
+    metrics.store_up.set(1);
+    for (store, found) in stores.iter().zip(all) {
+        let name = format!("check the {}", store.name());
+        let input = (store.clone(), found.clone(), all.to_vec(), metrics.clone());
+        jobs.start(&name, AtLimit::Rest, input, check);
+    }
 }
 
-/// Sets the metric for the stores until the checks end.
-pub(crate) async fn publish(mut stores: Vec<watch::Receiver<Vec<String>>>, metrics: Metrics) {
+async fn check((store, found, all, metrics): (Store, Problems, Vec<Problems>, Metrics)) {
     loop {
-        metrics
-            .store_up
-            .set(stores.iter().all(|it| it.borrow().is_empty()).into());
-        let changes = Vec::from_iter(stores.iter_mut().map(|it| Box::pin(it.changed())));
-        if futures::future::select_all(changes).await.0.is_err() {
-            return;
+        let problem = problem(&store.blobs).await;
+        store.set_up(problem.is_none());
+        let pause = match &problem {
+            None => CHECK_EVERY,
+            Some(_) => RECHECK_EVERY,
+        };
+        let problem = problem.map(|problem| {
+            let name = store.name();
+            format!("cannot use the object {name}: {problem}; logs and artifacts cannot be stored or read")
+        });
+        found.send_if_modified(|known| {
+            let problems: Vec<String> = problem.into_iter().collect();
+            // Logs only the first error, because its text may change with each check.
+            match (known.first(), problems.first()) {
+                (None, Some(problem)) => tracing::warn!(problem, "object store unavailable"),
+                (Some(_), None) => tracing::info!("object store available again"),
+                _ => {}
+            }
+            let changed = *known != problems;
+            *known = problems;
+            changed
+        });
+        let are_up = all.iter().all(|it| it.borrow().is_empty());
+        metrics.store_up.set(are_up.into());
+        tokio::select! {
+            () = sleep(pause) => {}
+            // A request has found an outage. Only a check can end it.
+            () = store.down(), if pause == CHECK_EVERY => {}
         }
     }
 }

@@ -71,7 +71,7 @@ pub(crate) fn exporter(config: &Config) -> anyhow::Result<Option<(Traces, Export
 
 impl Exporter {
     /// Runs until the engine has stopped.
-    pub(crate) async fn run(mut self, metrics: Metrics) {
+    pub(crate) async fn run(&mut self, metrics: Metrics) {
         let mut spans = Vec::new();
         let mut works = true;
         while self.spans.recv_many(&mut spans, BATCH).await > 0 {

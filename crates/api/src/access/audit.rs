@@ -9,12 +9,14 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use actix_web::HttpRequest;
 use meson_core::units::Timestamp;
+use meson_engine::{AtLimit, Jobs};
 use meson_protocol::api::Identity;
 use serde::Serialize;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Mutex, mpsc, oneshot};
 
 /// The log is rotated at this size.
 const FILE_BYTES: u64 = 64 << 20;
@@ -59,11 +61,12 @@ struct Entry {
 }
 
 impl AuditLog {
-    /// Opens the file, and starts a task that writes to it until all copies of the handle are dropped.
-    pub(crate) fn open(path: &Path) -> io::Result<Self> {
+    /// Opens the file, and starts a job that writes to it until all copies of the handle are dropped.
+    pub(crate) fn open(path: &Path, jobs: &Jobs) -> io::Result<Self> {
         let writer = Writer::open(path.to_owned())?;
         let (log, lines) = mpsc::channel(MAX_QUEUED);
-        tokio::spawn(write(writer, lines));
+        let queue = Arc::new(Mutex::new(Queue { writer, lines }));
+        jobs.start("write the audit log", AtLimit::FailNode, queue, write);
         Ok(Self(log))
     }
 
@@ -141,26 +144,43 @@ impl Drop for Pending {
     }
 }
 
-async fn write(mut writer: Writer, mut lines: mpsc::Receiver<Line>) {
-    let mut batch = Vec::new();
-    while lines.recv_many(&mut batch, MAX_QUEUED).await > 0 {
-        let mut lines = std::mem::take(&mut batch);
-        let written = tokio::task::spawn_blocking(move || {
-            for line in &lines {
-                if let Err(error) = writer.write(&line.text) {
-                    tracing::error!(%error, entry = line.text, "cannot write the audit log");
-                }
+struct Queue {
+    writer: Writer,
+    lines: mpsc::Receiver<Line>,
+}
+
+impl Queue {
+    /// Writes `first`, and the lines that wait.
+    fn drain(&mut self, mut first: Option<Line>) {
+        while let Some(line) = first.take().or_else(|| self.lines.try_recv().ok()) {
+            if let Err(error) = self.writer.write(&line.text) {
+                tracing::error!(%error, entry = line.text, "cannot write the audit log");
             }
-            for written in lines.iter_mut().filter_map(|line| line.written.take()) {
+            if let Some(written) = line.written {
                 // The client may have disconnected.
                 let _ = written.send(());
             }
-            writer
-        });
-        match written.await {
-            Ok(back) => writer = back,
-            // The runtime is stopping.
-            Err(_) => return,
+        }
+    }
+}
+
+impl Drop for Queue {
+    /// A shutdown aborts the job, and must not lose the last requests.
+    fn drop(&mut self) {
+        self.drain(None);
+    }
+}
+
+async fn write(queue: Arc<Mutex<Queue>>) {
+    loop {
+        let mut queue = Arc::clone(&queue).lock_owned().await;
+        let Some(first) = queue.lines.recv().await else {
+            return;
+        };
+        if let Err(error) = tokio::task::spawn_blocking(move || queue.drain(Some(first))).await
+            && let Ok(panic) = error.try_into_panic()
+        {
+            std::panic::resume_unwind(panic);
         }
     }
 }

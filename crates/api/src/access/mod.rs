@@ -36,7 +36,7 @@ use meson_core::definition::{Definition, StepKind};
 use meson_core::ids::TaskId;
 use meson_core::owner::Owner;
 use meson_engine::machine::TokenRecord;
-use meson_engine::{AttemptAccess, Engine, Submitter, TokenError};
+use meson_engine::{AttemptAccess, Engine, Jobs, Submitter, TokenError};
 use meson_http::peer;
 use meson_protocol::api::COORDINATORS_HEADER;
 use meson_protocol::api::{Identity, Role};
@@ -96,9 +96,9 @@ pub(crate) struct Access {
 }
 
 impl Access {
-    pub(crate) fn new(options: &AccessOptions) -> Result<Self, ApiError> {
+    pub(crate) fn new(options: &AccessOptions, jobs: &Jobs) -> Result<Self, ApiError> {
         let open = |path: &PathBuf| {
-            AuditLog::open(path).map_err(|reason| ApiError::Audit {
+            AuditLog::open(path, jobs).map_err(|reason| ApiError::Audit {
                 path: path.clone(),
                 reason,
             })

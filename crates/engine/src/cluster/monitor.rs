@@ -49,7 +49,6 @@ async fn follow_peers(cluster: Cluster) {
     let mut balance_at = Instant::now() + BALANCE_INTERVAL;
     loop {
         tokio::select! {
-            () = cluster.closed() => return,
             _ = fetch.tick() => {
                 fetch_states(&cluster).await;
                 cluster.leaders().observe(cluster.shards());

@@ -68,6 +68,8 @@ impl Detector {
 pub(super) async fn watch(cluster: &Cluster) {
     let (mut detector, mut looks) = (Detector::default(), tokio::time::interval(LOOK_EVERY));
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    // The job may restart during a stall.
+    detector.state = *cluster.peer_table().disk().borrow();
     loop {
         looks.tick().await;
         let pending = cluster.consensus().pending_write();

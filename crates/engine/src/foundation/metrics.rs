@@ -40,6 +40,8 @@ pub struct Metrics {
     pub attempts_spilled: Counter,
     pub restarts: Family<ActorLabel, Counter>,
     pub crashes: Counter,
+    pub job_crashes: Family<[(&'static str, String); 1], Counter>,
+    pub jobs_failed: Gauge<i64, AtomicI64>,
     pub certificates: Family<CertificateLabel, Gauge<i64, AtomicI64>>,
     pub runs_submitted: Counter,
     pub runs_ended: Counter,
@@ -74,6 +76,8 @@ impl Metrics {
             attempts_spilled: Counter::default(),
             restarts: Family::default(),
             crashes: Counter::default(),
+            job_crashes: Family::default(),
+            jobs_failed: Gauge::default(),
             certificates: Family::default(),
             runs_submitted: Counter::default(),
             runs_ended: Counter::default(),
@@ -141,6 +145,16 @@ impl Metrics {
         );
         registry.register("actor_restarts", "Restarted actors", m.restarts.clone());
         registry.register("actor_crashes", "Crashed actors", m.crashes.clone());
+        registry.register(
+            "job_crashes",
+            "Crashes of background jobs",
+            m.job_crashes.clone(),
+        );
+        registry.register(
+            "jobs_failed",
+            "Background jobs that do not run because they crashed too often",
+            m.jobs_failed.clone(),
+        );
         registry.register(
             "certificate_expires_in_seconds",
             "Time until a certificate of this coordinator expires",

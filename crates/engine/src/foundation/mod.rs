@@ -7,6 +7,7 @@
 //! * [`layout`]: assigns runs, artifacts, bundles and pools to shards. [`topology`]: the layout as replicated state.
 //! * [`clock`]: wall time without jumps; [`metrics`]: counters in Prometheus's format; [`disk`]:
 //!   free disk space.
+//! * [`supervision`]: runs and restarts lasting tasks.
 //!
 //! This layer imports nothing from the rest of the crate.
 
@@ -19,4 +20,5 @@ pub mod metrics;
 pub(crate) mod notifier;
 pub mod options;
 pub(crate) mod shape_error;
+pub(crate) mod supervision;
 pub(crate) mod topology;

@@ -13,6 +13,7 @@ use meson_core::automation::news::NewsEvent;
 use tracing::warn;
 
 use crate::catalog::news::ReadNews;
+use crate::foundation::supervision::{AtLimit, Jobs};
 use crate::routing::Node;
 use crate::routing::updates::Updates;
 
@@ -20,35 +21,28 @@ use crate::routing::updates::Updates;
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Starts the tasks that wake waiting attempts. They run until the engine shuts down.
-pub(crate) fn start(node: &Node, signals: &Updates<String>) {
+pub(crate) fn start(jobs: &Jobs, node: &Node, signals: &Updates<String>) {
     for shard in node.shared_shards() {
-        let (shard, signals) = (shard.clone(), signals.clone());
-        node.supervise("follow signals", move |node| {
-            follow(node, shard.clone(), signals.clone())
-        });
+        let name = format!("follow signals of shard {}", shard.id());
+        let input = (node.clone(), shard.clone(), signals.clone());
+        jobs.start(&name, AtLimit::Rest, input, follow);
     }
 }
 
 /// Reports the signals of one shard to the attempts of this coordinator.
-async fn follow(node: Node, shard: Shard, signals: Updates<String>) {
+async fn follow((node, shard, signals): (Node, Shard, Updates<String>)) {
     let mut position = None;
     loop {
         if !signals.is_used() {
             position = None;
-            tokio::select! {
-                () = node.closed() => return,
-                () = tokio::time::sleep(PAUSE) => continue,
-            }
+            tokio::time::sleep(PAUSE).await;
+            continue;
         }
         let call = ReadNews {
             after: position,
             wait: node.timing().long_poll,
         };
-        let page = tokio::select! {
-            () = node.closed() => return,
-            page = node.call_shard(&shard, call) => page,
-        };
-        match page {
+        match node.call_shard(&shard, call).await {
             Ok(page) => {
                 if position.is_none() {
                     // Signals may have arrived while no task followed them.

@@ -2,18 +2,15 @@
 
 use std::ops::Deref;
 use std::sync::Arc;
-use std::time::Duration;
 
 use meson_consensus::{ConsensusNode, ShardId};
-use tokio::sync::{Notify, broadcast, watch};
+use tokio::sync::{Notify, broadcast};
 
 use super::inbox::Inboxes;
 use super::updates::RunUpdates;
 use crate::cluster::Cluster;
 use crate::foundation::options::EngineOptions;
 
-/// Pause before a crashed task is started again.
-const RESTART_AFTER: Duration = Duration::from_secs(10);
 /// Number of changes that a slow subscriber may miss before it has to read everything again.
 const CHANGES: usize = 1_024;
 
@@ -32,7 +29,6 @@ struct Inner {
     changes: broadcast::Sender<EntryChanges>,
     inboxes: Inboxes,
     retention: Notify,
-    failed: watch::Sender<Option<Arc<str>>>,
 }
 
 impl Deref for Node {
@@ -50,7 +46,6 @@ impl Node {
             changes: broadcast::Sender::new(CHANGES),
             inboxes: Inboxes::default(),
             retention: Notify::new(),
-            failed: watch::Sender::new(None),
         };
         Self {
             cluster: Cluster::new(consensus, options),
@@ -71,20 +66,6 @@ impl Node {
         &self.inner.changes
     }
 
-    /// Runs a task until it ends normally. Restarts it after a panic.
-    pub(crate) fn supervise<F>(&self, what: &'static str, task: impl Fn(Self) -> F + Send + 'static)
-    where
-        F: Future<Output = ()> + Send + 'static,
-    {
-        let node = self.clone();
-        tokio::spawn(async move {
-            while let Err(error) = tokio::spawn(task(node.clone())).await {
-                tracing::error!(%error, "cannot {what}: the task crashed, restarting it");
-                tokio::time::sleep(RESTART_AFTER).await;
-            }
-        });
-    }
-
     /// Wakes the retention before its next round: a run was deleted, or the cluster version was raised.
     pub(crate) fn retention_work(&self) -> &Notify {
         &self.inner.retention
@@ -92,21 +73,5 @@ impl Node {
 
     pub(crate) fn inboxes(&self) -> &Inboxes {
         &self.inner.inboxes
-    }
-
-    /// Reports that actors cannot be restarted any more. The process should exit. The first reason
-    /// is kept.
-    pub(crate) fn fail(&self, reason: Arc<str>) {
-        self.inner.failed.send_if_modified(|failed| {
-            let first = failed.is_none();
-            if first {
-                *failed = Some(reason);
-            }
-            first
-        });
-    }
-
-    pub(crate) fn failures(&self) -> watch::Receiver<Option<Arc<str>>> {
-        self.inner.failed.subscribe()
     }
 }

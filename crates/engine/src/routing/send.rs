@@ -37,8 +37,7 @@ pub(crate) trait ShardCall<L = Leader>: Declared {
 }
 
 impl Node {
-    /// Repeats `work` while this coordinator leads the shard, and begins it again in each term. Returns when the
-    /// engine shuts down.
+    /// Repeats `work` while this coordinator leads the shard, and begins it again in each term.
     pub(crate) async fn while_leading<F>(&self, shard: &Shard, work: impl Fn(Leader) -> F)
     where
         F: Future<Output = ()>,
@@ -52,7 +51,6 @@ impl Node {
                 term: now.term,
             };
             tokio::select! {
-                () = self.closed() => return,
                 changed = leadership.wait_for(|next| *next != now) => if changed.is_err() { return },
                 () = work(leader), if now.local => {}
             }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use meson_consensus::{NodeId, ShardId};
+use meson_protocol::api::{JobState, JobView};
 use serde::Serialize;
 
 use super::Engine;
@@ -15,6 +16,7 @@ pub struct Health {
     pub ready: bool,
     /// Includes problems with other shards. They do not make the node unready, because all nodes have them.
     pub problems: Vec<String>,
+    pub jobs: Vec<JobView>,
 }
 
 impl Engine {
@@ -60,7 +62,7 @@ impl Engine {
             usize::from(self.node.topology().layout.shards()) <= consensus.shards().len();
         health.problems.extend(self.node.shape_problems());
         let failed = status.failure.map(|failure| failure.to_string());
-        let crashed = self.node.failures().borrow().as_deref().map(str::to_owned);
+        let crashed = self.failures().borrow().as_deref().map(str::to_owned);
         for problem in failed.into_iter().chain(crashed) {
             health.ready = false;
             health.problems.push(problem);
@@ -69,6 +71,13 @@ impl Engine {
             health.problems.extend(warnings.borrow().iter().cloned());
         }
         health.problems.extend(self.node.disk().problem());
+        health.jobs = self.jobs.views();
+        for JobView { name, state, .. } in &health.jobs {
+            if matches!(state, JobState::Restarting | JobState::Failed) {
+                let problem = format!("cannot {name}: the job has crashed; the log has the cause");
+                health.problems.push(problem);
+            }
+        }
         health
     }
 }
@@ -91,6 +100,7 @@ fn check_leaders(shards: impl Iterator<Item = ShardLeader>, links: &[PeerLink]) 
     let mut health = Health {
         ready: true,
         problems: Vec::new(),
+        jobs: Vec::new(),
     };
     let mut led_by_lost: BTreeMap<NodeId, Vec<String>> = BTreeMap::new();
     for shard in shards {

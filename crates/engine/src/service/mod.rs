@@ -86,6 +86,7 @@ use crate::actors::{ActorNode, guardian};
 use crate::cluster::monitor;
 use crate::foundation::metrics::Metrics;
 use crate::foundation::options::EngineOptions;
+use crate::foundation::supervision::{AtLimit, Jobs};
 use crate::jobs::{retention, signals, traces};
 use crate::pools::remote_broker;
 use crate::routing::Node;
@@ -95,6 +96,7 @@ use crate::routing::Node;
 pub struct Engine {
     pub(crate) node: ActorNode,
     supervisors: Arc<Mutex<Vec<Supervisor>>>,
+    jobs: Jobs,
     feed: stream::Feed,
     /// See [`privacy`].
     hidden: Arc<std::collections::BTreeSet<meson_core::owner::Owner>>,
@@ -110,43 +112,41 @@ impl Engine {
     #[must_use]
     pub fn start(consensus: ConsensusNode, options: EngineOptions) -> Self {
         let node = ActorNode::new(Node::new(consensus, options));
+        let jobs = Jobs::new(node.options().spawners.first(), node.metrics().clone());
         let mut supervisors = Vec::new();
         for shard in node.consensus().shards() {
             let Some(supervisor) = guardian::start(&node, shard) else {
-                node.fail("the engine's options contain no threads".into());
+                jobs.fail("the engine's options contain no threads".into());
                 break;
             };
             fail_with(
-                &node,
+                &jobs,
                 &supervisor,
                 format!("the guardian of shard {}", shard.id()),
             );
             supervisors.push(supervisor);
         }
-        supervisors.extend(start_remote_brokers(&node));
-        let (failing, cluster) = (node.clone(), node.cluster().clone());
-        tokio::spawn(async move {
-            // The monitor ends when the engine shuts down. Without it the node cannot work.
-            if let Err(error) = tokio::spawn(monitor::run(cluster)).await {
-                failing.fail(format!("the monitor of the cluster crashed: {error}").into());
-            }
-        });
-        crate::jobs::reshape::start(&node);
-        retention::start(&node, node.cleanup());
-        signals::start(&node, node.signals());
-        traces::start(&node, node.untraced());
-        crate::jobs::automation::start(&node);
+        supervisors.extend(start_remote_brokers(&jobs, &node));
+        let (name, cluster) = ("monitor the cluster", node.cluster().clone());
+        jobs.start(name, AtLimit::FailNode, cluster, monitor::run);
+        crate::jobs::reshape::start(&jobs, &node);
+        retention::start(&jobs, &node, node.cleanup());
+        signals::start(&jobs, &node, node.signals());
+        traces::start(&jobs, &node, node.untraced());
+        crate::jobs::automation::start(&jobs, &node);
         Self {
+            feed: stream::Feed::start(&jobs, &node),
+            jobs,
             node,
             supervisors: Arc::new(Mutex::new(supervisors)),
-            feed: stream::Feed::default(),
             hidden: Arc::default(),
             durations: time_left::KnownDurations::default(),
         }
     }
 
-    /// Stops all actors. The caller then shuts down the consensus node.
+    /// Stops all jobs and actors. The caller then shuts down the consensus node.
     pub async fn shutdown(&self) {
+        self.jobs.shutdown().await;
         self.node.close();
         let supervisors = {
             let mut held = self
@@ -164,11 +164,16 @@ impl Engine {
         self.node.forget_guardians();
     }
 
-    /// Becomes `Some` when actors crashed too often. Then the process should exit, so that its
+    /// Becomes `Some` when actors or essential jobs crashed too often. Then the process should exit, so that its
     /// service manager restarts it.
     #[must_use]
     pub fn failures(&self) -> watch::Receiver<Option<Arc<str>>> {
-        self.node.failures()
+        self.jobs.failures()
+    }
+
+    #[must_use]
+    pub fn jobs(&self) -> &Jobs {
+        &self.jobs
     }
 
     #[must_use]
@@ -184,18 +189,17 @@ impl Engine {
 }
 
 /// Reports a failure of the node if the supervisor gives up.
-fn fail_with(node: &Node, supervisor: &Supervisor, name: String) {
-    let (node, escalated) = (node.clone(), supervisor.escalated());
+fn fail_with(jobs: &Jobs, supervisor: &Supervisor, name: String) {
+    let (jobs, escalated) = (jobs.clone(), supervisor.escalated());
     tokio::spawn(async move {
         if let Some(reason) = escalated.await {
-            tracing::error!(name, reason = &*reason, "actor crashed too often");
-            node.fail(format!("{name} crashed too often: {reason}").into());
+            jobs.fail(format!("{name} crashed too often: {reason}"));
         }
     });
 }
 
 /// Starts the clients for brokers on other coordinators.
-fn start_remote_brokers(node: &ActorNode) -> Option<Supervisor> {
+fn start_remote_brokers(jobs: &Jobs, node: &ActorNode) -> Option<Supervisor> {
     let factory = node.options().brokers.clone()?;
     let spawner = node.options().spawners.first()?;
     let options = SupervisorOptions::new("remote-brokers").intensity(node.timing().intensity);
@@ -205,7 +209,7 @@ fn start_remote_brokers(node: &ActorNode) -> Option<Supervisor> {
         remote_broker::start(node.cluster(), node.brokers(), &pool, &supervisor);
     }
     fail_with(
-        node,
+        jobs,
         &supervisor,
         "the client of a remote broker".to_owned(),
     );

@@ -28,7 +28,7 @@ use meson_certs::{Identity, PeerId};
 use meson_consensus::{ConsensusNode, Members, NodeId, Options};
 use meson_engine::bootstrap::{self, Newcomer};
 use meson_engine::error::EngineError;
-use meson_engine::{Engine, Topology};
+use meson_engine::{AtLimit, Engine, Topology};
 use meson_transport::{Mesh, MeshOptions};
 
 use self::link::Link;
@@ -138,14 +138,13 @@ impl ClusterNode {
     /// Starts to answer all requests of other coordinators.
     pub(crate) fn serve(&self, consensus: &ConsensusNode, engine: &Engine, data: &Path) {
         self.router.connect(consensus, engine);
-        let recording = bootstrap::record_first_data(consensus.clone(), data.to_owned());
-        tokio::spawn(recording);
-        tokio::spawn(follow_members(
-            self.mesh.clone(),
-            consensus.clone(),
-            self.founders.clone(),
-            self.lost.clone(),
-        ));
+        let (jobs, input) = (engine.jobs(), (consensus.clone(), data.to_owned()));
+        jobs.start("record first data", AtLimit::FailNode, input, |it| {
+            bootstrap::record_first_data(it.0, it.1)
+        });
+        let (founders, lost) = (self.founders.clone(), self.lost.clone());
+        let input = (self.mesh(), consensus.clone(), founders, lost);
+        jobs.start("follow members", AtLimit::FailNode, input, follow_members);
     }
 
     /// Closes the connections to other coordinators.
@@ -180,10 +179,7 @@ fn addresses(members: &Members) -> BTreeMap<PeerId, String> {
 /// Updates the addresses in the mesh when members change. A node that has not received the list of members
 /// yet also uses the members in its configuration.
 async fn follow_members(
-    mesh: Mesh,
-    consensus: ConsensusNode,
-    configured: Members,
-    lost: BTreeSet<u64>,
+    (mesh, consensus, configured, lost): (Mesh, ConsensusNode, Members, BTreeSet<u64>),
 ) {
     let mut members = consensus.members();
     loop {

@@ -62,9 +62,29 @@ pub struct HealthView {
     pub ready: bool,
     /// Some problems do not prevent that the coordinator is ready.
     pub problems: Vec<String>,
+    #[serde(default)]
+    pub jobs: Vec<JobView>,
     /// Set if the coordinator is not ready. So the body has the form of every error response.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<ErrorDetail>,
+}
+
+/// A background job of a coordinator.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct JobView {
+    pub name: String,
+    pub state: JobState,
+    pub restarts: u32,
+}
+
+/// A job is `failed` after too many crashes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum JobState {
+    Running,
+    Restarting,
+    Failed,
+    Finished,
 }
 
 /// A coordinator.

@@ -35,8 +35,8 @@ use utoipa::{PartialSchema, ToSchema};
 pub use self::access::{CreateToken, Identity, Role, SessionView, SignIn, TokenView};
 pub use self::changes::{RunChanges, StepHistory};
 pub use self::cluster::{
-    COORDINATORS_HEADER, ClusterView, DrainNode, HealthView, JoinNode, NodeView, ReplicaState,
-    ReplicasView, ShardView, StoreView, TransferShard, UpgradedCluster,
+    COORDINATORS_HEADER, ClusterView, DrainNode, HealthView, JobState, JobView, JoinNode, NodeView,
+    ReplicaState, ReplicasView, ShardView, StoreView, TransferShard, UpgradedCluster,
 };
 pub use self::explain::{
     AgentVerdict, ChangeView, Explanation, GangView, HolderView, IterationCounts, NextRoom,

@@ -25,13 +25,15 @@ use meson_core::automation::{Answer, Question, Subject};
 
 use crate::actors::{ActorLeader, ActorNode};
 use crate::foundation::error::EngineError;
+use crate::foundation::supervision::{AtLimit, Jobs};
 
 /// Starts the drivers. They run until the engine shuts down.
-pub(crate) fn start(node: &ActorNode) {
+pub(crate) fn start(jobs: &Jobs, node: &ActorNode) {
     for shard in node.consensus().shards() {
-        let (shard, actors) = (shard.clone(), node.clone());
-        node.supervise("run schedules, triggers and limits", move |_| {
-            driver::run(actors.clone(), shard.clone(), answer)
+        let name = format!("run schedules, triggers and limits of shard {}", shard.id());
+        let input = (node.clone(), shard.clone());
+        jobs.start(&name, AtLimit::Rest, input, |(node, shard)| {
+            driver::run(node, shard, answer)
         });
     }
 }

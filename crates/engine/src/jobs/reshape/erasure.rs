@@ -13,10 +13,8 @@ const ASK_WITHIN: Duration = Duration::from_secs(3);
 
 /// Runs until the engine shuts down.
 pub(super) async fn run(node: Node) {
-    while tokio::time::timeout(LOOK_EVERY, node.closed())
-        .await
-        .is_err()
-    {
+    loop {
+        tokio::time::sleep(LOOK_EVERY).await;
         // Only a change takes a replica from a member, and changes need cluster version 4.
         if !node.topology().has_changed() {
             continue;

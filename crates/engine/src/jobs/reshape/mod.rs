@@ -20,15 +20,16 @@ pub(crate) mod requests;
 
 use crate::catalog::topology::Committed;
 use crate::foundation::layout::ShardKey;
+use crate::foundation::supervision::{AtLimit, Jobs};
 use crate::routing::Node;
 
 /// Starts the driver and the erasure. They run until the engine shuts down.
-pub(crate) fn start(node: &Node) {
-    node.supervise("erase removed replicas", erasure::run);
+pub(crate) fn start(jobs: &Jobs, node: &Node) {
+    jobs.start("erase replicas", AtLimit::Rest, node.clone(), erasure::run);
     if let Some(shard) = node.shard_at(&ShardKey::cluster()) {
-        node.supervise("change the shape of the cluster", move |node| {
-            let shard = shard.clone();
-            async move { node.while_leading(&shard, driver::lead).await }
+        let (name, input) = ("change the shape of the cluster", (node.clone(), shard));
+        jobs.start(name, AtLimit::Rest, input, |(node, shard)| async move {
+            node.while_leading(&shard, driver::lead).await;
         });
     }
 }

@@ -19,20 +19,10 @@ use crate::routing::Node;
 /// Executors can send the last lines after the end of an attempt. Lines that come even later stay in parts.
 const LATE_OUTPUT: Duration = Duration::from_secs(15);
 
-pub(super) async fn merge(node: Node, stores: Stores, ended: Arc<Mutex<EndedAttempts>>) {
+pub(super) async fn merge((stores, ended): (Stores, Arc<Mutex<EndedAttempts>>)) {
     let mut ended = ended.lock().await;
-    loop {
-        let (task, at) = tokio::select! {
-            () = node.closed() => return,
-            next = ended.recv() => match next {
-                Some(next) => next,
-                None => return,
-            },
-        };
-        tokio::select! {
-            () = node.closed() => return,
-            () = tokio::time::sleep_until(at + LATE_OUTPUT) => {}
-        }
+    while let Some((task, at)) = ended.recv().await {
+        tokio::time::sleep_until(at + LATE_OUTPUT).await;
         let (task, iteration) = (&task, &task.path.to_string());
         let merge = |store: Store| async move {
             let logs = store.logs();
@@ -48,43 +38,37 @@ pub(super) async fn merge(node: Node, stores: Stores, ended: Arc<Mutex<EndedAtte
 }
 
 /// Writes each mark when the store is available. A mark is lost if this coordinator stops before.
-pub(super) async fn mark(node: Node, stores: Stores, short: Arc<Mutex<ShortLogs>>) {
+pub(super) async fn mark((node, stores, short): (Node, Stores, Arc<Mutex<ShortLogs>>)) {
     let mut short = short.lock().await;
-    let all = async {
-        while let Some((task, end)) = short.recv().await {
-            // The previous release would list the mark as a stream.
-            let Some(shard) = node.shard_at(&ShardKey::cluster()) else {
-                continue;
-            };
-            if require(&shard, ClusterVersion::INTERNAL_LOGS)
-                .await
-                .is_err()
-            {
-                continue;
-            }
-            let key = LogKey {
-                run: task.run.to_string(),
-                step: task.step.clone(),
-                iteration: task.path.to_string(),
-                attempt: task.attempt.0,
-                rank: task.rank,
-                stream: END.to_owned(),
-            };
-            let mark = bytes::Bytes::from(serde_json::to_vec(&end).unwrap_or_default());
-            // Readers find it in any store.
-            while stores
-                .any_up()
-                .logs()
-                .append(&key, 0, mark.clone())
-                .await
-                .is_err_and(|it| it.is_retryable())
-            {
-                tokio::time::sleep(LATE_OUTPUT).await;
-            }
+    while let Some((task, end)) = short.recv().await {
+        // The previous release would list the mark as a stream.
+        let Some(shard) = node.shard_at(&ShardKey::cluster()) else {
+            continue;
+        };
+        if require(&shard, ClusterVersion::INTERNAL_LOGS)
+            .await
+            .is_err()
+        {
+            continue;
         }
-    };
-    tokio::select! {
-        () = node.closed() => {}
-        () = all => {}
+        let key = LogKey {
+            run: task.run.to_string(),
+            step: task.step.clone(),
+            iteration: task.path.to_string(),
+            attempt: task.attempt.0,
+            rank: task.rank,
+            stream: END.to_owned(),
+        };
+        let mark = bytes::Bytes::from(serde_json::to_vec(&end).unwrap_or_default());
+        // Readers find it in any store.
+        while stores
+            .any_up()
+            .logs()
+            .append(&key, 0, mark.clone())
+            .await
+            .is_err_and(|it| it.is_retryable())
+        {
+            tokio::time::sleep(LATE_OUTPUT).await;
+        }
     }
 }

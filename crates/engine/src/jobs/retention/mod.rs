@@ -49,6 +49,7 @@ use crate::catalog::results;
 use crate::cluster::Cluster;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
+use crate::foundation::supervision::{AtLimit, Jobs};
 use crate::machine::{Deleted, Deletion, Reader, require};
 use crate::routing::{Leader, Node, ShardCall};
 
@@ -57,20 +58,17 @@ use crate::routing::{Leader, Node, ShardCall};
 const FIRST_SEARCH: Duration = Duration::from_secs(3_600);
 
 /// Starts the tasks of this module. They run until the engine shuts down.
-pub(crate) fn start(node: &Node, logs: &CleanupQueue) {
+pub(crate) fn start(jobs: &Jobs, node: &Node, logs: &CleanupQueue) {
     let receivers = logs.take_receivers();
     if let (Some((ended, short)), Some(stores)) = (receivers, &node.options().stores) {
-        let (store, ended) = (stores.clone(), Arc::new(Mutex::new(ended)));
-        node.supervise("merge logs", move |node| {
-            logs::merge(node, store.clone(), Arc::clone(&ended))
-        });
-        let (store, short) = (stores.clone(), Arc::new(Mutex::new(short)));
-        node.supervise("mark incomplete logs", move |node| {
-            logs::mark(node, store.clone(), Arc::clone(&short))
-        });
+        let input = (stores.clone(), Arc::new(Mutex::new(ended)));
+        jobs.start("merge logs", AtLimit::Rest, input, logs::merge);
+        let input = (node.clone(), stores.clone(), Arc::new(Mutex::new(short)));
+        jobs.start("mark incomplete logs", AtLimit::Rest, input, logs::mark);
     }
-    node.supervise("delete expired and unused data", run);
-    node.supervise("free replaced checkpoints", checkpoints::run);
+    jobs.start("delete old data", AtLimit::Rest, node.clone(), run);
+    let name = "free replaced checkpoints";
+    jobs.start(name, AtLimit::Rest, node.clone(), checkpoints::run);
 }
 
 async fn run(node: Node) {
@@ -82,7 +80,6 @@ async fn run(node: Node) {
     let mut sweeps = vec![LastSweep::default(); shards.len()];
     loop {
         let is_interval = tokio::select! {
-            () = node.closed() => return,
             _ = interval.tick() => true,
             () = node.retention_work().notified() => false,
         };

@@ -28,6 +28,7 @@ use self::spans::RunTrace;
 use crate::actors::Untraced;
 use crate::foundation::error::EngineError;
 use crate::foundation::options::Traces;
+use crate::foundation::supervision::{AtLimit, Jobs};
 use crate::machine::Reader;
 use crate::routing::{Leader, Node};
 
@@ -42,20 +43,20 @@ const PAGE: usize = 256;
 const MAX_RUNS: usize = 5_000;
 
 /// Starts the followers of all shards. They run until the engine shuts down.
-pub(crate) fn start(node: &Node, untraced: &Untraced) {
+pub(crate) fn start(jobs: &Jobs, node: &Node, untraced: &Untraced) {
     let Some(traces) = &node.options().traces else {
         return;
     };
     for shard in node.consensus().shards() {
-        let (shard, traces, untraced) = (shard.clone(), traces.clone(), untraced.clone());
-        node.supervise("trace runs", move |node| {
-            follow(node, shard.clone(), traces.clone(), untraced.clone())
-        });
+        let name = format!("trace runs of shard {}", shard.id());
+        let (node, shard) = (node.clone(), shard.clone());
+        let input = (node, shard, traces.clone(), untraced.clone());
+        jobs.start(&name, AtLimit::Rest, input, follow);
     }
 }
 
 /// Follows the runs of a shard while this coordinator leads it.
-async fn follow(node: Node, shard: Shard, traces: Traces, untraced: Untraced) {
+async fn follow((node, shard, traces, untraced): (Node, Shard, Traces, Untraced)) {
     let lead = |leader| {
         let follower = Follower {
             leader,

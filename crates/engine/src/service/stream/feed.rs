@@ -3,18 +3,18 @@
 //! There is one long poll for each shard, and only while a client needs it.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use meson_consensus::{Shard, ShardId};
 use meson_core::automation::workflows::WorkflowEntry;
 use meson_protocol::api::{RunSummary, WorkflowView};
 use serde::{Deserialize, Serialize};
-use tokio::sync::watch;
-use tokio::task::JoinSet;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use crate::foundation::error::{EngineError, ErrorKind};
+use crate::foundation::supervision::{AtLimit, Jobs};
 use crate::machine::{Announced, Entry, Reader};
 use crate::routing::{Leader, Node, ShardCall, shard_call};
 use crate::runs::summary::summary;
@@ -133,48 +133,47 @@ pub(super) struct Page {
     pub(super) changes: Changes,
 }
 
-/// The newest page of each shard. The shards are followed until this is dropped.
-pub(super) struct Following {
-    pages: BTreeMap<ShardId, watch::Receiver<Arc<Page>>>,
-    _tasks: JoinSet<()>,
+#[derive(Default)]
+struct Source {
+    pages: watch::Sender<Arc<Page>>,
+    subscribed: Notify,
 }
 
-impl Following {
-    /// Returns the pages of a shard, beginning with the current one.
+/// The newest page of each shard. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Feed(Arc<BTreeMap<ShardId, Arc<Source>>>);
+
+impl Feed {
+    pub(crate) fn start(jobs: &Jobs, node: &Node) -> Self {
+        let sources = node.consensus().shards().iter().map(|shard| {
+            let name = format!("stream events of shard {}", shard.id());
+            let source = Arc::new(Source::default());
+            let input = (node.clone(), shard.clone(), Arc::clone(&source));
+            jobs.start(&name, AtLimit::Rest, input, follow_on_demand);
+            (shard.id(), source)
+        });
+        Self(Arc::new(sources.collect()))
+    }
+
+    /// Returns the pages of a shard, beginning with the current one. The shard is followed until they are dropped.
     pub(super) fn pages(&self, shard: &Shard) -> Option<watch::Receiver<Arc<Page>>> {
-        let mut pages = self.pages.get(&shard.id())?.clone();
+        let source = self.0.get(&shard.id())?;
+        let mut pages = source.pages.subscribe();
         pages.mark_changed();
+        source.subscribed.notify_one();
         Some(pages)
     }
 }
 
-/// Shares one [`Following`] between all streams. Cheap to clone.
-#[derive(Clone, Default)]
-pub(crate) struct Feed(Arc<Mutex<Weak<Following>>>);
-
-impl Feed {
-    /// Must be called in a tokio runtime.
-    pub(super) fn follow(&self, node: &Node) -> Arc<Following> {
-        let mut current = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(following) = current
-            .upgrade()
-            .filter(|it| it.pages.len() == node.shards().len())
-        {
-            return following;
+async fn follow_on_demand((node, shard, source): (Node, Shard, Arc<Source>)) {
+    loop {
+        tokio::select! {
+            biased;
+            () = source.pages.closed() => {}
+            () = follow(node.clone(), shard.clone(), source.pages.clone()) => {}
         }
-        let mut tasks = JoinSet::new();
-        let pages = node.shards().iter().map(|shard| {
-            let (sender, pages) = watch::channel(Arc::default());
-            tasks.spawn(follow(node.clone(), shard.clone(), sender));
-            (shard.id(), pages)
-        });
-        let pages = pages.collect();
-        let following = Arc::new(Following {
-            pages,
-            _tasks: tasks,
-        });
-        *current = Arc::downgrade(&following);
-        following
+        source.pages.send_replace(Arc::default());
+        source.subscribed.notified().await;
     }
 }
 

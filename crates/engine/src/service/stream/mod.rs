@@ -29,7 +29,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 pub(crate) use self::feed::Feed;
-use self::feed::{Changed, Changes, Following, PAUSE, Page, RETRY, ReadChanges};
+use self::feed::{Changed, Changes, PAUSE, Page, RETRY, ReadChanges};
 use self::position::Position;
 use super::Engine;
 use super::lists::Coverage;
@@ -99,7 +99,7 @@ impl Engine {
         check(&watched)?;
         let (node, topology) = (self.node.clone(), self.node.topology());
         // Must begin before the position is read. Otherwise changes could be missed.
-        let following = self.feed.follow(&self.node);
+        let feeds = Vec::from_iter(self.node.shards().iter().map(|it| self.feed.pages(it)));
         let mut start = match after {
             Some(text) => self.read_position(text)?,
             None => self.current_position().await?,
@@ -117,8 +117,8 @@ impl Engine {
         }
         let watched = Arc::new(watched);
         let mut sources: Vec<BoxStream<'static, (Part, Vec<StreamEvent>)>> = Vec::new();
-        for (index, shard) in self.node.shards().iter().enumerate() {
-            let Some(pages) = following.pages(shard) else {
+        for (index, (shard, pages)) in self.node.shards().iter().zip(feeds).enumerate() {
+            let Some(pages) = pages else {
                 continue;
             };
             if !self.is_needed(&watched, shard) {
@@ -132,7 +132,6 @@ impl Engine {
                 position: start.shards.get(index).copied().unwrap_or_default(),
                 is_behind: after.is_some(),
                 pages,
-                _following: Arc::clone(&following),
             };
             sources.push(stream::unfold(source, ShardSource::next).boxed());
         }
@@ -291,19 +290,13 @@ struct ShardSource {
     /// Whether the client has missed a page, so that it must ask the leader.
     is_behind: bool,
     pages: watch::Receiver<Arc<Page>>,
-    _following: Arc<Following>,
 }
 
 impl ShardSource {
     async fn next(mut self) -> Option<((Part, Vec<StreamEvent>), Self)> {
         loop {
             if !self.is_behind {
-                if self.pages.changed().await.is_err() {
-                    // The task that follows the shard has crashed.
-                    tokio::time::sleep(RETRY).await;
-                    self.is_behind = true;
-                    continue;
-                }
+                self.pages.changed().await.ok()?;
                 let page = Arc::clone(&self.pages.borrow_and_update());
                 if page.changes.position <= self.position {
                     continue;
