@@ -1,5 +1,8 @@
 //! Fatal failures of a node.
 
+use std::panic::AssertUnwindSafe;
+
+use futures::FutureExt;
 use tokio::sync::watch;
 
 use crate::errors::REPLACE;
@@ -50,6 +53,27 @@ impl FailureReport {
             cause: cause.to_string(),
             remedy: REPLACE.to_owned(),
         });
+    }
+
+    /// Wraps a task that cannot be restarted, so that its panic fails the node.
+    pub(crate) fn guard<F>(
+        &self,
+        action: &'static str,
+        task: F,
+    ) -> impl Future<Output = ()> + use<F>
+    where
+        F: Future<Output = ()>,
+    {
+        let report = self.clone();
+        AssertUnwindSafe(task).catch_unwind().map(move |ended| {
+            if ended.is_err() {
+                report.publish(Failure {
+                    action: action.to_owned(),
+                    cause: "its task crashed".to_owned(),
+                    remedy: "restart the node, and report the panic in its log".to_owned(),
+                });
+            }
+        })
     }
 
     fn publish(&self, failure: Failure) {

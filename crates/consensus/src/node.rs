@@ -181,20 +181,18 @@ impl ConsensusNode {
         let (all_members, members) = watch::channel(known.collect::<Members>());
         let replicas = Vec::from_iter(shards.iter().map(|it| it.inner.replica.clone()));
         let removed = watch::Sender::default();
-        tasks.spawn(replica::follow_members(
-            replicas.clone(),
-            removed.subscribe(),
-            all_members,
-        ));
+        let following = replica::follow_members(replicas.clone(), removed.subscribe(), all_members);
+        tasks.spawn(failures.guard("follow the members", following));
         let rests = move || Vec::from_iter(replicas.iter().map(|it| Arc::clone(&it.borrow().rest)));
-        tasks.spawn(raft::keep(
+        let keeping = raft::keep(
             options.node_id,
             rests,
             options.network,
             options.timing,
             members.clone(),
             closed,
-        ));
+        );
+        tasks.spawn(failures.guard("watch resting shards", keeping));
         info!(node = %options.node_id, shards = shards.len(), dir = %dir.display(), "consensus node opened");
         Ok(Self {
             inner: Arc::new(NodeInner {
@@ -470,8 +468,9 @@ impl NodeBuilder<'_> {
                 closing: self.closed.clone(),
             }),
         });
+        let hosting = host.run(started, present, leads, requests);
         self.tasks
-            .spawn(host.run(started, present, leads, requests));
+            .spawn(self.store.failures.guard("run a replica", hosting));
         Ok(())
     }
 }

@@ -114,8 +114,9 @@ impl Host {
             policy: options.snapshots,
         };
         let mut tasks = JoinSet::new();
-        tasks.spawn(proposer.run());
-        tasks.spawn(compaction.run(self.closing.clone()));
+        let failures = &self.store.failures;
+        tasks.spawn(failures.guard("propose commands", proposer.run()));
+        tasks.spawn(failures.guard("compact the log", compaction.run(self.closing.clone())));
         let replica = Arc::new(Replica {
             raft,
             rest,

@@ -79,9 +79,10 @@ pub(crate) struct LogWriter {
 impl LogWriter {
     pub(crate) fn start(store: Arc<Store>) -> Self {
         let (sender, receiver) = mpsc::channel(QUEUE);
+        let failures = store.failures.clone();
         Self {
             sender,
-            task: tokio::spawn(run(store, receiver)),
+            task: tokio::spawn(failures.guard("write the log", run(store, receiver))),
         }
     }
 
