@@ -240,17 +240,20 @@ impl Coordinator {
         let mut storage = self.consensus.failures();
         let mut engine = self.engine.failures();
         let mut retired = self.retired.clone();
-        let is_member = self.member.is_some();
-        let conflict = is_member.then(|| wait_for_node_id_conflict(self.engine.clone()));
+        let member = self
+            .member
+            .as_ref()
+            .map(|it| (it.mesh(), self.engine.clone()));
         async move {
-            let conflict = async {
-                match conflict {
-                    Some(conflict) => conflict.await,
-                    None => std::future::pending().await,
-                }
+            let as_member = async {
+                let (mesh, engine) = member?;
+                Some(tokio::select! {
+                    reason = wait_for_node_id_conflict(engine) => reason,
+                    () = mesh.crashed() => "its task for connections to other coordinators crashed".to_owned(),
+                })
             };
             tokio::select! {
-                reason = conflict => reason,
+                Some(reason) = as_member => reason,
                 Ok(reason) = retired.wait_for(Option::is_some) => reason.clone().unwrap_or_default(),
                 failure = storage.wait_for(Option::is_some) => match failure.as_deref() {
                     Ok(Some(failure)) => failure.to_string(),

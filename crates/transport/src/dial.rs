@@ -35,7 +35,7 @@ pub(crate) fn add_peer(shared: &Arc<Shared>, state: &mut State, id: PeerId, addr
     state.peers.insert(id, peer.clone());
     for kind in [ConnectionKind::Main, ConnectionKind::Bulk] {
         let seed = state.random.random();
-        shared.spawn(keep_connected(shared.clone(), peer.clone(), kind, seed));
+        shared.spawn_lasting(keep_connected(shared.clone(), peer.clone(), kind, seed));
     }
 }
 

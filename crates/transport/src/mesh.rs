@@ -86,15 +86,21 @@ impl Mesh {
             runtime,
             stop: CancellationToken::new(),
             kill: CancellationToken::new(),
+            crashed: CancellationToken::new(),
             client: RwLock::new(client),
             routes: options.routes,
             wall_clock: options.wall_clock,
             state: Mutex::new(State::new(random, options.is_open)),
         });
-        shared.spawn(serve::accept(shared.clone()));
+        shared.spawn_lasting(serve::accept(shared.clone()));
         let mesh = Self { shared };
         mesh.set_members(options.members);
         Ok(mesh)
+    }
+
+    /// Resolves when a task that accepts or opens connections has panicked. The process should exit.
+    pub async fn crashed(&self) {
+        self.shared.crashed.cancelled().await;
     }
 
     /// Returns the address of the socket.

@@ -3,8 +3,10 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
+use futures::FutureExt;
 use meson_certs::PeerId;
 use quinn::{ClientConfig, Connection, Endpoint};
 use rand::rngs::StdRng;
@@ -40,6 +42,8 @@ pub(crate) struct Shared {
     pub(crate) stop: CancellationToken,
     /// Cancelled when handlers have not ended in time after `stop`.
     pub(crate) kill: CancellationToken,
+    /// Cancelled when a lasting task has panicked.
+    pub(crate) crashed: CancellationToken,
     /// TLS settings for the next connection that this node opens.
     pub(crate) client: RwLock<ClientConfig>,
     /// Addresses that replace those in the members list.
@@ -148,6 +152,12 @@ impl Shared {
     /// Runs a task that [`Mesh::shutdown`](crate::Mesh::shutdown) waits for.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.tasks.spawn_on(task, &self.runtime);
+    }
+
+    /// The same for a task without which the mesh cannot work.
+    pub(crate) fn spawn_lasting(&self, task: impl Future<Output = ()> + Send + 'static) {
+        let (task, crashed) = (AssertUnwindSafe(task).catch_unwind(), self.crashed.clone());
+        self.spawn(task.map(move |ended| ended.unwrap_or_else(|_| crashed.cancel())));
     }
 
     /// Returns the error for a call to a peer that is not in the members list.
