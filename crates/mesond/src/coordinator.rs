@@ -33,7 +33,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// A running coordinator.
 pub(crate) struct Coordinator {
     consensus: ConsensusNode,
-    engine: Engine,
+    pub(crate) engine: Engine,
     api: Api,
     scheme: &'static str,
     /// `None` without a `[cluster]` section.

@@ -42,6 +42,8 @@ mod recover;
 mod reference;
 mod restore;
 mod store;
+#[cfg(test)]
+mod supervision_tests;
 mod system;
 mod takeover;
 mod topology;
