@@ -1,7 +1,8 @@
 //! A table in batches beside a plain loop over the same batches, and the memory for two sizes of the table.
 
-use anyhow::{Context, ensure};
-use meson_tests::{Dev, find_step, text};
+use anyhow::Context;
+use meson_launcher::run;
+use meson_tests::{Dev, find_step};
 
 use crate::cluster::Plan;
 use crate::figures::Table;
@@ -16,13 +17,9 @@ pub(crate) fn measure(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
     let program = dev.workflow("batches", &[("rows.py", PROGRAM)]);
     let scaled = |rows: f64| (rows * plan.work).ceil() as u64;
     for (rows, goal) in [(scaled(1e6), ""), (scaled(1e7), "1.05")] {
-        let output = script(&program, &dev)?
-            .arg(dev.data().with_file_name(format!("{rows}.parquet")))
-            .args([rows, scaled(BATCH_ROWS)].map(|it| it.to_string()))
-            .output()
-            .context("cannot start Python")?;
-        ensure!(output.status.success(), "{}", text(&output));
-        let printed = String::from_utf8_lossy(&output.stdout);
+        let mut python = script(&program, &dev)?;
+        python.arg(dev.data().with_file_name(format!("{rows}.parquet")));
+        let printed = run(python.args([rows, scaled(BATCH_ROWS)].map(|it| it.to_string())))?;
         let last = printed.lines().last().and_then(|it| it.split_once(' '));
         let (id, plain) = last.context("the program has printed no result")?;
         let (run, plain) = (dev.run(id), plain.parse::<f64>()?);

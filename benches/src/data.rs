@@ -7,9 +7,10 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use meson_launcher::run;
 use meson_tests::pool::Pool;
 use meson_tests::s3::S3;
-use meson_tests::{Dev, find_step, processes_of, text};
+use meson_tests::{Dev, find_step, processes_of};
 use serde_json::Value;
 
 use crate::cluster::Plan;
@@ -50,17 +51,9 @@ pub(crate) fn measure(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
     memory(table, [gigabytes(1.0), gigabytes(10.0)])
 }
 
-fn succeed(command: &mut Command) -> anyhow::Result<String> {
-    let output = command
-        .output()
-        .with_context(|| format!("cannot start {command:?}"))?;
-    ensure!(output.status.success(), "{command:?}: {}", text(&output));
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
-}
-
 /// Measures without the pending writes of earlier work.
 fn alone<T>(work: impl FnOnce() -> anyhow::Result<T>) -> anyhow::Result<Duration> {
-    succeed(&mut Command::new("sync"))?;
+    run(&mut Command::new("sync"))?;
     let (result, time) = timed(work);
     result.map(|_| time)
 }
@@ -106,12 +99,10 @@ workflow(name = "array", flow = sequence(make, *readers))"#
     let flow = dev.workflow("array", &[("array.star", &flow), ("arrays.py", ARRAYS)]);
     let python = |arguments: &[&str]| {
         let mut command = Command::new("python3");
-        succeed(
-            command
-                .current_dir(flow.with_file_name(""))
-                .arg("arrays.py")
-                .args(arguments),
-        )
+        run(command
+            .current_dir(flow.with_file_name(""))
+            .arg("arrays.py")
+            .args(arguments))
     };
     let (mut plain, mut meson) = (Vec::new(), Vec::new());
     for round in 0..rounds {
@@ -120,7 +111,7 @@ workflow(name = "array", flow = sequence(make, *readers))"#
             python(&[&file, &count.to_string()])?;
             (0..READERS).try_for_each(|_| python(&[&file]).map(drop))
         })?);
-        succeed(&mut Command::new("sync"))?;
+        run(&mut Command::new("sync"))?;
         let run = dev.ended(&dev.submit(&flow, &[]), LONG);
         ensure!(run["state"] == "succeeded", "the run failed: {run:#}");
         meson.push(duration(&run)?);
@@ -137,13 +128,11 @@ workflow(name = "array", flow = sequence(make, *readers))"#
         measured,
         "1.1",
     );
-    let used = succeed(
-        Command::new("du")
-            .arg("-sb")
-            .arg(dev.data().join("store"))
-            .arg(dev.data().join("cache"))
-            .arg(dev.data().join("mesos")),
-    )?;
+    let used = run(Command::new("du")
+        .arg("-sb")
+        .arg(dev.data().join("store"))
+        .arg(dev.data().join("cache"))
+        .arg(dev.data().join("mesos")))?;
     let used: u64 = used
         .lines()
         .filter_map(|it| it.split('\t').next()?.parse::<u64>().ok())
@@ -184,7 +173,7 @@ impl Site {
             "data = param(type = \"any\", default = {data})\nwork = {step}\nworkflow(name = \"data\", params = [data], flow = work)"
         );
         fs::write(self.path("flow.star"), flow)?;
-        succeed(&mut Command::new("sync"))?;
+        run(&mut Command::new("sync"))?;
         let file = self.path("flow.star").display().to_string();
         let printed = self.pool.mesonctl(&["run", &file, "--wait"])?;
         let id = printed.lines().next().unwrap_or_default().trim();
@@ -241,7 +230,7 @@ impl Site {
     }
 
     fn stored_bytes(&self) -> anyhow::Result<u64> {
-        let printed = succeed(self.peer("rclone")?.args(["size", "--json", ":s3:meson"]))?;
+        let printed = run(self.peer("rclone")?.args(["size", "--json", ":s3:meson"]))?;
         serde_json::from_str::<Value>(&printed)?["bytes"]
             .as_u64()
             .context("rclone has printed no size")
@@ -284,7 +273,7 @@ fn transfers(table: &mut Table, what: &str, files: (u64, u64), rounds: u32) -> a
         ];
         for (index, (name, commands)) in (1..).zip(peers) {
             for (times, arguments) in times.iter_mut().zip(commands) {
-                times[index].push(alone(|| succeed(site.peer(name)?.args(arguments)))?);
+                times[index].push(alone(|| run(site.peer(name)?.args(arguments)))?);
             }
             ensure!(
                 fs::read_dir(&copy)?.count() as u64 == files.0,

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, ensure};
+use anyhow::Context;
 use meson_core::units::Timestamp;
-use meson_tests::{DEADLINE, Dev};
+use meson_tests::Dev;
 use serde_json::Value;
 
 use crate::figures::{Table, ms};
@@ -29,8 +29,7 @@ pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
         let mut each = Duration::ZERO;
         // The first run starts the executors, and compiles the package.
         for _ in 0..2 {
-            let run = dev.ended(&dev.submit(&workflow, &[]), DEADLINE);
-            ensure!(run["state"] == "succeeded", "the run failed: {run:#}");
+            let run = dev.succeeds(&dev.submit(&workflow, &[]));
             each = duration(&run)? / STEPS as u32;
         }
         table.add(format!("a Python step as a {figure}"), ms(each), "");

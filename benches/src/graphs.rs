@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
 use meson_core::order::Order;
-use meson_tests::{DEADLINE, Dev};
+use meson_tests::Dev;
 use serde::Deserialize;
 
 use crate::figures::Table;
@@ -166,7 +166,6 @@ fn ratio(dev: &Dev, name: &str, tasks: &[Task], seconds: f64) -> anyhow::Result<
     let all = all.join(", ");
     writeln!(text, r#"workflow(name = "{name}", flow = [{all}])"#)?;
     let file = dev.workflow(name, &[("graph.star", &text)]);
-    let run = dev.ended(&dev.submit(&file, &[]), DEADLINE);
-    ensure!(run["state"] == "succeeded", "the run failed: {run:#}");
+    let run = dev.succeeds(&dev.submit(&file, &[]));
     Ok(duration(&run)?.as_secs_f64() / (path * scale))
 }

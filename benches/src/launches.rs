@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use meson_core::units::Timestamp;
 use meson_tests::kubernetes::Kubernetes;
-use meson_tests::{DEADLINE, Dev, text};
+use meson_tests::{Dev, text};
 
 use crate::figures::{Table, ms, quantile, timed};
 
@@ -117,8 +117,7 @@ fn median(steps: &[Times], from: &str, to: &str) -> Duration {
 /// Runs steps one after the other, and reads their times from the history.
 fn run(dev: &Dev, command: &str) -> anyhow::Result<Vec<Times>> {
     let run = dev.submit(&workflow(dev, command, STEPS, 1), &[]);
-    let ended = dev.ended(&run, DEADLINE);
-    ensure!(ended["state"] == "succeeded", "the run failed: {ended:#}");
+    dev.succeeds(&run);
     let history = dev.try_json(&["history", &run])?;
     let mut steps: BTreeMap<&str, Times> = BTreeMap::new();
     for event in history.as_array().context("the history is no list")? {

@@ -50,6 +50,8 @@ use meson_benches::results::{Results, Run};
 use meson_benches::table::Table;
 use meson_tests::{binaries, root};
 
+use crate::cluster::block_on;
+
 /// The allocator of `mesond`, because some parts run a coordinator in this process.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -274,16 +276,16 @@ fn measure(part: &str, options: &Options) -> anyhow::Result<Vec<Table>> {
         "torch" => torch::measure(table)?,
         "history" => history::measure(table, data, options.runs)?,
         "retention" => retention::measure(table, data, options.runs)?,
-        "cluster" => cluster::measure_growth(table, plan)?,
-        "memory" => cluster::measure_memory(table, plan, options.minutes)?,
-        "regions" => cluster::measure_regions(table, plan)?,
-        "distance" => cluster::measure_distance(table, plan)?,
-        "capacity" => cluster::measure_capacity(table, plan)?,
-        "failover" => cluster::measure_failover(table, plan)?,
-        "interface" => cluster::measure_interface(table, plan, options.minutes)?,
+        "cluster" => block_on(cluster::growth::measure(table, plan))?,
+        "memory" => block_on(cluster::memory::measure(table, plan, options.minutes))?,
+        "regions" => block_on(cluster::regions::measure(table, plan))?,
+        "distance" => block_on(cluster::distance::measure(table, plan))?,
+        "capacity" => block_on(cluster::capacity::measure(table, plan))?,
+        "failover" => block_on(cluster::failover::measure(table, plan))?,
+        "interface" => block_on(cluster::interface::measure(table, plan, options.minutes))?,
         "peers" => peers::measure(table, plan)?,
         "trace" => {
-            cluster::trace(table, plan)?;
+            block_on(cluster::trace::measure(table, plan))?;
             launches::trace(table)?;
         }
         _ => bail!("unknown part {part:?}"),

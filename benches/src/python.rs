@@ -120,19 +120,32 @@ pub(crate) fn script(name: impl AsRef<OsStr>, dev: &Dev) -> anyhow::Result<Comma
 /// Adds a time for each work and engine. All engines are new, so each must import the libraries.
 fn round(times: &mut BTreeMap<(String, String), Vec<Duration>>, plan: &Plan) -> anyhow::Result<()> {
     let dev = Dev::start(&[]);
-    let mut compared = script("python_engines.py", &dev)?
+    let command = script("python_engines.py", &dev)?;
+    compare(command, plan, |[work, engine, seconds]| {
+        println!("{work}: {engine}: {seconds} s");
+        let times = times.entry((work.to_owned(), engine.to_owned()));
+        times
+            .or_default()
+            .push(Duration::from_secs_f64(seconds.parse()?));
+        Ok(())
+    })
+}
+
+/// Runs a script that compares engines. `add` gets the work, the engine and the figure of each line at once.
+pub(crate) fn compare(
+    mut command: Command,
+    plan: &Plan,
+    mut add: impl FnMut([&str; 3]) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    let mut compared = command
         .env("MESON_BENCH_WORK", plan.work.to_string())
         .stdout(Stdio::piped())
         .spawn()
         .context("cannot start Python")?;
     let output = compared.stdout.take().context("Python has no output")?;
     for line in BufReader::new(output).lines() {
-        if let [work, engine, seconds] = line?.split('\t').collect::<Vec<_>>()[..] {
-            println!("{work}: {engine}: {seconds} s");
-            let times = times.entry((work.to_owned(), engine.to_owned()));
-            times
-                .or_default()
-                .push(Duration::from_secs_f64(seconds.parse()?));
+        if let [work, engine, figure] = line?.split('\t').collect::<Vec<_>>()[..] {
+            add([work, engine, figure])?;
         }
     }
     let status = compared.wait()?;

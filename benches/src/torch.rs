@@ -2,18 +2,17 @@
 //! large download, and not a comparison.
 
 use std::process::Command;
-use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use meson_launcher::run;
 use meson_tests::kubernetes::Kubernetes;
 use meson_tests::slurm::Slurm;
-use meson_tests::{Dev, find_step, text};
+use meson_tests::{DEADLINE, Dev, find_step, text};
 
 use crate::figures::Table;
 use crate::functions::duration;
 
 const IMAGE: &str = "localhost/meson-torch:1";
-const LONG: Duration = Duration::from_secs(600);
 
 /// Each batch is larger than the 64 MiB of shared memory that a container has by default.
 const SCRIPT: &str = r#"
@@ -69,12 +68,7 @@ fn create_image() -> anyhow::Result<()> {
         "ln -s usr/bin usr/lib usr/lib64 . && mkdir -m 1777 tmp && tar -c . | docker import - {IMAGE}"
     );
     let mut shell = Command::new("sh");
-    let output = shell.args(["-c", &script]).current_dir(&folder).output()?;
-    ensure!(
-        output.status.success(),
-        "cannot create an image: {}",
-        text(&output)
-    );
+    run(shell.args(["-c", &script]).current_dir(&folder)).context("cannot create an image")?;
     Ok(())
 }
 
@@ -86,7 +80,7 @@ train = {call}, gang = gang(tasks = 2), outputs = ["total"], retries = 0, resour
 workflow(name = "torch", flow = train)"#
     );
     let id = dev.submit(&dev.workflow("torch", &[("torch.star", &flow)]), &[]);
-    let run = dev.ended(&id, LONG);
+    let run = dev.ended(&id, DEADLINE);
     ensure!(
         find_step(&run, "train").is_some_and(|it| it["outputs"]["total"] == 18),
         "the gang has failed on {place}: {run:#}\n{}",

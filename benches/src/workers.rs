@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, ensure};
+use anyhow::Context;
 use meson_tests::Dev;
 use meson_tests::kubernetes::Kubernetes;
 use meson_tests::slurm::Slurm;
@@ -12,7 +12,6 @@ use crate::functions::duration;
 
 const STEPS: u32 = 200;
 const AT_ONCE: u32 = 8;
-const LONG: Duration = Duration::from_secs(600);
 
 pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
     let slurm = Slurm::start(&[("n1", AT_ONCE, 8000)]).context("cannot start Slurm")?;
@@ -36,9 +35,8 @@ workflow(name = "sweep", flow = for_each({{"n": range({STEPS})}}, each, max_para
     let flow = dev.workflow("sweep", &[("sweep.star", &flow)]);
     let ideal = Duration::from_secs((STEPS / AT_ONCE).into());
     let ratio = || {
-        let run = dev.ended(&dev.submit(&flow, &[]), LONG);
-        ensure!(run["state"] == "succeeded", "the run failed: {run:#}");
-        Ok(duration(&run)?.div_duration_f64(ideal))
+        let run = dev.succeeds(&dev.submit(&flow, &[]));
+        anyhow::Ok(duration(&run)?.div_duration_f64(ideal))
     };
     let (cold, warm) = (ratio()?, ratio()?);
     table.add(

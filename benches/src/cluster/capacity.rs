@@ -50,7 +50,7 @@ async fn busiest(plan: &Plan, nodes: u64, seed: u64) -> anyhow::Result<f64> {
     Ok(used.into_iter().max().unwrap_or_default().as_secs_f64())
 }
 
-pub(super) async fn measure(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
+pub(crate) async fn measure(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
     let mut ratios = Vec::new();
     for round in (1..=plan.rounds).map(u64::from) {
         let three = busiest(plan, 3, round).await?;

@@ -53,7 +53,7 @@ fn three_regions() -> Settings {
     }
 }
 
-pub(super) async fn measure(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
+pub(crate) async fn measure(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
     let near = Rig::start(plan, &one_region(), 1).await?;
     let far = Rig::start(plan, &three_regions(), 2).await?;
     far.led_from_home(&three_regions()).await?;

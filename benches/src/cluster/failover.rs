@@ -64,7 +64,7 @@ impl Seen {
     }
 }
 
-pub(super) async fn measure(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
+pub(crate) async fn measure(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
     let [mut stall, mut global, mut regional] = [(); 3].map(|()| Seen::default());
     for round in (1..=plan.rounds).map(u64::from) {
         let settings = Settings {

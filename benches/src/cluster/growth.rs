@@ -29,7 +29,7 @@ struct Round {
     wide: Steps,
 }
 
-pub(super) async fn measure(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
+pub(crate) async fn measure(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
     let mut rounds: BTreeMap<u64, Vec<Round>> = BTreeMap::new();
     for round in 1..=plan.rounds {
         for nodes in &plan.nodes {

@@ -12,7 +12,7 @@ use super::Plan;
 use super::rig::Rig;
 use crate::figures::Table;
 
-pub(super) async fn measure(table: &mut Table, plan: &Plan, minutes: u32) -> anyhow::Result<()> {
+pub(crate) async fn measure(table: &mut Table, plan: &Plan, minutes: u32) -> anyhow::Result<()> {
     let settings = Settings {
         nodes: 1,
         agents: 0,

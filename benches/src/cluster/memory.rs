@@ -20,7 +20,7 @@ const STEPS: u32 = 5;
 /// The time of the load is divided into this number of parts.
 const PARTS: u32 = 6;
 
-pub(super) async fn measure(table: &mut Table, plan: &Plan, minutes: u32) -> anyhow::Result<()> {
+pub(crate) async fn measure(table: &mut Table, plan: &Plan, minutes: u32) -> anyhow::Result<()> {
     let rig = Rig::start(plan, &growth::settings(3), 1).await?;
     let idle = rig.memory(resident_memory)?;
     table.add(

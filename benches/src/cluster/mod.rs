@@ -13,23 +13,21 @@
 //!
 //! All nodes and the load share the processors of one machine. More nodes therefore show only their cost.
 
-mod capacity;
-mod distance;
-mod failover;
-mod growth;
-mod interface;
-mod memory;
+pub(crate) mod capacity;
+pub(crate) mod distance;
+pub(crate) mod failover;
+pub(crate) mod growth;
+pub(crate) mod interface;
+pub(crate) mod memory;
 mod phases;
-mod regions;
+pub(crate) mod regions;
 mod rig;
-mod trace;
+pub(crate) mod trace;
 
 use std::path::PathBuf;
 
 use anyhow::bail;
 use tokio::signal::unix::{SignalKind, signal};
-
-use crate::figures::Table;
 
 /// Options of a measurement.
 pub(crate) struct Plan {
@@ -46,7 +44,7 @@ pub(crate) struct Plan {
 }
 
 /// Runs a measurement until it ends or Ctrl-C is pressed. All processes end with their handles.
-fn block_on(measured: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {
+pub(crate) fn block_on(measured: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .enable_all()
@@ -65,42 +63,6 @@ impl Plan {
     fn amount(&self, of: u32) -> u32 {
         ((f64::from(of) * self.work) as u32).max(1)
     }
-}
-
-pub(crate) fn measure_growth(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
-    block_on(growth::measure(table, plan))
-}
-
-pub(crate) fn measure_capacity(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
-    block_on(capacity::measure(table, plan))
-}
-
-pub(crate) fn measure_regions(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
-    block_on(regions::measure(table, plan))
-}
-
-pub(crate) fn measure_distance(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
-    block_on(distance::measure(table, plan))
-}
-
-pub(crate) fn measure_failover(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
-    block_on(failover::measure(table, plan))
-}
-
-pub(crate) fn measure_memory(table: &mut Table, plan: &Plan, minutes: u32) -> anyhow::Result<()> {
-    block_on(memory::measure(table, plan, minutes))
-}
-
-pub(crate) fn trace(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
-    block_on(trace::measure(table, plan))
-}
-
-pub(crate) fn measure_interface(
-    table: &mut Table,
-    plan: &Plan,
-    minutes: u32,
-) -> anyhow::Result<()> {
-    block_on(interface::measure(table, plan, minutes))
 }
 
 fn median(mut values: Vec<f64>) -> Option<f64> {

@@ -28,14 +28,11 @@ pub(super) fn settings() -> Settings {
         jitter_ms: 0,
     };
     let group = |home: &str, replication| Group {
-        home: home.to_owned(),
-        replication,
-        shards: 2,
-        replicas: None,
         witnesses: match replication {
             Replication::Regional => vec![WITNESS_NODE],
             Replication::Global => Vec::new(),
         },
+        ..Group::new(home, replication, 2)
     };
     let mut groups = vec![group("", Replication::Global)];
     for home in ["eu", "us", "ap"] {
@@ -57,17 +54,13 @@ pub(super) fn settings() -> Settings {
             distance("us", "witness", NEAR),
             distance("ap", "witness", FAR),
         ],
-        timing: Timing {
-            heartbeat_ms: 300,
-            election_min_ms: 1_500,
-            election_max_ms: 3_000,
-        },
+        timing: Timing::REGIONS,
         log: "warn".to_owned(),
         ..Settings::default()
     }
 }
 
-pub(super) async fn measure(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
+pub(crate) async fn measure(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
     let cases = [
         ("eu", Replication::Regional, "its two nodes and a witness"),
         (

@@ -24,7 +24,7 @@ type Entry = (u64, u64);
 /// Microseconds at which an entry has reached a stage on the leader, or first on another node.
 type Times = BTreeMap<(bool, String), u64>;
 
-pub(super) async fn measure(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
+pub(crate) async fn measure(table: &mut Table, plan: &Plan) -> anyhow::Result<()> {
     let settings = Settings {
         nodes: 3,
         agents: 0,
