@@ -1,9 +1,7 @@
 //! `crash --rounds N --seed S`: kills a node N times and checks the promises. See `README.md`.
 
-use std::path::PathBuf;
-
 use anyhow::{Context, Result};
-use clap::{Parser, Subcommand, ValueEnum};
+use clap::{Parser, Subcommand};
 use meson_chaos::crash::{ChildPlan, Plan, PowerLoss, run, run_child};
 
 #[derive(Parser)]
@@ -27,54 +25,21 @@ struct Args {
     writers: u16,
     /// Damage the unsynced end of the journal after each kill, as a power loss may do.
     #[arg(long)]
-    power_loss: Option<Damage>,
-}
-
-#[derive(Clone, Copy, ValueEnum)]
-enum Damage {
-    /// The end is missing.
-    Cut,
-    /// Some pages are zero.
-    Torn,
+    power_loss: Option<PowerLoss>,
 }
 
 #[derive(Subcommand)]
 enum Role {
     /// The process that is killed. The harness starts it.
     #[command(hide = true)]
-    Child {
-        #[arg(long)]
-        dir: PathBuf,
-        #[arg(long)]
-        shards: u16,
-        #[arg(long)]
-        writers: u16,
-        #[arg(long)]
-        seed: u64,
-        #[arg(long)]
-        power_loss: bool,
-    },
+    Child(ChildPlan),
 }
 
 #[tokio::main(worker_threads = 2)]
 async fn main() -> Result<()> {
     let args = Args::parse();
-    if let Some(Role::Child {
-        dir,
-        shards,
-        writers,
-        seed,
-        power_loss,
-    }) = args.command
-    {
-        return run_child(ChildPlan {
-            dir,
-            shards,
-            writers,
-            seed,
-            power_loss,
-        })
-        .await;
+    if let Some(Role::Child(plan)) = args.command {
+        return run_child(plan).await;
     }
     let plan = Plan {
         program: std::env::current_exe().context("find this program")?,
@@ -82,10 +47,7 @@ async fn main() -> Result<()> {
         seed: args.seed,
         shards: args.shards,
         writers: args.writers,
-        power_loss: args.power_loss.map(|damage| match damage {
-            Damage::Cut => PowerLoss::Cut,
-            Damage::Torn => PowerLoss::Torn,
-        }),
+        power_loss: args.power_loss,
         verbose: true,
     };
     let report = run(&plan).await?;

@@ -11,17 +11,22 @@ use tokio::task::JoinSet;
 use super::ledger::{Command, last_key, number};
 
 /// Options of the process.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, clap::Args)]
 pub struct ChildPlan {
     /// The data folder.
+    #[arg(long)]
     pub dir: PathBuf,
     /// Number of shards.
+    #[arg(long)]
     pub shards: u16,
     /// Number of writers per shard.
+    #[arg(long)]
     pub writers: u16,
     /// Seed for the sizes of commands.
+    #[arg(long)]
     pub seed: u64,
     /// Whether the journal will be damaged, so that its synced length must be recorded.
+    #[arg(long)]
     pub power_loss: bool,
 }
 

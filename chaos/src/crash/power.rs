@@ -10,7 +10,7 @@ use anyhow::{Context, Result};
 use rand::{RngExt, rngs::StdRng};
 
 /// How the unsynced end of the journal is damaged after a kill.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum PowerLoss {
     /// It ends at any byte: the file system kept a prefix.
     Cut,
