@@ -187,7 +187,7 @@ pub(super) fn run(seed: u64) -> Report {
 
 /// Returns the number of acknowledged commands.
 fn write_and_check(world: &mut World, clients: &Clients) -> Result<u64> {
-    world.add_clients(|_, _, _, _| std::future::pending())?;
+    world.add_clients(|_, _| std::future::pending())?;
     world.trouble(FAULTS)?;
     let count = |clients: &Clients| {
         let known = clients.acknowledged.lock();

@@ -456,14 +456,7 @@ pub(super) fn settled_replicas(world: &mut World) -> Result<Vec<Replica>> {
 fn run_and_check(world: &mut World, installed: Release) -> Result<u64> {
     let clients = Clients::default();
     let known = clients.clone();
-    world.add_clients(|wire, own, directory, seed| {
-        let client = Client {
-            wire,
-            own,
-            directory,
-        };
-        load(client, known, installed, seed)
-    })?;
+    world.add_clients(|client, seed| load(client, known, installed, seed))?;
     world.trouble(FAULTS)?;
     clients.lock().is_over = true;
     let limit = world.now + RECOVERY;

@@ -29,7 +29,6 @@ use rand::{RngExt, SeedableRng, rngs::StdRng};
 use self::users::{Shared, Users};
 use super::{
     Report,
-    client::Client,
     node::{Release, Task},
     operator::Operator,
     runs::{FAULTS, RECOVERY, settled_replicas, simulate_coordinators, wait_for_versions},
@@ -127,12 +126,7 @@ fn tell_stories(world: &mut World, installed: Release, all: Stories) -> Result<S
     let cluster = world.mesos.clone().context("Mesos is missing")?;
     let (clocks_jump, result) = (world.clocks_jump, Rc::new(RefCell::new(None)));
     let mut shared = None;
-    world.add_clients(|wire, own, directory, seed| {
-        let client = Client {
-            wire,
-            own,
-            directory,
-        };
+    world.add_clients(|client, seed| {
         let shared = shared.insert(Rc::new(Shared::new(client, cluster, clocks_jump)));
         let (work, result) = (
             work(Rc::clone(shared), installed, seed, all),

@@ -17,6 +17,7 @@ use tempfile::TempDir;
 
 use super::{
     Report, Timeline,
+    client::Client,
     host::Host,
     mesos::Mesos,
     node::{Directory, Link, MachineClock, Release, Request, Services, Start, copy_folder, shards},
@@ -268,21 +269,16 @@ impl World {
     /// Adds a process with clients. No fault affects it.
     pub(super) fn add_clients<F: Future<Output = ()> + 'static>(
         &mut self,
-        main: impl FnOnce(Wire, Process, Directory, u64) -> F,
+        main: impl FnOnce(Client, u64) -> F,
     ) -> Result<()> {
         let own = self.wire.start(Place::Clients);
-        let main = main(
-            self.wire.clone(),
-            own,
-            self.directory.clone(),
-            self.random.random(),
-        );
-        let client = super::client::Client {
+        let client = || Client {
             wire: self.wire.clone(),
             own,
             directory: self.directory.clone(),
         };
-        let workers = self.mesos.clone().map(|it| client.serve_workers(it));
+        let main = main(client(), self.random.random());
+        let workers = self.mesos.clone().map(|it| client().serve_workers(it));
         self.clients = Some(Host::start(async {
             drop(workers.map(tokio::task::spawn_local));
             main.await;
