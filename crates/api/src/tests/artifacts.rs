@@ -10,10 +10,8 @@ use super::server::Server;
 async fn viewer_downloads_a_file_by_its_digest() {
     let server = Server::start(true).await;
     let token = server.token("ada", Role::Viewer, None).await;
-    let blobs = BlobStore::open(&StoreConfig {
-        url: format!("file://{}", server.folder.path().display()),
-        options: [].into(),
-    });
+    let url = format!("file://{}", server.folder.path().display());
+    let blobs = BlobStore::open(&StoreConfig::new(url));
     let stored = blobs.unwrap().put_bytes("0.91".into()).await.unwrap();
     let get = async |digest: &str| {
         let authorization = format!("Bearer {token}");

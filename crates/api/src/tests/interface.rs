@@ -100,7 +100,7 @@ async fn hostile_files_and_logs_are_downloaded() {
     let page = "<script>alert(1)</script>";
     let bundle = meson_engine::machine::digest_of(page.as_bytes());
     let path = format!("/v1/bundles/{bundle}");
-    let put = server.client.put(format!("{}{path}", server.url));
+    let put = server.put(&path);
     assert_eq!(put.body(page).send().await.unwrap().status(), 204);
     for path in [&path, "/v1/tasks/w-1.a.1/logs/stdout"] {
         let response = server.send(&Method::GET, path, &[BROWSER]).await;

@@ -48,9 +48,7 @@ fn each_route_states_the_object_in_its_path() {
 }
 
 async fn set(server: &Server, token: &str, owner: &str, body: Value) -> u16 {
-    let request = server
-        .client
-        .put(format!("{}/v1/owners/{owner}", server.url));
+    let request = server.put(&format!("/v1/owners/{owner}"));
     let response = request.bearer_auth(token).json(&body).send().await.unwrap();
     response.status().as_u16()
 }

@@ -58,14 +58,13 @@ async fn run_names_steps_with_a_report() {
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
     let has_report = async || server.engine.run(&run).await.unwrap().run.steps[0].has_report;
+    let upload = async |file: &str, token: String| {
+        let request = server.put(&format!("/v1/tasks/{task}/report/{file}"));
+        let sent = request.bearer_auth(token).body("# Loss").send();
+        sent.await.unwrap().status()
+    };
     for (file, expected) in [("loss.png", false), ("report.md", true)] {
-        let url = format!("{}/v1/tasks/{task}/report/{file}", server.url);
-        let sent = server
-            .client
-            .put(url)
-            .bearer_auth(secret().token(&task))
-            .body("# Loss");
-        assert_eq!(sent.send().await.unwrap().status(), 204);
+        assert_eq!(upload(file, secret().token(&task)).await, 204);
         assert_eq!(has_report().await, expected, "{file}");
     }
     // Of the same attempt in a deleted run, and in this one.
@@ -80,18 +79,7 @@ async fn run_names_steps_with_a_report() {
         .end();
     for (entered_at, status) in [(Timestamp(own.0 - 1), 403), (own, 204)] {
         let token = secret().token_at(&task, &DataPlace::default(), Some(entered_at));
-        let sent = server
-            .client
-            .put(format!("{}/v1/tasks/{task}/report/report.md", server.url));
-        assert_eq!(
-            sent.bearer_auth(token)
-                .body("# Loss")
-                .send()
-                .await
-                .unwrap()
-                .status(),
-            status
-        );
+        assert_eq!(upload("report.md", token).await, status);
     }
     server.stop().await;
 }

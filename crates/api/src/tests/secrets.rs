@@ -13,8 +13,8 @@ async fn authors_change_secrets_of_their_owners_only() {
     let author = server.token("ci", Role::Author, None).await;
     let operator = server.token("ops", Role::Operator, None).await;
     let set = async |token: &str, name: &str, owner: Option<&str>| {
-        let url = format!("{}/v1/secrets/{name}", server.url);
-        let request = server.client.put(url).bearer_auth(token);
+        let path = format!("/v1/secrets/{name}");
+        let request = server.put(&path).bearer_auth(token);
         let body = json!({ "value": VALUE, "owner": owner });
         request.json(&body).send().await.unwrap().status().as_u16()
     };

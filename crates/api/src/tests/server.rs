@@ -11,7 +11,7 @@ use meson_engine::clock::TokioClock;
 use meson_engine::{Engine, EngineOptions, ShardMachine};
 use meson_protocol::api::{CreateToken, Role};
 use meson_protocol::token::{ClusterSecret, NamedToken};
-use reqwest::Response;
+use reqwest::{RequestBuilder, Response};
 
 use crate::{AccessOptions, Api, ApiOptions, WebFile};
 
@@ -56,11 +56,8 @@ impl Server {
         let clock = TokioClock::starting_at(NOW);
         let options = EngineOptions::new(move || clock.now(), 7, secret());
         let engine = Engine::start(node.clone(), options);
-        let blobs = BlobStore::open(&StoreConfig {
-            url: format!("file://{}", folder.path().display()),
-            options: [].into(),
-        });
-        let blobs = blobs.unwrap();
+        let store = StoreConfig::new(format!("file://{}", folder.path().display()));
+        let blobs = BlobStore::open(&store).unwrap();
         let logs = LogStore::new(&blobs);
         let listener = Api::bind(([127, 0, 0, 1], 0).into()).unwrap();
         let options = ApiOptions {
@@ -106,6 +103,10 @@ impl Server {
         };
         self.engine.create_token(name, request).await.unwrap();
         token.text()
+    }
+
+    pub(super) fn put(&self, path: &str) -> RequestBuilder {
+        self.client.put(format!("{}{path}", self.url))
     }
 
     pub(super) async fn send(
