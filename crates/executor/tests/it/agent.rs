@@ -1,11 +1,11 @@
 //! A simulated Mesos agent, and the executor that it starts.
 
 use std::path::PathBuf;
-use std::process::{Child, Stdio};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use meson_core::run::Failure;
+use meson_launcher::Process;
 use meson_mesos::executor::{
     Acknowledged, Call, Envelope, Event, EventEnvelope, Kill, Launch, Subscribe, Subscribed,
 };
@@ -15,12 +15,10 @@ use meson_mesos::types::{
     TaskStatus,
 };
 use meson_protocol::task::{ExecutorMessage, TaskPayload, TaskResult};
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
 use tokio::sync::mpsc;
 
 use crate::http::{Handler, Response, Server};
-use crate::support::eventually;
+use crate::support::{children_of, eventually};
 
 /// The requests that the agent has received, and its behavior.
 #[derive(Default)]
@@ -47,9 +45,9 @@ impl Received {
 
 /// The agent and its executor. Dropping it kills the executor.
 pub(crate) struct Agent {
-    pub(crate) received: Arc<Mutex<Received>>,
+    received: Arc<Mutex<Received>>,
     pub(crate) sandbox: PathBuf,
-    pub(crate) executor: Child,
+    executor: Process,
     server: Option<Server>,
     port: u16,
     _folder: tempfile::TempDir,
@@ -68,9 +66,9 @@ impl Agent {
         let received = Arc::<Mutex<Received>>::default();
         let server = Server::start(0, handler(received.clone())).await;
         let port = server.address.port();
-        let log = std::fs::File::create(sandbox.join("stderr")).unwrap();
         // An agent sets no `HOME`. An engine at another address needs `environment` in the pool.
-        let executor = crate::support::executor(&["PATH", "DOCKER_HOST"])
+        let mut command = crate::support::executor(&["PATH", "DOCKER_HOST"]);
+        command
             .current_dir(&sandbox)
             .envs([
                 ("MESOS_FRAMEWORK_ID", "framework-1"),
@@ -86,12 +84,8 @@ impl Agent {
             .env("MESOS_SANDBOX", &sandbox)
             .env("MESOS_DIRECTORY", &sandbox)
             .env("MESOS_AGENT_ENDPOINT", format!("127.0.0.1:{port}"))
-            .envs(extra.iter().copied())
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(log)
-            .spawn()
-            .unwrap();
+            .envs(extra.iter().copied());
+        let executor = Process::spawn(&mut command, &sandbox.join("stderr")).unwrap();
         let mut agent = Self {
             received,
             sandbox,
@@ -101,12 +95,15 @@ impl Agent {
             _folder: folder,
         };
         eventually("the subscription", || {
-            let ended = agent.executor.try_wait().unwrap();
-            assert!(ended.is_none(), "the executor has exited\n{}", agent.log());
-            (!agent.received.lock().unwrap().subscriptions.is_empty()).then_some(())
+            agent.executor.check().expect("the executor runs");
+            (!agent.received().subscriptions.is_empty()).then_some(())
         })
         .await;
         agent
+    }
+
+    pub(crate) fn received(&self) -> MutexGuard<'_, Received> {
+        self.received.lock().unwrap()
     }
 
     /// Waits until `look` finds something in the received requests.
@@ -115,11 +112,11 @@ impl Agent {
         what: &str,
         mut look: impl FnMut(&Received) -> Option<T>,
     ) -> T {
-        eventually(what, || look(&self.received.lock().unwrap())).await
+        eventually(what, || look(&self.received())).await
     }
 
     pub(crate) fn send(&self, event: Event) {
-        let stream = self.received.lock().unwrap().stream.clone();
+        let stream = self.received().stream.clone();
         stream
             .expect("no executor is subscribed")
             .try_send(framed(event))
@@ -164,6 +161,12 @@ impl Agent {
         .await
     }
 
+    /// Kills a task, which must end as killed.
+    pub(crate) async fn stop(&self, task: &str, grace: Duration) {
+        self.kill(task, grace);
+        assert_eq!(self.end(task).await.state, TaskState::Killed);
+    }
+
     /// Runs a task that must succeed.
     pub(crate) async fn succeed(&self, payload: &TaskPayload) -> TaskResult {
         let task = self.launch(payload);
@@ -188,58 +191,48 @@ impl Agent {
         failure
     }
 
-    pub(crate) async fn until_running(&self, task: &str) {
-        self.until(&format!("{task} to run"), |received| {
-            received
-                .states(task)
-                .contains(&TaskState::Running)
-                .then_some(())
+    /// Runs a task that must fail with these words, and must not be retried.
+    pub(crate) async fn fail_for_good(&self, payload: &TaskPayload, words: &str) {
+        let failure = self.fail(payload).await;
+        assert!(failure.message.contains(words), "{failure:?}");
+        assert!(!failure.retryable, "{failure:?}");
+    }
+
+    pub(crate) async fn until_state(&self, task: &str, state: TaskState) {
+        self.until(&format!("{task} to be {state:?}"), |received| {
+            received.states(task).contains(&state).then_some(())
         })
         .await;
     }
 
     /// Returns the log of the executor.
     pub(crate) fn log(&self) -> String {
-        std::fs::read_to_string(self.sandbox.join("stderr")).unwrap_or_default()
+        self.executor.log()
     }
 
     /// Returns the pid of the executor. It is a child of the guard process, which the agent starts.
     pub(crate) fn executor_pid(&self) -> i32 {
-        let guard = self.guard_pid();
-        let children =
-            std::fs::read_to_string(format!("/proc/{guard}/task/{guard}/children")).unwrap();
-        children.split_whitespace().next().unwrap().parse().unwrap()
+        children_of(self.guard_pid())[0]
     }
 
     pub(crate) fn guard_pid(&self) -> i32 {
-        i32::try_from(self.executor.id()).unwrap()
+        self.executor.pid.as_raw()
     }
 
     /// Waits until the guard process has exited, and returns its exit status.
     pub(crate) async fn exited(&mut self) -> Option<i32> {
-        let executor = &mut self.executor;
-        eventually("the end of the executor", || executor.try_wait().unwrap())
-            .await
-            .code()
+        let end = eventually("the end of the executor", || self.executor.status());
+        end.await.code()
     }
 
     /// Stops the agent, but not the executor.
     pub(crate) async fn disconnect(&mut self) {
-        self.received.lock().unwrap().stream = None;
+        self.received().stream = None;
         self.server.take().unwrap().stop().await;
     }
 
     pub(crate) async fn reconnect(&mut self) {
         self.server = Some(Server::start(self.port, handler(self.received.clone())).await);
-    }
-}
-
-impl Drop for Agent {
-    fn drop(&mut self) {
-        if self.executor.try_wait().unwrap().is_none() {
-            let _ = kill(Pid::from_raw(self.guard_pid()), Signal::SIGKILL);
-            let _ = self.executor.wait();
-        }
     }
 }
 

@@ -10,7 +10,7 @@ use meson_core::expression::{ArtifactRef, Piece, ResolvedText};
 use meson_core::resources::Resources;
 use meson_core::run::{FailureClass, LaunchKind};
 use meson_core::units::Bytes;
-use meson_mesos::types::TaskState;
+use meson_launcher::{Process, run};
 use meson_protocol::task::TaskPayload;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -22,15 +22,8 @@ use crate::support::{Coordinator, alive, eventually, pid_in, produces, shell, te
 const IMAGE: &str = "meson-executor-test:1";
 
 fn docker(arguments: &[&str]) -> Option<String> {
-    let output = Command::new("docker")
-        .args(arguments)
-        .stderr(Stdio::null())
-        .output()
-        .ok()?;
-    output
-        .status
-        .success()
-        .then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
+    let printed = run(Command::new("docker").args(arguments)).ok()?;
+    Some(printed.trim().to_owned())
 }
 
 /// Builds an image that contains only busybox. Returns the reason if this is not possible.
@@ -117,7 +110,7 @@ async fn a_container_gets_its_secret_and_its_log_hides_it() {
     let agent = Agent::start().await;
     let coordinator = Coordinator::start().await;
     let secrets = [("PASSWORD".to_owned(), "hunter2".to_owned())].into();
-    coordinator.state.lock().unwrap().secrets = secrets;
+    coordinator.state().secrets = secrets;
     let mut payload = container("d-1.login.1", "echo ${#PASSWORD} $PASSWORD");
     payload.coordinators = vec![coordinator.server.url()];
     payload.spec.uses_secrets = true;
@@ -145,8 +138,7 @@ async fn a_container_has_inputs_outputs_mounts_and_limits() {
     let allowed = format!("{}:ro", extra.path().display());
     let agent = Agent::with(&[("MESON_EXECUTOR_MOUNTS", &allowed)]).await;
     let coordinator = Coordinator::start().await;
-    let mut first = shell("d-1.make.1", "printf weights > $MESON_ARTIFACT_MODEL");
-    first.coordinators = vec![coordinator.server.url()];
+    let mut first = coordinator.shell("d-1.make.1", "printf weights > $MESON_ARTIFACT_MODEL");
     first.spec.produces = vec![produces("model")];
     let model = agent.succeed(&first).await.outputs["model"].clone();
 
@@ -246,11 +238,7 @@ async fn a_container_reaches_only_its_own_files_and_processes() {
     agent.kill(&neighbor, Duration::ZERO);
 
     let agent = Agent::start().await;
-    let failure = agent.fail(&payload).await;
-    assert!(
-        failure.message.contains("cannot mount /etc") && !failure.retryable,
-        "{failure:?}"
-    );
+    agent.fail_for_good(&payload, "cannot mount /etc").await;
 }
 
 #[tokio::test]
@@ -272,11 +260,7 @@ async fn a_failed_container_fails_the_step() {
         entrypoint: Some(vec![text("/no/such/program")]),
         mounts: Vec::new(),
     };
-    let failure = agent.fail(&payload).await;
-    assert!(
-        failure.message.contains("/no/such/program") && !failure.retryable,
-        "{failure:?}"
-    );
+    agent.fail_for_good(&payload, "/no/such/program").await;
     assert_eq!(containers_of("d-2.b.1"), "");
 }
 
@@ -307,8 +291,7 @@ async fn a_killed_container_gets_its_grace_period() {
     );
     let task = agent.launch(&payload);
     until_up(&agent, "d-4.a.1").await;
-    agent.kill(&task, Duration::from_secs(10));
-    assert_eq!(agent.end(&task).await.state, TaskState::Killed);
+    agent.stop(&task, Duration::from_secs(10)).await;
     assert_eq!(
         std::fs::read_to_string(agent.sandbox.join("logs/d-4.a.1/stdout")).unwrap(),
         "saved\n"
@@ -386,7 +369,7 @@ async fn a_container_above_its_memory_is_out_of_memory() {
 
 /// A registry on this machine with the user `ada` and the password `right`. It ends when this is dropped.
 struct Registry {
-    process: std::process::Child,
+    _process: Process,
     address: String,
     folder: tempfile::TempDir,
 }
@@ -394,11 +377,8 @@ struct Registry {
 impl Registry {
     async fn start() -> Option<Self> {
         let folder = tempfile::tempdir().unwrap();
-        let users = Command::new("htpasswd")
-            .args(["-Bbn", "ada", "right"])
-            .output()
-            .ok()?;
-        std::fs::write(folder.path().join("users"), users.stdout).unwrap();
+        let users = run(Command::new("htpasswd").args(["-Bbn", "ada", "right"])).ok()?;
+        std::fs::write(folder.path().join("users"), users).unwrap();
         let address = format!("127.0.0.1:{}", meson_tests::free_port());
         let config = format!(
             "{{version: 0.1, http: {{addr: '{address}'}}, storage: {{filesystem: {{rootdirectory: '{root}/images'}}}}, \
@@ -406,15 +386,10 @@ impl Registry {
             root = folder.path().display()
         );
         std::fs::write(folder.path().join("config.yml"), config).unwrap();
-        let process = Command::new("docker-registry")
-            .arg("serve")
-            .arg(folder.path().join("config.yml"))
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn()
-            .ok()?;
+        let mut serve = Command::new("docker-registry");
+        serve.arg("serve").arg(folder.path().join("config.yml"));
         let registry = Self {
-            process,
+            _process: Process::spawn(&mut serve, &folder.path().join("log")).ok()?,
             address,
             folder,
         };
@@ -434,16 +409,8 @@ impl Registry {
     }
 }
 
-impl Drop for Registry {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
-}
-
 #[tokio::test]
 async fn private_image_needs_the_login_of_the_user() {
-    use std::os::unix::fs::PermissionsExt;
     needs_docker!();
     let Some(registry) = Registry::start().await else {
         meson_tests::available("docker-registry", false);
@@ -490,13 +457,7 @@ async fn private_image_needs_the_login_of_the_user() {
         let agent = Agent::with(&[("DOCKER_CONFIG", &config), ("PATH", &path)]).await;
         match problem {
             None => drop(agent.succeed(&payload).await),
-            Some(problem) => {
-                let failure = agent.fail(&payload).await;
-                assert!(
-                    failure.message.contains(problem) && !failure.retryable,
-                    "{failure:?}"
-                );
-            }
+            Some(problem) => agent.fail_for_good(&payload, problem).await,
         }
     }
     docker(&["rmi", &private]);

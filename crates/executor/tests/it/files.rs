@@ -1,8 +1,5 @@
 //! Bundles, inputs and artifacts.
 
-use std::path::PathBuf;
-
-use meson_artifacts::bundle::{self, Packing};
 use meson_core::expression::{ArtifactRef, Piece, ResolvedText};
 use meson_core::run::{FailureClass, LaunchKind};
 use serde_json::json;
@@ -14,24 +11,12 @@ use crate::support::{Coordinator, produces, shell};
 async fn a_bundle_is_downloaded_once_for_several_attempts() {
     let agent = Agent::start().await;
     let coordinator = Coordinator::start().await;
-    let folder = tempfile::tempdir().unwrap();
-    std::fs::write(
-        folder.path().join("say.sh"),
-        "echo \"said=\\\"$1\\\"\" >> $MESON_OUTPUT; rm say.sh\n",
-    )
-    .unwrap();
-    let (digest, bytes) =
-        bundle::pack(folder.path(), &[PathBuf::from("say.sh")], Packing::Gzip).unwrap();
-    coordinator
-        .state
-        .lock()
-        .unwrap()
-        .bundles
-        .insert(digest.to_string(), bytes.to_vec());
+    let script = "echo \"said=\\\"$1\\\"\" >> $MESON_OUTPUT; rm say.sh\n";
+    let digest = coordinator.add_bundle("say.sh", script);
     for attempt in 1..4 {
         let mut payload = shell(&format!("r-1.a.{attempt}"), "sh say.sh hello");
         payload.spec.outputs = vec!["said".to_owned()];
-        payload.bundle = Some(digest.to_string());
+        payload.bundle = Some(digest.clone());
         // The first coordinator is unreachable.
         payload.coordinators = vec!["http://127.0.0.1:9".to_owned(), coordinator.server.url()];
         assert_eq!(
@@ -39,7 +24,7 @@ async fn a_bundle_is_downloaded_once_for_several_attempts() {
             json!("hello")
         );
     }
-    assert_eq!(coordinator.state.lock().unwrap().bundle_requests, 1);
+    assert_eq!(coordinator.state().bundle_requests, 1);
 }
 
 #[tokio::test]
@@ -48,14 +33,11 @@ async fn a_bundle_with_another_digest_is_refused() {
     let coordinator = Coordinator::start().await;
     let digest = format!("sha256:{}", "0".repeat(64));
     coordinator
-        .state
-        .lock()
-        .unwrap()
+        .state()
         .bundles
         .insert(digest.clone(), b"something else".to_vec());
-    let mut payload = shell("r-1.a.1", "true");
+    let mut payload = coordinator.shell("r-1.a.1", "true");
     payload.bundle = Some(digest);
-    payload.coordinators = vec![coordinator.server.url()];
     let failure = agent.fail(&payload).await;
     assert_eq!(failure.class, FailureClass::Infrastructure);
     assert!(failure.message.contains("mismatch"), "{failure:?}");
@@ -71,8 +53,7 @@ async fn artifacts_of_a_step_are_inputs_of_the_next() {
         echo 'id,score' > "ratings table.csv"
         echo 'ratings={"$file":"ratings table.csv"}' >> "$MESON_OUTPUT"
         echo 'parts=[{"$file":"ratings table.csv"}, 7]' >> "$MESON_OUTPUT""#;
-    let mut first = shell("r-1.train.1", script);
-    first.coordinators = vec![coordinator.server.url()];
+    let mut first = coordinator.shell("r-1.train.1", script);
     first.spec.outputs = vec!["ratings".to_owned(), "parts".to_owned()];
     first.spec.produces = vec![produces("global-model"), produces("plots")];
     let made = agent.succeed(&first).await.outputs;
@@ -95,7 +76,7 @@ async fn artifacts_of_a_step_are_inputs_of_the_next() {
     let mut second = shell("r-1.check.1", "");
     second.coordinators = vec!["http://127.0.0.1:9".to_owned(), coordinator.server.url()];
     // The coordinator closes the connection during a download. The download must continue.
-    coordinator.state.lock().unwrap().cut_after = Some(3);
+    coordinator.state().cut_after = Some(3);
     second.spec.inputs = [
         ("model".to_owned(), made["global-model"].clone()),
         ("plots".to_owned(), made["plots"].clone()),
@@ -135,8 +116,7 @@ async fn a_missing_artifact_is_named_with_its_variable() {
 async fn a_refused_transfer_is_an_infrastructure_failure() {
     let agent = Agent::start().await;
     let coordinator = Coordinator::start().await;
-    let mut payload = shell("r-1.a.1", "echo x > $MESON_ARTIFACT_MODEL");
-    payload.coordinators = vec![coordinator.server.url()];
+    let mut payload = coordinator.shell("r-1.a.1", "echo x > $MESON_ARTIFACT_MODEL");
     payload.token = "forged".into();
     payload.spec.produces = vec![produces("model")];
     let failure = agent.fail(&payload).await;
@@ -148,8 +128,7 @@ async fn a_refused_transfer_is_an_infrastructure_failure() {
         bytes: meson_core::units::Bytes(1),
         directory: false,
     };
-    let mut payload = shell("r-1.b.1", "true");
-    payload.coordinators = vec![coordinator.server.url()];
+    let mut payload = coordinator.shell("r-1.b.1", "true");
     payload.spec.inputs = [("model".to_owned(), absent.to_value())].into();
     let failure = agent.fail(&payload).await;
     assert_eq!(failure.class, FailureClass::Infrastructure);
@@ -188,17 +167,16 @@ async fn large_files_of_successful_steps_are_deleted() {
 async fn large_output_reaches_release_0_2_after_an_expired_signature() {
     let agent = Agent::start().await;
     let coordinator = Coordinator::start().await;
-    coordinator.state.lock().unwrap().expired = Some(0);
-    let mut first = shell("r-1.a.1", "seq 1500000 > $MESON_ARTIFACT_LINES");
-    first.coordinators = vec![coordinator.server.url()];
+    coordinator.state().expired = Some(0);
+    let mut first = coordinator.shell("r-1.a.1", "seq 1500000 > $MESON_ARTIFACT_LINES");
     first.spec.produces = vec![produces("lines")];
     let made = agent.succeed(&first).await.outputs;
-    assert_eq!(coordinator.state.lock().unwrap().expired, Some(3));
+    assert_eq!(coordinator.state().expired, Some(3));
     // Another owner has another cache.
     let mut second = shell("r-1.b.1", "seq 1500000 | cmp - $MESON_INPUT_LINES");
     (second.coordinators, second.spec.inputs) = (first.coordinators, made);
     second.spec.owner = "other".into();
-    coordinator.state.lock().unwrap().cut_after = Some(1000);
+    coordinator.state().cut_after = Some(1000);
     agent.succeed(&second).await;
-    assert_eq!(coordinator.state.lock().unwrap().cut_after, None);
+    assert_eq!(coordinator.state().cut_after, None);
 }

@@ -64,8 +64,7 @@ async fn steps_of_two_executors_get_different_gpus() {
     assert_eq!(hold(&one, "r-1.a.1", 1).await, "GPU-aa");
     assert_eq!(hold(&two, "r-1.b.1", 1).await, "GPU-bb");
     for (agent, task) in [(&one, "r-1.a.1"), (&two, "r-1.b.1")] {
-        agent.kill(task, Duration::ZERO);
-        agent.end(task).await;
+        agent.stop(task, Duration::ZERO).await;
     }
     assert_eq!(hold(&two, "r-1.c.1", 2).await, "GPU-aa,GPU-bb");
 }

@@ -11,7 +11,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::json;
 
-use crate::support::{eventually, shell};
+use crate::support::{eventually, pid_in, shell};
 
 struct Job {
     root: tempfile::TempDir,
@@ -52,11 +52,7 @@ impl Job {
 
     /// Waits for the pid that the step writes to a file beside the task folder.
     async fn pid(&self) -> i32 {
-        eventually("the pid of the step", || {
-            let text = std::fs::read_to_string(self.root.path().join("pid")).ok()?;
-            text.trim().parse().ok()
-        })
-        .await
+        pid_in(&self.root.path().join("pid")).await
     }
 
     fn updates(&self) -> Vec<TaskStatus> {

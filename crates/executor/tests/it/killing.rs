@@ -18,10 +18,9 @@ const NAKED_DAEMON: &str = "(env -i PATH=$PATH setsid sh -c 'echo $$ > naked; wh
 async fn a_kill_sends_task_killing_and_task_killed() {
     let agent = Agent::start().await;
     let task = agent.launch(&shell("r-1.a.1", "sleep 600"));
-    agent.until_running(&task).await;
-    agent.kill(&task, Duration::from_secs(5));
-    agent.end(&task).await;
-    let states = agent.received.lock().unwrap().states(&task);
+    agent.until_state(&task, TaskState::Running).await;
+    agent.stop(&task, Duration::from_secs(5)).await;
+    let states = agent.received().states(&task);
     let expected = [TaskState::Running, TaskState::Killing, TaskState::Killed];
     assert_eq!(states[states.len() - 3..], expected);
 }
@@ -35,8 +34,7 @@ async fn a_step_that_exits_with_0_at_sigterm_is_killed() {
     ));
     let work = agent.sandbox.join("tasks/r-1.a.1/work");
     pid_in(&work.join("pid")).await;
-    agent.kill(&task, Duration::from_secs(10));
-    assert_eq!(agent.end(&task).await.state, TaskState::Killed);
+    agent.stop(&task, Duration::from_secs(10)).await;
     assert_eq!(
         std::fs::read_to_string(work.join("saved")).unwrap(),
         "saved\n"
@@ -51,8 +49,7 @@ async fn a_step_that_ignores_sigterm_gets_sigkill_later() {
     let task = agent.launch(&shell("r-1.a.1", script));
     let child = pid_in(&agent.sandbox.join("tasks/r-1.a.1/work/child")).await;
     let asked = tokio::time::Instant::now();
-    agent.kill(&task, Duration::from_millis(700));
-    assert_eq!(agent.end(&task).await.state, TaskState::Killed);
+    agent.stop(&task, Duration::from_millis(700)).await;
     assert!(asked.elapsed() >= Duration::from_millis(700));
     assert!(!alive(child));
 }
@@ -67,16 +64,8 @@ async fn a_second_kill_can_shorten_the_grace_period() {
     pid_in(&agent.sandbox.join("tasks/r-1.a.1/work/pid")).await;
     // Longer than the time limit of this test.
     agent.kill(&task, 2 * TIME_LIMIT);
-    agent
-        .until("the state TASK_KILLING", |received| {
-            received
-                .states(&task)
-                .contains(&TaskState::Killing)
-                .then_some(())
-        })
-        .await;
-    agent.kill(&task, Duration::from_millis(100));
-    assert_eq!(agent.end(&task).await.state, TaskState::Killed);
+    agent.until_state(&task, TaskState::Killing).await;
+    agent.stop(&task, Duration::from_millis(100)).await;
 }
 
 #[tokio::test]
@@ -88,15 +77,10 @@ async fn daemons_are_killed_before_the_end_is_reported() {
     let script = format!("{DAEMON} until test -s daemon; do sleep 0.01; done; cp daemon ..");
     let task = agent.launch(&shell("r-1.a.1", &script));
     assert_eq!(agent.end(&task).await.state, TaskState::Finished);
-    let pid: i32 = std::fs::read_to_string(agent.sandbox.join("tasks/r-1.a.1/daemon"))
-        .unwrap()
-        .trim()
-        .parse()
-        .unwrap();
+    let pid = pid_in(&agent.sandbox.join("tasks/r-1.a.1/daemon")).await;
     assert!(!alive(pid));
     assert!(alive(bystander));
-    agent.kill(&other, Duration::ZERO);
-    assert_eq!(agent.end(&other).await.state, TaskState::Killed);
+    agent.stop(&other, Duration::ZERO).await;
     assert!(!alive(bystander));
 }
 
@@ -106,11 +90,7 @@ async fn a_daemon_without_environment_is_killed() {
     let script = format!("{NAKED_DAEMON} until test -s naked; do sleep 0.01; done; cp naked ..");
     let task = agent.launch(&shell("r-1.a.1", &script));
     assert_eq!(agent.end(&task).await.state, TaskState::Finished);
-    let pid: i32 = std::fs::read_to_string(agent.sandbox.join("tasks/r-1.a.1/naked"))
-        .unwrap()
-        .trim()
-        .parse()
-        .unwrap();
+    let pid = pid_in(&agent.sandbox.join("tasks/r-1.a.1/naked")).await;
     assert!(!alive(pid));
 }
 
@@ -126,8 +106,7 @@ async fn killing_a_task_kills_its_daemons() {
         pid_in(&work.join("daemon")).await,
         pid_in(&work.join("naked")).await,
     );
-    agent.kill(&task, Duration::from_millis(300));
-    assert_eq!(agent.end(&task).await.state, TaskState::Killed);
+    agent.stop(&task, Duration::from_millis(300)).await;
     assert!(!alive(daemon) && !alive(naked));
 }
 
@@ -138,16 +117,8 @@ async fn a_task_can_be_killed_while_it_downloads_its_files() {
     payload.bundle = Some(format!("sha256:{}", "0".repeat(64)));
     payload.coordinators = vec!["http://127.0.0.1:9".to_owned()];
     let task = agent.launch(&payload);
-    agent
-        .until("the state TASK_STARTING", |received| {
-            received
-                .states(&task)
-                .contains(&TaskState::Starting)
-                .then_some(())
-        })
-        .await;
-    agent.kill(&task, Duration::from_secs(5));
-    assert_eq!(agent.end(&task).await.state, TaskState::Killed);
+    agent.until_state(&task, TaskState::Starting).await;
+    agent.stop(&task, Duration::from_secs(5)).await;
 }
 
 async fn with_daemons(agent: &Agent) -> [i32; 3] {

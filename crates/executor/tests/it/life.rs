@@ -9,7 +9,7 @@ use meson_mesos::types::TaskState;
 use meson_protocol::task::{ExecutorMessage, MAX_OUTPUT_BYTES};
 use serde_json::json;
 
-use crate::agent::{Agent, result};
+use crate::agent::Agent;
 use crate::support::{Coordinator, alive, pid_in, shell, text};
 
 #[tokio::test]
@@ -40,11 +40,11 @@ async fn a_step_gets_its_environment_and_returns_outputs() {
 async fn a_step_that_lasts_reports_that_it_runs() {
     let agent = Agent::start().await;
     let task = agent.launch(&shell("r-1.a.1", "until test -e go; do sleep 0.01; done"));
-    agent.until_running(&task).await;
+    agent.until_state(&task, TaskState::Running).await;
     let work = agent.sandbox.join("tasks/r-1.a.1/work");
     std::fs::write(work.join("go"), "").unwrap();
     agent.end(&task).await;
-    let states = agent.received.lock().unwrap().states(&task);
+    let states = agent.received().states(&task);
     assert_eq!(
         states[states.len() - 2..],
         [TaskState::Running, TaskState::Finished]
@@ -83,18 +83,12 @@ async fn a_failed_step_reports_its_last_lines_of_stderr() {
 #[tokio::test]
 async fn a_missing_command_is_not_retried() {
     let agent = Agent::start().await;
-    let failure = agent.fail(&shell("r-1.a.1", "no-such-command --now")).await;
-    assert!(
-        failure.message.contains("127") && !failure.retryable,
-        "{failure:?}"
-    );
+    agent
+        .fail_for_good(&shell("r-1.a.1", "no-such-command --now"), "127")
+        .await;
     let mut payload = shell("r-1.b.1", "");
     payload.spec.kind = LaunchKind::Argv(vec![text("no-such-command")]);
-    let failure = agent.fail(&payload).await;
-    assert!(
-        failure.message.contains("\"no-such-command\"") && !failure.retryable,
-        "{failure:?}"
-    );
+    agent.fail_for_good(&payload, "\"no-such-command\"").await;
     payload.spec.task = "r-1.b.2".parse().unwrap();
     payload.spec.kind = LaunchKind::Argv(vec![text("sh"), text("missing script.sh")]);
     assert!(!agent.fail(&payload).await.retryable);
@@ -157,7 +151,7 @@ async fn one_executor_runs_tasks_in_parallel_and_in_sequence() {
             .succeed(&shell(&format!("r-1.c.{attempt}"), "true"))
             .await;
     }
-    assert_eq!(agent.received.lock().unwrap().subscriptions.len(), 1);
+    assert_eq!(agent.received().subscriptions.len(), 1);
 }
 
 #[tokio::test]
@@ -166,9 +160,7 @@ async fn progress_is_reported_in_order_at_a_limited_rate() {
     let script = "i=0; while [ $i -le 100 ]; do echo \"$i step $i\" >> $MESON_PROGRESS; i=$((i+1)); sleep 0.015; done; sleep 1.2";
     agent.succeed(&shell("r-1.a.1", script)).await;
     let reported: Vec<(u64, u8, String)> = agent
-        .received
-        .lock()
-        .unwrap()
+        .received()
         .messages
         .iter()
         .filter_map(|message| match message {
@@ -206,8 +198,7 @@ async fn heartbeats_contain_the_running_tasks() {
             (beats.count() >= 2).then_some(())
         })
         .await;
-    agent.kill(&task, Duration::ZERO);
-    agent.end(&task).await;
+    agent.stop(&task, Duration::ZERO).await;
 }
 
 #[tokio::test]
@@ -233,7 +224,7 @@ async fn a_step_is_killed_after_its_timeout() {
 async fn an_executor_subscribes_within_a_minute() {
     let started = tokio::time::Instant::now();
     let agent = Agent::start().await;
-    assert_eq!(agent.received.lock().unwrap().subscriptions.len(), 1);
+    assert_eq!(agent.received().subscriptions.len(), 1);
     // The default of the agent's option --executor_registration_timeout.
     assert!(started.elapsed() < Duration::from_secs(60));
 }
@@ -270,12 +261,9 @@ async fn a_shutdown_kills_all_tasks() {
 async fn an_invalid_bundle_is_an_infrastructure_failure() {
     let agent = Agent::start().await;
     let coordinator = Coordinator::start().await;
-    let mut payload = shell("r-1.a.1", "true");
+    let mut payload = coordinator.shell("r-1.a.1", "true");
     payload.bundle = Some("no digest".to_owned());
-    payload.coordinators = vec![coordinator.server.url()];
-    let task = agent.launch(&payload);
-    let status = agent.end(&task).await;
-    let failure = result(&status).failure.unwrap();
+    let failure = agent.fail(&payload).await;
     assert_eq!(failure.class, FailureClass::Infrastructure);
     assert!(failure.message.contains("bundle"), "{failure:?}");
 }

@@ -42,8 +42,7 @@ async fn assert_out_of_memory(policy: &str, message: &str) {
     );
     assert!(ended.usage.wall_ms > 0, "{:?}", ended.usage);
     assert!(alive(pid), "the other step still runs");
-    agent.kill(&neighbor, Duration::ZERO);
-    agent.end(&neighbor).await;
+    agent.stop(&neighbor, Duration::ZERO).await;
 }
 
 #[tokio::test]
@@ -150,6 +149,5 @@ async fn usage_is_reported_while_the_step_runs() {
         })
         .await;
     assert!(usage.peak_rss_bytes >= 100 << 20, "{usage:?}");
-    agent.kill(&task, Duration::ZERO);
-    agent.end(&task).await;
+    agent.stop(&task, Duration::ZERO).await;
 }

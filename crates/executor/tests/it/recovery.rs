@@ -15,9 +15,9 @@ async fn tasks_continue_while_the_agent_is_disconnected() {
         "until test -e go; do sleep 0.01; done",
     ));
     let long = agent.launch(&shell("r-1.long.1", "echo $$ > pid; sleep 600"));
-    agent.until_running(&short).await;
+    agent.until_state(&short, TaskState::Running).await;
     let pid = pid_in(&agent.sandbox.join("tasks/r-1.long.1/work/pid")).await;
-    agent.until_running(&long).await;
+    agent.until_state(&long, TaskState::Running).await;
     agent.disconnect().await;
     std::fs::write(agent.sandbox.join("tasks/r-1.short.1/work/go"), "").unwrap();
     let folder = agent.sandbox.join("tasks/r-1.short.1/work");
@@ -33,32 +33,22 @@ async fn tasks_continue_while_the_agent_is_disconnected() {
         })
         .await;
     assert_eq!(agent.end(&short).await.state, TaskState::Finished);
-    assert_eq!(
-        agent
-            .received
-            .lock()
-            .unwrap()
-            .states(&short)
-            .iter()
-            .filter(|s| s.is_terminal())
-            .count(),
-        1
-    );
+    let states = agent.received().states(&short);
+    assert_eq!(states.iter().filter(|s| s.is_terminal()).count(), 1);
     // The executor still executes requests.
-    agent.kill(&long, Duration::from_secs(1));
-    assert_eq!(agent.end(&long).await.state, TaskState::Killed);
+    agent.stop(&long, Duration::from_secs(1)).await;
     assert!(!alive(pid));
 }
 
 #[tokio::test]
 async fn a_new_subscription_contains_unacknowledged_updates() {
     let mut agent = Agent::start().await;
-    agent.received.lock().unwrap().silent = true;
+    agent.received().silent = true;
     let done = agent.launch(&shell("r-1.done.1", "true"));
     agent.end(&done).await;
-    agent.received.lock().unwrap().silent = false;
+    agent.received().silent = false;
     let known = agent.launch(&shell("r-1.known.1", "sleep 600"));
-    agent.until_running(&known).await;
+    agent.until_state(&known, TaskState::Running).await;
     agent.disconnect().await;
     agent.reconnect().await;
     let subscription = agent
@@ -85,38 +75,36 @@ async fn a_new_subscription_contains_unacknowledged_updates() {
 async fn subscribing_is_repeated_until_the_agent_has_recovered() {
     let mut agent = Agent::with(&[("MESOS_SUBSCRIPTION_BACKOFF_MAX", "50ms")]).await;
     let task = agent.launch(&shell("r-1.a.1", "until test -e go; do sleep 0.01; done"));
-    agent.until_running(&task).await;
+    agent.until_state(&task, TaskState::Running).await;
     agent.disconnect().await;
-    agent.received.lock().unwrap().refuse = 5;
+    agent.received().refuse = 5;
     agent.reconnect().await;
     agent
         .until("a second subscription", |received| {
             (received.subscriptions.len() == 2).then_some(())
         })
         .await;
-    assert_eq!(agent.received.lock().unwrap().refuse, 0);
+    assert_eq!(agent.received().refuse, 0);
     std::fs::write(agent.sandbox.join("tasks/r-1.a.1/work/go"), "").unwrap();
     assert_eq!(agent.end(&task).await.state, TaskState::Finished);
 }
 
-#[tokio::test]
-async fn without_checkpointing_a_lost_agent_ends_all_tasks() {
-    let mut agent = Agent::with(&[("MESOS_CHECKPOINT", "0")]).await;
+async fn assert_lost_agent_ends_tasks(variable: &str, value: &str) {
+    let mut agent = Agent::with(&[(variable, value)]).await;
     let task = agent.launch(&shell("r-1.a.1", "echo $$ > pid; sleep 600"));
     let pid = pid_in(&agent.sandbox.join("tasks/r-1.a.1/work/pid")).await;
-    agent.until_running(&task).await;
+    agent.until_state(&task, TaskState::Running).await;
     agent.disconnect().await;
     assert_eq!(agent.exited().await, Some(1));
     assert!(!alive(pid));
 }
 
 #[tokio::test]
+async fn without_checkpointing_a_lost_agent_ends_all_tasks() {
+    assert_lost_agent_ends_tasks("MESOS_CHECKPOINT", "0").await;
+}
+
+#[tokio::test]
 async fn after_the_recovery_timeout_all_tasks_end() {
-    let mut agent = Agent::with(&[("MESOS_RECOVERY_TIMEOUT", "1secs")]).await;
-    let task = agent.launch(&shell("r-1.a.1", "echo $$ > pid; sleep 600"));
-    let pid = pid_in(&agent.sandbox.join("tasks/r-1.a.1/work/pid")).await;
-    agent.until_running(&task).await;
-    agent.disconnect().await;
-    assert_eq!(agent.exited().await, Some(1));
-    assert!(!alive(pid));
+    assert_lost_agent_ends_tasks("MESOS_RECOVERY_TIMEOUT", "1secs").await;
 }

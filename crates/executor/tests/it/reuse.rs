@@ -3,17 +3,15 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use meson_artifacts::bundle::{self, Packing};
 use meson_core::run::{FailureClass, LaunchKind};
 use meson_core::units::Bytes;
-use meson_mesos::types::TaskState;
 use meson_protocol::task::{TaskPayload, TaskResult};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::{Value, json};
 
 use crate::agent::Agent;
-use crate::support::{Coordinator, alive, eventually, pid_in, shell, text};
+use crate::support::{Coordinator, alive, children_of, eventually, pid_in, shell, text};
 
 const STEPS: &str = r#"
 import os, sys, time, email
@@ -49,17 +47,12 @@ struct Steps {
 
 impl Steps {
     async fn start(is_warm: bool, variables: &[(&str, &str)]) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        std::fs::write(folder.path().join("steps.py"), STEPS).unwrap();
-        let files = [PathBuf::from("steps.py")];
-        let (digest, bytes) = bundle::pack(folder.path(), &files, Packing::Gzip).unwrap();
         let coordinator = Coordinator::start().await;
-        let bundles = [(digest.to_string(), bytes.to_vec())].into();
-        coordinator.state.lock().unwrap().bundles = bundles;
+        let bundle = coordinator.add_bundle("steps.py", STEPS);
         Self {
             agent: Agent::with(variables).await,
             coordinator,
-            bundle: digest.to_string(),
+            bundle,
             is_warm,
             count: 0,
         }
@@ -103,9 +96,7 @@ impl Steps {
     }
 
     fn children(&self) -> Vec<i32> {
-        let pid = self.agent.executor_pid();
-        let list = std::fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).unwrap();
-        let pids = list.split_whitespace().map(|it| it.parse().unwrap());
+        let pids = children_of(self.agent.executor_pid()).into_iter();
         pids.filter(|pid| alive(*pid)).collect()
     }
 }
@@ -130,7 +121,7 @@ async fn owners_and_secrets_never_share_a_process() {
         assert_eq!(again["calls"], if is_warm { 2 } else { 1 });
         for (secret, reversed) in [("first-key", "yek-tsrif"), ("other-key", "yek-rehto")] {
             let secrets = [("PASSWORD".to_owned(), secret.to_owned())].into();
-            steps.coordinator.state.lock().unwrap().secrets = secrets;
+            steps.coordinator.state().secrets = secrets;
             let seen = steps.result(|it| it.spec.uses_secrets = true).await;
             assert_eq!(
                 (&seen["secret"], &seen["calls"]),
@@ -192,8 +183,7 @@ async fn a_crash_or_timeout_costs_only_its_attempt() {
         eventually("its end", || (steps.children() == [pid]).then_some(())).await;
         steps.succeed("nothing").await;
         assert!(alive(pid));
-        steps.agent.kill(&task, Duration::from_secs(60));
-        assert_eq!(steps.agent.end(&task).await.state, TaskState::Killed);
+        steps.agent.stop(&task, Duration::from_secs(60)).await;
         assert!(!alive(pid));
 
         // The kernel may kill an idle process.

@@ -5,7 +5,7 @@ use std::path::Path;
 use meson_protocol::task::{ExecutorMessage, TaskPayload};
 
 use crate::agent::Agent;
-use crate::support::{Coordinator, shell};
+use crate::support::Coordinator;
 
 const VALUE: &str = "hunter2-is-secret";
 
@@ -13,9 +13,8 @@ const VALUE: &str = "hunter2-is-secret";
 async fn attempt(task: &str, command: &str) -> (Coordinator, TaskPayload) {
     let coordinator = Coordinator::start().await;
     let secrets = [("PASSWORD".to_owned(), VALUE.to_owned())].into();
-    coordinator.state.lock().unwrap().secrets = secrets;
-    let mut payload = shell(task, command);
-    payload.coordinators = vec![coordinator.server.url()];
+    coordinator.state().secrets = secrets;
+    let mut payload = coordinator.shell(task, command);
     payload.spec.uses_secrets = true;
     (coordinator, payload)
 }
@@ -105,7 +104,7 @@ async fn an_output_with_a_secret_fails_the_step() {
 async fn a_missing_secret_fails_the_step_without_retries() {
     let agent = Agent::start().await;
     let (coordinator, payload) = attempt("r-1.a.1", "echo it runs").await;
-    coordinator.state.lock().unwrap().secrets.clear();
+    coordinator.state().secrets.clear();
     let failure = agent.fail(&payload).await;
     let expected = "secret \"db\" does not exist; did you mean db2?";
     assert_eq!((&*failure.message, failure.retryable), (expected, false));

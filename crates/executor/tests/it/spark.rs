@@ -79,24 +79,8 @@ async fn an_application_runs_and_reports_its_progress() {
     payload.coordinators = vec![coordinator.server.url()];
     payload.spec.outputs = vec!["total".to_owned(), "version".to_owned()];
     let task = agent.launch(&payload);
-    let status = tokio::time::timeout(Duration::from_secs(120), async {
-        loop {
-            let ended = agent
-                .received
-                .lock()
-                .unwrap()
-                .updates
-                .iter()
-                .find(|u| u.state.is_terminal())
-                .cloned();
-            match ended {
-                Some(status) => break status,
-                None => tokio::time::sleep(Duration::from_millis(50)).await,
-            }
-        }
-    })
-    .await
-    .unwrap();
+    let end = tokio::time::timeout(Duration::from_secs(120), agent.end(&task));
+    let status = end.await.unwrap();
     assert_eq!(
         status.state,
         TaskState::Finished,
@@ -107,7 +91,7 @@ async fn an_application_runs_and_reports_its_progress() {
     let outputs = crate::agent::result(&status).outputs;
     assert_eq!(outputs["total"], serde_json::json!(15));
     assert!(outputs["version"].as_str().unwrap().starts_with("3.5"));
-    let received = agent.received.lock().unwrap();
+    let received = agent.received();
     let running = received
         .updates
         .iter()
@@ -150,8 +134,7 @@ async fn killing_an_application_kills_its_driver() {
     let agent = Agent::with(&[("MESON_SPARK_HOMES", &home), ("SLOW", "600")]).await;
     let task = agent.launch(&application("s-2.train.1", &file));
     let pid = crate::support::pid_in(&agent.sandbox.join("tasks/s-2.train.1/work/pid")).await;
-    agent.kill(&task, Duration::from_secs(3));
-    assert_eq!(agent.end(&task).await.state, TaskState::Killed);
+    agent.stop(&task, Duration::from_secs(3)).await;
     assert!(!alive(pid));
 }
 

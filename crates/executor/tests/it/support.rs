@@ -1,10 +1,11 @@
 //! Helpers for several tests: attempts, a simulated coordinator, waiting.
 
 use std::collections::BTreeMap;
-use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use meson_artifacts::bundle::{self, Packing};
 use meson_core::expression::{Piece, ResolvedText};
 use meson_core::run::{LaunchKind, ResolvedArtifact};
 use meson_protocol::task::TaskPayload;
@@ -71,7 +72,7 @@ pub(crate) struct CoordinatorState {
 
 /// A simulated coordinator.
 pub(crate) struct Coordinator {
-    pub(crate) state: Arc<Mutex<CoordinatorState>>,
+    state: Arc<Mutex<CoordinatorState>>,
     pub(crate) server: Server,
 }
 
@@ -82,6 +83,29 @@ impl Coordinator {
         Self { state, server }
     }
 
+    pub(crate) fn state(&self) -> MutexGuard<'_, CoordinatorState> {
+        self.state.lock().unwrap()
+    }
+
+    /// Creates an attempt with a shell command that uses this coordinator.
+    pub(crate) fn shell(&self, task: &str, command: &str) -> TaskPayload {
+        TaskPayload {
+            coordinators: vec![self.server.url()],
+            ..shell(task, command)
+        }
+    }
+
+    /// Stores a bundle with one file, and returns its digest.
+    pub(crate) fn add_bundle(&self, file: &str, content: &str) -> String {
+        let folder = tempfile::tempdir().unwrap();
+        std::fs::write(folder.path().join(file), content).unwrap();
+        let files = [PathBuf::from(file)];
+        let (digest, bytes) = bundle::pack(folder.path(), &files, Packing::Gzip).unwrap();
+        let digest = digest.to_string();
+        self.state().bundles.insert(digest.clone(), bytes.to_vec());
+        digest
+    }
+
     /// Waits until a log has exactly this text.
     pub(crate) async fn log_is(&self, task: &str, stream: &str, text: &str) {
         let what = format!("{stream} of {task} to be `{text:.100}`");
@@ -89,7 +113,7 @@ impl Coordinator {
     }
 
     pub(crate) fn log(&self, task: &str, stream: &str) -> String {
-        let state = self.state.lock().unwrap();
+        let state = self.state();
         String::from_utf8_lossy(
             state
                 .logs
@@ -186,6 +210,11 @@ fn handler(state: Arc<Mutex<CoordinatorState>>) -> Handler {
 /// Returns whether a process runs. A zombie does not.
 pub(crate) fn alive(pid: i32) -> bool {
     meson_procfs::Stat::of(pid).is_some_and(|stat| !stat.dead)
+}
+
+pub(crate) fn children_of(pid: i32) -> Vec<i32> {
+    let list = std::fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).unwrap();
+    Vec::from_iter(list.split_whitespace().map(|it| it.parse().unwrap()))
 }
 
 /// Waits for a pid that a process writes to a file.
