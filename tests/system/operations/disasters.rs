@@ -47,18 +47,15 @@ fn one_survivor_continues_without_its_majority() {
     site.refuses(&recover.replace("2,3", "3"), "each shard has a majority");
     site.stop_node(2, SIGKILL);
     site.start_node(1);
-    site.until(
-        &format!("curl -s {}/metrics", site.urls[&1]),
-        "meson_shards_without_leader 8",
-    );
+    site.until_page(1, "/metrics", "meson_shards_without_leader 8");
 
-    assert!(site.run(&backup).contains("may lack their last commits"));
+    site.prints(&backup, "may lack their last commits");
     site.stop_node(1, SIGTERM);
-    assert!(site.run(&recover).contains("steps may run again"));
+    site.prints(&recover, "steps may run again");
     site.start_node(1);
     site.wait_ready(1);
     site.run(&status);
-    assert!(site.run(&format!("mesonctl logs {run}")).contains("hello"));
+    site.prints(&format!("mesonctl logs {run}"), "hello");
     site.succeeds(HELLO);
     is_kept_out(&site, 2);
 }
@@ -68,12 +65,9 @@ fn recovery_uses_the_most_complete_survivor() {
     let mut site = Site::start("five-nodes.toml");
     site.stop_node(1, SIGKILL);
     let run = replicated(&site, HELLO, 2);
-    (3..=5).for_each(|node| site.stop_node(node, SIGKILL));
+    site.kill_nodes(3..=5);
     let recover = |node| format!("mesond recover --config cluster.toml --node {node} --lost 3,4,5");
-    assert!(
-        site.run(&recover(1))
-            .contains("node 2 has the most complete replica")
-    );
+    site.prints(&recover(1), "node 2 has the most complete replica");
     site.start_node(1);
     site.stop_node(2, SIGKILL);
     site.run(&recover(2));
@@ -95,9 +89,7 @@ fn region_is_given_up_for_good() {
     let [backup, recover, remove] = commands("runbooks/region-lost.md");
     let mut site = Site::start("three-regions.toml");
     let run = replicated(&site, HELLO, 7);
-    [1, 2]
-        .into_iter()
-        .for_each(|node| site.stop_node(node, SIGKILL));
+    site.kill_nodes([1, 2]);
     let deploy = |region: &str| {
         site.write("w.star", &format!("a = noop()\nworkflow(name = 'w', flow = a, region = '{region}', schedule = every('2s'))"));
         site.until("mesonctl deploy w.star", "");
@@ -110,21 +102,15 @@ fn region_is_given_up_for_good() {
         );
         site.until(&format!("curl -sf {url}/readyz"), "");
     }
-    assert!(
-        site.run("mesonctl limit list; mesonctl workflows")
-            .contains("shard 6")
-    );
+    site.prints("mesonctl limit list; mesonctl workflows", "shard 6");
     site.until("cat node-*.log", "automation failed");
     deploy("us");
     site.until("mesonctl runs --workflow w", "succeeded");
     site.run("mesonctl schedule pause w");
-    assert!(site.run(&backup).contains("[6, 7, 8, 9] had no leader"));
+    site.prints(&backup, "[6, 7, 8, 9] had no leader");
 
     site.stop_node(7, SIGTERM);
-    assert!(
-        site.run(&recover)
-            .contains("shards 6, 7, 8, 9: continue on nodes 7")
-    );
+    site.prints(&recover, "shards 6, 7, 8, 9: continue on nodes 7");
     site.start_node(7);
     (3..=7).for_each(|node| site.wait_ready(node));
     site.run(&remove);
@@ -173,12 +159,9 @@ fn only_a_restore_takes_the_store_from_its_cluster() {
     trial.refuses(&mixed, "belongs to another backup");
     trial.run(&format!("{link}; cp cluster.toml drill.toml; {drill}"));
     trial.start_all();
-    assert!(
-        trial
-            .run(&format!(
-                "mesonctl logs {run}; mesonctl delete {run}; mesonctl resume {waiting}"
-            ))
-            .contains("hello")
+    trial.prints(
+        &format!("mesonctl logs {run}; mesonctl delete {run}; mesonctl resume {waiting}"),
+        "hello",
     );
     trial.until(&format!("mesonctl explain {waiting}"), "is a drill");
     assert_eq!(trial.json("pool"), serde_json::json!([]));
@@ -190,13 +173,9 @@ fn only_a_restore_takes_the_store_from_its_cluster() {
         "node 1 of the old cluster still answers",
     );
     site.stop_node(1, SIGKILL);
-    assert!(restored.run(&restore).contains("revoked tokens work again"));
+    restored.prints(&restore, "revoked tokens work again");
     restored.start_all();
-    assert!(
-        restored
-            .run(&format!("mesonctl logs {run}"))
-            .contains("hello")
-    );
+    restored.prints(&format!("mesonctl logs {run}"), "hello");
     is_kept_out(&site, 1);
     assert_eq!(trial.json(&format!("status {waiting}"))["state"], "running");
 }
@@ -214,18 +193,12 @@ fn copied_configuration_deletes_nothing_in_the_store() {
     let mut staging = copy_of(&site, 1);
     staging.refuses(check, "belongs to the existing cluster");
     staging.start_all();
-    staging.until(
-        &format!("curl -s {}/health", staging.urls[&1]),
-        "nothing is deleted in the store",
-    );
+    staging.until_page(1, "/health", "nothing is deleted in the store");
     staging.refuses(check, "belongs to another cluster");
     let delete = || staging.run(&format!("mesonctl delete {}", staging.succeeds(&keyed)));
     delete();
-    staging.until(
-        &format!("curl -s {}/metrics", staging.urls[&1]),
-        "meson_runs_deleted_total 1",
-    );
-    assert!(site.run(&format!("mesonctl logs {run}")).contains("hello"));
+    staging.until_page(1, "/metrics", "meson_runs_deleted_total 1");
+    site.prints(&format!("mesonctl logs {run}"), "hello");
 
     staging.run("mesond take-store --config cluster.toml --node 1");
     site.refuses(check, "belongs to another cluster");

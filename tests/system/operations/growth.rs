@@ -52,24 +52,12 @@ impl Stages {
     }
 }
 
-fn restart(site: &mut Site, node: u64) {
-    site.stop_node(node, SIGTERM);
-    site.start_node(node);
-    site.wait_ready(node);
-}
-
 fn replicas(site: &Site) -> Vec<Vec<u64>> {
     let shards = site.json("cluster status")["shards"].take();
     let shards = shards.as_array().unwrap().iter();
     shards
         .map(|it| serde_json::from_value(it["replicas"].clone()).unwrap())
         .collect()
-}
-
-fn shard_of(site: &Site, run: &str) -> u64 {
-    site.json(&format!("status {run}"))["shard"]
-        .as_u64()
-        .unwrap()
 }
 
 /// Writes workflows for `us`, whose runs get another group when that region is added.
@@ -105,12 +93,9 @@ fn one_node_grows_to_two_regions_and_retires_the_first() {
 
     // Three nodes. The change waits for the one that does not run yet.
     stages.write(&site, &[1, 2, 7], &[FIRST]);
-    restart(&mut site, 1);
+    site.restart_node(1, SIGTERM);
     site.start_node(2);
-    assert!(
-        site.run(&dry_run)
-            .contains("shard 1: add a replica on node 7")
-    );
+    site.prints(&dry_run, "shard 1: add a replica on node 7");
     assert_eq!(replicas(&site), [[1], [1]]);
     site.run(&format!("{} --no-wait", apply.trim()));
     site.until("mesonctl cluster status", "waiting: ");
@@ -147,9 +132,7 @@ fn one_node_grows_to_two_regions_and_retires_the_first() {
         "restart these nodes, one after the other: 1, 2, 7\n",
     );
     for node in [1, 2, 7] {
-        site.stop_node(node, SIGKILL);
-        site.start_node(node);
-        site.wait_ready(node);
+        site.restart_node(node, SIGKILL);
     }
     assert!(
         change.wait().unwrap().success(),
@@ -165,25 +148,20 @@ fn one_node_grows_to_two_regions_and_retires_the_first() {
     assert_eq!(site.succeeds("once --key monday"), keyed);
     let later = site.succeeds("once --key tuesday");
     assert_eq!(
-        (shard_of(&site, &keyed) < 2, shard_of(&site, &later)),
+        (site.shard_of(&keyed) < 2, site.shard_of(&later)),
         (true, 2)
     );
-    assert_eq!(shard_of(&site, &site.succeeds("caller.star")), 2);
+    assert_eq!(site.shard_of(&site.succeeds("caller.star")), 2);
     site.until("mesonctl runs --workflow follower | grep -c succeeded", "2");
 
     // The first region is retired.
     stages.write(&site, &[3, 4, 7], &[FIRST, us]);
     site.run(&apply);
-    [1, 2]
-        .into_iter()
-        .for_each(|node| site.stop_node(node, SIGKILL));
+    site.kill_nodes([1, 2]);
     site.until("mesonctl --json cluster status | grep -c '\"zone\"'", "3");
     assert_eq!(replicas(&site), [[3, 4, 7]; 3]);
     site.write("printed.toml", &site.run(&print));
-    assert!(
-        site.run("mesonctl cluster apply printed.toml")
-            .contains("already")
-    );
+    site.prints("mesonctl cluster apply printed.toml", "already");
 
     // Nothing is lost or doubled. The step has stayed with its broker, which has moved to the new shard.
     assert_eq!(
@@ -210,9 +188,7 @@ fn one_node_grows_to_two_regions_and_retires_the_first() {
 
     // A backup has the topology.
     site.run("mesonctl backup copy");
-    [3, 4, 7]
-        .into_iter()
-        .for_each(|node| site.stop_node(node, SIGKILL));
+    site.kill_nodes([3, 4, 7]);
     let restore = "mesond restore --config cluster.toml --node 5 --drill copy";
     stages.write(&site, &[5], &["replication = 'global'\nshards = 3"]);
     site.refuses(restore, "numbers of shards: 2, 1");
@@ -220,7 +196,7 @@ fn one_node_grows_to_two_regions_and_retires_the_first() {
     site.run(restore);
     site.start_node(5);
     site.wait_ready(5);
-    assert_eq!(shard_of(&site, &later), 2);
+    assert_eq!(site.shard_of(&later), 2);
 }
 
 fn each_time_has_one_run(runs: &Value) {
@@ -258,10 +234,7 @@ fn replicas_follow_nodes_that_join_and_leave() {
     site.until("cat store/cluster.json", "\"5\"");
     stages.write(&site, &[1, 3, 4, 5], &[]);
     site.start_node(4);
-    site.until(
-        &format!("curl -s {}/health", site.urls[&4]),
-        "it waits to join",
-    );
+    site.until_page(4, "/health", "it waits to join");
     let addr = stages.members[3].split('"').nth(1).unwrap();
     site.run(&format!(
         "mesonctl cluster join 4 --addr {addr} --http {}",
@@ -314,13 +287,9 @@ fn changed_groups_in_a_file_hide_no_runs() {
     let runs = [(); 6].map(|()| site.succeeds("w.star"));
 
     stages.write(&site, &[1], &[FIRST, FIRST, regional]);
-    restart(&mut site, 1);
-    site.until(
-        &format!("curl -s {}/health", site.urls[&1]),
-        "have no effect",
-    );
-    runs.iter()
-        .for_each(|run| assert!(shard_of(&site, run) >= 2));
+    site.restart_node(1, SIGTERM);
+    site.until_page(1, "/health", "have no effect");
+    runs.iter().for_each(|run| assert!(site.shard_of(run) >= 2));
     site.stop_node(1, SIGTERM);
 
     let start = "timeout 60 mesond start --config cluster.toml --node 1";

@@ -2,8 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use nix::sys::signal::Signal::SIGKILL;
-
 use super::site::Site;
 
 const KINDS: [&str; 11] = [
@@ -150,9 +148,9 @@ fn refuses_what_it_cannot_keep(site: &Site) {
         "best = alias('model@champion')\nread = command(argv = ['cat', best.artifact], retries = 0)\n\
          workflow(name = 'reader', region = 'eu', flow = read)",
     );
-    assert!(
-        site.run("! mesonctl run reader.star --wait")
-            .contains("confined to eu,eu-west")
+    site.prints(
+        "! mesonctl run reader.star --wait",
+        "confined to eu,eu-west",
     );
 }
 
@@ -202,13 +200,13 @@ fn confined_data_stays_in_its_regions() {
         format!("mesond copy-store --config cluster.toml --node 1 --from {from} --to asia")
     };
     site.until(&format!("{}; {}", copy("us"), retire(&site, "us")), "");
-    assert!(site.run(&copy("eu")).contains("confined to other regions"));
+    site.prints(&copy("eu"), "confined to other regions");
     site.refuses(&copy("europe"), "no [store.europe]");
     site.run("rm store-asia/cluster.json");
     site.refuses(&copy("us"), "[store.asia] has no file cluster.json");
     site.until("mesonctl cluster status", "asia (down)");
 
-    (1..=7).for_each(|node| site.stop_node(node, SIGKILL));
+    site.kill_nodes(1..=7);
     (1..=7).for_each(|node| decode(&site, node));
     site.write("search.py", SEARCH);
     let outside = site.run("python3 search.py data/[3-6] node-[3-6].log store store-us store-asia agent-[12] cache-[12] master-[12]");

@@ -11,9 +11,7 @@ pub(super) const HELLO: &str = "$EXAMPLES/hello/hello.star";
 fn restart_between_runs(site: &mut Site, example: &str) {
     site.succeeds(example);
     for node in Vec::from_iter(site.urls.keys().copied()) {
-        site.stop_node(node, Signal::SIGTERM);
-        site.start_node(node);
-        site.wait_ready(node);
+        site.restart_node(node, Signal::SIGTERM);
     }
     site.succeeds(example);
 }
@@ -45,21 +43,10 @@ fn file_for_three_regions_works() {
     restart_between_runs(&mut site, "$EXAMPLES/regions/regions.star");
     // Node 3 lacks the replicas of two regions.
     let us = format!("--url {}", site.urls[&3]);
-    assert!(
-        site.run(&format!("mesonctl {us} backup whole"))
-            .contains("24 shards")
-    );
-    site.until(
-        &format!("curl -s {}/metrics", site.urls[&3]),
-        "meson_shards_without_leader 0",
-    );
-    assert!(
-        site.run(&format!("mesonctl {us} deploy {HELLO}"))
-            .contains("at home in us")
-    );
-    let shard = site.json(&format!("status {}", site.succeeds("hello")))["shard"]
-        .as_u64()
-        .unwrap();
+    site.prints(&format!("mesonctl {us} backup whole"), "24 shards");
+    site.until_page(3, "/metrics", "meson_shards_without_leader 0");
+    site.prints(&format!("mesonctl {us} deploy {HELLO}"), "at home in us");
+    let shard = site.shard_of(&site.succeeds("hello"));
     assert!((10..14).contains(&shard), "{shard}");
 
     for (step, workflow, reason) in [

@@ -157,6 +157,12 @@ impl Site {
         text(&output)
     }
 
+    /// Runs a script that must succeed and print this text.
+    pub(super) fn prints(&self, script: &str, part: &str) {
+        let printed = self.run(script);
+        assert!(printed.contains(part), "{script}: {printed}");
+    }
+
     pub(super) fn refuses(&self, script: &str, reason: &str) -> String {
         let output = self.output(script);
         let text = text(&output);
@@ -176,18 +182,30 @@ impl Site {
         });
     }
 
+    /// Waits until a page of a node has this text.
+    pub(super) fn until_page(&self, node: u64, path: &str, part: &str) {
+        self.until(&format!("curl -s {}{path}", self.urls[&node]), part);
+    }
+
     pub(super) fn json(&self, arguments: &str) -> Value {
         let output = self.output(&format!("mesonctl --json {arguments}"));
         serde_json::from_slice(&output.stdout)
             .unwrap_or_else(|_| panic!("{arguments}: {}", text(&output)))
     }
 
+    pub(super) fn shard_of(&self, run: &str) -> u64 {
+        let status = self.json(&format!("status {run}"));
+        status["shard"].as_u64().unwrap()
+    }
+
+    pub(super) fn submit(&self, arguments: &str) -> String {
+        let accepted = self.json(&format!("run {arguments}"));
+        accepted["id"].as_str().unwrap().to_owned()
+    }
+
     /// Runs a workflow to its success, and returns the id of the run.
     pub(super) fn succeeds(&self, arguments: &str) -> String {
-        let run = self.json(&format!("run {arguments}"))["id"]
-            .as_str()
-            .unwrap()
-            .to_owned();
+        let run = self.submit(arguments);
         self.run(&format!(
             "timeout {} mesonctl status {run} --watch",
             DEADLINE.as_secs()
@@ -214,6 +232,18 @@ impl Site {
             ),
             "",
         );
+    }
+
+    pub(super) fn restart_node(&mut self, node: u64, signal: Signal) {
+        self.stop_node(node, signal);
+        self.start_node(node);
+        self.wait_ready(node);
+    }
+
+    pub(super) fn kill_nodes(&mut self, nodes: impl IntoIterator<Item = u64>) {
+        for node in nodes {
+            self.stop_node(node, Signal::SIGKILL);
+        }
     }
 
     pub(super) fn stop_node(&mut self, node: u64, signal: Signal) {

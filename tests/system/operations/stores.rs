@@ -1,7 +1,6 @@
 //! The shipped file for three regions, with one SeaweedFS in each.
 
 use meson_tests::s3::S3;
-use nix::sys::signal::Signal::SIGKILL;
 
 use super::site::Site;
 
@@ -78,18 +77,11 @@ fn global_training_survives_its_region_and_its_store() {
     ] {
         site.write(name, text);
     }
-    let start = |site: &Site, file: &str| {
-        site.json(&format!("run {file}"))["id"]
-            .as_str()
-            .unwrap()
-            .to_owned()
-    };
-    let run = start(&site, "train.star --param seed=@seed");
+    let run = site.submit("train.star --param seed=@seed");
     site.until(&format!("mesonctl logs {run}"), "epoch 3");
 
     drop(eu);
-    site.stop_node(1, SIGKILL);
-    site.stop_node(2, SIGKILL);
+    site.kill_nodes([1, 2]);
     site.destroy_pool(0);
     site.until(&format!("mesonctl status {run} --watch"), "succeeded");
     site.run("mesonctl artifacts fetch model 1 --to model; python3 train.py plain | cmp - model");
@@ -103,10 +95,7 @@ fn global_training_survives_its_region_and_its_store() {
         logs.contains("the log is missing: the store [store.eu] does not respond"),
         "{logs}"
     );
-    assert!(
-        site.run(&format!("mesonctl metrics {run}"))
-            .contains("are missing")
-    );
+    site.prints(&format!("mesonctl metrics {run}"), "are missing");
 
     // New code needs no answer of the lost store.
     site.write("train.py", &format!("{TRAIN}\n# changed"));
@@ -114,7 +103,7 @@ fn global_training_survives_its_region_and_its_store() {
 
     // The region of this store lives, so a result waits for it. The wait is visible, and a cancel ends it.
     us.freeze(true);
-    let [waiting, cancelled] = [(); 2].map(|()| start(&site, "note.star"));
+    let [waiting, cancelled] = [(); 2].map(|()| site.submit("note.star"));
     for run in [&waiting, &cancelled] {
         site.until(
             &format!("mesonctl --json explain {run}"),
