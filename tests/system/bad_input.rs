@@ -2,6 +2,8 @@
 
 use meson_tests::{DEADLINE, Dev, run_id, text, wait_for};
 
+use crate::support::{assert_prints, cancel_run, reasons, submit_small};
+
 #[test]
 fn workflow_errors_show_file_and_line() {
     let dev = Dev::start(&["--agents", "1"]);
@@ -57,7 +59,7 @@ fn workflow_errors_show_file_and_line() {
             &["endless"],
         ),
     ] {
-        let file = dev.workflow(name, &[(&format!("{name}.star"), source)]);
+        let file = dev.file(name, source);
         for command in ["check", "run"] {
             let output = dev.mesonctl(&[command, &file.display().to_string()]);
             assert_eq!(
@@ -94,7 +96,7 @@ fn too_large_workflow_file_is_refused() {
         .unwrap();
     let output = dev.mesonctl(&["check", &file.display().to_string()]);
     assert_eq!(output.status.code(), Some(2));
-    assert!(text(&output).contains("at most"), "{}", text(&output));
+    assert_prints(&output, "at most");
 }
 
 #[test]
@@ -122,13 +124,7 @@ fn step_that_fits_no_agent_is_explained() {
         "vast = command(run = \"true\", resources = {\"cpus\": 1, \"mem\": \"64g\"})\nworkflow(name = \"vast\", flow = start >> vast >> end)\n",
     );
     let id = dev.submit(&file, &[]);
-    let explanation = wait_for("it is explained", DEADLINE, || {
-        let explanation = dev.try_json(&["explain", &id, "vast"]).ok()?;
-        explanation["reasons"]
-            .to_string()
-            .contains("mem: needs 64g")
-            .then_some(explanation)
-    });
+    let explanation = reasons(&dev, &id, "vast", "mem: needs 64g");
     assert!(
         explanation["would_fit"].to_string().contains("mem ≤"),
         "{explanation:#}"
@@ -138,26 +134,21 @@ fn step_that_fits_no_agent_is_explained() {
         summary.starts_with("no agent is large enough: mem: needs 64g"),
         "{summary}"
     );
-    let small = dev.file("small", "small = command(run = \"true\")\nworkflow(name = \"small\", flow = start >> small >> end)\n");
-    dev.succeeds(&dev.submit(&small, &[]));
-    assert!(dev.mesonctl(&["cancel", &id]).status.success());
-    assert_eq!(dev.ended(&id, DEADLINE)["state"], "cancelled");
+    dev.succeeds(&submit_small(&dev));
+    cancel_run(&dev, &id);
 }
 
 #[test]
 fn nested_loops_over_long_lists_leave_other_runs_alone() {
     let dev = Dev::start(&["--agents", "1"]);
     let nested = dev.file("nested", "users = param(default = [\"user-%d@example.com\" % n for n in range(1000)])\nhi = command(run = \"true\")\nworkflow(name = \"nested\", params = [users], flow = for_each(over = {\"i\": range(300)}, do = for_each(over = {\"u\": users}, do = hi)))\n");
-    let small = dev.file("small", "small = command(run = \"true\")\nworkflow(name = \"small\", flow = start >> small >> end)\n");
     let id = dev.submit(&nested, &[]);
     wait_for("its steps run", DEADLINE, || {
         let done = &dev.run(&id)["steps"][0]["iterations"]["succeeded"];
         done.as_u64().filter(|done| *done > 0)
     });
-    dev.succeeds(&dev.submit(&small, &[]));
-    assert!(dev.mesonctl(&["cancel", &id]).status.success());
-    let cancelled = dev.ended(&id, DEADLINE);
-    assert_eq!(cancelled["state"], "cancelled");
+    dev.succeeds(&submit_small(&dev));
+    cancel_run(&dev, &id);
 }
 
 #[test]

@@ -2,13 +2,10 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
-use meson_launcher::Process;
-use meson_tests::{binaries, free_port, programs, text, wait_for};
+use meson_launcher::{Process, run};
+use meson_tests::{DEADLINE, free_port, programs, text, wait_for};
 use nix::sys::signal::Signal;
-
-const SOON: Duration = meson_tests::DEADLINE;
 
 /// A cluster of one member with certificates, in a folder of its own.
 struct Node {
@@ -83,14 +80,14 @@ executor = {{ command = "/bin/false" }}
     /// Starts the coordinator, waits until it serves, and stops it in an orderly way.
     fn live_once(&self) {
         let mut process = self.start();
-        process.wait_ready(SOON).expect("it serves");
+        process.wait_ready(DEADLINE).expect("it serves");
         assert!(process.end(Signal::SIGTERM).expect("it ends").success());
     }
 
     /// Checks that the coordinator ends by itself with this exit code and an error that contains these words.
     fn is_refused(&self, code: i32, words: &[&str]) {
         let mut process = self.start();
-        let status = wait_for("it ends by itself", SOON, || process.status());
+        let status = wait_for("it ends by itself", DEADLINE, || process.status());
         let log = process.log();
         for word in words {
             assert!(log.contains(word), "{word:?} is missing in:\n{log}");
@@ -101,12 +98,7 @@ executor = {{ command = "/bin/false" }}
 }
 
 fn copy(from: &Path, to: &Path) {
-    let copied = Command::new("cp").arg("-a").arg(from).arg(to).status();
-    assert!(
-        copied
-            .expect("the test's own files and processes work")
-            .success()
-    );
+    run(Command::new("cp").arg("-a").arg(from).arg(to)).expect("a copy");
 }
 
 #[test]
@@ -225,7 +217,7 @@ fn incomplete_data_is_refused_and_the_gap_named() {
 fn second_process_on_the_same_data_is_refused() {
     let node = Node::new();
     let mut first = node.start();
-    first.wait_ready(SOON).unwrap();
+    first.wait_ready(DEADLINE).unwrap();
     // With other ports, so that only the data is the same.
     node.configure(|text| {
         text.replace(&node.http.to_string(), &free_port().to_string())
@@ -267,10 +259,10 @@ fn node_waiting_for_others_reports_it_over_http() {
         node.configure(configure);
         let mut process = node.start();
         let url = format!("http://127.0.0.1:{}", node.http);
-        wait_for(expected, SOON, || {
+        wait_for(expected, DEADLINE, || {
             assert!(!process.has_ended(), "it waits");
-            let asked = Command::new(binaries().join("mesonctl"))
-                .args(["--url", &url, "cluster", "status"])
+            let asked = programs()
+                .mesonctl(&url, &["cluster", "status"])
                 .output()
                 .expect("mesonctl runs");
             assert!(!asked.status.success(), "{}", text(&asked));

@@ -2,6 +2,8 @@
 
 use meson_tests::{DEADLINE, Dev, find_step, text};
 
+use crate::support::assert_prints;
+
 #[test]
 fn matching_runs_are_changed_after_confirmation() {
     let dev = Dev::start(&[]);
@@ -30,11 +32,7 @@ fn matching_runs_are_changed_after_confirmation() {
     assert!(again.status.success() && text(&again).contains("no runs to cancel"));
     let wrong = dev.mesonctl(&["retry", "--yes", "--where", "flow == 'long'"]);
     assert_eq!(wrong.status.code(), Some(2));
-    assert!(
-        text(&wrong).contains("unknown variable `flow`"),
-        "{}",
-        text(&wrong)
-    );
+    assert_prints(&wrong, "unknown variable `flow`");
 }
 
 #[test]
@@ -50,18 +48,10 @@ fn part_of_a_sweep_is_repeated() {
     let id = dev.submit(&file, &[]);
     dev.succeeds(&id);
     let status = dev.mesonctl(&["status", &id]);
-    assert!(
-        text(&status).contains("3 × loss is <n> (like iteration 1: lr=2)"),
-        "{}",
-        text(&status)
-    );
+    assert_prints(&status, "3 × loss is <n> (like iteration 1: lr=2)");
     std::fs::write(&flag, "").unwrap();
     let retried = dev.mesonctl(&["retry", &id, "--where", "lr > 2"]);
-    assert!(
-        text(&retried).contains("retries 2 iterations"),
-        "{}",
-        text(&retried)
-    );
+    assert_prints(&retried, "retries 2 iterations");
     let run = dev.ended(&id, DEADLINE);
     let iterations = &find_step(&run, "train").unwrap()["iterations"];
     assert_eq!(

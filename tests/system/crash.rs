@@ -1,11 +1,8 @@
 //! SIGKILL for each kind of process in the middle of a step.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
-use meson_tests::{Dev, find_step, kill_hard, wait_for};
-
-const SOON: Duration = meson_tests::DEADLINE;
+use meson_tests::{DEADLINE, Dev, find_step, kill_hard, wait_for};
 
 /// Submits a step that writes a line to a file when it starts, and ends when another file exists.
 /// Returns the run and both files as soon as the step has started.
@@ -26,8 +23,8 @@ fn count(starts: &Path) -> usize {
     std::fs::read_to_string(starts).map_or(0, |text| text.lines().count())
 }
 
-fn started(starts: &Path, times: usize) {
-    wait_for(&format!("{times} starts"), SOON, || {
+pub(crate) fn started(starts: &Path, times: usize) {
+    wait_for(&format!("{times} starts"), DEADLINE, || {
         (count(starts) >= times).then_some(())
     });
 }
@@ -84,7 +81,7 @@ touch $MESON_CHECKPOINT/kept $MESON_SAVE; sleep 600""")
 workflow(name = "train", flow = train)
 "#;
     let run = dev.submit(&dev.file("train", file), &[]);
-    wait_for("the training runs", SOON, || {
+    wait_for("the training runs", DEADLINE, || {
         (dev.run(&run)["live"][0]["percent"] == 40).then_some(())
     });
     dev.stop();
@@ -99,7 +96,7 @@ fn task_survives_restart_of_its_agent() {
     let agents = dev.processes("mesond agent");
     assert_eq!(agents.len(), 1);
     kill_hard(agents[0]);
-    wait_for("another agent", SOON, || {
+    wait_for("another agent", DEADLINE, || {
         dev.processes("mesond agent")
             .first()
             .filter(|pid| **pid != agents[0])

@@ -13,6 +13,8 @@ use meson_tests::s3::S3;
 use meson_tests::{DEADLINE, Dev, find_step, text};
 use serde_json::Value;
 
+use crate::support::{assert_error, submit};
+
 fn random_file(path: &Path, bytes: u64) -> Vec<u8> {
     let mut content = Vec::new();
     let random = fs::File::open("/dev/urandom").expect("Linux has it");
@@ -32,9 +34,7 @@ fn run(dev: &Dev, flow: &str) -> Value {
 }
 
 fn succeeds(dev: &Dev, flow: &str) -> Value {
-    let run = run(dev, flow);
-    assert_eq!(run["state"], "succeeded", "{run:#}");
-    run
+    dev.succeeds(&dev.submit(&dev.file("flow", flow), &[]))
 }
 
 /// Returns the megabytes below a folder. A file with several names counts once.
@@ -274,7 +274,7 @@ fn full_disk_of_the_cache_fails_no_step() {
     let flow = r#"
 make = command(run = "head -c 9000000 /dev/urandom > $MESON_ARTIFACT_BIG", produces = artifact("big", id = "1"))
 workflow(name = "full", flow = make >> command(run = "test $(wc -c < ${{ make.big }}) = 9000000", retries = 0, name = "read"))"#;
-    crate::store::start(&pool, flow, &["--wait"]);
+    submit(&pool, flow, &["--wait"]);
     assert!(megabytes(&cache.0) <= 1);
 }
 
@@ -318,10 +318,7 @@ change = command(run = "touch {folder}/b")
 workflow(name = "late", flow = raw >> change >> command(run = "ls ${{{{ raw.data }}}}", name = "read"))"#
         ),
     );
-    assert!(
-        changed["error"].to_string().contains("has changed since"),
-        "{changed:#}"
-    );
+    assert_error(&changed, "has changed since");
 }
 
 #[test]
@@ -350,22 +347,12 @@ fn objects_of_a_bucket_become_files_of_a_step() {
             r#"workflow(name = "no", flow = external("s3://meson/no", name = "no", env = {env}))"#
         ),
     );
-    assert!(
-        missing["error"]
-            .to_string()
-            .contains("no object or folder has this name"),
-        "{missing:#}"
-    );
+    assert_error(&missing, "no object or folder has this name");
     let env = env.replace("testsecret", "wrong");
     let flow = format!(
         r#"workflow(name = "key", flow = external("s3://meson/raw/", name = "key", env = {env}))"#
     );
     let refused = run(&dev, &flow);
-    assert!(
-        refused["error"]
-            .to_string()
-            .contains("SignatureDoesNotMatch; check"),
-        "{refused:#}"
-    );
+    assert_error(&refused, "SignatureDoesNotMatch; check");
     assert_eq!(find_step(&refused, "key").expect("the step")["attempts"], 1);
 }

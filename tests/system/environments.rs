@@ -1,13 +1,8 @@
 //! Python packages that Meson installs with uv, and results that later runs reuse.
 
-use std::process::Command;
+use meson_tests::{DEADLINE, Dev, find_step, text};
 
-use meson_tests::{DEADLINE, Dev, available, find_step, text};
-
-fn has_uv() -> bool {
-    let version = Command::new("uv").arg("--version").output();
-    available("uv", version.is_ok_and(|output| output.status.success()))
-}
+use crate::support::works;
 
 fn file(name: &str, artifact: &str) -> String {
     format!(
@@ -25,7 +20,7 @@ with open(os.environ['MESON_OUTPUT'], 'a') as output:
 
 #[test]
 fn packages_are_installed_once_for_all_workflows() {
-    if !has_uv() {
+    if !works("uv", "uv", &["--version"]) {
         return;
     }
     let dev = Dev::start(&[]);
@@ -48,7 +43,7 @@ fn packages_are_installed_once_for_all_workflows() {
 
 #[test]
 fn failed_resolution_is_explained_by_uv() {
-    if !has_uv() {
+    if !works("uv", "uv", &["--version"]) {
         return;
     }
     let dev = Dev::start(&[]);

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
-use std::process::{Command, Stdio};
 
 use meson_tests::kubernetes::Spark;
-use meson_tests::{DEADLINE, Dev, available, find_step, root};
+use meson_tests::{DEADLINE, Dev, find_step, root};
+
+use crate::support::works;
 
 #[test]
 fn sweep_finds_the_best_point_of_its_grid() {
@@ -37,15 +38,10 @@ fn workflow_with_regions_runs_on_one_machine() {
 
 #[test]
 fn recommendations_reuse_the_model_and_agree_in_both_forms() {
-    let docker = Command::new("docker")
-        .arg("info")
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .status();
     let Some(Spark { ratings, .. }) = Spark::find() else {
         return;
     };
-    if !available("docker", docker.is_ok_and(|status| status.success())) {
+    if !works("docker", "docker", &["info"]) {
         return;
     }
     let dev = Dev::start(&[]);

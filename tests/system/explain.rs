@@ -10,10 +10,7 @@ fn explain_lists_tasks_holding_resources_and_their_end() {
         "hog = command(run = \"sleep 300\", resources = {\"cpus\": 1.5, \"mem\": \"64m\"}, timeout = \"10m\")\nworkflow(name = \"hog\", owner = \"bob\", flow = start >> hog >> end)\n",
     );
     let holds = dev.submit(&hog, &[]);
-    wait_for("the hog runs", DEADLINE, || {
-        let run = dev.run(&holds);
-        (run["steps"][0]["state"] == "running").then_some(())
-    });
+    dev.step_is(&holds, "hog", "running", DEADLINE);
     let sweep = dev.file(
         "sweep",
         "one = command(run = \"true\", resources = {\"cpus\": 1, \"mem\": \"64m\"}, spread = \"agents\")\nafter = command(run = \"true\")\nworkflow(name = \"sweep\", owner = \"ada\", flow = start >> for_each(over = {\"n\": [1, 2, 3]}, do = one) >> after >> end)\n",

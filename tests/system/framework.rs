@@ -4,17 +4,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
-use std::time::Duration;
 
 use meson_tests::pool::Pool;
-use meson_tests::wait_for;
+use meson_tests::{DEADLINE, wait_for};
 use serde_json::Value;
+
+use crate::support::submit;
 
 const TASKS: usize = 500;
 const AGENTS: usize = 5;
 /// On a loaded machine, many agents may seem lost at once. The circuit breaker has tests of its own.
 const SETTINGS: &str = "packing = \"spread\"\ncircuit_breaker = { percent = 101 }";
-const LONG: Duration = meson_tests::DEADLINE;
 
 fn lines(path: &Path) -> Vec<String> {
     let text = std::fs::read_to_string(path).unwrap_or_default();
@@ -33,7 +33,7 @@ fn iterations(pool: &Pool, run: &str) -> Option<Vec<Value>> {
 /// Waits until the number of iterations in a state satisfies `many`.
 fn settled(pool: &Pool, run: &str, state: &str, many: impl Fn(usize) -> bool) {
     let what = format!("enough iterations are {state}");
-    wait_for(&what, LONG, || {
+    wait_for(&what, DEADLINE, || {
         let all = iterations(pool, run)?;
         let count = all.iter().filter(|one| one["state"] == state).count();
         many(count).then_some(())
@@ -48,7 +48,6 @@ fn five_hundred_tasks_survive_failure_of_each_component() {
     assert!(made.expect("mkfifo runs").success());
     // Each task writes a line when it starts, and waits until the gate file exists. Iteration 7 fails at its
     // first start. That may be attempt 2: on a loaded machine, a placement can expire before its task is launched.
-    let file = pool.path().join("hold.star");
     let script = format!(
         r#"
 hold = command(
@@ -62,11 +61,10 @@ workflow(name = "hold", flow = for_each(over = {{"n": range({TASKS})}}, do = hol
         starts = starts.display(),
         gate = gate.display(),
     );
-    std::fs::write(&file, script).expect("a file");
-    let run = pool.submit(&file);
+    let run = submit(&pool, &script, &[]);
     settled(&pool, &run, "running", |running| running == TASKS);
     // A task counts as running when its process exists, which may be before it has written its line.
-    wait_for("every start is written", LONG, || {
+    wait_for("every start is written", DEADLINE, || {
         (lines(&starts).len() > TASKS).then_some(())
     });
     assert_eq!(lines(&starts).len(), TASKS + 1, "a task started twice");
@@ -90,7 +88,7 @@ workflow(name = "hold", flow = for_each(over = {{"n": range({TASKS})}}, do = hol
     // The master restarts. It knows no task until the agents have registered again.
     pool.kill("master");
     pool.start_master();
-    wait_for("the broker is back", LONG, || {
+    wait_for("the broker is back", DEADLINE, || {
         (pool.view()?["connected"] == true).then_some(())
     });
 
@@ -102,7 +100,7 @@ workflow(name = "hold", flow = for_each(over = {{"n": range({TASKS})}}, do = hol
     // tasks.
     pool.kill("coordinator");
     pool.start_coordinator();
-    wait_for("the coordinator leads its runs again", LONG, || {
+    wait_for("the coordinator leads its runs again", DEADLINE, || {
         (pool.view()?["live"] == TASKS).then_some(())
     });
     settled(&pool, &run, "running", |running| running == TASKS);
@@ -132,7 +130,7 @@ workflow(name = "hold", flow = for_each(over = {{"n": range({TASKS})}}, do = hol
     settled(&pool, &run, "running", |running| running == TASKS);
 
     // Opens the gate repeatedly until all tasks have ended.
-    let ended = wait_for(&format!("the run ends\n{}", pool.logs()), LONG, || {
+    let ended = wait_for(&format!("the run ends\n{}", pool.logs()), DEADLINE, || {
         // Opening fails if no task is waiting at this moment.
         drop(
             std::fs::File::options()
@@ -186,7 +184,7 @@ workflow(name = "hold", flow = for_each(over = {{"n": range({TASKS})}}, do = hol
     assert!(attempts - TASKS > burnt.len(), "{texts:#?}");
 
     // No process is left.
-    wait_for("no step's process is left", LONG, || {
+    wait_for("no step's process is left", DEADLINE, || {
         pool.left("cat ").is_empty().then_some(())
     });
     let view = pool.view().expect("the broker can be asked");

@@ -1,6 +1,6 @@
 //! Steps that call functions in Python and R.
 
-use meson_tests::{DEADLINE, Dev, available, find_step, text};
+use meson_tests::{DEADLINE, Dev, find_step, needs, text};
 
 const WORKFLOW: &str = r#"
 size = param(default = 3)
@@ -34,7 +34,7 @@ fit <- function(part, scale, table) part * scale * read.csv(table)$b
 
 #[test]
 fn values_pass_between_functions_in_python_and_r() {
-    if !available("Rscript", has("Rscript")) {
+    if !needs::program("Rscript") {
         return;
     }
     let dev = Dev::start(&[]);
@@ -74,11 +74,4 @@ workflow(name = "wrong", flow = wrong)
         "{status}"
     );
     assert_eq!(find_step(&run, "wrong").unwrap()["attempts"], 1, "{run:#}");
-}
-
-fn has(program: &str) -> bool {
-    std::process::Command::new(program)
-        .arg("--version")
-        .output()
-        .is_ok()
 }

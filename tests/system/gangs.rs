@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use meson_tests::pool::Pool;
-use meson_tests::{Dev, find_step, text, wait_for};
+use meson_tests::{DEADLINE, Dev, find_step, text, wait_for};
 use serde_json::Value;
 
-const SOON: Duration = meson_tests::DEADLINE;
+use crate::support::{cancel_run, ended, running_step, submit};
+
 /// On a loaded machine, many agents may seem lost at once. The circuit breaker has tests of its own.
 const SETTINGS: &str = "circuit_breaker = { percent = 101 }";
 
@@ -20,7 +20,8 @@ fn starts(file: &Path) -> Vec<Vec<String>> {
 }
 
 fn started(file: &Path, attempt: &str, tasks: usize) {
-    wait_for(&format!("{tasks} tasks of attempt {attempt}"), SOON, || {
+    let what = format!("{tasks} tasks of attempt {attempt}");
+    wait_for(&what, DEADLINE, || {
         let starts = starts(file);
         (starts.iter().filter(|start| start[0] == attempt).count() >= tasks).then_some(())
     });
@@ -32,19 +33,6 @@ fn writes(file: &Path) -> String {
         "echo $MESON_ATTEMPT $MESON_GANG_RANK $MESON_GANG_SIZE $MESON_GANG_HOSTS >> {}",
         file.display()
     )
-}
-
-fn submit(pool: &Pool, script: &str) -> String {
-    let file = pool.path().join("gang.star");
-    std::fs::write(&file, script).expect("a file");
-    pool.submit(&file)
-}
-
-fn ended(pool: &Pool, run: &str) -> Value {
-    wait_for(&format!("run {run} ends\n{}", pool.logs()), SOON, || {
-        let run = pool.json(&["status", run])?;
-        (run["state"] != "running").then_some(run)
-    })
 }
 
 fn budgets(run: &Value) -> (Value, Value, Value) {
@@ -88,7 +76,7 @@ workflow(name = "gang", flow = start >> train >> after >> end)
         let hosts = "127.0.0.1,127.0.0.1,127.0.0.1";
         assert_eq!((&*start[2], &*start[3]), ("3", hosts));
     }
-    wait_for("each has a log", SOON, || {
+    wait_for("each has a log", DEADLINE, || {
         let logs = text(&dev.mesonctl(&["logs", &id, "train"]));
         (0..3)
             .all(|rank| logs.contains(&format!("I am {rank}")))
@@ -130,7 +118,7 @@ train = command(run = "true", resources = {"cpus": 1, "mem": "64m"}, gang = gang
 workflow(name = "gang", flow = wait | train)
 "#;
     let id = dev.submit(&dev.file("gang", script), &[]);
-    let explained = wait_for("explain shows how many tasks have room", SOON, || {
+    let explained = wait_for("explain shows how many tasks have room", DEADLINE, || {
         let explained = dev.try_json(&["explain", &id, "train"]).ok()?;
         let gang = &explained["waiting"]["gang"];
         (gang["tasks"] == 3 && gang["apart"] == true).then_some(explained)
@@ -140,10 +128,9 @@ workflow(name = "gang", flow = wait | train)
         said.contains("of 3 tasks have room"),
         "{said}\n{explained:#}"
     );
-    dev.step_is(&id, "wait", "running", SOON);
+    dev.step_is(&id, "wait", "running", DEADLINE);
     assert_eq!(dev.processes("sleep 31338").len(), 2);
-    assert!(dev.mesonctl(&["cancel", &id]).status.success());
-    assert_eq!(dev.ended(&id, SOON)["state"], "cancelled");
+    cancel_run(&dev, &id);
     assert!(dev.processes("sleep 31338").is_empty());
 }
 
@@ -172,7 +159,7 @@ workflow(name = "gang", flow = start >> train >> end)
 fn lost_agent_restarts_the_gang_without_using_a_retry() {
     let mut pool = Pool::start(4, SETTINGS);
     let (script, file, first, gate) = patient(&pool);
-    let id = submit(&pool, &script);
+    let id = submit(&pool, &script, &[]);
     started(&file, "1", 3);
     let hosts = starts(&file)[0][3].clone();
     let lost = hosts.split(',').nth(1).expect("a host");
@@ -196,26 +183,20 @@ fn lost_agent_restarts_the_gang_without_using_a_retry() {
 fn killed_coordinator_adopts_all_tasks_of_a_gang() {
     let mut pool = Pool::start(3, SETTINGS);
     let (script, file, first, gate) = patient(&pool);
-    let id = submit(&pool, &script);
+    let id = submit(&pool, &script, &[]);
     started(&file, "1", 3);
-    wait_for("it runs", SOON, || {
-        let run = pool.json(&["status", &id])?;
-        (find_step(&run, "train")?["state"] == "running").then_some(())
-    });
+    running_step(&pool, &id, "train");
     std::fs::write(&first, "").unwrap();
-    wait_for("the first one has ended", SOON, || {
+    wait_for("the first one has ended", DEADLINE, || {
         (pool.left("first").len() <= 2).then_some(())
     });
     pool.kill("coordinator");
     pool.start_coordinator();
-    wait_for("the step runs", SOON, || {
-        let run = pool.json(&["status", &id])?;
-        (find_step(&run, "train")?["state"] == "running").then_some(())
-    });
+    running_step(&pool, &id, "train");
     // Does the same again, and the other tasks end while the coordinator is down.
     pool.kill("coordinator");
     std::fs::write(&gate, "").unwrap();
-    wait_for("all have ended", SOON, || {
+    wait_for("all have ended", DEADLINE, || {
         pool.left("gate").is_empty().then_some(())
     });
     pool.start_coordinator();
@@ -233,8 +214,8 @@ fn gang_starts_when_a_second_agent_registers() {
 train = command(run = "true", resources = {"cpus": 1, "mem": "64m"}, gang = gang(tasks = 2, distinct_agents = True))
 workflow(name = "gang", flow = start >> train >> end)
 "#;
-    let id = submit(&pool, script);
-    wait_for("the first agent's offer was refused", SOON, || {
+    let id = submit(&pool, script, &[]);
+    wait_for("the first agent's offer was refused", DEADLINE, || {
         let explained = pool.json(&["explain", &id, "train"])?;
         (explained["waiting"]["gang"]["have_room"] == 1).then_some(())
     });

@@ -1,13 +1,13 @@
 //! Steps of different owners on one agent.
 
 use std::os::unix::fs::PermissionsExt;
-use std::time::Duration;
 
 use meson_tests::needs::as_root;
 use meson_tests::pool::Pool;
-use meson_tests::{binaries, find_step, wait_for};
+use meson_tests::{DEADLINE, binaries, find_step, wait_for};
 
-const SOON: Duration = meson_tests::DEADLINE;
+use crate::support::submit;
+
 /// Users that exist on every Debian system.
 const USERS: [&str; 2] = ["nobody", "games"];
 
@@ -33,7 +33,6 @@ fn steps_cannot_touch_steps_of_other_owners() {
         let mode = std::fs::Permissions::from_mode(mode);
         std::fs::set_permissions(folder, mode).expect("our own folder");
     }
-    let file = pool.path().join("neighbors.star");
     let script = r#"
 victim = command(
     run = "id -un; echo secret > mine; pwd > SHARED/place; echo $$ > SHARED/pid; until test -e SHARED/done; do sleep 0.1; done; cat mine",
@@ -59,9 +58,8 @@ attacker = command(
 workflow(name = "neighbors", flow = start >> (victim | attacker) >> end)
 "#;
     let script = script.replace("SHARED", &shared.display().to_string());
-    std::fs::write(&file, script).expect("a file");
-    let run = pool.submit(&file);
-    let status = wait_for("the run's end", SOON, || {
+    let run = submit(&pool, &script, &[]);
+    let status = wait_for("the run's end", DEADLINE, || {
         let status = pool.json(&["status", &run])?;
         (status["state"] != "running" && status["state"] != "pending").then_some(status)
     });

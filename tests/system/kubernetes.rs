@@ -6,7 +6,8 @@ use std::os::unix::fs::PermissionsExt;
 use meson_tests::kubernetes::{Kubernetes, Spark};
 use meson_tests::{DEADLINE, Dev, find_step, text, wait_for};
 use nix::sys::signal::Signal;
-use serde_json::Value;
+
+use crate::support::{assert_prints, cancel_run, wait_for_words};
 
 /// Starts a shared cluster: it has a foreign Pod, a quota and the restricted standard, and Meson is no administrator.
 fn start() -> Option<(Kubernetes, Dev)> {
@@ -19,7 +20,7 @@ fn start() -> Option<(Kubernetes, Dev)> {
 }
 
 /// Waits until all objects of attempts are removed.
-fn leaves_nothing(cluster: &Kubernetes) {
+pub(crate) fn leaves_nothing(cluster: &Kubernetes) {
     wait_for("no Pods and Secrets are left", DEADLINE, || {
         let left = cluster.kubectl(&["get", "pods,secrets", "-o", "name"]);
         left.trim().is_empty().then_some(())
@@ -150,9 +151,7 @@ fn problems_of_kubernetes_are_explained() {
     let file = r#"workflow(name = "i", flow = docker(name = "d", image = "localhost/none:1", entrypoint = ["/bin/true"]))"#;
     let run = dev.submit(&dev.file("i", file), &[]);
     remark("default", "localhost/none:1");
-    dev.json(&["cancel", &run]);
-    let ended: Value = dev.ended(&run, DEADLINE);
-    assert_eq!(ended["state"], "cancelled");
+    cancel_run(&dev, &run);
     leaves_nothing(&cluster);
 }
 
@@ -244,11 +243,7 @@ fn later_pod_finds_its_input_in_the_cache_of_the_node() {
     let pool = cluster
         .pool("default", "default", "admin")
         .replace("executor = {", &executor);
-    let mut dev = Dev::with_pools_at(&cluster.host(), &pool);
-    assert!(crate::store::downloads(&dev));
-    dev.stop();
-    dev.restart();
-    assert!(!crate::store::downloads(&dev));
+    crate::store::assert_cache_outlasts_restart(Dev::with_pools_at(&cluster.host(), &pool));
 }
 
 #[test]
@@ -292,16 +287,11 @@ workflow(name = "load", flow = fill)"#
         hard.contains(r#"gpu":"0""#).then_some(())
     });
     let above = submit(2);
-    wait_for("a remark about the quota", DEADLINE, || {
-        text(&dev.mesonctl(&["pool"]))
-            .contains("exceeded")
-            .then_some(())
-    });
+    wait_for_words(&dev, &["pool"], "exceeded");
     dev.succeeds(&submit(0));
     let why = dev.json(&["explain", &above, "fill"])["summary"].to_string();
     assert!(why.contains("waits for a quota: "), "{why}");
-    dev.json(&["cancel", &above]);
-    assert_eq!(dev.ended(&above, DEADLINE)["state"], "cancelled");
+    cancel_run(&dev, &above);
 
     // A worker would take the next step without a new Pod, and so without a look at the quota.
     wait_for("the end of the worker", DEADLINE, || {
@@ -433,6 +423,6 @@ workflow(name = "read", flow = read)
         write(more);
         let checked = dev.check_configuration();
         assert_eq!(checked.status.code(), Some(2));
-        assert!(text(&checked).contains(problem), "{}", text(&checked));
+        assert_prints(&checked, problem);
     }
 }

@@ -35,6 +35,7 @@ mod slurm;
 mod step;
 mod store;
 mod stored;
+mod support;
 mod traces;
 mod web_build;
 mod workers;

@@ -1,25 +1,23 @@
 //! Masters that ZooKeeper elects. If the leading one fails, agents and framework move to the next one, and
 //! running tasks continue.
 
-use std::time::Duration;
-
 use meson_tests::pool::{Masters, Pool};
-use meson_tests::{wait_for, zookeeper};
+use meson_tests::{DEADLINE, find_step, wait_for, zookeeper};
 
-const LONG: Duration = meson_tests::DEADLINE;
+use crate::support::{ended, running_step, submit};
 
 #[test]
 fn pool_without_session_shows_the_reason() {
     let mut pool = Pool::start(1, "");
     pool.kill("master");
-    let text = wait_for("the reason", LONG, || {
+    let text = wait_for("the reason", DEADLINE, || {
         let view = pool.view()?;
         let text = view["remarks"].to_string();
         (view["connected"] == false && text.contains("refused")).then_some(text)
     });
     assert!(text.contains("http://127.0.0.1:"), "{text}");
     pool.start_master();
-    wait_for("a session without remarks", LONG, || {
+    wait_for("a session without remarks", DEADLINE, || {
         let view = pool.view()?;
         (view["connected"] == true && view["remarks"] == serde_json::json!([])).then_some(())
     });
@@ -27,14 +25,12 @@ fn pool_without_session_shows_the_reason() {
 
 /// Submits a step that runs until a file exists.
 fn hold(pool: &Pool) -> String {
-    let file = pool.path().join("hold.star");
     let text = format!(
         "hold = command(run = \"while [ ! -e {} ]; do sleep 0.1; done\")\n\
          workflow(name = \"hold\", flow = start >> hold >> end)\n",
         pool.path().join("gate").display()
     );
-    std::fs::write(&file, text).expect("a file");
-    pool.submit(&file)
+    submit(pool, &text, &[])
 }
 
 #[test]
@@ -44,20 +40,16 @@ fn pool_with_another_principal_needs_a_reset() {
     let credential = "credential = { principal = \"meson\", secret_file = \"secret\" }";
     let framework = pool.view().expect("a broker")["framework"].clone();
     let run = hold(&pool);
-    let attempts = |pool: &Pool| {
-        let step = pool.json(&["status", &run])?["steps"][0].clone();
-        (step["state"] == "running").then(|| step["attempts"].clone())
-    };
-    wait_for("the step runs", LONG, || attempts(&pool));
+    running_step(&pool, &run, "hold");
     let refused = |pool: &Pool| {
-        wait_for("the way out is named", LONG, || {
+        wait_for("the way out is named", DEADLINE, || {
             let text = pool.view()?["remarks"].to_string();
             text.contains("mesonctl pool reset default").then_some(())
         });
     };
     let connected = |pool: &Pool| {
         let what = format!("a session\n{}", pool.logs());
-        wait_for(&what, LONG, || {
+        wait_for(&what, DEADLINE, || {
             let view = pool.view()?;
             (view["connected"] == true).then(|| view["framework"].clone())
         })
@@ -67,7 +59,7 @@ fn pool_with_another_principal_needs_a_reset() {
     refused(&pool);
     pool.restart_coordinator_with("");
     assert_eq!(connected(&pool), framework, "the old principal is back");
-    assert_eq!(wait_for("it runs", LONG, || attempts(&pool)), 1);
+    assert_eq!(running_step(&pool, &run, "hold")["attempts"], 1);
 
     pool.restart_coordinator_with(credential);
     refused(&pool);
@@ -77,10 +69,7 @@ fn pool_with_another_principal_needs_a_reset() {
         .unwrap();
     assert_ne!(connected(&pool), framework);
     std::fs::write(pool.path().join("gate"), "").expect("a file");
-    let ended = wait_for(&format!("the run ends\n{}", pool.logs()), LONG, || {
-        let now = pool.json(&["status", &run])?;
-        (now["state"] != "running").then_some(now)
-    });
+    let ended = ended(&pool, &run);
     let hold = &ended["steps"][0];
     assert_eq!(
         (&ended["state"], &hold["attempts"]),
@@ -96,42 +85,30 @@ fn run_continues_when_the_leading_master_fails() {
     }
     let mut pool = Pool::start_with(Masters::Elected, 2, "");
     let gate = pool.path().join("gate");
-    let file = pool.path().join("two.star");
     let text = format!(
         "hold = command(run = \"while [ ! -e {} ]; do sleep 0.1; done\")\n\
          after = command(run = \"true\")\n\
          workflow(name = \"two\", flow = start >> hold >> after >> end)\n",
         gate.display()
     );
-    std::fs::write(&file, text).expect("a file");
-    let run = pool.submit(&file);
-    let step = |pool: &Pool, name: &str| {
-        let status = pool.json(&["status", &run])?;
-        let mut steps = status["steps"].as_array()?.iter();
-        steps.find(|step| step["name"] == name).cloned()
-    };
-    wait_for("the step runs", LONG, || {
-        (step(&pool, "hold")?["state"] == "running").then_some(())
-    });
+    let run = submit(&pool, &text, &[]);
+    running_step(&pool, &run, "hold");
     let framework = pool.view().expect("a broker")["framework"].clone();
 
-    let lost = wait_for("a master leads", LONG, || pool.leader());
+    let lost = wait_for("a master leads", DEADLINE, || pool.leader());
     pool.kill(&lost);
-    let next = wait_for("another master leads", LONG, || pool.leader());
+    let next = wait_for("another master leads", DEADLINE, || pool.leader());
     assert_ne!(next, lost);
-    let view = wait_for("the broker is there", LONG, || {
+    let view = wait_for("the broker is there", DEADLINE, || {
         pool.view().filter(|view| view["connected"] == true)
     });
     assert_eq!(view["framework"], framework, "it is the same framework");
 
     std::fs::write(gate, "").expect("a file");
-    let ended = wait_for(&format!("the run ends\n{}", pool.logs()), LONG, || {
-        let now = pool.json(&["status", &run])?;
-        (now["state"] != "running").then_some(now)
-    });
+    let ended = ended(&pool, &run);
     assert_eq!(ended["state"], "succeeded", "{ended:#}");
     for name in ["hold", "after"] {
-        let step = step(&pool, name).expect("a step");
+        let step = find_step(&ended, name).expect("a step");
         assert_eq!(step["attempts"], 1, "{step:#}");
     }
 }

@@ -2,13 +2,14 @@
 
 use std::process::Command;
 
-use meson_tests::{Dev, available, path, root, text};
+use meson_tests::{Dev, path, root, text};
+
+use crate::support::works;
 
 #[test]
 fn metaflow_runs_its_flows_on_meson() {
     let modules = "import metaflow, metaflow_extensions.meson, pytest";
-    let python = Command::new("python3").args(["-c", modules]).output();
-    if !available("metaflow", python.is_ok_and(|it| it.status.success())) {
+    if !works("metaflow", "python3", &["-c", modules]) {
         return;
     }
     let dev = Dev::start(&[]);

@@ -2,11 +2,13 @@
 
 #![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use meson_launcher::Process;
-use meson_tests::{DEADLINE, Dev, available, text, wait_for};
+use meson_tests::{DEADLINE, Dev, run_id, text, wait_for};
 use serde_json::Value;
+
+use crate::support::works;
 
 const SECRET: &str = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
 
@@ -79,17 +81,13 @@ fn run(dev: &Dev, condition: &str, notify: &str) -> String {
     let file = dev.file("report", &script);
     let output = dev.mesonctl(&["deploy", &file.display().to_string()]);
     assert!(output.status.success(), "{}", text(&output));
-    let output = dev.mesonctl(&["run", "report", "--wait"]);
-    let output = String::from_utf8_lossy(&output.stdout).into_owned();
-    output.lines().next().unwrap().to_owned()
+    run_id(&dev.mesonctl(&["run", "report", "--wait"]))
 }
 
 #[test]
 fn webhook_and_chat_get_one_notification_for_each_event() {
-    let mut import = Command::new("python3");
-    import.args(["-c", "import standardwebhooks"]);
-    let installed = import.stderr(Stdio::null()).status();
-    if !available("standardwebhooks", installed.is_ok_and(|it| it.success())) {
+    let import = ["-c", "import standardwebhooks"];
+    if !works("standardwebhooks", "python3", &import) {
         return;
     }
     let folder = tempfile::tempdir().unwrap();

@@ -1,12 +1,9 @@
 //! Ports as a resource, with real processes that bind them.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
-use meson_tests::{Dev, find_step, wait_for};
+use meson_tests::{DEADLINE, Dev, find_step, wait_for};
 use serde_json::Value;
-
-const SOON: Duration = meson_tests::DEADLINE;
 
 /// Listens on all its ports until all tasks do, then returns the numbers.
 const SERVE: &str = r#"
@@ -129,13 +126,13 @@ fn explain_lists_holders_of_ports_until_they_are_free() {
         "hold = command(run = \"exec sleep 31339\", resources = {\"cpus\": 0.5, \"mem\": \"64m\", \"ports\": 2})\nworkflow(name = \"hold\", flow = start >> hold >> end)\n",
     );
     let holds = dev.submit(&hold, &[]);
-    dev.step_is(&holds, "hold", "running", SOON);
+    dev.step_is(&holds, "hold", "running", DEADLINE);
     let want = dev.file(
         "want",
         "want = command(run = \"echo 'ports=\\\"'$MESON_PORTS'\\\"' >> $MESON_OUTPUT\", outputs = [\"ports\"], resources = {\"cpus\": 0.5, \"mem\": \"64m\", \"ports\": 3})\nworkflow(name = \"want\", flow = start >> want >> end)\n",
     );
     let wants = dev.submit(&want, &[]);
-    let explained = wait_for("explain names the holders", SOON, || {
+    let explained = wait_for("explain names the holders", DEADLINE, || {
         let explained = dev.try_json(&["explain", &wants, "want"]).ok()?;
         (explained["waiting"]["next"]["holders"][0]["run"] == holds.as_str()).then_some(explained)
     });

@@ -1,10 +1,8 @@
 //! Runs from submission to end, through every kind of join.
 
-use std::time::Duration;
+use meson_tests::{DEADLINE, Dev, find_step, root, run_id, text, wait_for};
 
-use meson_tests::{Dev, find_step, root, run_id, text, wait_for};
-
-const SOON: Duration = meson_tests::DEADLINE;
+use crate::support::{assert_error, cancel_run, wait_for_words};
 
 #[test]
 fn hello_world_runs_with_output_and_log() {
@@ -28,11 +26,7 @@ fn hello_world_runs_with_output_and_log() {
         "hello"
     );
     // The end of a log may arrive shortly after the end of the step.
-    wait_for("the log has the printed line", SOON, || {
-        text(&dev.mesonctl(&["logs", &id, "greet"]))
-            .contains("hello, Meson")
-            .then_some(())
-    });
+    wait_for_words(&dev, &["logs", &id, "greet"], "hello, Meson");
 }
 
 #[test]
@@ -82,10 +76,7 @@ fn run_fails_with_the_error_of_its_step_after_retries() {
         (&"failed".into(), &2.into()),
         "{run:#}"
     );
-    assert!(
-        bad["error"].as_str().unwrap().contains("it hurts"),
-        "{run:#}"
-    );
+    assert_error(bad, "it hurts");
     assert_eq!(
         find_step(&run, "after").unwrap()["state"],
         "upstream_failed"
@@ -100,13 +91,13 @@ fn cancelled_run_leaves_no_process() {
         "long = command(run = \"sleep 987654 & sleep 987655\")\nworkflow(name = \"long\", flow = start >> long >> end)\n",
     );
     let id = dev.submit(&file, &[]);
-    dev.step_is(&id, "long", "running", SOON);
+    dev.step_is(&id, "long", "running", DEADLINE);
     let sleepers = || dev.processes("sleep 98765").len();
-    wait_for("both sleep", SOON, || (sleepers() >= 2).then_some(()));
-    assert!(dev.mesonctl(&["cancel", &id]).status.success());
-    let run = dev.ended(&id, SOON);
-    assert_eq!(run["state"], "cancelled", "{run:#}");
-    wait_for("nobody sleeps", SOON, || (sleepers() == 0).then_some(()));
+    wait_for("both sleep", DEADLINE, || (sleepers() >= 2).then_some(()));
+    cancel_run(&dev, &id);
+    wait_for("nobody sleeps", DEADLINE, || {
+        (sleepers() == 0).then_some(())
+    });
 }
 
 #[test]
@@ -119,7 +110,7 @@ fn retry_continues_a_failed_run_at_the_failed_step() {
     );
     let file = dev.file("again", &script);
     let id = dev.submit(&file, &[]);
-    assert_eq!(dev.ended(&id, SOON)["state"], "failed");
+    assert_eq!(dev.ended(&id, DEADLINE)["state"], "failed");
     std::fs::write(&flag, "").unwrap();
     assert!(dev.mesonctl(&["retry", &id]).status.success());
     let run = dev.succeeds(&id);
@@ -138,13 +129,13 @@ fn step_with_existing_artifact_is_skipped_unless_forced() {
         "memo",
         "make = command(run = \"date +%N > $MESON_ARTIFACT_MODEL\", produces = artifact(\"model\", id = \"model-1\"))\nshow = command(run = \"cat $MESON_INPUT_MODEL\", inputs = {\"model\": make.model})\nworkflow(name = \"memo\", flow = start >> make >> show >> end)\n",
     );
-    let state = |id: &str| find_step(&dev.ended(id, SOON), "make").unwrap()["state"].clone();
+    let state = |id: &str| find_step(&dev.ended(id, DEADLINE), "make").unwrap()["state"].clone();
     let first = dev.submit(&file, &[]);
     assert_eq!(state(&first), "succeeded");
     let second = dev.submit(&file, &[]);
     assert_eq!(state(&second), "memoized");
     let log = |id: &str| {
-        wait_for("the log is there", SOON, || {
+        wait_for("the log is there", DEADLINE, || {
             Some(text(&dev.mesonctl(&["logs", id, "show"]))).filter(|log| log.ends_with('\n'))
         })
     };

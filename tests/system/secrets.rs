@@ -3,15 +3,15 @@
 use std::io::Write;
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use meson_artifacts::Digest;
 use meson_tests::pool::Pool;
-use meson_tests::{binaries, find_step, text, wait_for};
+use meson_tests::{DEADLINE, binaries, find_step, text, wait_for};
 
-const SOON: Duration = meson_tests::DEADLINE;
+use crate::support::ended;
+
 const VALUE: &str = "hunter2-is-secret";
 const WORKFLOW: &str = r#"
 login = command(
@@ -91,10 +91,9 @@ fn only_the_step_sees_the_value_of_its_secret() {
     let file = pool.path().join("login.star");
     std::fs::write(&file, &workflow).expect("a file");
     let path = file.display().to_string();
-    let run = pool.mesonctl(&["run", &path]);
-    let run = run.unwrap_or_else(|error| panic!("{error}\n{}", pool.logs()));
-    let run = run.trim();
-    let log = wait_for("the log", SOON, || {
+    let run = pool.submit(&file);
+    let run = run.as_str();
+    let log = wait_for("the log", DEADLINE, || {
         let log = pool.mesonctl(&["logs", run, "login"]).ok()?;
         (log.lines().count() == 2).then_some(log)
     });
@@ -113,10 +112,7 @@ fn only_the_step_sees_the_value_of_its_secret() {
     assert_eq!(files_with(&forms(VALUE), pool.path()), [""; 0]);
     std::fs::write(&mark, "").expect("a file");
 
-    let status = wait_for("the run's end", SOON, || {
-        let status = pool.json(&["status", run])?;
-        (status["state"] != "running").then_some(status)
-    });
+    let status = ended(&pool, run);
     let step = |name: &str| find_step(&status, name).expect("the step");
     let digest = Digest::of(VALUE.as_bytes()).to_string();
     assert_eq!(step("login")["outputs"]["digest"], digest, "{status:#}");

@@ -1,12 +1,9 @@
 //! A coordinator with HTTPS: executors and the command line trust its authority.
 
 use std::process::{Command, Stdio};
-use std::time::Duration;
 
 use meson_tests::pool::Pool;
-use meson_tests::{binaries, text, wait_for};
-
-const LONG: Duration = meson_tests::DEADLINE;
+use meson_tests::{DEADLINE, binaries, text, wait_for};
 
 /// Runs `mesonctl` with only these environment variables. Returns whether it succeeded, and its output.
 fn mesonctl(pool: &Pool, arguments: &[&str], variables: &[(&str, &str)]) -> (bool, String) {
@@ -35,7 +32,7 @@ fn executor_and_mesonctl_reach_an_https_coordinator() {
         .mesonctl(&["run", "--wait", &file.display().to_string()])
         .unwrap_or_else(|error| panic!("{error}\n{}", pool.logs()));
     let run = run.lines().next().expect("its id").trim().to_owned();
-    wait_for("the log", LONG, || {
+    wait_for("the log", DEADLINE, || {
         let log = pool.mesonctl(&["logs", &run]).ok()?;
         log.contains("it came over HTTPS").then_some(())
     });

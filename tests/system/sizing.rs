@@ -1,11 +1,7 @@
 //! Meson measures the resources of steps, shows them and learns from them.
 
-use std::time::Duration;
-
 use meson_tests::{Dev, find_step};
 use serde_json::Value;
-
-const SOON: Duration = meson_tests::DEADLINE;
 
 /// Returns a command that holds this much memory for a moment, and counts its starts.
 fn holds(mib: u64) -> String {
@@ -48,8 +44,7 @@ fn used_resources_are_shown_and_amounts_suggested() {
             );
         }
         let id = dev.submit(&file, &[]);
-        last = dev.ended(&id, SOON);
-        assert_eq!(last["state"], "succeeded", "{last:#}");
+        last = dev.succeeds(&id);
     }
     let usage = &find_step(&last, "hold").unwrap()["usage"];
     assert_eq!(usage["attempts"], 1, "{last:#}");

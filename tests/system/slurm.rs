@@ -3,14 +3,17 @@
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use meson_tests::slurm::{NodeSize, Slurm};
-use meson_tests::{Dev, binaries, find_step, kill_hard, processes, text, wait_for};
+use meson_tests::{DEADLINE, Dev, binaries, find_step, kill_hard, processes, text, wait_for};
 use nix::unistd::Pid;
-use serde_json::{Value, json};
+use serde_json::json;
 
-const SOON: Duration = meson_tests::DEADLINE;
+use crate::crash::started;
+use crate::support::{
+    assert_error, cancel_run, reasons, submit_small, wait_for_no_jobs, wait_for_words,
+};
+
 const TWO: [NodeSize; 2] = [("n1", 4, 4000), ("n2", 2, 2000)];
 const ONE: [NodeSize; 1] = [("n1", 4, 4000)];
 
@@ -21,15 +24,17 @@ fn start(nodes: &[NodeSize]) -> Option<(Slurm, Dev)> {
 }
 
 /// Submits a step that writes a line to a file when it starts, and ends when another file exists.
-fn patient(dev: &Dev) -> (PathBuf, PathBuf, PathBuf) {
+/// Returns the run and both files as soon as the step has started.
+fn patient(dev: &Dev) -> (String, PathBuf, PathBuf) {
     let (starts, gate) = (dev.data().join("starts"), dev.data().join("gate"));
     let script = format!(
         "wait = command(run = \"echo $$ >> {}; while ! test -e {}; do sleep 0.05; done; echo n=7 >> $MESON_OUTPUT\", outputs = [\"n\"])\nlast = command(run = \"echo m=$((${{{{ wait.n }}}} * 2)) >> $MESON_OUTPUT\", outputs = [\"m\"])\nworkflow(name = \"patient\", flow = start >> wait >> last >> end)\n",
         starts.display(),
         gate.display()
     );
-    let file = dev.file("patient", &script);
-    (file, starts, gate)
+    let id = dev.submit(&dev.file("patient", &script), &[]);
+    started(&starts, 1);
+    (id, starts, gate)
 }
 
 fn pids(starts: &Path) -> Vec<i32> {
@@ -37,15 +42,9 @@ fn pids(starts: &Path) -> Vec<i32> {
     text.lines().filter_map(|line| line.parse().ok()).collect()
 }
 
-fn started(starts: &Path, times: usize) {
-    wait_for(&format!("{times} starts"), SOON, || {
-        (pids(starts).len() >= times).then_some(())
-    });
-}
-
 /// Waits until the shared folder has no files of attempts. They are deleted once everything is acknowledged.
 fn leaves_nothing(slurm: &Slurm) {
-    wait_for("the shared folder is empty", SOON, || {
+    wait_for("the shared folder is empty", DEADLINE, || {
         let frameworks = std::fs::read_dir(slurm.shared()).ok()?;
         let left = frameworks
             .filter_map(Result::ok)
@@ -54,16 +53,6 @@ fn leaves_nothing(slurm: &Slurm) {
             .count();
         (left == 0).then_some(())
     });
-}
-
-fn reasons(dev: &Dev, run: &str, step: &str, words: &str) -> Value {
-    wait_for(&format!("{step} is explained with {words:?}"), SOON, || {
-        let explanation = dev.try_json(&["explain", run, step]).ok()?;
-        explanation["reasons"]
-            .to_string()
-            .contains(words)
-            .then_some(explanation)
-    })
 }
 
 #[test]
@@ -106,11 +95,7 @@ workflow(
         find_step(&run, "square").unwrap()["iterations"]["succeeded"],
         8
     );
-    wait_for("the log has the name of the node", SOON, || {
-        text(&dev.mesonctl(&["logs", &id, "numbers"]))
-            .contains("from n")
-            .then_some(())
-    });
+    wait_for_words(&dev, &["logs", &id, "numbers"], "from n");
     leaves_nothing(&slurm);
 }
 
@@ -124,17 +109,14 @@ fn failed_job_uses_a_retry_of_its_step() {
         "bad = command(run = \"echo it hurts >&2; exit 3\", retries = 1)\nworkflow(name = \"fails\", flow = start >> bad >> end)\n",
     );
     let id = dev.submit(&file, &[]);
-    let run = dev.ended(&id, SOON);
+    let run = dev.ended(&id, DEADLINE);
     let bad = find_step(&run, "bad").unwrap();
     assert_eq!(
         (&bad["state"], &bad["attempts"]),
         (&json!("failed"), &json!(2)),
         "{run:#}"
     );
-    assert!(
-        bad["error"].as_str().unwrap().contains("it hurts"),
-        "{run:#}"
-    );
+    assert_error(bad, "it hurts");
     assert_eq!(bad["retries_used"]["step"], 1, "{bad:#}");
 }
 
@@ -154,14 +136,12 @@ fn cancelled_run_ends_its_jobs_and_processes() {
             .filter(|(_, line)| line.contains("sleep 87654"))
             .count()
     };
-    wait_for("both sleep", SOON, || (sleepers() >= 2).then_some(()));
-    assert!(dev.mesonctl(&["cancel", &id]).status.success());
-    let run = dev.ended(&id, SOON);
-    assert_eq!(run["state"], "cancelled", "{run:#}");
-    wait_for("nobody sleeps", SOON, || (sleepers() == 0).then_some(()));
-    wait_for("no job is left", SOON, || {
-        slurm.live_jobs().is_empty().then_some(())
+    wait_for("both sleep", DEADLINE, || (sleepers() >= 2).then_some(()));
+    cancel_run(&dev, &id);
+    wait_for("nobody sleeps", DEADLINE, || {
+        (sleepers() == 0).then_some(())
     });
+    wait_for_no_jobs(&slurm);
     leaves_nothing(&slurm);
 }
 
@@ -170,18 +150,14 @@ fn killed_coordinator_adopts_its_job() {
     let Some((slurm, mut dev)) = start(&ONE) else {
         return;
     };
-    let (file, starts, gate) = patient(&dev);
-    let id = dev.submit(&file, &[]);
-    started(&starts, 1);
+    let (id, starts, gate) = patient(&dev);
     dev.kill();
     dev.restart();
     assert_eq!(dev.run(&id)["state"], "running");
     // Does the same again, and the job ends while the coordinator is down.
     dev.kill();
     std::fs::write(&gate, "").unwrap();
-    wait_for("the job has ended", SOON, || {
-        slurm.live_jobs().is_empty().then_some(())
-    });
+    wait_for_no_jobs(&slurm);
     dev.restart();
     let run = dev.succeeds(&id);
     assert_eq!(pids(&starts).len(), 1, "adopted");
@@ -195,11 +171,9 @@ fn killed_controller_costs_no_attempt() {
     let Some((mut slurm, dev)) = start(&ONE) else {
         return;
     };
-    let (file, starts, gate) = patient(&dev);
-    let id = dev.submit(&file, &[]);
-    started(&starts, 1);
+    let (id, starts, gate) = patient(&dev);
     slurm.kill_controller();
-    wait_for("it is missed", SOON, || {
+    wait_for("it is missed", DEADLINE, || {
         dev.log()
             .contains("session with the resource manager lost")
             .then_some(())
@@ -236,11 +210,7 @@ fn drained_nodes_are_explained_and_used_when_back() {
             "Reason=disk is bad",
         ],
     );
-    let file = dev.file(
-        "small",
-        "small = command(run = \"true\")\nworkflow(name = \"small\", flow = start >> small >> end)\n",
-    );
-    let id = dev.submit(&file, &[]);
+    let id = submit_small(&dev);
     reasons(
         &dev,
         &id,
@@ -262,13 +232,13 @@ workflow(name = "pair", flow = for_each(over = {{"n": range(2)}}, do = pair))
         gate.display()
     );
     let id = dev.submit(&dev.file("pair", &pair), &[]);
-    let pool = wait_for("a step runs", SOON, || {
+    let pool = wait_for("a step runs", DEADLINE, || {
         let pool = dev.try_json(&["pool"]).ok()?[0].clone();
         (pool["live"] != 0 && pool["starting"] == 0).then_some(pool)
     });
     assert_eq!((&pool["queued"], &pool["live"]), (&json!(1), &json!(1)));
     slurm.run("scontrol", &["update", "NodeName=n1", "State=RESUME"]);
-    wait_for("the other one runs on n1", SOON, || {
+    wait_for("the other one runs on n1", DEADLINE, || {
         let nodes = slurm.run("squeue", &["--noheader", "--states=R", "--format=%N"]);
         (nodes.contains("n1") && nodes.contains("n2")).then_some(())
     });
@@ -306,9 +276,7 @@ fn killed_executor_is_an_infrastructure_failure() {
     let Some((slurm, dev)) = start(&ONE) else {
         return;
     };
-    let (file, starts, gate) = patient(&dev);
-    let id = dev.submit(&file, &[]);
-    started(&starts, 1);
+    let (id, starts, gate) = patient(&dev);
     let shared = slurm.shared().display().to_string();
     for (pid, line) in processes() {
         if line.contains("meson-executor") && line.contains(&shared) {
@@ -335,7 +303,6 @@ fn job_cancelled_by_admin_is_infrastructure_failure() {
     let Some((slurm, dev)) = start(&ONE) else {
         return;
     };
-    let (file, starts, gate) = patient(&dev);
     // A job of the same user with an unusual name.
     let odd = slurm.run(
         "sbatch",
@@ -347,17 +314,16 @@ fn job_cancelled_by_admin_is_infrastructure_failure() {
             "--wrap=sleep 600",
         ],
     );
-    let id = dev.submit(&file, &[]);
-    started(&starts, 1);
+    let (id, starts, gate) = patient(&dev);
     slurm.run("scancel", &[odd.trim()]);
-    let jobs = wait_for("the odd job is gone", SOON, || {
+    let jobs = wait_for("the odd job is gone", DEADLINE, || {
         let jobs = slurm.live_jobs();
         (jobs.len() == 1).then_some(jobs)
     });
     slurm.run("scancel", &[&jobs[0].0]);
     started(&starts, 2);
     std::fs::write(&gate, "").unwrap();
-    let run = dev.ended(&id, SOON);
+    let run = dev.ended(&id, DEADLINE);
     let wait = find_step(&run, "wait").unwrap();
     assert_eq!(
         (
@@ -376,11 +342,7 @@ fn missing_partition_is_named_by_explain() {
         return;
     };
     let dev = Dev::with_pools(&slurm.pool("").replace("\"main\"", "\"nope\""));
-    let file = dev.file(
-        "small",
-        "small = command(run = \"true\")\nworkflow(name = \"small\", flow = start >> small >> end)\n",
-    );
-    let id = dev.submit(&file, &[]);
+    let id = submit_small(&dev);
     reasons(&dev, &id, "small", "Partition nope not found");
 }
 
@@ -426,7 +388,7 @@ workflow(name = "who", flow = start >> (who | of_ml) >> end)
     assert_eq!(outputs["home"], json!(nobody.dir), "not root's");
     let pwd = outputs["pwd"].as_str().unwrap();
     assert!(pwd.starts_with(&scratch.display().to_string()), "{pwd}");
-    wait_for("the scratch folder is empty", SOON, || {
+    wait_for("the scratch folder is empty", DEADLINE, || {
         let left = std::fs::read_dir(&scratch).unwrap().count();
         (left == 0).then_some(())
     });
@@ -470,11 +432,7 @@ fn later_job_finds_its_input_in_the_cache_of_the_node() {
     let pool = slurm
         .pool("")
         .replace("cache = \"\"", &format!("cache = {:?}", cache.path()));
-    let mut dev = Dev::with_pools(&pool);
-    assert!(crate::store::downloads(&dev));
-    dev.stop();
-    dev.restart();
-    assert!(!crate::store::downloads(&dev));
+    crate::store::assert_cache_outlasts_restart(Dev::with_pools(&pool));
 }
 
 #[test]
@@ -493,7 +451,7 @@ fn jobs_run_only_on_the_nodes_of_their_reservation() {
         &users,
     ];
     slurm.run("scontrol", &reserve);
-    wait_for("Slurm marks the node", SOON, || {
+    wait_for("Slurm marks the node", DEADLINE, || {
         let node = slurm.run("scontrol", &["show", "node", "n1"]);
         node.contains("RESERVED").then_some(())
     });
@@ -505,7 +463,7 @@ def step(name, **more):
 workflow(name = "both", flow = step("inside", pool = "inside") | step("outside"))
 "#;
     let run = dev.submit(&dev.file("both", file), &[]);
-    let ended = dev.ended(&run, SOON);
+    let ended = dev.ended(&run, DEADLINE);
     for (step, node) in [("inside", "n1"), ("outside", "n2")] {
         let step = find_step(&ended, step).unwrap();
         assert_eq!(
@@ -559,7 +517,7 @@ workflow(name = "busy", flow = step("any") >> step("ssd", where = "attributes.ss
     slurm.run("scancel", &[others[1].trim()]);
     reasons(&dev, &id, "ssd", "Slurm job 4 is pending (");
     slurm.run("scancel", &[others[0].trim()]);
-    let run = dev.ended(&id, SOON);
+    let run = dev.ended(&id, DEADLINE);
     let step = |name| find_step(&run, name).unwrap();
     assert_eq!(
         [
@@ -569,12 +527,7 @@ workflow(name = "busy", flow = step("any") >> step("ssd", where = "attributes.ss
         ["n2", "n1"]
     );
     assert!(!step("any").to_string().contains("unassigned"), "{run:#}");
-    assert!(
-        step("bad")["error"]
-            .to_string()
-            .contains("cannot use --uid"),
-        "{run:#}"
-    );
+    assert_error(step("bad"), "cannot use --uid");
     assert_eq!(step("bad")["attempts"], 1);
 }
 
@@ -608,7 +561,7 @@ fn all_ranks_save_when_slurm_ends_their_job() {
         );
         let job_after = |saves: usize| {
             let line = format!("attempt {} has {saves}", saves + 1);
-            wait_for(&line, SOON, || {
+            wait_for(&line, DEADLINE, || {
                 let log = text(&dev.mesonctl(&["logs", &id, "train"]));
                 (log.matches(&line).count() == tasks).then_some(())
             });
@@ -623,8 +576,7 @@ fn all_ranks_save_when_slurm_ends_their_job() {
         slurm.run("scancel", &[&job_after(0)]);
         slurm.run("scancel", &[receiver, "--signal=URG", &job_after(1)]);
         job_after(2);
-        dev.mesonctl(&["cancel", &id]);
-        assert_eq!(dev.ended(&id, SOON)["state"], "cancelled");
+        cancel_run(&dev, &id);
     }
 }
 

@@ -2,6 +2,8 @@
 
 use meson_tests::{Dev, text};
 
+use crate::support::assert_prints;
+
 const FILE: &str = r#"
 split = command(run = "echo 'rows=[1,2,3]' >> $MESON_OUTPUT", outputs = ["rows"])
 scale = command(run = "echo factor=${#MESON_ITEM_REGION} >> $MESON_OUTPUT", outputs = ["factor"])
@@ -39,18 +41,14 @@ fn step_runs_alone_with_given_values_or_those_of_a_run() {
     dev.succeeds(&run);
     // `scale` has another value for each region, and `total` reads a list.
     let output = step(&["fit", "--set", "region=apac", "--from", &run]);
-    assert!(text(&output).contains("n = 12"), "{}", text(&output));
+    assert_prints(&output, "n = 12");
     let output = step(&["total", "--from", &run]);
-    assert!(text(&output).contains("sum = 18"), "{}", text(&output));
+    assert_prints(&output, "sum = 18");
 
     let output = step(&["fit", "--set", "region=eu"]);
     assert_eq!(output.status.code(), Some(2), "{}", text(&output));
-    assert!(
-        text(&output).contains("add --set scale.factor=… --set split.rows=…"),
-        "{}",
-        text(&output)
-    );
+    assert_prints(&output, "add --set scale.factor=… --set split.rows=…");
     let output = step(&["bad"]);
     assert_eq!(output.status.code(), Some(1), "{}", text(&output));
-    assert!(text(&output).contains("it hurts"), "{}", text(&output));
+    assert_prints(&output, "it hurts");
 }

@@ -14,6 +14,8 @@ use meson_tests::s3::S3;
 use meson_tests::{DEADLINE, Dev, find_step, text, wait_for};
 use nix::unistd::Pid;
 
+use crate::support::submit;
+
 /// Sends a request as an executor does. Returns status and body of the response.
 fn ask(dev: &Dev, token: &str, method: &str, path: &str, body: &[u8]) -> (u16, Vec<u8>) {
     let address = dev.url().trim_start_matches("http://");
@@ -96,15 +98,6 @@ workflow(name = "store", flow = start >> (secret | model) >> use >> end)
     dev.succeeds(&id);
 }
 
-/// Starts a run with this flow, and returns its id.
-pub(crate) fn start(pool: &Pool, flow: &str, options: &[&str]) -> String {
-    let file = pool.path().join("flow.star");
-    std::fs::write(&file, flow).expect("a file");
-    let started = pool.mesonctl(&[&["run", &file.display().to_string()], options].concat());
-    let printed = started.unwrap_or_else(|error| panic!("{error}\n{}", pool.logs()));
-    printed.lines().next().expect("its id").trim().to_owned()
-}
-
 #[test]
 fn with_https_everywhere_no_artifact_passes_the_coordinator() {
     let Some(server) = S3::start() else { return };
@@ -126,7 +119,7 @@ fn passes_no_coordinator(store: &str) {
 make = command(run = "echo made; mkdir $MESON_ARTIFACT_BIG; head -c 20000000 /dev/urandom > $MESON_ARTIFACT_BIG/file", produces = artifact("big", id = "1"))
 read = command(run = "test $(wc -c < ${{ make.big }}/file) = 20000000")
 workflow(name = "direct", flow = make >> read)"#;
-    let run = start(&pool, flow, &["--wait"]);
+    let run = submit(&pool, flow, &["--wait"]);
     assert_eq!(pool.mesonctl(&["logs", &run]).expect("a log"), "made\n");
     let (token, url) = (pool.admin_token(), format!("{}/metrics", pool.url()));
     let authority = pool.authority().display().to_string();
@@ -151,7 +144,7 @@ fn run_ends_during_an_outage_of_the_store_and_its_log_follows() {
     pool.restart_coordinator_with_store(&server.https_store());
     server.freeze(true);
     let flow = r#"workflow(name = "talk", flow = command(run = "seq 1 100000", name = "talk"))"#;
-    let run = start(&pool, flow, &["--wait"]);
+    let run = submit(&pool, flow, &["--wait"]);
     server.freeze(false);
     let expected: String = (1..=100_000).map(|n| format!("{n}\n")).collect();
     wait_for("the whole log", DEADLINE, || {
@@ -160,7 +153,7 @@ fn run_ends_during_an_outage_of_the_store_and_its_log_follows() {
 }
 
 /// Returns whether a run downloads an input that is the same each time, or an earlier one since the coordinator started.
-pub(crate) fn downloads(dev: &Dev) -> bool {
+fn downloads(dev: &Dev) -> bool {
     let flow = r#"
 make = command(run = "echo 7 > $MESON_ARTIFACT_SEVEN", produces = artifact("seven", id = "1"))
 workflow(name = "cached", flow = make >> command(run = "grep 7 ${{ make.seven }}", name = "read"))"#;
@@ -170,13 +163,16 @@ workflow(name = "cached", flow = make >> command(run = "grep 7 ${{ make.seven }}
     String::from_utf8_lossy(&metrics).contains("inputs/{digest}")
 }
 
-#[test]
-fn cache_of_a_laptop_outlasts_its_executors() {
-    let mut dev = Dev::start(&[]);
+pub(crate) fn assert_cache_outlasts_restart(mut dev: Dev) {
     assert!(downloads(&dev));
     dev.stop();
     dev.restart();
     assert!(!downloads(&dev));
+}
+
+#[test]
+fn cache_of_a_laptop_outlasts_its_executors() {
+    assert_cache_outlasts_restart(Dev::start(&[]));
 }
 
 #[test]
@@ -242,7 +238,7 @@ fn log_of_a_lost_executor_says_that_its_end_may_be_missing() {
         r#"workflow(name = "lost", flow = command(run = "echo $PPID > {}; echo up; sleep 999", name = "talk"))"#,
         pid_file.display()
     );
-    let run = start(&pool, &flow, &[]);
+    let run = submit(&pool, &flow, &[]);
     wait_for("the first line", DEADLINE, || {
         let is_running = pool
             .mesonctl(&["history", &run])
@@ -263,7 +259,7 @@ fn log_that_never_reaches_the_store_says_what_is_missing() {
     let logs = pool.path().join("store/logs");
     std::fs::write(&logs, "").expect("a file");
     let flow = r#"workflow(name = "late", flow = command(run = "echo 123456", name = "talk"))"#;
-    let run = start(&pool, flow, &["--wait"]);
+    let run = submit(&pool, flow, &["--wait"]);
     pool.burn(1);
     std::fs::remove_file(logs).expect("our own file");
     wait_for_note(&pool, &run, "the last 7 bytes of this log are missing");

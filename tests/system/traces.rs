@@ -14,6 +14,8 @@ use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::trace::v1::Span;
 use prost::Message;
 
+use crate::support::{running_step, submit};
+
 const CHILD: &str = r#"
 work = noop()
 workflow(name = "inner", flow = start >> work >> end)
@@ -142,11 +144,9 @@ fn trace_is_complete_after_the_coordinator_failed() {
     let endpoint = format!("[traces]\nendpoint = \"http://127.0.0.1:{port}\"");
     let mut pool = Pool::start(1, &endpoint);
     let gate = pool.path().join("gate");
-    let file = pool.path().join("flow.star");
     let flow = FLOW.replace("GATE", &gate.display().to_string());
-    std::fs::write(&file, flow).unwrap();
     std::fs::write(pool.path().join("child.star"), CHILD).unwrap();
-    let run = pool.submit(&file);
+    let run = submit(&pool, &flow, &[]);
 
     let find = |name: &str| {
         let spans = spans.lock().unwrap();
@@ -158,10 +158,7 @@ fn trace_is_complete_after_the_coordinator_failed() {
         let inner = spans.values().filter(|span| span.name == "inner");
         (inner.count() == 2).then_some(())
     });
-    wait_for("a running step", DEADLINE, || {
-        let run = pool.json(&["status", &run])?;
-        (find_step(&run, "hold")?["state"] == "running").then_some(())
-    });
+    running_step(&pool, &run, "hold");
     pool.kill("coordinator");
     pool.start_coordinator();
     std::fs::write(&gate, "").unwrap();

@@ -8,6 +8,8 @@ use meson_tests::slurm::Slurm;
 use meson_tests::{DEADLINE, Dev, find_step, text, wait_for};
 use serde_json::{Value, json};
 
+use crate::support::{cancel_run, wait_for_no_jobs};
+
 /// Returns the outputs of a loop in which one iteration fails once. `task` prints what identifies a task.
 fn sweep(dev: &Dev, task: &str) -> Value {
     let file = format!(
@@ -77,24 +79,18 @@ workflow(name = "two", flow = first >> second)
         });
         run
     };
-    let no_jobs = || {
-        wait_for("all jobs end", DEADLINE, || {
-            slurm.live_jobs().is_empty().then_some(())
-        });
-    };
 
     let run = start(&dev);
     let explained = text(&dev.mesonctl(&["explain", &run, "second"]));
     assert!(explained.contains("in the worker"), "{explained}");
     assert!(text(&dev.mesonctl(&["pool"])).contains("workers: 1 busy"));
-    dev.json(&["cancel", &run]);
-    assert_eq!(dev.ended(&run, DEADLINE)["state"], "cancelled");
-    no_jobs();
+    cancel_run(&dev, &run);
+    wait_for_no_jobs(&slurm);
 
     let run = start(&dev);
     dev.kill();
     std::fs::write(&gate, "").unwrap();
-    no_jobs();
+    wait_for_no_jobs(&slurm);
     dev.restart();
     let ended = dev.ended(&run, DEADLINE);
     assert_eq!(find_step(&ended, "second").unwrap()["outputs"]["n"], 7);
@@ -128,10 +124,7 @@ fn pod_runs_many_attempts_without_their_leftovers() {
     let dev = Dev::with_pools_at(&cluster.host(), &pool);
     let task = "mkdir /tmp/own /dev/shm/own $HOME/own || kill $$; cat /proc/sys/kernel/hostname";
     assert_few(&sweep(&dev, task));
-    wait_for("no Pods and Secrets are left", DEADLINE, || {
-        let left = cluster.kubectl(&["get", "pods,secrets", "-o", "name"]);
-        left.trim().is_empty().then_some(())
-    });
+    crate::kubernetes::leaves_nothing(&cluster);
 }
 
 #[test]

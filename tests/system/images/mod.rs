@@ -3,22 +3,21 @@
 use std::path::Path;
 use std::process::Command;
 
-use meson_tests::{DEADLINE, Dev, available, find_step, text};
+use meson_launcher::run;
+use meson_tests::{DEADLINE, Dev, find_step};
 use serde_json::json;
+
+use crate::support::{assert_error, works};
 
 #[test]
 fn functions_run_in_an_image_with_the_cache_of_their_owner() {
-    let engine = Command::new("docker").arg("info").output();
-    if !available("docker", engine.is_ok_and(|it| it.status.success())) {
+    if !works("docker", "docker", &["info"]) {
         return;
     }
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("system/images");
-    let built = Command::new("python3")
-        .arg(folder.join("build.py"))
-        .arg("localhost/meson-functions")
-        .output()
-        .unwrap();
-    assert!(built.status.success(), "{}", text(&built));
+    let mut build = Command::new("python3");
+    build.arg(folder.join("build.py"));
+    run(build.arg("localhost/meson-functions")).unwrap();
     let dev = Dev::start(&[]);
     let file = dev.workflow("images", &[("flow.py", include_str!("flow.py"))]);
     let run = dev.ended(
@@ -35,10 +34,5 @@ fn functions_run_in_an_image_with_the_cache_of_their_owner() {
         assert_eq!(step(name)["outputs"]["result"], result, "{run:#}");
     }
     assert_eq!(step("empty")["attempts"], 1, "{run:#}");
-    assert!(
-        step("empty")["error"]
-            .to_string()
-            .contains(":empty has no python3"),
-        "{run:#}"
-    );
+    assert_error(step("empty"), ":empty has no python3");
 }

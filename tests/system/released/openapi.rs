@@ -3,9 +3,9 @@
 //! A document becomes a set of lines, such as `GET /v1/runs 200 application/json.runs[].id is string`.
 
 use std::collections::BTreeSet;
-use std::process::Command;
 
-use meson_tests::{Dev, text};
+use meson_tests::Dev;
+use meson_tests::provider::curl;
 use serde_json::{Value, json};
 
 use super::records::{assert_kept, lines, of_each_release, read};
@@ -161,14 +161,8 @@ impl<'a> Walk<'a> {
 #[test]
 fn routes_keep_their_parameters_and_fields() {
     let dev = Dev::start(&[]);
-    let mut curl = Command::new("curl");
-    curl.args(["-sSf", "--noproxy", "*"]);
-    let output = curl
-        .arg(format!("{}/v1/openapi.json", dev.url()))
-        .output()
-        .unwrap();
-    assert!(output.status.success(), "{}", text(&output));
-    let present = Contract::of(&serde_json::from_slice(&output.stdout).unwrap());
+    let document = curl(&["--fail", &format!("{}/v1/openapi.json", dev.url())]);
+    let present = Contract::of(&serde_json::from_str(&document).unwrap());
     for file in of_each_release("routes.txt") {
         assert_kept(&file, &lines(&read(&file)), &present.offers);
     }

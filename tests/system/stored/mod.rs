@@ -13,15 +13,15 @@ mod site;
 mod training;
 
 use std::fs;
-use std::io::{BufRead, BufReader};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
-use std::process::Stdio;
 
-use meson_tests::{DEADLINE, text, wait_for};
+use meson_launcher::Process;
+use meson_tests::{DEADLINE, wait_for};
 
 use self::checks::{answers_are_the_same, everything_is_there};
 use self::site::{Site, files, releases};
+use crate::support::assert_prints;
 
 /// The release whose data needs a conversion.
 const POSITIONAL: &str = "0.0.0";
@@ -32,27 +32,20 @@ const JOURNAL: &str = "coordinator/shards/node/db/0.jnl";
 fn refused(site: &Site) -> (Option<i32>, String) {
     let before = files(&site.path(ORIGINAL));
     let mut start = site.mesond("start", 1);
-    let mut process = start
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .unwrap();
-    // A coordinator that serves prints a line.
-    let mut ready = String::new();
-    BufReader::new(process.stdout.take().unwrap())
-        .read_line(&mut ready)
-        .unwrap();
-    if !ready.is_empty() {
-        process.kill().unwrap();
-    }
-    let output = process.wait_with_output().unwrap();
-    assert_eq!(ready, "", "{}", text(&output));
+    let mut process = Process::serve(&mut start, &site.path("refused.log")).unwrap();
+    let status = wait_for("it ends by itself", DEADLINE, || {
+        let status = process.status();
+        // A coordinator that serves prints a line.
+        let ready = fs::read_to_string(site.path("refused.out")).unwrap();
+        assert_eq!(ready, "", "{}", process.log());
+        status
+    });
     assert!(
         files(&site.path(ORIGINAL)) == before,
         "the data has changed"
     );
     assert!(!site.path("coordinator/shards/converting").exists());
-    (output.status.code(), text(&output))
+    (status.code(), process.log())
 }
 
 #[test]
@@ -215,10 +208,6 @@ fn backup_of_a_newer_release_is_refused() {
     fs::write(path, manifest.replacen('{', "{\"version\": 99,", 1)).unwrap();
     site.configure("restored", &[]);
     let output = site.mesond("restore", 2).arg("backup").output().unwrap();
-    assert!(
-        text(&output).contains("cluster version 99"),
-        "{}",
-        text(&output)
-    );
+    assert_prints(&output, "cluster version 99");
     assert!(!output.status.success() && !site.path("restored").exists());
 }
