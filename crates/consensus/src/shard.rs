@@ -169,9 +169,8 @@ impl Shard {
             return Err(ReadError::Closed);
         }
         if consistency == Consistency::Linearizable {
-            self.replica()
-                .rest
-                .read_barrier()
+            // On the heap, because this future is large, and would be a part of each caller's future.
+            Box::pin(self.replica().rest.read_barrier())
                 .await
                 .map_err(|error| match error {
                     ReadBarrierError::NotLeader { leader } => ReadError::NotLeader {
