@@ -1,7 +1,7 @@
 //! Finds the leading master, in a list of addresses or with ZooKeeper.
 
 use std::str::FromStr;
-use std::sync::OnceLock;
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use reqwest::Url;
@@ -107,8 +107,8 @@ pub struct MasterFinder {
     /// The scheme for masters found with ZooKeeper, which stores none.
     https: bool,
     seed: u64,
-    /// Started on first use, because it needs a tokio runtime.
-    detector: OnceLock<Detector>,
+    /// Started on first use, because it needs a tokio runtime. Replaced after a panic.
+    detector: Mutex<Option<Detector>>,
 }
 
 impl MasterFinder {
@@ -118,7 +118,7 @@ impl MasterFinder {
             masters,
             https,
             seed,
-            detector: OnceLock::new(),
+            detector: Mutex::default(),
         }
     }
 
@@ -178,7 +178,9 @@ impl MasterFinder {
             return None;
         };
         let start = || Detector::start(url.clone(), self.seed);
-        Some(self.detector.get_or_init(start).watch())
+        let mut detector = self.detector.lock().unwrap_or_else(PoisonError::into_inner);
+        detector.take_if(|it| it.watch().has_changed().is_err());
+        Some(detector.get_or_insert_with(start).watch())
     }
 }
 
@@ -187,9 +189,9 @@ impl MasterFinder {
 pub async fn leader_changed(detection: Option<&mut watch::Receiver<Detection>>, id: &str) {
     if let Some(detection) = detection {
         let other = |detection: &Detection| matches!(detection, Detection::Leader(leader) if leader.info.id != id);
-        if detection.wait_for(other).await.is_ok() {
-            return;
-        }
+        // An error means that the detector has crashed. The next session starts a new one.
+        let _ = detection.wait_for(other).await;
+        return;
     }
     std::future::pending().await
 }
