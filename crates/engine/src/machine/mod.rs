@@ -90,15 +90,16 @@ pub(crate) use self::digests::{DigestPage, RESULTS, find as digests_in};
 pub(crate) use self::holders::{BACKUPS, Holder, HolderPage};
 pub(crate) use self::keys::Announced;
 pub use self::positional::Positional;
-#[cfg(test)]
-pub(crate) use self::read::LOADED;
 pub(crate) use self::read::{EndedRun, HistoryEntry, Reader};
 pub(crate) use self::runs::Generation;
 pub(crate) use self::stored::codec;
 pub(crate) use self::tables::Stored;
 pub(crate) use self::upgrade::begin;
 pub use self::version::stored_version;
-pub(crate) use self::version::{RELEASE, require, version_of};
+pub(crate) use self::version::{RELEASE, allows, require, version_of};
+
+#[cfg(test)]
+pub(crate) use self::read::LOADED;
 
 /// The state machine of every shard.
 #[derive(Debug, Clone, Copy, Default)]

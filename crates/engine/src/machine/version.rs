@@ -79,6 +79,11 @@ pub(crate) async fn version_of(shard: &Shard) -> Result<ClusterVersion, EngineEr
         .unwrap_or(ClusterVersion::NEWEST))
 }
 
+/// Returns whether a shard may use a feature. False if its version cannot be read.
+pub(crate) async fn allows(shard: &Shard, feature: ClusterVersion) -> bool {
+    require(shard, feature).await.is_ok()
+}
+
 /// Fails if the cluster version is lower than `needs`.
 pub(crate) async fn require(shard: &Shard, needs: ClusterVersion) -> Result<(), EngineError> {
     if needs == ClusterVersion::BASE {

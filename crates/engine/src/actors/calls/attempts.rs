@@ -13,7 +13,7 @@ use crate::actors::control::ChangeRun;
 use crate::actors::messages::{GetSteps, StopAttempt};
 use crate::actors::step::{Join, StepActor};
 use crate::foundation::error::EngineError;
-use crate::machine::{Reader, require};
+use crate::machine::{Reader, allows};
 use crate::routing::{ShardCall, shard_call};
 use crate::runs::attempts::StepOf;
 
@@ -39,10 +39,7 @@ impl ShardCall<ActorLeader> for MarkReport {
             return Ok(());
         };
         // During an upgrade, the previous release could not read the event.
-        if require(&leader.shard, ClusterVersion::REPORTS)
-            .await
-            .is_err()
-        {
+        if !allows(&leader.shard, ClusterVersion::REPORTS).await {
             return Ok(());
         }
         let Some(node) = plan.step_named(&task.step) else {

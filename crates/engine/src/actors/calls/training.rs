@@ -13,7 +13,7 @@ use crate::actors::control::ChangeRun;
 use crate::actors::step::{DescribeGang, GangState};
 use crate::catalog::copies::Copier;
 use crate::foundation::error::EngineError;
-use crate::machine::require;
+use crate::machine::allows;
 use crate::routing::{ShardCall, shard_call};
 use crate::runs::attempts::StepOf;
 
@@ -38,9 +38,7 @@ impl ShardCall<ActorLeader> for Save {
             score,
             logged,
         } = self;
-        let has_version = require(&leader.shard, ClusterVersion::CURVE_SEARCH)
-            .await
-            .is_ok();
+        let has_version = allows(&leader.shard, ClusterVersion::CURVE_SEARCH).await;
         let logged = logged.filter(|_| has_version);
         let current = async || {
             let found = StepOf::find(&leader, &leader.read().await?, &task)?;

@@ -85,10 +85,7 @@ impl LoadedRun {
         let plan = reader.plan(&header, node.definitions())?;
         let next_seq = reader.last_seq(run)? + 1;
         let mut records = reader.all_records(run).await?;
-        if machine::require(shard, ClusterVersion::LOOP_LISTS)
-            .await
-            .is_err()
-        {
+        if !machine::allows(shard, ClusterVersion::LOOP_LISTS).await {
             records.copy_lists();
         }
         Ok(Self {

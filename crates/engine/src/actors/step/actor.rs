@@ -26,7 +26,7 @@ use crate::actors::messages::{AttemptDetails, DescribeAttempt, ParentRun, Reply,
 use crate::actors::progress::Progress;
 use crate::catalog::limits::{Claim, Hold};
 use crate::foundation::layout::ShardKey;
-use crate::machine::require;
+use crate::machine::allows;
 use crate::pools::{Decision, Reachability, Route};
 
 /// The data to create the actor of an attempt.
@@ -135,9 +135,7 @@ async fn build(
     incarnation: u64,
 ) -> Result<StepActor, BoxError> {
     if let Some(shard) = seed.node.shard_at(&ShardKey::run(&seed.task.run))
-        && require(&shard, ClusterVersion::DATED_ATTEMPTS)
-            .await
-            .is_err()
+        && !allows(&shard, ClusterVersion::DATED_ATTEMPTS).await
     {
         seed.entered_at = None;
     }

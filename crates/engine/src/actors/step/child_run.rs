@@ -22,7 +22,7 @@ use crate::admission::Submission;
 use crate::catalog::limits::{Claim, Hold};
 use crate::foundation::error::{EngineError, ErrorKind};
 use crate::foundation::layout::ShardKey;
-use crate::machine::require;
+use crate::machine::allows;
 use crate::runs::ids::child_run_id;
 use crate::runs::summary::{self, AwaitEnd, RunEnd};
 
@@ -159,7 +159,7 @@ async fn submission(seed: &StepSeed) -> Option<(RunId, Submission)> {
     let mut tags = details.lineage.tags();
     if !tags.is_empty()
         && let Some(shard) = seed.node.shard_at(&ShardKey::run(&seed.task.run))
-        && require(&shard, ClusterVersion::LINEAGE).await.is_err()
+        && !allows(&shard, ClusterVersion::LINEAGE).await
     {
         tags.clear();
     }

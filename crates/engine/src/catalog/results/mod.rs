@@ -19,7 +19,7 @@ use serde_json::Value;
 use self::expiry::Edit;
 pub(crate) use self::expiry::delete_unused;
 use crate::foundation::error::EngineError;
-use crate::machine::{Entry, RESULTS, Stored, require};
+use crate::machine::{Entry, RESULTS, Stored, allows};
 use crate::routing::{Leader, ShardCall, shard_call};
 
 /// Results per series. A new one replaces the one that was not used for the longest time.
@@ -147,5 +147,5 @@ async fn renew(leader: &Leader, found: Stored<StepResult>) -> Result<(), EngineE
 
 /// Returns whether all coordinators can store results. `shard` is the shard of the run.
 pub(crate) async fn are_supported(shard: &Shard) -> bool {
-    require(shard, ClusterVersion::STORED_RESULTS).await.is_ok()
+    allows(shard, ClusterVersion::STORED_RESULTS).await
 }

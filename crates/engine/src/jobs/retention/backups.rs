@@ -6,7 +6,7 @@ use meson_core::version::ClusterVersion;
 use serde::{Deserialize, Serialize};
 
 use crate::foundation::error::EngineError;
-use crate::machine::{BACKUPS, Change, Entry, Reader, require};
+use crate::machine::{BACKUPS, Change, Entry, Reader, allows};
 use crate::routing::{Leader, Node, ShardCall, shard_call};
 
 /// Digests per entry.
@@ -47,10 +47,7 @@ impl ShardCall for KeepForBackup {
 
 /// Keeps the checkpoints in this state of a shard.
 pub(crate) async fn keep(node: Node, shard: Shard, state: Reader) -> Result<(), EngineError> {
-    if require(&shard, ClusterVersion::CHECKPOINT_RETENTION)
-        .await
-        .is_err()
-    {
+    if !allows(&shard, ClusterVersion::CHECKPOINT_RETENTION).await {
         return Ok(());
     }
     let mut from = None;

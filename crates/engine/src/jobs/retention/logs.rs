@@ -13,7 +13,7 @@ use tokio::sync::Mutex;
 
 use crate::actors::cleanup::{EndedAttempts, ShortLogs};
 use crate::foundation::layout::ShardKey;
-use crate::machine::require;
+use crate::machine::allows;
 use crate::routing::Node;
 
 /// Executors can send the last lines after the end of an attempt. Lines that come even later stay in parts.
@@ -45,10 +45,7 @@ pub(super) async fn mark((node, stores, short): (Node, Stores, Arc<Mutex<ShortLo
         let Some(shard) = node.shard_at(&ShardKey::cluster()) else {
             continue;
         };
-        if require(&shard, ClusterVersion::INTERNAL_LOGS)
-            .await
-            .is_err()
-        {
+        if !allows(&shard, ClusterVersion::INTERNAL_LOGS).await {
             continue;
         }
         let key = LogKey {

@@ -50,7 +50,7 @@ use crate::cluster::Cluster;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::foundation::supervision::{AtLimit, Jobs};
-use crate::machine::{Deleted, Deletion, Reader, require};
+use crate::machine::{Deleted, Deletion, Reader, allows};
 use crate::routing::{Leader, Node, ShardCall};
 
 /// The first search starts this long after this node became the leader. Before that, a step that
@@ -93,7 +93,7 @@ async fn run(node: Node) {
         join_all(deletions).await;
         let searches = match node.shard_at(&ShardKey::cluster()) {
             Some(shard) if shard.leadership().borrow().local => {
-                require(&shard, ClusterVersion::RETENTION).await.is_ok()
+                allows(&shard, ClusterVersion::RETENTION).await
             }
             _ => false,
         };
@@ -116,9 +116,7 @@ async fn run(node: Node) {
 /// Deletes old runs, and with `is_interval` unused results and profiles, if this node leads the shard.
 async fn delete(node: Node, shard: Shard, is_interval: bool, last: &mut LastSweep) {
     // Release 0.1 has no deletions, so during an upgrade nothing is deleted.
-    if !shard.leadership().borrow().local
-        || require(&shard, ClusterVersion::RETENTION).await.is_err()
-    {
+    if !shard.leadership().borrow().local || !allows(&shard, ClusterVersion::RETENTION).await {
         return;
     }
     if let Err(error) = runs::delete(&node, &shard, is_interval, last).await {
