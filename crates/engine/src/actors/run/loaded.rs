@@ -34,6 +34,8 @@ pub(super) struct LoadedRun {
     plan: Arc<Plan>,
     records: MemoryRecords,
     next_seq: u64,
+    /// That of the shard when the run was loaded. A node that has just started knows no other.
+    version: Option<ClusterVersion>,
 }
 
 /// What an attempt does.
@@ -89,6 +91,7 @@ impl LoadedRun {
             records.copy_lists();
         }
         Ok(Self {
+            version: machine::stored_version(shard).await?,
             header,
             plan,
             records,
@@ -127,7 +130,7 @@ impl LoadedRun {
     ) -> Result<Vec<RunEvent>, Rejected> {
         let mut events = decide(&self.plan, &self.records, input, now)?;
         for event in &mut events {
-            event.fit_to(version);
+            event.fit_to(version.max(self.version));
             apply(&mut self.records, event);
         }
         Ok(events)
