@@ -21,8 +21,8 @@ const CONFIG: &str = r#"
     cluster = { listen = "127.0.0.1:0", certificates = "coordinators", member = [{ id = 1, addr = "127.0.0.1:9" }] }
 "#;
 const JOBS: &str = "monitor the cluster; erase replicas; change the shape of the cluster; merge logs; \
-    mark incomplete logs; delete old data; free replaced checkpoints; follow signals of shard 0; \
-    trace runs of shard 0; run schedules, triggers and limits of shard 0; stream events of shard 0; \
+    mark incomplete logs; delete old data; free replaced checkpoints; follow signals (0); \
+    trace runs (0); run schedules, triggers and limits (0); stream events (0); \
     check the store; claim stores; send traces; record first data; follow members; renew certificates; \
     write the audit log";
 

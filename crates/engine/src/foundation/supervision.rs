@@ -78,6 +78,8 @@ impl Jobs {
     }
 
     /// Runs `work` on the current runtime. Each incarnation gets a clone of `input`.
+    ///
+    /// The name appears in `/health`. There, released clients take "shard", "stalled" and "object store" for a problem.
     pub fn start<I, F>(&self, name: &str, at_limit: AtLimit, input: I, work: fn(I) -> F)
     where
         I: Clone + Send + Sync + 'static,

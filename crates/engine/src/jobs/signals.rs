@@ -23,7 +23,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// Starts the tasks that wake waiting attempts. They run until the engine shuts down.
 pub(crate) fn start(jobs: &Jobs, node: &Node, signals: &Updates<String>) {
     for shard in node.shared_shards() {
-        let name = format!("follow signals of shard {}", shard.id());
+        let name = format!("follow signals ({})", shard.id());
         let input = (node.clone(), shard.clone(), signals.clone());
         jobs.start(&name, AtLimit::Rest, input, follow);
     }

@@ -30,7 +30,7 @@ use crate::foundation::supervision::{AtLimit, Jobs};
 /// Starts the drivers. They run until the engine shuts down.
 pub(crate) fn start(jobs: &Jobs, node: &ActorNode) {
     for shard in node.consensus().shards() {
-        let name = format!("run schedules, triggers and limits of shard {}", shard.id());
+        let name = format!("run schedules, triggers and limits ({})", shard.id());
         let input = (node.clone(), shard.clone());
         jobs.start(&name, AtLimit::Rest, input, |(node, shard)| {
             driver::run(node, shard, answer)

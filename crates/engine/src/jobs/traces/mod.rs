@@ -48,7 +48,7 @@ pub(crate) fn start(jobs: &Jobs, node: &Node, untraced: &Untraced) {
         return;
     };
     for shard in node.consensus().shards() {
-        let name = format!("trace runs of shard {}", shard.id());
+        let name = format!("trace runs ({})", shard.id());
         let (node, shard) = (node.clone(), shard.clone());
         let input = (node, shard, traces.clone(), untraced.clone());
         jobs.start(&name, AtLimit::Rest, input, follow);

@@ -146,7 +146,7 @@ pub(crate) struct Feed(Arc<BTreeMap<ShardId, Arc<Source>>>);
 impl Feed {
     pub(crate) fn start(jobs: &Jobs, node: &Node) -> Self {
         let sources = node.consensus().shards().iter().map(|shard| {
-            let name = format!("stream events of shard {}", shard.id());
+            let name = format!("stream events ({})", shard.id());
             let source = Arc::new(Source::default());
             let input = (node.clone(), shard.clone(), Arc::clone(&source));
             jobs.start(&name, AtLimit::Rest, input, follow_on_demand);
