@@ -133,10 +133,12 @@ fn failed_loop_starts_nothing_and_waits_for_the_rest() {
 #[test]
 fn view_names_only_the_steps_that_made_the_run_fail() {
     let tolerant = each("x", numbers(1), step("a")).max_failures(1.0);
-    let strict = each("y", numbers(2), seq([noop("before"), step("b")]));
+    let strict = each("y", numbers(2), seq([step("before"), step("b")]));
     let flow = all([tolerant, repeat(strict, "true", 2), step("c")]);
     let mut world = World::begin(flow.define());
     let named = |it: &World| view::run(&it.plan, &it.records).unwrap().failed_because_of;
+    world.succeed("before:0-0");
+    world.succeed("before:0-1");
     for place in ["a:0", "b:0-0", "c"] {
         world.fail(place, FailureClass::Step);
     }
