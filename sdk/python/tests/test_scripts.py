@@ -48,6 +48,11 @@ def test_command_runs_in_a_copy_and_keeps_written_files(project):
     assert project.run("git", "rev-parse", "HEAD") in status and '"git_dirty": "true"' in status
 
 
+def test_project_in_the_home_folder_has_only_its_files(project):
+    project.write({"own": ""})
+    assert project.run("mesonctl", "run", "--", "ls", "-Am", HOME=str(project.folder), XDG_CACHE_HOME="") == "own"
+
+
 def test_copy_has_the_imports_of_the_original(project):
     script = "import json, lib, os; print(os.path.relpath(lib.__file__), os.path.exists('src/lib/key.json'))"
     project.write({"train.py": script, "tools/json.py": "raise SystemExit(1)", ".gitignore": "key.json"})

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -14,7 +14,6 @@ use serde::Deserialize;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::api::paths::user_folder;
 use crate::failure::Failure;
 
 /// The path and the content of each file of the package. The build script lists them.
@@ -51,9 +50,8 @@ pub(crate) fn ask(request: &Value) -> Result<Option<(Answer, TempDir)>, Failure>
     let failed = |error: io::Error| Failure::input(format!("cannot run python3: {error}"));
     let folder = tempfile::tempdir().map_err(failed)?;
     fs::write(folder.path().join("request"), request.to_string()).map_err(failed)?;
-    let cache = user_folder(|name| std::env::var(name).ok(), "XDG_CACHE_HOME", ".cache");
     let user = folder.path().metadata().map_err(failed)?.uid();
-    let library = cached(&cache, user);
+    let library = folder.path().parent().and_then(|it| cached(it, user));
     if library.is_none() {
         write_files(folder.path()).map_err(failed)?;
     }
@@ -78,38 +76,27 @@ pub(crate) fn ask(request: &Value) -> Result<Option<(Answer, TempDir)>, Failure>
     Ok(Some((answer, folder)))
 }
 
-/// Returns a lasting copy of the package, so that Python compiles it only once. `None`: the cache is not writable, the
-/// copy is damaged, or another user could change it.
-fn cached(cache: &Path, user: u32) -> Option<PathBuf> {
-    let is_own = |path: &Path| {
-        path.metadata()
-            .is_ok_and(|it| it.uid() == user && it.mode() & 0o022 == 0)
-    };
-    // With `sudo`, the home may belong to another user.
-    if cache.is_relative() || !is_own(cache.ancestors().find(|it| it.exists())?) {
-        return None;
-    }
+/// Returns a lasting copy of the package, so that Python compiles it only once. `None`: the copy is damaged, or another
+/// user could change it. It must not be in the home folder, which can be a project.
+fn cached(temporary: &Path, user: u32) -> Option<PathBuf> {
     let mut content = DefaultHasher::new();
     FILES.hash(&mut content);
-    let library = cache.join(format!("mesonctl-{:016x}", content.finish()));
+    let library = temporary.join(format!("mesonctl-{user}-{:016x}", content.finish()));
     if !library.exists() {
-        fs::DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(cache)
-            .ok()?;
         let new = tempfile::Builder::new()
             .permissions(Permissions::from_mode(0o700))
-            .tempdir_in(cache)
+            .tempdir_in(temporary)
             .ok()?;
         write_files(new.path()).ok()?;
         // Fails if another process was faster.
         let _ = fs::rename(new.path(), &library);
     }
-    let is_intact = FILES
-        .iter()
-        .all(|&(path, content)| fs::read(library.join(path)).is_ok_and(|it| it == content));
-    (is_own(&library) && is_intact).then_some(library)
+    let found = library.symlink_metadata().ok()?;
+    let is_own = found.is_dir() && found.uid() == user && found.mode() & 0o077 == 0;
+    let is_intact = |&(path, content): &(&str, &[u8])| {
+        fs::read(library.join(path)).is_ok_and(|it| it == content)
+    };
+    (is_own && FILES.iter().all(is_intact)).then_some(library)
 }
 
 fn write_files(folder: &Path) -> io::Result<()> {
@@ -129,10 +116,10 @@ mod tests {
     fn only_a_private_and_intact_copy_is_reused() {
         let folder = tempfile::tempdir().unwrap();
         let (cache, user) = (folder.path(), folder.path().metadata().unwrap().uid());
-        fs::set_permissions(cache, Permissions::from_mode(0o777)).unwrap();
-        assert_eq!(cached(cache, user), None);
-        fs::set_permissions(cache, Permissions::from_mode(0o755)).unwrap();
         let library = cached(cache, user).unwrap();
+        fs::set_permissions(&library, Permissions::from_mode(0o777)).unwrap();
+        assert_eq!(cached(cache, user), None);
+        fs::set_permissions(&library, Permissions::from_mode(0o700)).unwrap();
         assert_eq!(cached(cache, user).unwrap(), library);
         assert_eq!(cached(cache, user + 1), None);
         fs::write(library.join(FILES[0].0), "damaged").unwrap();
