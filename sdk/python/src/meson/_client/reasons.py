@@ -58,6 +58,7 @@ def of_end(client: Client, view: dict[str, Any]) -> str:
     with suppress(MesonError):
         for step in [it for it in looped if it in failed]:
             groups = client.get(path("runs", view["id"], "steps", step, "failures"))["groups"]
+            groups = [it for it in groups if it["message"] not in lines[0]]
             lines += [f"  {step}[{it['iteration']}]: {it['cause']}" for it in groups[:3]]
     return "\n".join(lines)
 
