@@ -6,6 +6,8 @@
 //! | [`NewRun::find_references`] | the leaders of the bundle, the secrets and the earlier run, if it has them | fails |
 //! | [`NewRun::learn`] | all leaders for `auto` resources; those of the first group for signals | continues after seconds |
 //! | [`NewRun::place`] | the leader of the topology, for the first confined run of a group; a second store for a global run | fails |
+//!
+//! `actors::submit` calls the stages, and then waits until the leader of the run's shard has committed the header.
 
 mod definition;
 pub(crate) mod dynamic;
