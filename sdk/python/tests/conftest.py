@@ -84,13 +84,13 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 
 @pytest.fixture(scope="session")
-def bytecode(cluster, tmp_path_factory):
+def bytecode(tmp_path_factory):
     """Compiles IPython and the package in `mesonctl` once. Projects write no bytecode: tests edit files quickly."""
     from project import Project
 
-    project = Project(tmp_path_factory.mktemp("bytecode"), cluster.url)
+    project = Project(tmp_path_factory.mktemp("bytecode"), "")
     project.write({"flow.py": "import meson\n@meson.step\ndef one(): pass\n@meson.workflow\ndef flow(): one()"})
-    for command in project.notebook(""), ("mesonctl", "run", "flow.py", "--wait"):
+    for command in project.notebook(""), ("mesonctl", "check", "flow.py"):
         project.start(*command, PYTHONDONTWRITEBYTECODE="")
 
 
