@@ -90,6 +90,17 @@ async fn a_peak_between_two_samples_is_measured() {
     assert!(used.peak_rss_bytes >= 300 << 20, "{used:?}");
 }
 
+async fn until_peak(agent: &Agent, bytes: u64) {
+    agent
+        .until("the usage of all processes", |received| {
+            received.messages.iter().find(|message| {
+                matches!(message, ExecutorMessage::Usage { usage, .. } if usage.peak_rss_bytes >= bytes)
+            })?;
+            Some(())
+        })
+        .await;
+}
+
 #[tokio::test]
 async fn mapped_files_and_forked_workers_do_not_multiply_the_memory() {
     let agent = Agent::with(&[("MESON_EXECUTOR_MEMORY", "watch")]).await;
@@ -101,11 +112,20 @@ with open("large", "wb+") as file:
     mapped = mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ)
     mapped[::4096]
 os.fork(), os.fork()
-time.sleep(1.5)
+own = b"y" * (5 << 20)
+while not os.path.exists("GATE"):
+    time.sleep(0.02)
 END"#;
-    let mut payload = shell("r-1.maps.1", script);
+    let gate = agent.sandbox.join("gate");
+    let script = script.replace("GATE", gate.to_str().unwrap());
+    let mut payload = shell("r-1.maps.1", &script);
     payload.spec.resources.mem = Bytes::from_mib(128);
-    let used = agent.succeed(&payload).await.usage;
+    let open = async {
+        // On a busy machine, samples are seconds apart. Only one after the forks has this much.
+        until_peak(&agent, 60 << 20).await;
+        std::fs::write(&gate, "").unwrap();
+    };
+    let used = tokio::join!(agent.succeed(&payload), open).0.usage;
     assert!(
         (40 << 20..128 << 20).contains(&used.peak_rss_bytes),
         "{used:?}"
@@ -118,14 +138,7 @@ async fn the_memory_of_all_processes_is_added() {
     let one = "python3 -c 'import time; x = bytearray(60 << 20); x[::4096] = x[::4096].replace(b\"\\0\", b\"x\"); time.sleep(600)'";
     let script = format!("{one} & {one} & {one} & wait");
     let task = agent.launch(&shell("r-1.three.1", &script));
-    agent
-        .until("the usage of all three processes", |received| {
-            received.messages.iter().find(|message| {
-                matches!(message, ExecutorMessage::Usage { usage, .. } if usage.peak_rss_bytes >= 180 << 20)
-            })?;
-            Some(())
-        })
-        .await;
+    until_peak(&agent, 180 << 20).await;
     agent.kill(&task, Duration::ZERO);
     let used = result(&agent.end(&task).await).usage;
     assert!(used.peak_rss_bytes >= 180 << 20, "{used:?}");
