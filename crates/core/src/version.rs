@@ -90,7 +90,21 @@ impl ClusterVersion {
     pub const WORKER_WINDOWS: Self = Self::V4;
     pub const WORKFLOW_BACKUPS: Self = Self::V4;
 
+    /// A bundle can be an index of chunks in the store.
+    pub const CHUNKED_CODE: Self = Self::V5;
     pub const FAILURE_CAUSES: Self = Self::V5;
+    /// A change of a secret or a deployment waits for the connected replicas, so a run can read the local one.
+    pub const LOCAL_READS: Self = Self::V5;
+    /// Bundles and cached results are in the group of their run.
+    pub const REGIONAL_DATA: Self = Self::V5;
+    /// The topology names the pools and the stores.
+    pub const SHAPED_POOLS: Self = Self::V5;
+    /// A member of a shard names its data folder.
+    pub const REPAIR: Self = Self::V5;
+    /// Requests to a broker that only update the size of a backlog.
+    pub const RECOUNTS: Self = Self::V5;
+    /// A coordinator that knows this version answers requests to verify its data.
+    pub const VERIFICATION: Self = Self::V5;
 }
 
 impl fmt::Display for ClusterVersion {

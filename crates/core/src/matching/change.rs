@@ -54,7 +54,9 @@ pub(super) fn changes(
         .collect();
     changes.extend(less(wanted, &now, false));
     let without_condition = verdicts.iter().filter(|verdict| {
-        matches!(verdict.predicate, Predicate::Where(_)) && wanted.fits_in(&open[verdict.offer])
+        matches!(verdict.predicate, Predicate::Where(_))
+            && !capacity.offers[verdict.offer].is_leaving
+            && wanted.fits_in(&open[verdict.offer])
     });
     let without_condition = u32::try_from(without_condition.count()).unwrap_or(u32::MAX);
     if without_condition > 0 {

@@ -40,7 +40,7 @@ impl ConstraintCache {
     ) {
         let mut allowed: Vec<bool> = offers
             .iter()
-            .map(|offer| !keeps_gpus(shape, offer, keep_gpus))
+            .map(|offer| !offer.is_leaving && !keeps_gpus(shape, offer, keep_gpus))
             .collect();
         if let Some(require) = &shape.require {
             let mut known = self.about(require);

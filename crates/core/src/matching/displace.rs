@@ -72,11 +72,13 @@ impl Rooms<'_> {
         owner: &str,
         keep_gpus: bool,
         constraints: &mut ConstraintCache,
+        may_use: impl Fn(&Offer) -> bool,
     ) -> Option<Displacement> {
         let mut allowed = Vec::new();
         constraints.check_all(shape, self.offers, keep_gpus, |offer, _| {
             allowed.push(offer)
         });
+        allowed.retain(|&it| may_use(&self.offers[it]));
         let (mut next, mut found) = (self.clone(), Displacement::default());
         next.candidates
             .sort_by_key(|it| (self.holders[*it].priority, Reverse(self.holders[*it].since)));

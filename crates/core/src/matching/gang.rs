@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use super::capacity::mixed;
 use super::place::{Candidate, Candidates, Pass};
-use super::{Gang, Shape};
+use super::{ConstraintCache, Gang, Offer, Shape};
 use crate::resources::Resources;
 
 /// An offer with room for at least one task of a gang.
@@ -22,6 +22,28 @@ impl Slots {
     pub(super) fn offer(&self) -> usize {
         self.candidate.offer as usize
     }
+}
+
+/// Returns whether the agents that pass `may_use` can hold all tasks of a request, once their present tasks have ended.
+pub fn fits_when_empty(
+    shape: &Shape,
+    offers: &[Offer],
+    keep_gpus: bool,
+    constraints: &mut ConstraintCache,
+    may_use: impl Fn(&Offer) -> bool,
+) -> bool {
+    let mut zones: BTreeMap<Option<(&str, &str)>, u32> = BTreeMap::new();
+    constraints.check_all(shape, offers, keep_gpus, |index, _| {
+        let offer = &offers[index];
+        if may_use(offer) {
+            let zone = (offer.agent.region(), offer.agent.zone());
+            let tasks = slots(shape, &offer.holds(shape), &offer.total, &Resources::ZERO);
+            *zones
+                .entry(shape.gang.same_zone.then_some(zone))
+                .or_default() += tasks;
+        }
+    });
+    zones.values().any(|tasks| *tasks >= shape.gang.tasks)
 }
 
 /// Returns how many tasks of a gang fit into regular and revocable capacity if each holds `wanted`.

@@ -44,6 +44,7 @@ pub use self::agent::Agent;
 pub use self::change::Change;
 pub use self::constraint::ConstraintCache;
 pub use self::displace::{Displacement, Holder, Limit, Rooms};
+pub use self::gang::fits_when_empty;
 pub use self::reason::{PlacementReport, Reason, explain, nearest};
 pub use self::verdict::{Predicate, RemainingCapacity, Shortage, Verdict};
 use crate::expression::Expression;
@@ -136,6 +137,8 @@ pub struct Class {
     /// Indexes of offers to use only if nothing else fits, in ascending order. An attempt of the
     /// step recently failed there because of the infrastructure.
     pub avoid: Vec<usize>,
+    /// Indexes of offers that the class must not use, in ascending order.
+    pub excluded: Vec<usize>,
     /// Running tasks of the step, as pairs of offer and number. Only needed if the shape has
     /// [`spread`](Shape::spread).
     pub running: Vec<(usize, u32)>,
@@ -183,6 +186,8 @@ pub struct Offer {
     pub warm: bool,
     /// The next planned outage of the machine.
     pub outage: Option<Outage>,
+    /// Whether the outage is so near that the agent takes no tasks.
+    pub is_leaving: bool,
     /// Processors are allocated in multiples of this unit, such as whole cores of two threads.
     /// Zero: any amount.
     pub cpu_unit: MilliCpus,
@@ -202,6 +207,14 @@ pub struct Outage {
     pub from: Timestamp,
     /// `None`: the machine does not return.
     pub until: Option<Timestamp>,
+}
+
+impl Outage {
+    /// Returns whether the machine is down at some moment within `time` from now.
+    #[must_use]
+    pub fn is_within(&self, time: Duration, now: Timestamp) -> bool {
+        self.from <= now.after(time) && self.until.is_none_or(|until| until > now)
+    }
 }
 
 /// An owner of runs, for fair shares and quotas.
@@ -234,8 +247,8 @@ pub struct Policy {
     /// A request that has waited this long gets reserved capacity, so that small requests cannot
     /// starve it.
     pub protect_after: Duration,
-    /// Agents with an outage within this time, or before the step is expected to end, are used only
-    /// if nothing else fits.
+    /// Agents with an outage within this time are [leaving](Offer::is_leaving). Those with a later one,
+    /// before the step is expected to end, are used only if nothing else fits.
     pub outage_margin: Duration,
     /// Maximum work of one call, as the number of checked pairs of class and offer. The next call
     /// continues.

@@ -10,7 +10,6 @@ use super::{
     ConstraintCache, Matching, Offer, Packing, Placement, Problem, Reservation, Shape, Spread,
 };
 use crate::resources::Resources;
-use crate::units::Timestamp;
 
 pub(super) struct Pass<'p, 'c> {
     pub(super) problem: &'p Problem<'p>,
@@ -300,6 +299,9 @@ impl<'p, 'c> Pass<'p, 'c> {
             problem.offers,
             policy.keep_gpus,
             |index, preferred| {
+                if known.excluded.binary_search(&index).is_ok() {
+                    return;
+                }
                 let offer = &problem.offers[index];
                 let mut penalties = penalties(shape, offer, problem);
                 if !preferred {
@@ -389,8 +391,7 @@ pub(super) fn shuts_down(shape: &Shape, offer: &Offer, problem: &Problem<'_>) ->
         return false;
     };
     let margin = problem.policy.outage_margin;
-    let ends: Timestamp = problem.now.after(shape.lasts.unwrap_or(margin).max(margin));
-    outage.from <= ends && outage.until.is_none_or(|until| until > problem.now)
+    outage.is_within(shape.lasts.unwrap_or(margin).max(margin), problem.now)
 }
 
 /// Numbers the zones of the offers.

@@ -133,6 +133,9 @@ fn first_failing(
     if let Some(shortage) = short(&offer.total.max(left)) {
         return Predicate::TooSmall(shortage);
     }
+    if offer.is_leaving {
+        return Predicate::Leaving;
+    }
     if let Some(shortage) = short(left) {
         return Predicate::Busy(shortage);
     }
@@ -223,6 +226,7 @@ fn count(
                     let (left, total) = (shortage.of(&left).1, shortage.of(&total).1);
                     format!("{name}: needs {needs}, at most {left} free of {total}")
                 }
+                Predicate::Leaving => "the maintenance of the agent is near, or has begun".to_owned(),
                 Predicate::NotOffered => {
                     "the agent offers nothing now: other users need it, or its next offer has not arrived"
                         .to_owned()

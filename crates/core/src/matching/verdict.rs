@@ -37,6 +37,8 @@ pub enum Predicate {
     Where(String),
     /// The whole agent has too little of this resource.
     TooSmall(Shortage),
+    /// The maintenance of the agent is near, or has begun.
+    Leaving,
     /// Too little of this resource is free.
     Busy(Shortage),
     /// The agent offers nothing now, although Meson's own tasks leave room.
@@ -54,6 +56,7 @@ impl Predicate {
             Self::GpusKept => "gpus_kept",
             Self::Where(_) => "where",
             Self::TooSmall(shortage) => shortage.codes().1,
+            Self::Leaving => "leaving",
             Self::NotOffered => "not_offered",
             Self::Busy(shortage) => shortage.codes().0,
             Self::SetAside => "set_aside",

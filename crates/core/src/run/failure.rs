@@ -111,7 +111,7 @@ pub enum FailureCause {
     Signal(i32),
     /// An infrastructure failure: the attempt made room for this task, which has a higher priority.
     Preempted(Box<TaskId>),
-    /// An infrastructure failure: the attempt still waited for room in its pool.
+    /// An infrastructure failure: the attempt still waited for room in its pool, or its agent could not launch it.
     NotStarted,
     /// This child run failed or was cancelled.
     ChildRun(RunId),

@@ -41,11 +41,13 @@
 //! * `scope`, `launch`: collect the variables of expressions, and evaluate those of an attempt.
 //!   `gate`: steps that wait for a signal or a decision. `batches`: pages of results.
 //! * [`journal`](mod@journal), [`calls`]: the calls of a dynamic workflow, and their results.
+//! * [`backlog`]: iterations that wait without an actor and a request.
 //! * `training`: the checkpoint and the scores of a step.
 //! * `decide`: the rules. It uses the other files, and they do not use it.
 
 mod apply;
 mod artifacts;
+pub mod backlog;
 mod batches;
 pub mod calls;
 mod cleanup_scope;
@@ -83,7 +85,7 @@ mod training;
 pub mod view;
 
 pub use apply::{apply, create};
-pub use decide::{Rejected, abandon, back_off, decide};
+pub use decide::{Rejected, abandon, back_off, decide, decide_at_pace};
 pub use effect::{Checkpoint, Effect, LaunchKind, LaunchSpec, ResolvedArtifact};
 pub use effects::{effects, recover};
 pub use event::{LateReport, RunEvent};

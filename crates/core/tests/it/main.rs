@@ -11,6 +11,7 @@
 
 mod alone;
 mod automation;
+mod backlog;
 mod batches;
 mod carry;
 mod chance;

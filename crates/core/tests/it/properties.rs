@@ -2,6 +2,7 @@
 
 use meson_core::definition::{Definition, Items, Join, NodeKind};
 use meson_core::ids::{Instance, IterPath, NodeId};
+use meson_core::run::backlog::BacklogLimits;
 use meson_core::run::record::GroupState;
 use meson_core::run::selection::IterationSet;
 use meson_core::run::{Input, Record, RecordKey, Records, RunEvent, RunState, select};
@@ -263,6 +264,20 @@ fn definitions() -> impl Strategy<Value = Case> {
     shapes().prop_map(|shape| Case(Namer::default().finish(&shape, &mut Vec::new()).define()))
 }
 
+/// Starts a run. With some seeds, each loop counts as large.
+fn begin(definition: Case, seed: u64) -> World {
+    let limits = BacklogLimits {
+        ordinary: 0,
+        requests: 1,
+        starts: 2,
+    };
+    match seed % 4 {
+        0 => World::begin_with_backlogs(definition.0, limits, 3),
+        1 => World::begin_with_backlogs(definition.0, limits, 100),
+        _ => World::begin(definition.0),
+    }
+}
+
 /// Repeats everything that did not succeed.
 fn continue_after_retry(world: &mut World) {
     if world.state() != RunState::Succeeded {
@@ -276,7 +291,7 @@ proptest! {
 
     #[test]
     fn every_run_ends_and_its_events_rebuild_it(definition in definitions(), seed: u64, unlucky in 0usize..40) {
-        let mut world = World::begin(definition.0);
+        let mut world = begin(definition, seed);
         world.play(&mut Dice(seed), unlucky);
         prop_assert_eq!(world.replayed(), world.records);
     }
@@ -284,7 +299,7 @@ proptest! {
     #[test]
     fn cancelled_run_ends_and_can_be_retried(definition in definitions(), seed: u64, delay in 0usize..40) {
         let dice = &mut Dice(seed);
-        let mut world = World::begin(definition.0);
+        let mut world = begin(definition, seed);
         for _ in 0..delay {
             if !world.ended {
                 world.tick(dice, 20);

@@ -99,8 +99,12 @@ fn times_follow_the_documented_rules_for_ten_years() {
             let mut last = Timestamp(expected[0] - 1);
             for expected in expected {
                 let next = timetable.next(last).unwrap();
-                let (got, wanted) = (next.to_rfc3339(), Timestamp(expected).to_rfc3339());
-                assert_eq!(got, wanted, "{line} in {zone}, after {}", last.to_rfc3339());
+                assert_eq!(
+                    next.0,
+                    expected,
+                    "{line} in {zone}, after {}",
+                    last.to_rfc3339()
+                );
                 assert_eq!(timetable.previous(Timestamp(next.0 + 1)), Some(next));
                 last = next;
             }

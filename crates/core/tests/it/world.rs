@@ -7,11 +7,12 @@ use meson_core::definition::{Definition, Graph, Join, NodeKind};
 use meson_core::expression::EvalError;
 use meson_core::ids::{Attempt, Instance, IterPath, NodeId};
 use meson_core::params::bind;
+use meson_core::run::backlog::{BacklogLimits, Backlogs};
 use meson_core::run::record::{GroupProgress, GroupRecord, GroupState, StepRecord};
 use meson_core::run::{
     Effect, Failure, FailureClass, Family, Input, LaunchKind, LaunchSpec, MemoryRecords, Outcome,
     Plan, Record, RecordKey, Records, RecordsMut, Rejected, RunEvent, RunHeader, RunState,
-    RunStatus, Scan, apply, create, decide, effects, launch_spec, recover,
+    RunStatus, Scan, apply, create, decide_at_pace, effects, launch_spec, recover,
 };
 use meson_core::sizing::Usage;
 use meson_core::units::Timestamp;
@@ -29,6 +30,8 @@ pub(crate) struct World {
     pub(crate) pending: Vec<Effect>,
     /// All attempts that were ever started.
     pub(crate) started: BTreeSet<(Instance, Attempt)>,
+    pub(crate) backlogs: Backlogs,
+    limits: (BacklogLimits, usize),
     first: MemoryRecords,
 }
 
@@ -67,8 +70,14 @@ impl World {
         let mut header = RunHeader::new(id, plan.definition(), "digest", params, Timestamp(1_000));
         change(&mut header);
         let first: MemoryRecords = create(header).into_iter().collect();
+        let limits = BacklogLimits {
+            ordinary: u64::MAX,
+            ..BacklogLimits::default()
+        };
         Self {
             plan,
+            backlogs: Backlogs::new(limits, usize::MAX),
+            limits: (limits, usize::MAX),
             records: first.clone(),
             log: Vec::new(),
             now: Timestamp(1_000),
@@ -86,8 +95,21 @@ impl World {
         world
     }
 
+    pub(crate) fn begin_with_backlogs(
+        definition: Definition,
+        limits: BacklogLimits,
+        max_attempts: usize,
+    ) -> Self {
+        let mut world = Self::new(definition);
+        world.limits = (limits, max_attempts);
+        world.backlogs = Backlogs::new(limits, max_attempts);
+        world.feed(Input::Start);
+        world
+    }
+
     pub(crate) fn try_feed(&mut self, input: Input) -> Result<Vec<RunEvent>, Rejected> {
-        let events = decide(&self.plan, &self.records, &input, self.now)?;
+        let pace = self.backlogs.pace();
+        let events = decide_at_pace(&self.plan, &self.records, &input, self.now, pace)?;
         for event in &events {
             match event {
                 RunEvent::AttemptStarted {
@@ -122,8 +144,10 @@ impl World {
                 self.check_dependencies(instance);
             }
         }
-        self.pending
-            .extend(effects(&self.plan, &self.records, &events));
+        let (plan, records) = (&self.plan, &self.records);
+        let all = effects(plan, records, &events);
+        let due = self.backlogs.filter(plan, records, &events, all, self.now);
+        self.pending.extend(due);
         self.log.extend(events.iter().cloned());
         Ok(events)
     }
@@ -505,6 +529,9 @@ impl World {
     /// Simulates a crash of the coordinator: pending effects are lost, and derived from the records
     /// again.
     pub(crate) fn crash(&mut self) {
-        self.pending = recover(&self.plan, &self.records);
+        let (plan, records) = (&self.plan, &self.records);
+        let all = recover(plan, records);
+        self.backlogs = Backlogs::new(self.limits.0, self.limits.1);
+        self.pending = self.backlogs.filter(plan, records, &[], all, self.now);
     }
 }

@@ -9,8 +9,8 @@ use crate::files::{self, Files};
 use crate::scripts;
 use crate::session::context;
 
-/// The limits of an unpacked bundle.
-const MAX_BYTES: u64 = 256 << 20;
+/// The limits of a project.
+const MAX_BYTES: u64 = 1 << 30;
 const MAX_FILES: usize = 100_000;
 
 /// Adds the file or folder `path` to the bundle, with the modules that it imports from its folder, and returns its path
@@ -82,7 +82,7 @@ fn files_below(files: &dyn Files, top: PathBuf) -> Result<Vec<PathBuf>, Fault> {
         found.push(path);
         if bytes > MAX_BYTES || found.len() > MAX_FILES {
             let message = format!(
-                "`{}` is too large for the files of a workflow, which can have 16 MB",
+                "`{}` is too large for the files of a workflow, which can have 1024 MB in 100,000 files",
                 top.display()
             );
             return Err(Fault::new("file-too-large", message).help(

@@ -77,7 +77,7 @@ impl Entry for OwnedSignal {
 
 /// The highest number of a signal in this shard. Its name is empty. Needs cluster version 3.
 #[derive(Serialize, Deserialize)]
-struct Newest(u64);
+pub struct Newest(pub u64);
 
 impl Entry for Newest {
     const TABLE: &'static str = "signal-newest/";

@@ -51,6 +51,7 @@ fn agent(name: &str, cpus: u64, mem_gib: u64) -> Offer {
         seen_at: Timestamp(0),
         warm: false,
         outage: None,
+        is_leaving: false,
         cpu_unit: MilliCpus(0),
     }
 }

@@ -2,7 +2,7 @@
 
 use super::{Rejected, Task, Transition, truncate};
 use crate::definition::NodeKind;
-use crate::ids::{Instance, NodeId};
+use crate::ids::{Instance, IterPath, NodeId};
 use crate::run::event::RunEvent;
 use crate::run::key::{Family, RecordKey, Scan};
 use crate::run::limits;
@@ -63,17 +63,23 @@ impl Transition<'_> {
         }
     }
 
-    /// Returns the next record with remaining work. While the run is paused, loops start no more
-    /// iterations.
+    /// Returns the next record with remaining work. A loop starts no more iterations while it is
+    /// held, or while the run is paused.
     fn next_todo(&self) -> Option<(RecordKey, Record)> {
         let all = Scan::all(Family::Todo);
-        if !self.is_paused() {
-            return self.records.scan(&all, None, 1).pop();
+        let mut after = None;
+        loop {
+            let (key, record) = self.records.scan(&all, after.as_ref(), 1).pop()?;
+            let node = key.instance()?.node;
+            let starts = matches!(&record, Record::Todo(todo) if todo.work == Work::Start);
+            let waits = starts && (self.is_paused() || self.pace.holds(node));
+            if !waits {
+                return Some((key, record));
+            }
+            // Passes over all instances of the loop.
+            let last = Instance::new(node, IterPath::default().child(u32::MAX));
+            after = Some(RecordKey::Todo(last));
         }
-        let starts =
-            |record: &Record| matches!(record, Record::Todo(todo) if todo.work == Work::Start);
-        let mut todos = self.records.scan(&all, None, usize::MAX).into_iter();
-        todos.find(|(_, record)| !starts(record))
     }
 
     /// Cancels the run. A repeated request changes nothing.

@@ -32,6 +32,7 @@ mod training;
 use std::collections::VecDeque;
 
 use super::apply::apply;
+use super::backlog::Pace;
 use super::event::RunEvent;
 use super::input::Input;
 use super::limits;
@@ -114,6 +115,7 @@ enum Task {
 /// A transition that is being built.
 struct Transition<'a> {
     plan: &'a Plan,
+    pace: &'a Pace,
     records: RecordOverlay<'a>,
     events: Vec<RunEvent>,
     queue: VecDeque<Task>,
@@ -133,13 +135,25 @@ pub fn decide(
     input: &Input,
     now: Timestamp,
 ) -> Result<Vec<RunEvent>, Rejected> {
+    decide_at_pace(plan, records, input, now, &Pace::new(limits::STARTS))
+}
+
+/// Like [`decide`], but [`Input::Continue`] passes over the loops that `pace` holds.
+pub fn decide_at_pace(
+    plan: &Plan,
+    records: &dyn Records,
+    input: &Input,
+    now: Timestamp,
+    pace: &Pace,
+) -> Result<Vec<RunEvent>, Rejected> {
     let mut transition = Transition {
         plan,
+        pace,
         records: RecordOverlay::new(records),
         events: Vec::new(),
         queue: VecDeque::new(),
         now,
-        starts: limits::STARTS,
+        starts: pace.starts,
         list_bytes: limits::LISTED_BYTES,
         checks: limits::CHECKS,
     };
