@@ -31,6 +31,9 @@ use crate::wire::{self, WireError};
 /// file within the pieces.
 pub const CHECKPOINT_NOTE: &str = "~meson-note.json";
 
+/// The message that asks an executor on Mesos to exit soon after its last task. A launch withdraws the request.
+pub const EXIT_WHEN_IDLE: &[u8] = b"exit-when-idle";
+
 /// Maximum size of an encoded [`TaskPayload`] or [`TaskResult`], in bytes.
 pub const MAX_TASK_BYTES: usize = 1 << 20;
 /// Maximum size of an encoded [`ExecutorMessage`], in bytes.

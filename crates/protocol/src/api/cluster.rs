@@ -24,7 +24,7 @@ pub struct ClusterView {
     /// The change of the cluster's shape that is in progress.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub change: Option<ShapeProgress>,
-    /// Shards with too few replicas, a configuration that differs from the cluster, and a drill.
+    /// Shards with too few replicas, damaged data, a configuration that differs from the cluster, and a drill.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<String>,
     /// The cluster version. It decides what coordinators may write. `None`: not known yet.
@@ -113,6 +113,17 @@ pub struct NodeView {
     /// Why the answering coordinator has no connection to the node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_repair: Option<RepairView>,
+}
+
+/// The replacement of a node's data by new replicas.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RepairView {
+    /// When it began.
+    pub at: String,
+    /// What was wrong with the data.
+    pub reason: String,
 }
 
 /// `POST /v1/cluster/shards/{shard}/transfer`

@@ -66,8 +66,8 @@ pub struct Reason {
     ///
     /// * `cpus`, `mem`, `disk`, `gpus`, `ports`: too little is free.
     /// * `cpus_total` and so on: the agents are too small.
-    /// * `where`, `gpus_kept`, `set_aside`, `not_offered`: see `meson_core::matching::Predicate`.
-    /// * `quota`, `no_offers`, `disconnected`.
+    /// * `where`, `gpus_kept`, `leaving`, `set_aside`, `not_offered`: see `meson_core::matching::Predicate`.
+    /// * `quota`, `no_offers`, `disconnected`, `launches_fail`.
     /// * `limit`: a holder of a limit that the step or the run waits for.
     /// * Empty: another reason.
     #[serde(default)]

@@ -20,6 +20,7 @@ mod sign_on;
 mod store;
 mod stream;
 mod training;
+mod verification;
 mod workflows;
 
 use std::borrow::Cow;
@@ -36,7 +37,7 @@ pub use self::access::{CreateToken, Identity, Role, SessionView, SignIn, TokenVi
 pub use self::changes::{RunChanges, StepHistory};
 pub use self::cluster::{
     COORDINATORS_HEADER, ClusterView, DrainNode, HealthView, JobState, JobView, JoinNode, NodeView,
-    ReplicaState, ReplicasView, ShardView, StoreView, TransferShard, UpgradedCluster,
+    RepairView, ReplicaState, ReplicasView, ShardView, StoreView, TransferShard, UpgradedCluster,
 };
 pub use self::explain::{
     AgentVerdict, ChangeView, Explanation, GangView, HolderView, IterationCounts, NextRoom,
@@ -54,8 +55,8 @@ pub use self::runs::{
 };
 pub use self::secrets::{SecretView, SetSecret};
 pub use self::shape::{
-    ClusterShape, Group, ReshapeOptions, ShapeMember, ShapePlan, ShapeProgress, ShapeView,
-    is_host_and_port,
+    ClusterShape, Group, ReshapeOptions, ShapeMember, ShapePlaces, ShapePlan, ShapePool,
+    ShapeProgress, ShapeView, is_host_and_port,
 };
 pub use self::sign_on::{
     FinishSignOn, ProviderView, SignOnJob, SignOnStarted, SignedOn, StartSignOn,
@@ -65,9 +66,10 @@ pub use self::stream::StepEvent;
 pub use self::training::{
     AliasVersion, AliasView, CurveView, RunCurves, RunScores, ScoreView, SetAlias,
 };
+pub use self::verification::{Integrity, Verification, Verified};
 pub use self::workflows::{
-    BackfillStarted, BackfillView, DeployWorkflow, OmittedRun, PauseWorkflow, RecentRun,
-    ScheduleTimes, ScheduleView, StartBackfill, StartRun, VersionDetail, VersionView,
+    BackfillStarted, BackfillView, DeployWorkflow, MissingChunks, OmittedRun, PauseWorkflow,
+    RecentRun, ScheduleTimes, ScheduleView, StartBackfill, StartRun, VersionDetail, VersionView,
     WorkflowDeployed, WorkflowView,
 };
 

@@ -1,6 +1,7 @@
-//! The shape of a cluster: its nodes, and its groups of shards.
+//! The shape of a cluster: its nodes, its groups of shards, its pools and its stores.
 
 use std::collections::BTreeSet;
+use std::fmt;
 use std::ops::Range;
 
 use meson_core::definition::Replication;
@@ -17,6 +18,48 @@ pub struct ClusterShape {
     /// All groups, with the existing ones first and in their order. Empty: they stay as they are.
     #[serde(default)]
     pub groups: Vec<Group>,
+    /// All pools and stores. Needs cluster version 5. With or without it, those of a region are retired with its last member.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub places: Option<ShapePlaces>,
+}
+
+/// Pools and stores, without their addresses. In a request, an empty list leaves them as they are.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ShapePlaces {
+    /// The default pool is the one with the name `default`, or else the first one.
+    #[serde(default)]
+    pub pools: Vec<ShapePool>,
+    /// The regions of the stores. An empty string is a `[store]` without a region. That one is the default, or else the first one.
+    #[serde(default)]
+    pub stores: Vec<String>,
+}
+
+/// A pool, with the keys of `[[pool]]` that belong to the shape.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ShapePool {
+    #[serde(default = "default_pool")]
+    pub name: String,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub region: String,
+}
+
+impl ShapePool {
+    /// The name of a pool whose section states none.
+    pub const DEFAULT: &str = "default";
+}
+
+fn default_pool() -> String {
+    ShapePool::DEFAULT.to_owned()
+}
+
+impl fmt::Display for ShapePool {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.region.as_str() {
+            "" => write!(f, "pool {}", self.name),
+            region => write!(f, "pool {} in {region}", self.name),
+        }
+    }
 }
 
 /// The query of `PUT /v1/cluster/shape`.
@@ -106,6 +149,9 @@ pub struct ShapeView {
     pub change: Option<ShapeProgress>,
     /// The id of the last change that was finished. 0: there was none.
     pub finished: u64,
+    /// The open pools and stores, with the defaults first. `None`: the cluster version is below 5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub places: Option<ShapePlaces>,
 }
 
 /// How far a change of the shape has come.
@@ -134,6 +180,12 @@ pub struct ShapePlan {
     pub moves: Vec<String>,
     /// Failures that the wanted shape does not survive.
     pub warnings: Vec<String>,
+    /// The pools and stores that are open afterwards. `None`: the change leaves them to the configuration.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub places: Option<ShapePlaces>,
+    /// The registered workflows with a step that can use none of these pools.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub must_move: Vec<String>,
 }
 
 /// Returns whether a text is an address like `10.0.0.1:7071`.

@@ -212,3 +212,13 @@ pub struct BackfillStarted {
 fn one() -> u32 {
     1
 }
+
+/// The response to `POST /v1/bundles/{digest}`, whose body is the index of a large project.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct MissingChunks {
+    /// The digests of the chunks to upload with `PUT /v1/files/{digest}`, before the index.
+    pub missing: Vec<String>,
+    /// Why the store cannot take chunks now. A bundle that contains its files needs no store.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub problem: Option<String>,
+}
