@@ -48,7 +48,7 @@ impl RejectionLog {
     pub(crate) fn duplicate_node(&self, peer: PeerId, one: SocketAddr, other: SocketAddr) {
         self.duplicate_nodes.fetch_add(1, Ordering::Relaxed);
         if self.duplicate_warnings.allows(one.ip()) {
-            tracing::error!(%peer, %one, %other, "two processes run as the same node, with the same data: stop the one that should not, and never start it again");
+            tracing::error!(%peer, %one, %other, "two processes run as the same node: stop the one that should not, and never start it again");
         }
     }
 

@@ -27,6 +27,9 @@ use crate::wire::close;
 /// earlier process or attempt.
 const MAX_CONNECTIONS_PER_PEER: usize = 16;
 
+/// A repair removes a member for a moment. One that stays removed learns that when it connects again.
+const MEMBERS_CHANGED: &str = "the members are changing, as in a repair or a removal";
+
 pub(crate) struct Shared {
     pub(crate) endpoint: Endpoint,
     pub(crate) listen_address: SocketAddr,
@@ -76,11 +79,10 @@ impl State {
 
     /// Removes peers that are not in `members`, and closes their connections in both directions.
     pub(crate) fn retain_members(&mut self, members: &Members) {
-        const REASON: &str = "this node is no longer a member";
         self.peers.retain(|id, peer| {
             let stays = members.contains_key(id);
             if !stays {
-                peer.close(close::NOT_A_MEMBER, REASON);
+                peer.close(close::NOT_A_MEMBER, MEMBERS_CHANGED);
                 peer.removed.cancel();
             }
             stays
@@ -91,7 +93,7 @@ impl State {
                 for inbound in connections {
                     inbound
                         .connection
-                        .close(close::NOT_A_MEMBER, REASON.as_bytes());
+                        .close(close::NOT_A_MEMBER, MEMBERS_CHANGED.as_bytes());
                 }
             }
             stays
@@ -127,6 +129,8 @@ struct InboundConnection {
 struct ProcessHistory {
     current: Option<(u64, SocketAddr)>,
     previous: Option<u64>,
+    /// The last two processes that ran at the same time.
+    twins: Vec<u64>,
 }
 
 impl ProcessHistory {
@@ -135,6 +139,9 @@ impl ProcessHistory {
         let last = self.current.replace((incarnation, address));
         let (last, other) = last.filter(|(last, _)| *last != incarnation)?;
         let returned = self.previous.replace(last) == Some(incarnation);
+        if returned {
+            self.twins = vec![last, incarnation];
+        }
         returned.then_some(other)
     }
 }
@@ -185,7 +192,7 @@ impl Shared {
     }
 
     /// Registers a connection that a peer has opened. Refuses it if the peer has been removed
-    /// meanwhile.
+    /// meanwhile, or is a second process of its node.
     pub(crate) fn register(
         &self,
         id: PeerId,
@@ -194,12 +201,21 @@ impl Shared {
     ) -> Result<(), String> {
         let mut state = self.state();
         let Some(peer) = state.peers.get(&id).cloned() else {
-            return Err(format!("node {id} is no longer a member"));
+            return Err(MEMBERS_CHANGED.to_owned());
         };
         let address = connection.remote_address();
         let processes = state.processes.entry(id).or_default();
         if let Some(other) = processes.record(incarnation, address) {
             self.rejections.duplicate_node(id, address, other);
+        }
+        // The one at the member's address stays. Otherwise they would close each other's connections without end.
+        if processes.twins.contains(&incarnation)
+            && peer.process().is_some_and(|it| it != incarnation)
+        {
+            return Err(format!(
+                "another process runs as node {id}, at {}; stop one of them",
+                self.address_of(&peer)
+            ));
         }
         let connections = state.incoming.entry(id).or_default();
         let before = connections.len();

@@ -179,9 +179,14 @@ async fn two_processes_with_the_same_node_number_are_counted() {
     ask(&first, 1, ECHO).await.unwrap();
     assert_eq!(one.mesh.counters().duplicate_nodes, 0);
     // Each process closes the other's connections by connecting, and both connect again.
-    let _second = node_with(identity, any_port(), connects);
+    let second = node_with(identity, any_port(), connects);
     until("they are counted", || {
         one.mesh.counters().duplicate_nodes > 0
+    })
+    .await;
+    until("the one at another address is refused", || {
+        let error = second.mesh.peers().remove(0).last_error;
+        error.is_some_and(|it| it.contains("another process runs as node 2"))
     })
     .await;
 }
