@@ -1,4 +1,5 @@
 //! Log compaction: requests snapshots, and then the deletion of the log entries that they contain.
+//! A snapshot costs nothing until it is sent, so the size of the state does not matter.
 //!
 //! Both wait while a replica receives a snapshot, because it needs the entries that follow. Without
 //! them, it would need one snapshot after the other for as long as the shard is busy. From the
@@ -12,7 +13,7 @@ use tokio::sync::watch;
 use crate::{
     options::SnapshotPolicy,
     raft::{ReplicaProgress, ShardRaft},
-    store::{LogInfo, SnapshotInfo},
+    store::{LogInfo, Store},
 };
 
 /// How often the size of a log is checked if no entry is appended.
@@ -21,14 +22,17 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a requested snapshot or purge may take to begin.
 const REQUEST_START: Duration = Duration::from_millis(100);
 
-/// Requests a snapshot when a shard's log has grown enough since the last one.
+/// A smaller log stays when the node reclaims disk space.
+const SMALL_LOG_BYTES: u64 = 64 << 10;
+
+/// Requests a snapshot when a shard's log has grown enough since the last one, or when the node reclaims disk space.
 pub(crate) struct Compaction {
     pub(crate) raft: ShardRaft,
     pub(crate) progress: Arc<ReplicaProgress>,
     pub(crate) log: LogInfo,
     /// Changes with each entry.
     pub(crate) appended: watch::Receiver<u64>,
-    pub(crate) snapshots: SnapshotInfo,
+    pub(crate) store: Arc<Store>,
     pub(crate) policy: SnapshotPolicy,
 }
 
@@ -36,24 +40,41 @@ impl Compaction {
     pub(crate) async fn run(mut self, mut closing: watch::Receiver<bool>) {
         let mut check = tokio::time::interval(CHECK_INTERVAL);
         check.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let mut purged = None;
+        // The last entry to delete, and the last one whose deletion was requested.
+        let (mut needless, mut purged) = (None, None);
+        let mut purges = self.store.purges.subscribe();
         loop {
+            let mut reclaims = false;
             tokio::select! {
                 _ = closing.wait_for(|closing| *closing) => break,
                 Ok(()) = self.appended.changed() => {}
+                Ok(()) = purges.changed() => reclaims = true,
                 _ = check.tick() => {}
             }
             if self.waits_for_replica() {
                 continue;
             }
-            let last = self.log.last().map_or(0, |id| id.index);
-            let entries = last.saturating_sub(self.snapshots.index());
-            let requested = if let Some(upto) = self.needless().filter(|it| Some(*it) > purged) {
-                purged = Some(upto);
-                self.raft.trigger().purge_log(upto).await
-            } else if is_due(self.policy, entries, self.log.bytes(), || {
-                self.snapshots.bytes()
-            }) {
+            let [applied, contained, deleted] = self.positions();
+            if reclaims && self.log.bytes() > SMALL_LOG_BYTES {
+                needless = applied.max(needless);
+                // Replicas that are a little behind get these entries first.
+                tokio::time::sleep(CHECK_INTERVAL).await;
+                continue;
+            }
+            let keep = self.policy.keep_entries;
+            let shortened_at = deleted
+                .max(needless)
+                .map_or(0, |it| it.saturating_add(keep));
+            let entries = applied.unwrap_or(0).saturating_sub(shortened_at);
+            let requested = if let Some(upto) = needless.filter(|_| needless > purged) {
+                if contained < needless {
+                    self.raft.trigger().snapshot().await
+                } else {
+                    purged = needless;
+                    self.raft.trigger().purge_log(upto).await
+                }
+            } else if applied >= Some(keep) && is_due(self.policy, entries, self.log.bytes()) {
+                needless = applied.map(|it| it - keep);
                 self.raft.trigger().snapshot().await
             } else {
                 continue;
@@ -65,37 +86,24 @@ impl Compaction {
         }
     }
 
-    /// A replica that hangs must not fill the disk, so the log may only reach twice its usual limit.
+    /// A replica that hangs must not fill the disk, so the log may only reach twice its usual limit, or twice the state.
     fn waits_for_replica(&self) -> bool {
         self.progress.sends_snapshot()
-            && self.log.bytes() / 2 < self.snapshots.bytes().max(self.policy.every_log_bytes)
+            && self.log.bytes() / 2 < self.store.state_bytes().max(self.policy.every_log_bytes)
     }
 
-    /// Returns the last entry that may be deleted.
-    fn needless(&self) -> Option<u64> {
+    /// Returns the last entry that is applied, the last one in a snapshot, and the last deleted one.
+    fn positions(&self) -> [Option<u64>; 3] {
         let metrics = self.raft.data_metrics();
         let metrics = metrics.borrow_watched();
-        let contained = metrics.snapshot.min(metrics.last_applied)?;
-        contained.index.checked_sub(self.policy.keep_entries)
+        [metrics.last_applied, metrics.snapshot, metrics.purged].map(|id| id.map(|id| id.index))
     }
 }
 
-/// Returns whether to write a snapshot, for a number of new entries and the size of the log.
-///
-/// A snapshot contains the whole state. So the log must also have grown to the size of the last
-/// snapshot. Then snapshots write no more bytes than the log, even if the state is large.
-fn is_due(
-    policy: SnapshotPolicy,
-    entries: u64,
-    log_bytes: u64,
-    snapshot_bytes: impl FnOnce() -> u64,
-) -> bool {
-    let grown = entries >= policy.every_entries
-        || (log_bytes > policy.every_log_bytes && entries > policy.keep_entries);
-    grown && {
-        let snapshot_bytes = snapshot_bytes();
-        snapshot_bytes <= policy.every_log_bytes || log_bytes >= snapshot_bytes
-    }
+/// Returns whether to shorten a log, for its number of new entries and its size.
+fn is_due(policy: SnapshotPolicy, entries: u64, log_bytes: u64) -> bool {
+    entries >= policy.every_entries
+        || (log_bytes > policy.every_log_bytes && entries > policy.keep_entries)
 }
 
 #[cfg(test)]
@@ -103,26 +111,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_large_state_is_written_less_often() {
+    fn a_log_is_shortened_for_its_entries_or_its_bytes() {
         let policy = SnapshotPolicy {
             every_entries: 100,
             every_log_bytes: 1_000,
             keep_entries: 10,
         };
-        for (entries, log_bytes, snapshot_bytes, due) in [
-            (99, 900, 0, false),
-            (100, 900, 1_000, true),
-            (20, 1_001, 500, true),
-            // The last 10 entries are kept anyway, so a snapshot would free nothing.
-            (10, 1_001, 500, false),
-            (100, 900, 50_000, false),
-            (100, 50_000, 50_000, true),
-        ] {
-            let got = is_due(policy, entries, log_bytes, || snapshot_bytes);
-            assert_eq!(
-                got, due,
-                "{entries} entries, {log_bytes} bytes after {snapshot_bytes}"
-            );
-        }
+        assert!(!is_due(policy, 99, 900));
+        assert!(is_due(policy, 100, 900));
+        assert!(is_due(policy, 20, 1_001));
+        // The last 10 entries are kept anyway, so a snapshot would free nothing.
+        assert!(!is_due(policy, 10, 1_001));
     }
 }

@@ -9,8 +9,7 @@ use std::{
 use crate::ids::{ClusterId, NodeId, Term};
 
 /// The remedy for a node with data that cannot be trusted.
-pub(crate) const REPLACE: &str =
-    "remove the node from its cluster, and let a new one join under a number that was never used";
+pub(crate) const REPLACE: &str = "a cluster repairs the node when it starts; restore a single node from a backup or a copy; see docs/operations/runbooks/node-repair.md";
 
 /// Why a data directory could not be opened.
 #[derive(Debug, thiserror::Error)]
@@ -70,9 +69,7 @@ pub enum OpenError {
     #[error("data directory {dir} is not fit for use: {reason}; {}", REPLACE)]
     Unfit { dir: PathBuf, reason: String },
     /// Files are missing or unreadable.
-    #[error(
-        "data directory {dir} is damaged: {reason}; in a cluster, remove the node and let a new one join under another number; restore a single node from a backup or a copy"
-    )]
+    #[error("data directory {dir} is damaged: {reason}; {}", REPLACE)]
     Damaged { dir: PathBuf, reason: String },
     #[error("cannot {action} in data directory {dir}")]
     Io {
@@ -87,11 +84,54 @@ pub enum OpenError {
 }
 
 impl OpenError {
+    /// Returns the cause without a remedy, if a new data directory would help.
+    #[must_use]
+    pub fn damage(&self) -> Option<String> {
+        match self {
+            Self::Unfit { reason, .. } => Some(reason.clone()),
+            Self::Damaged { dir, reason } => {
+                Some(format!("{} is damaged: {reason}", dir.display()))
+            }
+            _ => None,
+        }
+    }
+
     pub(crate) fn io(dir: &Path, action: impl Into<String>, source: io::Error) -> Self {
         Self::Io {
             action: action.into(),
             dir: dir.to_owned(),
             source,
+        }
+    }
+}
+
+/// The page for damaged files, and for replicas that differ.
+pub const DAMAGE_RUNBOOK: &str = "docs/operations/runbooks/damaged-data.md";
+
+/// Why a check of the database's files has failed. The text names the file.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum FileError {
+    #[error("{0}")]
+    Damaged(String),
+    /// The file may be intact.
+    #[error("{0}")]
+    Unreadable(String),
+}
+
+impl FileError {
+    pub(crate) fn unreadable(path: &Path, cause: &impl std::error::Error) -> Self {
+        Self::Unreadable(format!("cannot read {}: {cause}", path.display()))
+    }
+
+    pub(crate) fn at(self, dir: &Path) -> OpenError {
+        match self {
+            Self::Damaged(reason) => OpenError::Damaged {
+                dir: dir.to_owned(),
+                reason,
+            },
+            Self::Unreadable(reason) => {
+                OpenError::io(dir, "check the files", io::Error::other(reason))
+            }
         }
     }
 }

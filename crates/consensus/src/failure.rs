@@ -7,6 +7,10 @@ use tokio::sync::watch;
 
 use crate::errors::REPLACE;
 
+/// The remedy for replicas with different histories.
+pub(crate) const CHOOSE_HISTORY: &str =
+    "choose a history with docs/operations/runbooks/histories-differ.md";
+
 /// A failure after which a node stops serving.
 ///
 /// For example, after a failed fsync it is unknown which data are on disk, and another fsync may
@@ -14,9 +18,21 @@ use crate::errors::REPLACE;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the node stopped serving: cannot {action}: {cause}; {remedy}")]
 pub struct Failure {
+    pub kind: FailureKind,
     pub action: String,
     pub cause: String,
     pub remedy: String,
+}
+
+/// What a [`Failure`] means for the data directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FailureKind {
+    /// It can be opened again when the cause is fixed.
+    Other,
+    /// Its data cannot be trusted.
+    Unfit,
+    /// It has commits that the other nodes lack, so it must be kept.
+    Diverged,
 }
 
 /// Publishes the first failure of a node. Later ones are ignored.
@@ -33,6 +49,7 @@ impl FailureReport {
         self.publish(Failure {
             action: action.into(),
             cause: cause.to_string(),
+            kind: FailureKind::Other,
             remedy: "check the disk's space and health, then restart the node".to_owned(),
         });
     }
@@ -42,6 +59,7 @@ impl FailureReport {
         self.publish(Failure {
             action,
             cause,
+            kind: FailureKind::Other,
             remedy,
         });
     }
@@ -51,7 +69,18 @@ impl FailureReport {
         self.publish(Failure {
             action: action.into(),
             cause: cause.to_string(),
+            kind: FailureKind::Unfit,
             remedy: REPLACE.to_owned(),
+        });
+    }
+
+    /// Reports that the node has commits which the others lack.
+    pub(crate) fn diverged(&self, action: String, cause: &str) {
+        self.publish(Failure {
+            action,
+            cause: cause.to_owned(),
+            kind: FailureKind::Diverged,
+            remedy: format!("its data folder is kept; {CHOOSE_HISTORY}"),
         });
     }
 
@@ -70,6 +99,7 @@ impl FailureReport {
                 report.publish(Failure {
                     action: action.to_owned(),
                     cause: "its task crashed".to_owned(),
+                    kind: FailureKind::Other,
                     remedy: "restart the node, and report the panic in its log".to_owned(),
                 });
             }

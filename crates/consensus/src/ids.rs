@@ -45,8 +45,20 @@ number! {
 }
 
 number! {
-    /// A coordinator. The number is unique in its cluster and belongs to one data directory.
+    /// A coordinator. The number is unique in its cluster.
     NodeId(u64)
+}
+
+number! {
+    /// A data folder of a node. The first one has 0, and each repair gives a higher number.
+    FolderId(u64)
+}
+
+impl FolderId {
+    #[must_use]
+    pub const fn is_first(&self) -> bool {
+        self.0 == 0
+    }
 }
 
 number! {

@@ -54,6 +54,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `node` | [`ConsensusNode`]: opens a data directory and starts its shards |
+//! | `shard_list` | the shards of a node, which can get more |
 //! | `shard` | [`Shard`]: proposals, reads, leadership, membership |
 //! | `replica` | starts the replica of a shard, and erases it |
 //! | `proposer` | group commit |
@@ -63,6 +64,7 @@
 //! | `store` | the database: log, state, snapshots; [`StateMachine`] |
 //! | `raft_types` | openraft's types, and the records that are stored and sent |
 //! | `options`, `status`, `traffic`, `network`, `members` | interface of the crate |
+//! | `moments` | [`Moment`]: where a simulation aims its faults |
 //! | `failure`, `errors`, `ids` | fatal failures, errors, numbers and names |
 //! | `blocking` | runs work that blocks on threads for it |
 //!
@@ -82,6 +84,7 @@ mod failure;
 mod ids;
 mod leadership;
 mod members;
+mod moments;
 mod network;
 mod node;
 mod options;
@@ -90,17 +93,19 @@ mod raft;
 mod raft_types;
 mod replica;
 mod shard;
+mod shard_list;
 mod status;
 mod store;
 mod traffic;
 mod view;
 
-pub use blocking::{block_this_thread, blocking};
-pub use errors::{OpenError, ProposeError, ReadError};
-pub use failure::Failure;
-pub use ids::{ClusterId, LogIndex, NodeId, ShardId, Term, shard_of};
+pub use blocking::{block_this_thread, blocking, pause_after};
+pub use errors::{DAMAGE_RUNBOOK, FileError, OpenError, ProposeError, ReadError};
+pub use failure::{Failure, FailureKind};
+pub use ids::{ClusterId, FolderId, LogIndex, NodeId, ShardId, Term, shard_of};
 pub use leadership::Leadership;
 pub use members::{Member, Members, MembershipError, StartMode};
+pub use moments::Moment;
 pub use network::{
     FrameSink, FrameSource, FrameStream, Network, NetworkError, PeerRequest, Urgency,
 };
@@ -108,10 +113,12 @@ pub use node::ConsensusNode;
 pub use options::{Limits, Options, SnapshotPolicy, Timing};
 pub use proposer::Committed;
 pub use shard::{Consistency, Shard};
-pub use status::{Durations, IoStats, NodeStatus, ReplicaLog, ShardStatus};
+pub use status::{
+    DiskSpace, Durations, Fork, ForkCause, IoStats, NodeStatus, ReplicaLog, ShardStatus,
+};
 pub use store::{
     CannotApply, ChangedKeys, Conversion, Converted, MAX_KEY_BYTES, OfflineReplicas, RecentChanges,
-    StateMachine, Transaction,
+    StateMachine, Transaction, check_directory,
 };
 pub use traffic::{Amount, MessageKind, TrafficStats};
 pub use view::View;

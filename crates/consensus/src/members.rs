@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{errors::display_leader, ids::NodeId};
+use crate::{
+    errors::display_leader,
+    ids::{FolderId, NodeId},
+};
 
 /// A node of the cluster. It is replicated with the membership of each shard that the node belongs
 /// to.
@@ -22,6 +25,9 @@ pub struct Member {
     /// The zone within the region. Empty if the region has only one.
     #[serde(default)]
     pub zone: String,
+    /// The data folder that has the replica.
+    #[serde(default, skip_serializing_if = "FolderId::is_first")]
+    pub folder: FolderId,
 }
 
 impl Member {

@@ -20,18 +20,19 @@ use tracing::{info, warn};
 
 use crate::{
     blocking::blocking,
-    errors::OpenError,
-    failure::{Failure, FailureReport},
-    ids::{NodeId, ShardId, shard_of},
+    errors::{FileError, OpenError},
+    failure::{Failure, FailureKind, FailureReport},
+    ids::{FolderId, NodeId, ShardId, shard_of},
     leadership::Leadership,
     members::{Members, StartMode},
     network::{FrameStream, PeerRequest},
     options::Options,
     raft,
-    replica::{self, Host},
+    replica::{self, Host, Replicas},
     shard::{Shard, ShardInner},
-    status::{IoStats, NodeStatus},
-    store::{self, LogWriter, StateMachine, Store, StoreRef},
+    shard_list::ShardList,
+    status::{DiskSpace, IoStats, NodeStatus},
+    store::{self, Damage, LogWriter, StateMachine, Store, StoreRef, WriterHandle},
     traffic::Traffic,
 };
 
@@ -40,6 +41,10 @@ const MAX_SHARDS: u16 = 1_024;
 
 /// How long a shutdown waits until the database is no longer in use.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The action in the failure of a node with damaged data.
+const TRUST_DATA: &str = "trust its data";
+const OPEN_SHARDS: &str = "open new shards";
 
 /// The replicas of all shards on this node, in one data directory.
 ///
@@ -53,11 +58,16 @@ pub struct ConsensusNode {
 struct NodeInner {
     node: NodeId,
     incarnation: String,
+    folder: FolderId,
     opened_empty: bool,
-    shards: Vec<Shard>,
+    shards: Arc<ShardList>,
+    /// The number of shards that the node should have.
+    wanted: watch::Sender<u16>,
+    opened: watch::Receiver<Replicas>,
     store: StoreRef,
     traffic: Arc<Traffic>,
     failures: FailureReport,
+    damage: Arc<Damage>,
     members: watch::Receiver<Members>,
     removed: watch::Sender<BTreeSet<NodeId>>,
     closing: watch::Sender<bool>,
@@ -91,11 +101,35 @@ impl NodeInner {
         let reason = format!(
             "shard {shard} lacks log entries, up to {acknowledged}, that this node had acknowledged: the data directory was replaced by an older copy, or lost some of its files"
         );
-        if let Some(store) = self.store.get() {
-            store.mark_unfit(&reason);
-        }
+        self.leave_service("keep acknowledged log entries", &reason);
+    }
+
+    /// An unfit node must not vote, even in the moment before its process stops.
+    fn is_unfit(&self) -> bool {
         self.failures
-            .must_be_replaced("keep acknowledged log entries", reason);
+            .current()
+            .is_some_and(|it| it.kind == FailureKind::Unfit)
+    }
+
+    fn leave_service(&self, action: &str, reason: &str) {
+        if let Some(store) = self.store.get() {
+            store.mark_unfit(reason);
+        }
+        self.failures.must_be_replaced(action, reason);
+    }
+
+    /// Leaves service, unless a shard has no majority without this node. That cannot be repaired, so the node serves the data
+    /// that it can still read.
+    fn react_to_damage(&self, reason: &str) {
+        let voters = Vec::from_iter(self.shards.all().iter().map(|it| it.status().voters));
+        // Just after its start, Raft may not have published any voters.
+        if voters.iter().any(|it| !it.is_empty())
+            && voters
+                .iter()
+                .all(|it| it.len() > 2 || !it.contains(&self.node))
+        {
+            self.leave_service(TRUST_DATA, reason);
+        }
     }
 }
 
@@ -138,13 +172,17 @@ impl ConsensusNode {
             reason: error.to_string(),
         })??;
         let store = Arc::new(store);
+        let options = Options {
+            folder: store.folder,
+            ..options
+        };
         let failures = store.failures.clone();
         let (closing, closed) = watch::channel(false);
         let writer = LogWriter::start(Arc::clone(&store));
         let mut node = NodeBuilder {
             options: Arc::new(options.clone()),
-            store: &store,
-            writer: &writer,
+            store: Arc::clone(&store),
+            writer: writer.handle(),
             store_ref: StoreRef::new(Arc::clone(&store)),
             closed,
             tasks: JoinSet::new(),
@@ -159,31 +197,35 @@ impl ConsensusNode {
                 for shard in &node.shards {
                     let _ = shard.replica().raft.shutdown().await;
                 }
-                return Err(OpenError::Start {
-                    dir,
+                let error = OpenError::Start {
+                    dir: dir.clone(),
                     reason: format!("shard {shard}: {reason}"),
-                });
+                };
+                return Err(store.damage.explain(&dir, error));
             }
         }
-        let NodeBuilder {
-            mut tasks,
-            shards,
-            store_ref,
-            closed,
-            traffic,
-            empty,
-            ..
-        } = node;
+        let (mut tasks, shards) = (std::mem::take(&mut node.tasks), node.shards.clone());
+        let (store_ref, closed) = (node.store_ref.clone(), node.closed.clone());
+        let (traffic, empty) = (Arc::clone(&node.traffic), node.empty);
         // The caller may read the members before their task has run.
         let known = shards
             .iter()
             .flat_map(|shard| raft::members(&shard.replica().raft));
         let (all_members, members) = watch::channel(known.collect::<Members>());
-        let replicas = Vec::from_iter(shards.iter().map(|it| it.inner.replica.clone()));
+        let (publish, opened) = watch::channel(node.replicas());
+        let (wanted, requests) = watch::channel(options.shards);
+        let (shards, replicas) = (Arc::new(ShardList::new(shards)), opened.clone());
+        let growing = node.grow(dir.clone(), machine, requests, Arc::clone(&shards), publish);
+        tasks.spawn(failures.guard(OPEN_SHARDS, growing));
         let removed = watch::Sender::default();
         let following = replica::follow_members(replicas.clone(), removed.subscribe(), all_members);
         tasks.spawn(failures.guard("follow the members", following));
-        let rests = move || Vec::from_iter(replicas.iter().map(|it| Arc::clone(&it.borrow().rest)));
+        let reclaiming = store::reclaim(Arc::clone(&store), closed.clone());
+        tasks.spawn(failures.guard("reclaim disk space", reclaiming));
+        let rests = move || {
+            let replicas = replicas.borrow();
+            Vec::from_iter(replicas.iter().map(|it| Arc::clone(&it.borrow().rest)))
+        };
         let keeping = raft::keep(
             options.node_id,
             rests,
@@ -193,22 +235,52 @@ impl ConsensusNode {
             closed,
         );
         tasks.spawn(failures.guard("watch resting shards", keeping));
-        info!(node = %options.node_id, shards = shards.len(), dir = %dir.display(), "consensus node opened");
-        Ok(Self {
+        info!(node = %options.node_id, shards = options.shards, dir = %dir.display(), "consensus node opened");
+        let node = Self {
             inner: Arc::new(NodeInner {
                 node: options.node_id,
                 incarnation: store.incarnation.clone(),
+                folder: store.folder,
                 opened_empty: empty,
                 shards,
+                wanted,
+                opened,
                 store: store_ref,
                 traffic,
                 failures,
+                damage: Arc::clone(&store.damage),
                 members,
                 removed,
                 closing,
                 running: Mutex::new(Some(Running { tasks, writer })),
             }),
-        })
+        };
+        let inner = Arc::downgrade(&node.inner);
+        store.damage.react(move |reason| {
+            if let Some(inner) = inner.upgrade() {
+                inner.react_to_damage(reason);
+            }
+        });
+        Ok(node)
+    }
+
+    /// Stops the node, because its data cannot be trusted, and marks the data directory as unfit.
+    pub fn leave_service(&self, reason: &str) {
+        self.inner.leave_service(TRUST_DATA, reason);
+    }
+
+    /// Returns a damaged file and its problem. The node has then left service, unless it has the only replica of a shard.
+    #[must_use]
+    pub fn damage(&self) -> Option<String> {
+        self.inner.damage.found()
+    }
+
+    /// Reads all tables from the disk at a limited rate, and updates [`damage`](Self::damage).
+    ///
+    /// # Errors
+    /// See [`FileError`].
+    pub async fn scrub(&self, with_journal: bool) -> Result<(), FileError> {
+        self.inner.damage.scrub(with_journal).await
     }
 
     /// Creates the data directory of a node in a new cluster that continues from a backup.
@@ -226,6 +298,19 @@ impl ConsensusNode {
     ) -> Result<(), OpenError> {
         check(options)?;
         store::restore(dir.as_ref(), options, backups)
+    }
+
+    /// Creates a data directory without starting its shards. Blocks the thread.
+    ///
+    /// # Errors
+    /// See [`OpenError`].
+    pub fn create(dir: impl AsRef<Path>, options: &Options) -> Result<(), OpenError> {
+        Store::open(dir.as_ref(), options).map(drop)
+    }
+
+    #[must_use]
+    pub fn folder(&self) -> FolderId {
+        self.inner.folder
     }
 
     #[must_use]
@@ -249,22 +334,28 @@ impl ConsensusNode {
     /// Returns a shard by its number.
     #[must_use]
     pub fn shard(&self, shard: ShardId) -> Option<Shard> {
-        self.inner.shards.get(usize::from(shard.get())).cloned()
+        self.shards().get(usize::from(shard.get())).cloned()
     }
 
     /// Returns all shards in order.
     #[must_use]
     pub fn shards(&self) -> &[Shard] {
-        &self.inner.shards
+        self.inner.shards.all()
+    }
+
+    /// Gives the running node at least this number of shards. The new ones are empty, until [`Shard::create`] is called.
+    ///
+    /// Returns without them if the node closes or [fails](Self::failures).
+    pub async fn open_shards(&self, shards: u16) {
+        let (shards, mut opened) = (shards.min(MAX_SHARDS), self.inner.opened.clone());
+        self.inner.wanted.send_modify(|it| *it = shards.max(*it));
+        let _ = opened.wait_for(|it| it.len() >= usize::from(shards)).await;
     }
 
     /// Returns the shard that owns a key; see [`shard_of`].
     #[must_use]
     pub fn shard_of(&self, key: &[u8]) -> ShardId {
-        shard_of(
-            key,
-            u16::try_from(self.inner.shards.len()).unwrap_or(u16::MAX),
-        )
+        shard_of(key, u16::try_from(self.shards().len()).unwrap_or(u16::MAX))
     }
 
     /// Returns the status of this node and its shards.
@@ -273,7 +364,12 @@ impl ConsensusNode {
         NodeStatus {
             node: self.inner.node,
             failure: self.inner.failures.current(),
-            shards: self.inner.shards.iter().map(Shard::status).collect(),
+            shards: self.shards().iter().map(Shard::status).collect(),
+            forks: self
+                .shards()
+                .iter()
+                .flat_map(|it| it.replica().rest.forks())
+                .collect(),
             io: self
                 .inner
                 .store
@@ -289,6 +385,12 @@ impl ConsensusNode {
         let store = self.inner.store.get()?;
         let number = store.counters.pending_write.load(Ordering::Relaxed);
         (number > 0).then_some(number)
+    }
+
+    /// Measures the disk with the data directory. `None`: its size is unknown, or the node is closed.
+    #[must_use]
+    pub fn disk_space(&self) -> Option<DiskSpace> {
+        self.inner.store.get()?.space()
     }
 
     /// Starts a small write with a sync, so that [`pending_write`](Self::pending_write) shows the disk of an idle node.
@@ -350,7 +452,12 @@ impl ConsensusNode {
     /// Answers a request that another node sent through its [`crate::Network`].
     pub async fn handle(&self, request: PeerRequest) -> Bytes {
         let index = usize::from(request.shard.get());
-        match self.inner.shards.get(index).map(Shard::replica) {
+        match self
+            .shards()
+            .get(index)
+            .filter(|_| !self.inner.is_unfit())
+            .map(Shard::replica)
+        {
             Some(replica) => {
                 let lost_data =
                     |acknowledged| self.inner.stop_after_data_loss(request.shard, acknowledged);
@@ -376,7 +483,7 @@ impl ConsensusNode {
             return;
         };
         while tasks.join_next().await.is_some() {}
-        for shard in &self.inner.shards {
+        for shard in self.shards() {
             if let Err(error) = shard.replica().raft.shutdown().await {
                 warn!(shard = %shard.id(), %error, "the shard's consensus task had failed");
             }
@@ -420,10 +527,10 @@ fn check(options: &Options) -> Result<(), OpenError> {
 }
 
 /// Starts the shards of a node.
-struct NodeBuilder<'a> {
+struct NodeBuilder {
     options: Arc<Options>,
-    store: &'a Arc<Store>,
-    writer: &'a LogWriter,
+    store: Arc<Store>,
+    writer: WriterHandle,
     store_ref: StoreRef,
     closed: watch::Receiver<bool>,
     tasks: JoinSet<()>,
@@ -433,7 +540,65 @@ struct NodeBuilder<'a> {
     empty: bool,
 }
 
-impl NodeBuilder<'_> {
+impl NodeBuilder {
+    fn replicas(&self) -> Replicas {
+        Vec::from_iter(self.shards.iter().map(|it| it.inner.replica.clone()))
+    }
+
+    /// Adds shards on request, until the node closes. A shutdown waits for this task, so it finds all shards in `list`.
+    async fn grow(
+        mut self,
+        dir: PathBuf,
+        machine: Arc<dyn StateMachine>,
+        mut wanted: watch::Receiver<u16>,
+        list: Arc<ShardList>,
+        opened: watch::Sender<Replicas>,
+    ) {
+        loop {
+            tokio::select! {
+                biased;
+                _ = self.closed.wait_for(|closing| *closing) => break,
+                Ok(()) = wanted.changed() => {}
+            }
+            let shards = *wanted.borrow_and_update();
+            if shards <= self.options.shards {
+                continue;
+            }
+            let added = Box::pin(self.add(dir.clone(), shards, Arc::clone(&machine))).await;
+            list.replace(self.shards.clone());
+            opened.send_replace(self.replicas());
+            if let Err(reason) = added {
+                self.store.failures.report(OPEN_SHARDS, reason);
+                break;
+            }
+            info!(shards, "new shards opened");
+        }
+        drop(opened);
+        while self.tasks.join_next().await.is_some() {}
+    }
+
+    /// Starts shards without voters, up to this number. The identity is written first, so the next start opens them too.
+    async fn add(
+        &mut self,
+        dir: PathBuf,
+        shards: u16,
+        machine: Arc<dyn StateMachine>,
+    ) -> Result<(), String> {
+        let (before, first) = (Arc::clone(&self.options), self.options.shards);
+        let write = move || store::set_shards(&dir, &before, shards).map_err(|it| it.to_string());
+        blocking(write).await.map_err(|it| it.to_string())??;
+        let options = Arc::make_mut(&mut self.options);
+        options.shards = shards;
+        for number in first..shards {
+            options.voters.insert(ShardId::new(number), BTreeSet::new());
+        }
+        for number in first..shards {
+            self.start(ShardId::new(number), Arc::clone(&machine))
+                .await?;
+        }
+        Ok(())
+    }
+
     async fn start(
         &mut self,
         shard: ShardId,
@@ -443,8 +608,8 @@ impl NodeBuilder<'_> {
             shard,
             options: Arc::clone(&self.options),
             machine,
-            store: Arc::clone(self.store),
-            writer: self.writer.handle(),
+            store: Arc::clone(&self.store),
+            writer: self.writer.clone(),
             traffic: Arc::clone(&self.traffic),
             leader_changes: Arc::default(),
             closing: self.closed.clone(),

@@ -10,7 +10,7 @@ use std::{
 use tokio::sync::watch;
 
 use crate::{
-    ids::{ClusterId, NodeId, ShardId},
+    ids::{ClusterId, FolderId, NodeId, ShardId},
     members::{Member, Members, StartMode},
     network::{Network, NoNetwork},
 };
@@ -34,6 +34,8 @@ pub struct Options {
     /// other data with the same node number, for example from those that the node had before it
     /// lost its disk.
     pub incarnation: String,
+    /// Stored when the data directory is created. Two directories of a node must never have the same one.
+    pub folder: FolderId,
     pub snapshots: SnapshotPolicy,
     pub limits: Limits,
     pub timing: Timing,
@@ -42,6 +44,7 @@ pub struct Options {
     /// journal is on disk. It contains the number in the journal's file name and the file's length
     /// before the fsync, as two big-endian `u64`. (If the database begins another journal file, this
     /// file is preallocated. Its length is useful only after the node was opened again.)
+    /// Such a node writes all data through the journal, and neither measures nor reclaims disk space.
     pub track_synced: Option<PathBuf>,
     /// For simulations of a slow disk: the time that each write of the log takes. A change ends the wait.
     pub write_delay: Option<watch::Receiver<Duration>>,
@@ -59,6 +62,7 @@ impl Options {
             voters: BTreeMap::new(),
             start_mode: StartMode::Bootstrap,
             incarnation: String::new(),
+            folder: FolderId::default(),
             snapshots: SnapshotPolicy::default(),
             limits: Limits::default(),
             timing: Timing::single_node(),
@@ -79,9 +83,8 @@ impl Options {
     }
 }
 
-/// When a shard writes a snapshot and deletes the log before it: when `every_entries` or
-/// `every_log_bytes` is reached. If the last snapshot was larger than `every_log_bytes`, the log
-/// must also be as large as that snapshot.
+/// When a shard takes a snapshot and deletes the log before it: when `every_entries` or
+/// `every_log_bytes` is reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SnapshotPolicy {
     /// Number of log entries since the last snapshot.
@@ -122,6 +125,8 @@ pub struct Limits {
     pub block_cache_bytes: u64,
     /// The size of each write buffer of the database.
     pub write_buffer_bytes: u64,
+    /// See [`DiskSpace::reserve`](crate::DiskSpace::reserve). `None`: it follows the sizes of the disk and the database.
+    pub disk_reserve_bytes: Option<u64>,
 }
 
 impl Default for Limits {
@@ -134,6 +139,7 @@ impl Default for Limits {
             log_cache_bytes: 4 << 20,
             block_cache_bytes: 64 << 20,
             write_buffer_bytes: 16 << 20,
+            disk_reserve_bytes: None,
         }
     }
 }

@@ -2,8 +2,7 @@
 
 use std::{
     collections::BTreeSet,
-    sync::{Arc, atomic::AtomicU64},
-    time::Duration,
+    sync::{Arc, Weak, atomic::AtomicU64},
 };
 
 use futures::future::{BoxFuture, select_all};
@@ -21,14 +20,11 @@ use crate::{
     proposer::{EntryWriter, Proposal, Proposer},
     raft::{self, ReplicaProgress, Rest, ShardRaft},
     store::{
-        LiveKeys, LogInfo, LogStore, RecentChanges, SnapshotInbox, SnapshotInfo, StateMachine,
-        StateStore, Store, WriterHandle,
+        LiveKeys, LogInfo, LogStore, Pins, RecentChanges, SnapshotInbox, StateMachine, StateStore,
+        Store, WriterHandle,
     },
     traffic::Traffic,
 };
-
-/// Pause between two checks whether the tasks of openraft have ended.
-const STOP_CHECK: Duration = Duration::from_millis(10);
 
 /// The handles of a running replica. They do not keep the store open.
 pub(crate) struct Replica {
@@ -38,6 +34,7 @@ pub(crate) struct Replica {
     pub(crate) log: LogInfo,
     pub(crate) changes: Arc<RecentChanges>,
     pub(crate) live: Arc<LiveKeys>,
+    pub(crate) pins: Weak<Pins>,
     pub(crate) inbox: SnapshotInbox,
     pub(crate) queue: mpsc::Sender<Proposal>,
 }
@@ -65,7 +62,6 @@ pub(crate) struct Started {
     pub(crate) replica: Arc<Replica>,
     pub(crate) had_log: bool,
     log: LogStore,
-    snapshots: SnapshotInfo,
     applied_term: watch::Receiver<u64>,
     tasks: JoinSet<()>,
 }
@@ -80,7 +76,6 @@ impl Host {
             options.limits.log_cache_bytes,
         )
         .map_err(|error| error.to_string())?;
-        let had_log = log.info().last().is_some();
         let state = StateStore::open(
             shard,
             &self.store,
@@ -89,9 +84,19 @@ impl Host {
         )
         .map_err(|error| error.to_string())?;
         let (inbox, changes, live) = (state.inbox(), state.changes(), state.live());
-        let (applied_term, snapshots) = (state.applied_term(), state.snapshots());
-        let (rest, progress, raft) =
-            raft::start(shard, options, &self.traffic, log.clone(), state).await?;
+        let pins = state.pins();
+        let applied_term = state.applied_term();
+        // A crash in the first installation of a snapshot can leave a state without a log.
+        let had_log = log.info().last().is_some() || *applied_term.borrow() > 0;
+        let (rest, progress, raft) = raft::start(
+            shard,
+            options,
+            &self.traffic,
+            &self.store.failures,
+            log.clone(),
+            state,
+        )
+        .await?;
         let (queue, proposals) = mpsc::channel(options.limits.queue);
         let proposer = Proposer {
             writer: EntryWriter {
@@ -110,7 +115,7 @@ impl Host {
             progress: Arc::clone(&progress),
             log: log.info(),
             appended: log.durable(),
-            snapshots: snapshots.clone(),
+            store: Arc::clone(&self.store),
             policy: options.snapshots,
         };
         let mut tasks = JoinSet::new();
@@ -124,6 +129,7 @@ impl Host {
             log: log.info(),
             changes,
             live,
+            pins,
             inbox,
             queue,
         });
@@ -131,7 +137,6 @@ impl Host {
             replica,
             had_log,
             log,
-            snapshots,
             applied_term,
             tasks,
         })
@@ -186,9 +191,8 @@ impl Host {
         old.tasks.shutdown().await;
         let stopped = old.replica.raft.shutdown().await;
         stopped.map_err(|error| error.to_string())?;
-        while old.snapshots.is_shared() {
-            tokio::time::sleep(STOP_CHECK).await;
-        }
+        // The task of openraft that owns the state may still write.
+        while old.applied_term.changed().await.is_ok() {}
         old.log.flush().await.map_err(|error| error.to_string())?;
         let mut closing = self.closing.clone();
         let is_removed = tokio::select! {
@@ -203,13 +207,17 @@ impl Host {
     }
 }
 
+/// The present replica of each shard.
+pub(crate) type Replicas = Vec<watch::Receiver<Arc<Replica>>>;
+
 /// Publishes the members of the present replicas, without the `removed` nodes, until their hosts end.
 pub(crate) async fn follow_members(
-    mut replicas: Vec<watch::Receiver<Arc<Replica>>>,
+    mut opened: watch::Receiver<Replicas>,
     removed: watch::Receiver<BTreeSet<NodeId>>,
     out: watch::Sender<Members>,
 ) {
     loop {
+        let mut replicas = opened.borrow_and_update().clone();
         let metrics = replicas
             .iter_mut()
             .map(|it| it.borrow_and_update().raft.server_metrics());
@@ -218,6 +226,7 @@ pub(crate) async fn follow_members(
         let (replaced, ..) = tokio::select! {
             biased;
             first = &mut changes => first,
+            Ok(()) = opened.changed() => continue,
             () = following => changes.await,
         };
         if replaced.is_err() {

@@ -19,15 +19,12 @@ use crate::{
     members::{Member, Members, MembershipError},
     proposer::{Committed, Proposal},
     raft::{self, ReadBarrierError},
+    raft_types::Commands,
     replica::{Erasure, Replica},
     status::{ReplicaLog, ShardStatus},
-    store::{RecentChanges, StoreRef},
+    store::{Pins, RecentChanges, StoreRef},
     view::View,
 };
-
-/// How long a joining node may take to acknowledge its first entry. It opens its data directory
-/// when it is first contacted.
-const JOIN_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// How long the next leader may take to acknowledge the entries that are already committed.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
@@ -187,6 +184,26 @@ impl Shard {
         ))
     }
 
+    /// Commits an entry at which each replica keeps its state for [`pinned`](Self::pinned). The caller sets a deadline.
+    /// `None`: this node cannot commit, for example because it does not lead the shard.
+    pub async fn pin(&self) -> Option<(Term, LogIndex)> {
+        self.check_open().ok()?;
+        let replica = self.replica();
+        Box::pin(replica.rest.end_for_write()).await;
+        let written = Box::pin(raft::write(&replica.raft, Commands(Vec::new())))
+            .await
+            .ok()?;
+        Some((Term::new(written.term), LogIndex::new(written.index)))
+    }
+
+    /// Returns the state at an entry of [`pin`](Self::pin), once. `None`: this replica has not applied that entry within a few
+    /// seconds before or after the call.
+    pub async fn pinned(&self, (term, index): (Term, LogIndex)) -> Option<View> {
+        let replica = self.replica();
+        let state = Pins::take(&replica.pins, (term.get(), index.get())).await?;
+        Some(View::new(state, Arc::clone(&replica.live)))
+    }
+
     /// Returns the last changes of the state, as this replica has applied them.
     #[must_use]
     pub fn changes(&self) -> Arc<RecentChanges> {
@@ -202,6 +219,7 @@ impl Shard {
             return;
         }
         tracing::info!(shard = %self.inner.id, term = %leadership.term, "stepping down");
+        self.replica().rest.note_transfer(leadership.term.get());
         self.replica().rest.end();
         raft::step_down(
             &self.replica().raft,
@@ -253,7 +271,7 @@ impl Shard {
     /// # Errors
     /// The node has stopped.
     pub async fn create(&self, voters: &Members) -> Result<(), MembershipError> {
-        if !voters.contains_key(&self.inner.node) {
+        if voters.get(&self.inner.node).map(|it| it.folder) != Some(self.replica().rest.folder) {
             return Ok(());
         }
         self.replica().rest.end();
@@ -270,36 +288,40 @@ impl Shard {
     /// # Errors
     /// See [`MembershipError`].
     pub async fn describe(&self, node: NodeId, member: Member) -> Result<(), MembershipError> {
-        if self.members().get(&node).is_none_or(|it| *it == member) {
+        self.replica().rest.end_for_write().await;
+        let Some(known) = self.members().remove(&node) else {
+            return Ok(());
+        };
+        let member = Member {
+            folder: known.folder,
+            ..member
+        };
+        if member == known {
             return Ok(());
         }
-        self.replica().rest.end_for_write().await;
         raft::change(&self.replica().raft, raft::Change::Describe(node, member)).await
     }
 
-    /// Adds a node as a learner, and makes it a voter when it has most of the log. Does nothing if
-    /// it is a voter already. Fails if the node stops receiving data; it may then stay a learner.
+    /// Adds a node as a learner, and makes it a voter when it has caught up. The replica in an earlier folder of the node is
+    /// removed first, which needs a majority without it. Can be repeated. After an error, the node may stay a learner.
     ///
     /// # Errors
     /// See [`MembershipError`].
     pub async fn add_voter(&self, node: NodeId, member: Member) -> Result<(), MembershipError> {
-        let status = self.status();
-        if status.voters.contains(&node) {
-            return Ok(());
+        if self
+            .members()
+            .get(&node)
+            .is_some_and(|it| it.folder < member.folder)
+        {
+            Box::pin(self.remove(node)).await?;
         }
-        self.replica().rest.end_for_write().await;
-        let (raft, addr) = (&self.replica().raft, member.addr.clone());
-        Box::pin(raft::add_learner(
-            raft,
-            &self.replica().progress,
-            node,
-            member,
-        ))
-        .await?;
-        // openraft regards a replica as up to date if the log is short, even before it has
-        // answered. An unreachable voter would reduce the number of failures that the shard
-        // tolerates.
-        if !raft::acknowledges(raft, node, 0, JOIN_TIMEOUT).await? {
+        let (replica, addr) = (self.replica(), member.addr.clone());
+        let raft = &replica.raft;
+        replica.rest.end_for_write().await;
+        // The promotion of a voter is repeated, because an earlier leader may have committed only its first half.
+        if !self.status().voters.contains(&node)
+            && !Box::pin(raft::add_learner(raft, &replica.progress, node, member)).await?
+        {
             // Also removes a learner that an earlier leader added.
             raft::change(raft, raft::Change::Remove(node)).await?;
             return Err(MembershipError::Refused {
@@ -308,6 +330,7 @@ impl Shard {
                 ),
             });
         }
+        replica.rest.end_for_write().await;
         raft::change(raft, raft::Change::Promote(node)).await
     }
 

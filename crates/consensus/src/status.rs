@@ -1,9 +1,11 @@
 //! Status and counters of a node.
 
+use std::fmt;
+
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    failure::Failure,
+    failure::{CHOOSE_HISTORY, Failure},
     ids::{LogIndex, NodeId, ShardId, Term},
     traffic::TrafficStats,
 };
@@ -14,10 +16,31 @@ pub struct NodeStatus {
     /// Why the node has stopped, if it has failed.
     pub failure: Option<Failure>,
     pub shards: Vec<ShardStatus>,
+    pub forks: Vec<Fork>,
     /// Counts since the node was opened.
     pub io: IoStats,
     /// Messages to and from other nodes since the node was opened.
     pub traffic: TrafficStats,
+}
+
+/// A replica on another node whose history differs from that of this node. The two do not work together.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "node {node} has another history of shard {shard} than this node: {cause}; {}",
+    CHOOSE_HISTORY
+)]
+pub struct Fork {
+    pub shard: ShardId,
+    pub node: NodeId,
+    pub cause: ForkCause,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum ForkCause {
+    #[error("they were restored from different backups")]
+    Origin,
+    #[error("one has commits that the other has lost")]
+    LostCommits,
 }
 
 /// A shard, as this node sees it.
@@ -61,6 +84,54 @@ pub struct IoStats {
     /// Snapshots that were received from other nodes.
     pub snapshots_installed: u64,
     pub fsync_times: Durations,
+}
+
+/// The file system with the data directory, in bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DiskSpace {
+    /// Available to this process.
+    pub free: u64,
+    pub size: u64,
+    /// With less free space, the node reclaims all that it can, and should get no new work.
+    pub reserve: u64,
+}
+
+impl DiskSpace {
+    /// Returns the file system of a path, without a reserve. `None`: it reports no size.
+    #[must_use]
+    pub fn of(path: &std::path::Path) -> Option<Self> {
+        let stat = nix::sys::statvfs::statvfs(path).ok()?;
+        (stat.blocks() > 0).then(|| Self {
+            free: stat.blocks_available().saturating_mul(stat.fragment_size()),
+            size: stat.blocks().saturating_mul(stat.fragment_size()),
+            reserve: 0,
+        })
+    }
+
+    /// Returns the bytes that background work may write. The rest is for the writes of active work.
+    pub(crate) fn room(self) -> u64 {
+        self.free / 4 * 3
+    }
+
+    /// Returns whether less than the reserve is free.
+    #[must_use]
+    pub fn is_low(&self) -> bool {
+        self.free < self.reserve
+    }
+}
+
+impl fmt::Display for DiskSpace {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (free, size, reserve) = (
+            self.free >> 20,
+            self.size >> 20,
+            self.reserve.div_ceil(1 << 20),
+        );
+        write!(
+            f,
+            "{free} of {size} MiB are free, the reserve is {reserve} MiB"
+        )
+    }
 }
 
 /// A histogram of durations.

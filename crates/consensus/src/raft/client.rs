@@ -22,37 +22,43 @@ use openraft::{
 use serde::de::DeserializeOwned;
 use tokio::{
     task::JoinSet,
-    time::{Instant, timeout_at},
+    time::{Instant, sleep_until, timeout_at},
 };
 
 use super::{
-    ReplicaProgress,
+    ReplicaProgress, address,
     campaign::Ballots,
-    message::{Answer, Chunk, ChunkAnswer, Invitation, Request, append_kind},
+    forks::{ForkGuard, Verdict},
+    message::{
+        Answer, Chunk, ChunkAnswer, ForkNotice, Invitation, Report, Request, UNREADABLE,
+        VoteAnswer, append_kind,
+    },
     progress::proves_loss,
+    transfer::Transfer,
 };
 use crate::{
-    blocking::blocking,
-    ids::{NodeId, ShardId},
+    ids::{FolderId, NodeId, ShardId},
     members::Member,
     network::{FrameSink, FrameSource, FrameStream, Network, NetworkError, PeerRequest, Urgency},
     raft_types::{
         LogId, Types, decode_plain, encode_plain,
         record::{self, Recorded},
     },
-    store::SnapshotFile,
+    store::{SnapshotData, Turns},
     traffic::{MessageKind, Traffic},
 };
 
 /// How long a replica may take to answer [`Request::Lost`].
 const LOST_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// How long a replica may take to answer [`Request::Report`] or [`Request::Fork`].
+const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The pause after a failed check of a replica's history. openraft pauses only while its appends are read.
+const CHECK_PAUSE: Duration = Duration::from_millis(100);
+
 /// How long the notice of a commit waits for the next entries, which then carry it.
 const NOTICE_DELAY: Duration = Duration::from_millis(2);
-
-/// The size of a part of a snapshot. Each part waits for the answer to the previous one, so with a
-/// round-trip time of 100 ms this allows 40 MB/s. The transport's limit for a frame is 8 MiB.
-const CHUNK_BYTES: usize = 4 << 20;
 
 /// Creates clients for the other replicas of a shard.
 #[derive(Clone)]
@@ -60,18 +66,28 @@ pub(super) struct Peers {
     shard: ShardId,
     network: Arc<dyn Network>,
     traffic: Arc<Traffic>,
+    turns: Arc<Turns>,
     progress: Arc<ReplicaProgress>,
     pub(super) ballots: Arc<Ballots>,
+    pub(super) guard: Arc<ForkGuard>,
 }
 
 impl Peers {
-    pub(super) fn new(shard: ShardId, network: Arc<dyn Network>, traffic: Arc<Traffic>) -> Self {
+    pub(super) fn new(
+        shard: ShardId,
+        network: Arc<dyn Network>,
+        traffic: Arc<Traffic>,
+        guard: ForkGuard,
+        turns: Arc<Turns>,
+    ) -> Self {
         Self {
             shard,
             network,
             traffic,
+            turns,
             progress: Arc::default(),
             ballots: Arc::default(),
+            guard: Arc::new(guard),
         }
     }
 
@@ -83,22 +99,26 @@ impl Peers {
     pub(super) async fn invite(
         &self,
         node: NodeId,
+        member: &Member,
         invitation: Invitation,
         within: Duration,
     ) -> bool {
         let (request, option) = (Request::Rest(invitation), RPCOption::new(within));
-        let client = self.client(node);
+        let client = self.client(node, member);
         client.call_plain(&request, &option).await.unwrap_or(false)
     }
 
-    fn client(&self, target: NodeId) -> Peer {
+    fn client(&self, target: NodeId, member: &Member) -> Peer {
         Peer {
             shard: self.shard,
             target,
+            folder: member.folder,
             network: Arc::clone(&self.network),
             traffic: Arc::clone(&self.traffic),
+            turns: Arc::clone(&self.turns),
             progress: Arc::clone(&self.progress),
             ballots: Arc::clone(&self.ballots),
+            guard: Arc::clone(&self.guard),
         }
     }
 }
@@ -106,8 +126,8 @@ impl Peers {
 impl RaftNetworkFactory<Types> for Peers {
     type Network = Peer;
 
-    async fn new_client(&mut self, target: u64, _node: &Member) -> Peer {
-        self.client(NodeId::new(target))
+    async fn new_client(&mut self, target: u64, member: &Member) -> Peer {
+        self.client(NodeId::new(target), member)
     }
 }
 
@@ -116,10 +136,13 @@ impl RaftNetworkFactory<Types> for Peers {
 pub(super) struct Peer {
     shard: ShardId,
     target: NodeId,
+    folder: FolderId,
     network: Arc<dyn Network>,
     traffic: Arc<Traffic>,
+    turns: Arc<Turns>,
     progress: Arc<ReplicaProgress>,
     ballots: Arc<Ballots>,
+    guard: Arc<ForkGuard>,
 }
 
 impl Peer {
@@ -128,10 +151,62 @@ impl Peer {
         request: &Request,
         option: &RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        let call = self.call(request, option);
-        self.ballots
+        let inquiry = self.guard.inquire(self.target).map_err(invalid_answer)?;
+        let call = self.call_plain::<VoteAnswer>(request, option);
+        let answer = self
+            .ballots
             .count(self.target, option.hard_ttl(), call)
-            .await
+            .await?;
+        let verdict = self
+            .guard
+            .judge_voter(inquiry, answer.report)
+            .map_err(invalid_answer)?;
+        if let Verdict::Forked(notice) = verdict {
+            return Err(self.announce_fork(notice).await);
+        }
+        VoteResponse::<Types>::restore(answer.voted).map_err(invalid_answer)
+    }
+
+    /// Fails unless this leader has all commits of the replica.
+    async fn check_history(&self) -> Result<(), RPCError<Types>> {
+        let inquiry = self.guard.inquire(self.target).map_err(invalid_answer)?;
+        if self.guard.is_settled(inquiry) {
+            return Ok(());
+        }
+        let option = RPCOption::new(REPORT_TIMEOUT);
+        let answer = self.exchange::<Report>(&Request::Report, &option).await?;
+        let report = match answer {
+            Err(reason) if reason.starts_with(UNREADABLE) => None,
+            answer => Some(answer.map_err(invalid_answer)?),
+        };
+        let verdict = self
+            .guard
+            .judge_follower(inquiry, report, self.progress.followed())
+            .map_err(invalid_answer)?;
+        match verdict {
+            Verdict::Proceed => Ok(()),
+            Verdict::Behind => Err(invalid_answer("it has commits that this node lacks")),
+            Verdict::Forked(notice) => Err(self.announce_fork(notice).await),
+        }
+    }
+
+    /// Returns an error for openraft, whose next try repeats a lost notice.
+    async fn announce_fork(&self, notice: ForkNotice) -> RPCError<Types> {
+        let option = RPCOption::new(REPORT_TIMEOUT);
+        let _ = self.call_plain::<()>(&Request::Fork(notice), &option).await;
+        invalid_answer("it has another history")
+    }
+
+    async fn send_chunk(
+        &self,
+        mut chunk: Chunk,
+        option: &RPCOption,
+    ) -> std::io::Result<ChunkAnswer> {
+        let failed = |error: RPCError<Types>| std::io::Error::other(error.to_string());
+        self.check_history().await.map_err(failed)?;
+        chunk.history = chunk.last.then(|| self.guard.history.whole());
+        let request = Request::Snapshot(chunk);
+        self.call_plain(&request, option).await.map_err(failed)
     }
 
     /// Sends a request, and converts the answer to openraft's type.
@@ -149,7 +224,20 @@ impl Peer {
         request: &Request,
         option: &RPCOption,
     ) -> Result<T, RPCError<Types>> {
-        let body = encode_plain(request).map_err(|error| self.unreachable(&error))?;
+        self.exchange::<T>(request, option)
+            .await?
+            .map_err(invalid_answer)
+    }
+
+    async fn exchange<T: DeserializeOwned>(
+        &self,
+        request: &Request,
+        option: &RPCOption,
+    ) -> Result<Answer<T>, RPCError<Types>> {
+        let mut body = encode_plain(request).map_err(|error| self.unreachable(&error))?;
+        if let Some(address) = address::of(self.folder) {
+            body = [address, body].concat();
+        }
         self.traffic.sent(request.kind(), body.len());
         let answered = request.answer_kind();
         let request = PeerRequest {
@@ -163,16 +251,14 @@ impl Peer {
             Err(elapsed) => return Err(self.unreachable(&elapsed)),
         };
         self.traffic.received(answered, answer.len());
-        decode_plain::<Answer<T>>(&answer)
-            .map_err(|error| self.unreachable(&error))?
-            .map_err(|reason| self.unreachable(&std::io::Error::other(reason)))
+        decode_plain::<Answer<T>>(&answer).map_err(|error| self.unreachable(&error))
     }
 
     /// Requests that a replica stops because it has lost acknowledged entries. Returns an error for
     /// openraft, which must not get the replica's answer: Raft has no rule for this case.
     async fn stop_replica(&self, acknowledged: LogId) -> RPCError<Types> {
         let (shard, index) = (self.shard, acknowledged.index);
-        tracing::error!(node = %self.target, %shard, index, "the node has lost log entries that it had acknowledged and must stop; remove it, and let a new node join");
+        tracing::error!(node = %self.target, %shard, index, "the node has lost log entries that it had acknowledged, and must leave service");
         let (request, option) = (
             Request::Lost(acknowledged.record()),
             RPCOption::new(LOST_TIMEOUT),
@@ -295,7 +381,7 @@ fn invalid_answer(reason: impl Into<Box<dyn std::error::Error + Send + Sync>>) -
 }
 
 impl RaftNetworkV2<Types> for Peer {
-    type SnapshotData = SnapshotFile;
+    type SnapshotData = SnapshotData;
 
     fn stream_append<'s, S>(
         &'s mut self,
@@ -310,19 +396,38 @@ impl RaftNetworkV2<Types> for Peer {
     {
         Box::pin(async move {
             let open = self.network.open(self.target, self.shard);
-            let FrameStream { sink, source } =
-                match tokio::time::timeout(option.hard_ttl(), open).await {
-                    Ok(opened) => opened.map_err(network_error)?,
-                    Err(elapsed) => return Err(self.unreachable(&elapsed)),
-                };
-            let mut sender = JoinSet::new();
-            sender.spawn(send_appends(
-                self.shard,
-                input,
-                sink,
-                Arc::clone(&self.traffic),
-            ));
-            Ok(answers(source, sender, self.clone()).boxed())
+            let deadline = Instant::now() + option.hard_ttl();
+            let FrameStream { mut sink, source } = match timeout_at(deadline, open).await {
+                Ok(Ok(opened)) => opened,
+                Ok(Err(error)) => {
+                    // openraft pauses only while `input` is read, so it would try again at once.
+                    sleep_until(deadline).await;
+                    return Err(network_error(error));
+                }
+                Err(elapsed) => return Err(self.unreachable(&elapsed)),
+            };
+            if let Some(address) = address::of(self.folder) {
+                let sent = sink.send(Urgency::Vote, address.into()).await;
+                sent.map_err(network_error)?;
+            }
+            // The check follows the opening, so that the stream cannot lead to a later process than the checked one.
+            // It is a part of the answers, because openraft can cancel only those.
+            let peer = self.clone();
+            let checked = async move {
+                if let Err(error) = peer.check_history().await {
+                    tokio::time::sleep(CHECK_PAUSE).await;
+                    return futures::stream::iter([Err(error)]).boxed();
+                }
+                let mut sender = JoinSet::new();
+                sender.spawn(send_appends(
+                    peer.shard,
+                    input,
+                    sink,
+                    Arc::clone(&peer.traffic),
+                ));
+                answers(source, sender, peer).boxed()
+            };
+            Ok(futures::stream::once(checked).flatten().boxed())
         })
     }
 
@@ -331,6 +436,7 @@ impl RaftNetworkV2<Types> for Peer {
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+        self.check_history().await?;
         self.call(&Request::Append(rpc.record()), &option).await
     }
 
@@ -364,65 +470,23 @@ impl RaftNetworkV2<Types> for Peer {
     async fn full_snapshot(
         &mut self,
         vote: VoteOf<Types>,
-        snapshot: SnapshotOf<Types, SnapshotFile>,
+        snapshot: SnapshotOf<Types, SnapshotData>,
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
-        let unreachable =
-            |error: &std::io::Error| StreamingError::Unreachable(Unreachable::new(error));
-        tracing::debug!(shard = %self.shard, to = %self.target, index = ?snapshot.meta.last_log_id.map(|id| id.index), bytes = snapshot.snapshot.len(), "sending a snapshot, because the log no longer contains the entries that the node lacks");
-        let send = async {
-            let mut offset = 0;
-            loop {
-                let file = snapshot.snapshot.clone();
-                let data = blocking(move || file.read_chunk(offset, CHUNK_BYTES))
-                    .await
-                    .map_err(|error| unreachable(&std::io::Error::other(error)))?
-                    .map_err(|error| unreachable(&error))?;
-                let next = offset + data.len() as u64;
-                let last = next >= snapshot.snapshot.len();
-                let chunk = Chunk {
-                    vote: vote.record(),
-                    meta: snapshot.meta.record(),
-                    offset,
-                    data: data.into(),
-                    last,
-                };
-                let answer = self.call_plain(&Request::Snapshot(chunk), &option).await;
-                match answer
-                    .map_err(|error| unreachable(&std::io::Error::other(error.to_string())))?
-                {
-                    ChunkAnswer::Installed(vote) => {
-                        return SnapshotResponse::restore(vote)
-                            .map_err(|reason| unreachable(&std::io::Error::other(reason)));
-                    }
-                    ChunkAnswer::Damaged(reason) => {
-                        tracing::warn!(shard = %self.shard, to = %self.target, reason, "a snapshot arrived damaged: checking the file that was sent");
-                        let file = snapshot.snapshot.clone();
-                        // openraft then requests the current snapshot again, and gets a new one.
-                        let checked = blocking(move || file.remove_if_damaged());
-                        if let Ok(Err(error)) = checked.await {
-                            tracing::error!(shard = %self.shard, %error, "cannot remove a damaged snapshot");
-                        }
-                        return Err(unreachable(&std::io::Error::other(reason)));
-                    }
-                    ChunkAnswer::Taken if last => {
-                        return Err(unreachable(&std::io::Error::other(
-                            "the answer to the last chunk is not final",
-                        )));
-                    }
-                    ChunkAnswer::Taken => {
-                        self.progress.count_snapshot_part();
-                        offset = next;
-                    }
-                }
-            }
-        };
-        let node = self.target.get();
+        let (peer, node) = (&*self, self.target.get());
         self.progress.set_snapshot(node, snapshot.meta.last_log_id);
+        let transfer = Transfer {
+            shard: self.shard,
+            to: self.target,
+            vote,
+            meta: snapshot.meta,
+            turns: &self.turns,
+        };
+        let send = transfer.run(snapshot.snapshot, |chunk| peer.send_chunk(chunk, &option));
         let sent = tokio::select! {
             closed = cancel => Err(StreamingError::Closed(closed)),
-            sent = send => sent,
+            sent = send => sent.map_err(|error| StreamingError::Unreachable(Unreachable::new(&error))),
         };
         sent.inspect_err(|_| self.progress.set_snapshot(node, None))
     }

@@ -12,16 +12,16 @@ use openraft::{
 };
 use tokio::sync::watch;
 
-use super::{ReplicaProgress, SNAPSHOT_PART_TIMEOUT, ShardRaft};
+use super::{ReplicaProgress, ShardRaft};
 use crate::{
     ids::NodeId,
     members::{Member, Members, MembershipError},
     raft_types::{LogId, ServerMetrics, ServerMetricsWatch, Types},
 };
 
-/// A new replica is given up if it receives no data for this long. It may need this time to install
-/// a snapshot.
-const STALL_TIMEOUT: Duration = SNAPSHOT_PART_TIMEOUT;
+/// A new replica is given up if it receives no data for this long. A joining node opens its data directory when it is first
+/// contacted. A snapshot has its own time limit.
+const STALL_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Returns the shard's members, as this replica knows them.
 pub(crate) fn members(raft: &ShardRaft) -> Members {
@@ -65,34 +65,24 @@ pub(crate) async fn follow_members(
     }
 }
 
-/// Adds a learner, and waits until it has most of the log. There is no time limit while it receives
-/// data.
+/// Adds a learner, and waits until it has the log up to its addition. Returns false if it receives no data.
 pub(crate) async fn add_learner(
     raft: &ShardRaft,
     progress: &ReplicaProgress,
     node: NodeId,
     member: Member,
-) -> Result<(), MembershipError> {
-    let stalled = async {
-        let mut last = progress.of(node.get());
-        loop {
-            tokio::time::sleep(STALL_TIMEOUT).await;
-            let now = progress.of(node.get());
-            if std::mem::replace(&mut last, now) == now {
-                return;
-            }
+) -> Result<bool, MembershipError> {
+    let added = raft.add_learner(node.get(), member, false).await;
+    let index = added.map_err(membership_error)?.log_id.index;
+    loop {
+        let before = progress.acknowledged_by(node.get());
+        if acknowledges(raft, node, index, STALL_TIMEOUT).await? {
+            return Ok(true);
         }
-    };
-    tokio::select! {
-        added = raft.add_learner(node.get(), member, true) => {
-            added.map(drop).map_err(membership_error)
+        if !progress.sends_snapshot_to(node.get()) && progress.acknowledged_by(node.get()) == before
+        {
+            return Ok(false);
         }
-        () = stalled => Err(MembershipError::Refused {
-            reason: format!(
-                "node {node} received no data of the shard for {} s; check its log and the network, then let it join again: it continues where it stopped",
-                STALL_TIMEOUT.as_secs()
-            ),
-        }),
     }
 }
 

@@ -4,20 +4,24 @@
 //! * `mod.rs`: start, writes, reads, leadership, status.
 //! * `membership`: adds and removes voters and learners.
 //! * `client`: sends openraft's messages to other replicas; `server` handles them there; `message`
-//!   is their format.
+//!   is their format, and `address` names the data folder that they are for. `transfer` sends a snapshot in parts.
 //! * `rest`: stops heartbeats and clocks of shards without work. `campaign`: pauses elections on overloaded machines.
 //! * `progress`: how far each replica has acknowledged the log, and whether it has lost
 //!   acknowledged entries.
+//! * `forks`: keeps replicas with different histories apart.
 //!
 //! This module may import `store` and everything below it. openraft's types do not leave the crate.
 
+mod address;
 mod campaign;
 mod client;
+mod forks;
 mod membership;
 mod message;
 mod progress;
 mod rest;
 mod server;
+mod transfer;
 
 use std::{sync::Arc, time::Duration};
 
@@ -28,7 +32,7 @@ use openraft::{
     type_config::async_runtime::watch::WatchReceiver as _,
 };
 
-use self::client::Peers;
+use self::{client::Peers, forks::ForkGuard};
 pub(crate) use self::{
     membership::{Change, acknowledges, add_learner, change, follow_members, initialize, members},
     progress::ReplicaProgress,
@@ -36,6 +40,7 @@ pub(crate) use self::{
     server::{serve, serve_stream},
 };
 use crate::{
+    failure::FailureReport,
     ids::{LogIndex, NodeId, ShardId, Term},
     members::{MembershipError, StartMode},
     options::Options,
@@ -134,14 +139,29 @@ pub(crate) async fn start(
     shard: ShardId,
     options: &Options,
     traffic: &Arc<Traffic>,
+    failures: &FailureReport,
     log: LogStore,
     state: StateStore,
 ) -> Result<(Arc<Rest>, Arc<ReplicaProgress>, ShardRaft), String> {
     let node = options.node_id.get();
     let erased = log.erased();
-    let may_campaign = log.info().last() >= erased;
+    // `Rest` allows it for a later folder.
+    let may_campaign = log.info().last() >= erased && options.folder.is_first();
     let config = config(options, shard, may_campaign)?;
-    let peers = Peers::new(shard, Arc::clone(&options.network), Arc::clone(traffic));
+    let guard = ForkGuard::new(
+        shard,
+        options,
+        failures.clone(),
+        log.downgrade(),
+        state.history(),
+    );
+    let peers = Peers::new(
+        shard,
+        Arc::clone(&options.network),
+        Arc::clone(traffic),
+        guard,
+        state.turns(),
+    );
     let progress = peers.progress();
     let raft = Raft::new(node, config, peers.clone(), log, state)
         .await
@@ -164,13 +184,7 @@ pub(crate) async fn start(
     } else if options.start_mode == StartMode::Bootstrap && first_voters.contains_key(&node) {
         initialize(&raft, first_voters).await?;
     }
-    let rest = Rest::new(
-        options.node_id,
-        &options.timing,
-        raft.clone(),
-        peers,
-        erased,
-    );
+    let rest = Rest::new(options, raft.clone(), peers, erased);
     Ok((Arc::new(rest), progress, raft))
 }
 

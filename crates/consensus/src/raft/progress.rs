@@ -12,10 +12,7 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{
-        Mutex, OnceLock,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::{Mutex, OnceLock},
 };
 
 use openraft::{
@@ -25,7 +22,7 @@ use openraft::{
 
 use super::ShardRaft;
 use crate::{
-    raft_types::{LogId, Types},
+    raft_types::{LogId, RaftInstant, Types},
     store::lock,
 };
 
@@ -35,8 +32,6 @@ type Metrics = openraft::alias::WatchReceiverOf<Types, openraft::metrics::RaftDa
 #[derive(Default)]
 pub(crate) struct ReplicaProgress {
     metrics: OnceLock<Metrics>,
-    /// How many parts of snapshots the other replicas have received.
-    snapshot_parts: AtomicU64,
     /// The last entry of the snapshot that each replica is receiving.
     snapshots: Mutex<BTreeMap<u64, Option<LogId>>>,
 }
@@ -45,10 +40,6 @@ impl ReplicaProgress {
     /// Must be called when the Raft group has started.
     pub(super) fn start(&self, raft: &ShardRaft) {
         let _ = self.metrics.set(raft.data_metrics());
-    }
-
-    pub(super) fn count_snapshot_part(&self) {
-        self.snapshot_parts.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Notes the last entry of the snapshot that a replica receives. `None`: the transfer has failed.
@@ -67,10 +58,14 @@ impl ReplicaProgress {
         !snapshots.is_empty()
     }
 
-    /// Returns a value that changes while a replica receives data.
-    pub(super) fn of(&self, node: u64) -> (Option<LogId>, u64) {
-        let parts = self.snapshot_parts.load(Ordering::Relaxed);
-        (self.acknowledged_by(node), parts)
+    /// Returns when this leader sent the last message that a majority has acknowledged.
+    pub(super) fn followed(&self) -> Option<RaftInstant> {
+        let metrics = self.metrics.get()?.borrow_watched();
+        metrics.last_quorum_acked.map(|it| it.into_inner())
+    }
+
+    pub(super) fn sends_snapshot_to(&self, node: u64) -> bool {
+        self.sends_snapshot() && lock(&self.snapshots).contains_key(&node)
     }
 
     /// Returns the last entry that a replica has acknowledged. `None`: it has acknowledged nothing,

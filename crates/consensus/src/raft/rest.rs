@@ -41,17 +41,19 @@ use super::{
     ReadBarrierError, ShardRaft,
     campaign::{Election, Pacer},
     client::Peers,
+    forks::ForkGuard,
     is_leader,
     membership::members,
     message::Invitation,
     term_of,
 };
 use crate::{
-    ids::NodeId,
+    ids::{FolderId, NodeId},
     members::Members,
     network::Network,
-    options::Timing,
+    options::{Options, Timing},
     raft_types::{LogId, Vote, record::Recorded as _},
+    status::Fork,
 };
 
 /// A shard rests after this time without a new entry.
@@ -62,10 +64,14 @@ const INVITATION_BEATS: u32 = 6;
 /// The rest of one replica.
 pub(crate) struct Rest {
     node: NodeId,
+    pub(crate) folder: FolderId,
     pub(super) raft: ShardRaft,
     peers: Peers,
     heartbeat: Duration,
     resting: AtomicBool,
+    /// The last term whose leader has begun to pass the shard on. It refuses writes from then on. If its successor does not take
+    /// over, only an election helps, and that needs the clocks.
+    transferred: AtomicU64,
     /// This node hears nothing from most voters.
     cut_off: AtomicBool,
     /// See [`distance`](Self::distance), in microseconds.
@@ -77,22 +83,31 @@ pub(crate) struct Rest {
 
 impl Rest {
     pub(super) fn new(
-        node: NodeId,
-        timing: &Timing,
+        options: &Options,
         raft: ShardRaft,
         peers: Peers,
         erased: Option<LogId>,
     ) -> Self {
         Self {
-            node,
+            node: options.node_id,
+            folder: options.folder,
             raft,
             peers,
-            heartbeat: timing.heartbeat,
+            heartbeat: options.timing.heartbeat,
             resting: AtomicBool::new(false),
+            transferred: AtomicU64::new(0),
             cut_off: AtomicBool::new(false),
             distance: AtomicU64::new(0),
             erased,
         }
+    }
+
+    pub(super) fn guard(&self) -> &ForkGuard {
+        &self.peers.guard
+    }
+
+    pub(crate) fn forks(&self) -> Vec<Fork> {
+        self.guard().forks(|node| self.others().contains(&node))
     }
 
     fn begin(&self) {
@@ -107,6 +122,11 @@ impl Rest {
             self.raft.runtime_config().tick(true);
         }
         rested
+    }
+
+    /// Allows no further rest in a term.
+    pub(crate) fn note_transfer(&self, term: u64) {
+        self.transferred.fetch_max(term, SeqCst);
     }
 
     /// Ends the rest if this node leads the shard.
@@ -128,6 +148,7 @@ impl Rest {
 
     /// Ends the rest of the leader with a round of heartbeats. Does not wait for the local state, whose disk may be stalled.
     pub(crate) async fn end_for_transfer(&self) {
+        self.note_transfer(term_of(&self.raft.server_metrics().borrow_watched()));
         if self.end() {
             let _ = self.raft.get_read_linearizer(ReadPolicy::ReadIndex).await;
         }
@@ -168,6 +189,7 @@ impl Rest {
         );
         let metrics = self.raft.metrics().borrow_watched().clone();
         let agrees = metrics.vote == vote
+            && metrics.current_term > self.transferred.load(SeqCst)
             && metrics.last_log_index == Some(last.index)
             && metrics.last_applied == Some(last);
         if agrees {
@@ -182,6 +204,7 @@ impl Rest {
         let last = metrics.last_applied?;
         let mut replicas = metrics.replication.as_ref()?.values();
         let settled = metrics.state.is_leader()
+            && metrics.current_term > self.transferred.load(SeqCst)
             && metrics.last_log_index == Some(last.index)
             && replicas.all(|matched| *matched == Some(last));
         settled.then_some(last)
@@ -196,11 +219,13 @@ impl Rest {
         if !self.resting.load(SeqCst) {
             return;
         }
-        let invited = self.others().into_iter().map(|node| {
+        let mut others = members(&self.raft);
+        others.remove(&self.node);
+        let invited = others.iter().map(|(node, member)| {
             let (vote, last) = (vote.record(), last.record());
             let invitation = Invitation { vote, last };
             self.peers
-                .invite(node, invitation, INVITATION_BEATS * self.heartbeat)
+                .invite(*node, member, invitation, INVITATION_BEATS * self.heartbeat)
         });
         if !join_all(invited).await.into_iter().all(|agrees| agrees) {
             self.end();
@@ -258,7 +283,20 @@ impl Rest {
         };
         let may = pacer.look(&self.peers.ballots.take(), silent, election);
         let last = self.raft.data_metrics().borrow_watched().last_log;
-        self.raft.runtime_config().elect(may && last >= self.erased);
+        self.raft
+            .runtime_config()
+            .elect(may && last >= self.erased && self.is_listed());
+    }
+
+    /// While a later folder receives the log, its members are old ones, which name an earlier folder of this node as a voter.
+    fn is_listed(&self) -> bool {
+        let server = self.raft.server_metrics();
+        let server = server.borrow_watched();
+        let own = server
+            .membership_config
+            .membership()
+            .get_node(&self.node.get());
+        own.map(|it| it.folder).unwrap_or_default() == self.folder
     }
 
     /// Ends the rest if a node is silent on which it depends. A leader that hears nothing from most voters stops
@@ -310,7 +348,7 @@ pub(crate) async fn keep(
     let mut looks = interval(pause);
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut last_entries = vec![None; shards().len()];
-    let mut pacers = Vec::from_iter((0..shards().len()).map(|it| Pacer::new(pause, node, it)));
+    let mut pacers: Vec<Pacer> = Vec::new();
     let mut distances = BTreeMap::new();
     let mut processes = BTreeMap::new();
     let mut invitations = JoinSet::new();
@@ -320,6 +358,9 @@ pub(crate) async fn keep(
             _ = looks.tick() => {}
         }
         let shards = shards();
+        last_entries.resize(shards.len(), None);
+        let added = pacers.len()..shards.len();
+        pacers.extend(added.map(|it| Pacer::new(pause, node, it)));
         let mut others: Vec<NodeId> = members.borrow().keys().copied().collect();
         others.retain(|other| *other != node);
         distances.retain(|node, _| others.contains(node));

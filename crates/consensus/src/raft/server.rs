@@ -6,12 +6,12 @@ use bytes::Bytes;
 use futures::StreamExt;
 use openraft::{
     alias::SnapshotOf,
-    raft::{AppendEntriesRequest, VoteRequest},
+    raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest, VoteResponse},
 };
 
 use super::{
-    Rest, ShardRaft,
-    message::{Answer, Chunk, ChunkAnswer, Request, append_kind},
+    Rest, address,
+    message::{Answer, Chunk, ChunkAnswer, Request, UNREADABLE, VoteAnswer, append_kind},
     progress::lacks,
 };
 use crate::{
@@ -22,7 +22,7 @@ use crate::{
         CodecError, SnapshotMeta, Types, Vote, decode_plain, encode_plain,
         record::{self, Recorded},
     },
-    store::{SnapshotFile, SnapshotInbox},
+    store::{SnapshotData, SnapshotInbox},
     traffic::{MessageKind, Traffic},
 };
 
@@ -35,6 +35,9 @@ pub(crate) async fn serve(
     traffic: &Traffic,
     lost_data: impl FnOnce(u64),
 ) -> Bytes {
+    let Some(body) = address::strip(body, rest.folder) else {
+        return address::refusal();
+    };
     let mut kind = MessageKind::Answer;
     let answer = match decode_plain::<Request>(body) {
         Ok(request) => {
@@ -47,9 +50,7 @@ pub(crate) async fn serve(
             }
             answer
         }
-        Err(error) => encode_plain(&Answer::<()>::Err(format!(
-            "cannot read the request: {error}"
-        ))),
+        Err(error) => encode_plain(&Answer::<()>::Err(format!("{UNREADABLE}: {error}"))),
     };
     match answer {
         Ok(bytes) => {
@@ -70,7 +71,9 @@ pub(crate) async fn serve_stream(
     stream: FrameStream,
     traffic: &Arc<Traffic>,
 ) {
-    let FrameStream { mut sink, source } = stream;
+    let Some(FrameStream { mut sink, source }) = address::accept(stream, rest.folder).await else {
+        return;
+    };
     let counted = Arc::clone(traffic);
     let requests = futures::stream::unfold(
         (source, counted),
@@ -140,7 +143,7 @@ async fn answer(
             if rpc.last_log_id < rest.erased {
                 return refuse_candidate();
             }
-            reply(raft.vote(rpc).await)
+            reply_to_candidate(rest, raft.vote(rpc).await)
         }
         Request::PreVote(rpc) => {
             let rpc: VoteRequest<Types> = restore(rpc)?;
@@ -148,13 +151,14 @@ async fn answer(
                 return refuse_candidate();
             }
             rest.end_for_candidate().await;
-            reply(raft.pre_vote(rpc).await)
+            reply_to_candidate(rest, raft.pre_vote(rpc).await)
         }
         Request::TransferLeader(rpc) => {
-            let rpc = restore(rpc)?;
+            let rpc: TransferLeaderRequest<Types> = restore(rpc)?;
+            rest.note_transfer(rpc.from_leader().leader_id.term);
             reply(raft.handle_transfer_leader(rpc).await)
         }
-        Request::Snapshot(chunk) => encode_plain(&take_chunk(raft, inbox, chunk).await),
+        Request::Snapshot(chunk) => encode_plain(&take_chunk(rest, inbox, chunk).await),
         Request::Lost(acknowledged) => {
             let acknowledged = restore(acknowledged)?;
             // A deposed leader may not know that the replica was removed.
@@ -164,7 +168,25 @@ async fn answer(
             encode_plain(&Answer::Ok(()))
         }
         Request::Rest(invitation) => encode_plain(&rest.accept(invitation)),
+        Request::Report => encode_plain(&rest.guard().report()),
+        Request::Fork(notice) => {
+            rest.guard().take_notice(notice);
+            encode_plain(&Answer::Ok(()))
+        }
     }
+}
+
+fn reply_to_candidate<E: std::fmt::Display>(
+    rest: &Rest,
+    result: Result<VoteResponse<Types>, E>,
+) -> Result<Vec<u8>, CodecError> {
+    let answer = result.map_err(|error| error.to_string()).and_then(|it| {
+        Ok(VoteAnswer {
+            voted: it.record(),
+            report: Some(rest.guard().report()?),
+        })
+    });
+    encode_plain(&answer)
 }
 
 fn refuse_candidate() -> Result<Vec<u8>, CodecError> {
@@ -183,13 +205,14 @@ fn reply<T: Recorded, E: std::fmt::Display>(result: Result<T, E>) -> Result<Vec<
     encode_plain(&answer)
 }
 
-async fn take_chunk(raft: &ShardRaft, inbox: &SnapshotInbox, chunk: Chunk) -> Answer<ChunkAnswer> {
+async fn take_chunk(rest: &Rest, inbox: &SnapshotInbox, chunk: Chunk) -> Answer<ChunkAnswer> {
     let Chunk {
         vote,
         meta,
         offset,
         data,
         last,
+        history,
     } = chunk;
     let (vote, meta) = (Vote::restore(vote)?, SnapshotMeta::restore(meta)?);
     let taken = inbox
@@ -205,11 +228,13 @@ async fn take_chunk(raft: &ShardRaft, inbox: &SnapshotInbox, chunk: Chunk) -> An
     if let Err(error) = checked.map_err(|error| error.to_string())? {
         return Ok(ChunkAnswer::Damaged(error.to_string()));
     }
-    let snapshot = SnapshotOf::<Types, SnapshotFile> {
+    let snapshot = SnapshotOf::<Types, SnapshotData> {
         meta,
-        snapshot: file,
+        snapshot: file.into(),
     };
-    raft.install_full_snapshot(vote, snapshot)
+    rest.guard().history.offer(history);
+    rest.raft
+        .install_full_snapshot(vote, snapshot)
         .await
         .map(|response| ChunkAnswer::Installed(response.record()))
         .map_err(|error| error.to_string())

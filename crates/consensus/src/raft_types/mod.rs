@@ -29,6 +29,7 @@ openraft::declare_raft_types!(
 );
 
 pub(crate) type Entry = openraft::alias::EntryOf<Types>;
+pub(crate) type RaftInstant = openraft::alias::InstantOf<Types>;
 pub(crate) type LogId = openraft::alias::LogIdOf<Types>;
 pub(crate) type Vote = openraft::alias::VoteOf<Types>;
 pub(crate) type Membership = openraft::alias::StoredMembershipOf<Types>;

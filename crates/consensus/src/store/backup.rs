@@ -13,6 +13,7 @@ use std::{
 
 use super::{
     StateSnapshot, Store, StoreError,
+    history::History,
     install::write_records,
     keys,
     keys::AppliedMark,
@@ -85,11 +86,13 @@ fn restore_shard(
     let action = "write restored data";
     let generation = AppliedMark::default().generation;
     let mut last: Option<LogId> = None;
+    let mut origin: u64 = 0;
     for path in files.unwrap_or_default() {
         let failed = |error: io::Error| StoreError::new(format!("read {}", path.display()), error);
         let file = SnapshotFile::open(path).map_err(failed)?;
-        let meta = write_records(store, shard, generation, &file).map_err(failed)?;
+        let meta = write_records(store, shard, generation, file.reader()).map_err(failed)?;
         last = last.max(meta.last_log_id);
+        origin = origin.wrapping_add(file.checksum().map_err(failed)?);
     }
     let applied = match (last, files) {
         (Some(last), _) => Some((last.leader_id.term, last.index)),
@@ -106,6 +109,7 @@ fn restore_shard(
         shard,
         mark,
         options.first_voters(shard),
+        &History::with_origin(origin),
     )
 }
 
@@ -116,6 +120,7 @@ pub(super) fn begin_log(
     shard: ShardId,
     mark: AppliedMark,
     voters: BTreeMap<u64, Member>,
+    history: &History,
 ) -> Result<(), StoreError> {
     let action = "begin a new log";
     let last = log_id(mark).ok_or_else(|| StoreError::new(action, "it has no position"))?;
@@ -138,5 +143,6 @@ pub(super) fn begin_log(
         batch.insert(&store.meta, keys::meta(shard, kind), value);
     }
     batch.remove(&store.meta, keys::meta(shard, keys::Meta::Erased));
+    history.write(store, shard, &mut batch)?;
     store.commit_now(batch, action)
 }

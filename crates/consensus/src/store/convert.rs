@@ -235,7 +235,9 @@ fn convert_shard(
         let failed = |cause: String| {
             StoreError::new(format!("convert entry {index} of shard {shard}"), cause)
         };
-        let (key, entry) = item.into_inner().map_err(|it| failed(it.to_string()))?;
+        let (key, entry) = item
+            .into_inner()
+            .map_err(|it| store.damage.convert("read the log", it))?;
         if keys::log_index(&key) != Some(index) {
             return Err(failed("it is missing".to_owned()));
         }

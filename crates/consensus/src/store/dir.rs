@@ -4,8 +4,9 @@
 //! LOCK              locked (flock) while a process uses the directory
 //! node/identity     cluster, node, number of shards, format version
 //! node/db/          the database
-//! node/snapshots/   one snapshot for each shard
+//! node/snapshots/   snapshots that are being received
 //! node/unfit        exists if the directory must not be used any more; contains the reason
+//! node/seal         with node/reached: what the journal must contain
 //! node/readable     exists if the database is known to need no conversion
 //! converted/        replaces `node/` after a conversion, and has the same files
 //! ```
@@ -25,7 +26,7 @@ use serde::{Deserialize, Serialize};
 use super::{KEYSPACES, journal, open_database, open_keyspace};
 use crate::{
     errors::OpenError,
-    ids::{ClusterId, NodeId},
+    ids::{ClusterId, FolderId, NodeId},
     options::Options,
 };
 
@@ -43,6 +44,7 @@ pub(super) struct DataDir {
     pub(super) database: PathBuf,
     pub(super) snapshots: PathBuf,
     pub(super) incarnation: String,
+    pub(super) folder: FolderId,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -54,6 +56,8 @@ pub(super) struct Identity {
     /// A random text of this directory; see [`Options::incarnation`].
     #[serde(default)]
     incarnation: String,
+    #[serde(default, skip_serializing_if = "FolderId::is_first")]
+    folder: FolderId,
 }
 
 /// Read before [`Identity`], so that a newer format with other fields is recognized.
@@ -67,7 +71,7 @@ pub(super) fn is_new(dir: &Path) -> bool {
     !node_folder(dir).exists()
 }
 
-fn node_folder(dir: &Path) -> PathBuf {
+pub(super) fn node_folder(dir: &Path) -> PathBuf {
     let converted = dir.join(CONVERTED);
     if converted.exists() {
         converted
@@ -103,6 +107,19 @@ pub(super) fn open(dir: &Path, options: &Options) -> Result<DataDir, OpenError> 
         create(dir, &node, options)?;
     }
     let identity = check(dir, &node, options)?;
+    check_parts(dir, &node)?;
+    Ok(DataDir {
+        lock,
+        incarnation: identity.incarnation,
+        folder: identity.folder,
+        database: node.join(DATABASE),
+        snapshots: node.join("snapshots"),
+    })
+}
+
+/// Checks that a node's folder is not marked as unfit, and has its parts.
+pub(super) fn check_parts(dir: &Path, node: &Path) -> Result<(), OpenError> {
+    let io = |action: &'static str| move |source| OpenError::io(dir, action, source);
     match fs::read_to_string(node.join(UNFIT)) {
         Ok(reason) => {
             return Err(OpenError::Unfit {
@@ -113,16 +130,11 @@ pub(super) fn open(dir: &Path, options: &Options) -> Result<DataDir, OpenError> 
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         Err(source) => return Err(io("check whether it can be used")(source)),
     }
-    let opened = DataDir {
-        lock,
-        incarnation: identity.incarnation,
-        database: node.join(DATABASE),
-        snapshots: node.join("snapshots"),
-    };
-    let version = opened.database.join("version");
+    let (database, snapshots) = (node.join(DATABASE), node.join("snapshots"));
+    let version = database.join("version");
     for (part, is_there) in [
-        (&opened.database, opened.database.is_dir()),
-        (&opened.snapshots, opened.snapshots.is_dir()),
+        (&database, database.is_dir()),
+        (&snapshots, snapshots.is_dir()),
         (&version, version.is_file()),
     ] {
         if !is_there {
@@ -133,16 +145,16 @@ pub(super) fn open(dir: &Path, options: &Options) -> Result<DataDir, OpenError> 
         }
     }
     // The database would start without the writes that were in it.
-    if journal::files(&opened.database)
+    if journal::files(&database)
         .map_err(io("look for the journal"))?
         .is_empty()
     {
         return Err(OpenError::Damaged {
             dir: dir.to_owned(),
-            reason: format!("{} has no journal (*.jnl)", opened.database.display()),
+            reason: format!("{} has no journal (*.jnl)", database.display()),
         });
     }
-    Ok(opened)
+    Ok(())
 }
 
 /// Raises the number of shards in the identity to `options.shards`, and returns the resulting number.
@@ -162,9 +174,16 @@ pub(crate) fn add_shards(dir: &Path, options: &Options) -> Result<u16, OpenError
         shards,
         ..options.clone()
     };
+    set_shards(dir, &before, options.shards)?;
+    Ok(options.shards)
+}
+
+/// Replaces the number of shards in an identity that matches `before`. The caller has locked the directory.
+pub(crate) fn set_shards(dir: &Path, before: &Options, shards: u16) -> Result<(), OpenError> {
+    let node = node_folder(dir);
     let identity = Identity {
-        shards: options.shards,
-        ..check(dir, &node, &before)?
+        shards,
+        ..check(dir, &node, before)?
     };
     let write = || {
         let text = serde_json::to_string_pretty(&identity)?;
@@ -172,8 +191,7 @@ pub(crate) fn add_shards(dir: &Path, options: &Options) -> Result<u16, OpenError
         fs::rename(node.join("identity.new"), node.join("identity"))?;
         sync_dir(&node)
     };
-    write().map_err(|source| OpenError::io(dir, "write the identity", source))?;
-    Ok(options.shards)
+    write().map_err(|source| OpenError::io(dir, "write the identity", source))
 }
 
 /// Marks the node's folder, which contains `snapshots`, as unusable.
@@ -221,6 +239,7 @@ fn create(dir: &Path, node: &Path, options: &Options) -> Result<(), OpenError> {
         node: options.node_id,
         shards: options.shards,
         incarnation: options.incarnation.clone(),
+        folder: options.folder,
     };
     let text = serde_json::to_vec_pretty(&identity)
         .map_err(|error| io("write the identity")(io::Error::other(error)))?;

@@ -3,34 +3,39 @@
 //! A node that has missed the removal still counts this one as a voter. So two records stay: the vote, and the id of the last
 //! entry. See [`Rest::erased`](crate::raft::Rest::erased).
 
-use std::{fs, io, path::Path, sync::Arc};
+use std::sync::Arc;
 
 use super::{
     Store, StoreError,
-    dir::sync_dir,
     install::delete_other_generations,
     keys::{self, AppliedMark, Meta},
+    snapshot,
 };
 use crate::{
     ids::ShardId,
+    moments::Moment,
     raft_types::{LogId, encode},
 };
 
 /// Deletes log, state and snapshots of a stopped replica. `last` is the latest entry that it ever had. Blocks the thread.
 ///
-/// One batch makes the replica empty. After a crash, the next start builds a missing snapshot, or deletes the rest of the state.
+/// One batch makes the replica empty. The records of its state are deleted in the background, also after a crash.
 pub(super) fn erase(store: &Arc<Store>, shard: ShardId, last: LogId) -> Result<(), StoreError> {
+    Moment::Erase(shard).report();
     let action = "erase a replica";
-    delete_snapshots(&store.snapshots, shard).map_err(|error| StoreError::new(action, error))?;
+    snapshot::delete_files(&store.snapshots, shard)
+        .map_err(|error| StoreError::new(action, error))?;
     let mut batch = store.batch();
     for item in store
         .log
         .range(keys::log(shard, 0)..=keys::log(shard, u64::MAX))
     {
-        let key = item.key().map_err(|error| StoreError::new(action, error))?;
+        let key = item
+            .key()
+            .map_err(|error| store.damage.convert(action, error))?;
         batch.remove(&store.log, key);
     }
-    let generation = store.state_snapshot(shard)?.mark.generation.wrapping_add(1);
+    let generation = store.state_snapshot(shard)?.mark.generation + 1;
     let mark = AppliedMark {
         generation,
         applied: None,
@@ -43,16 +48,4 @@ pub(super) fn erase(store: &Arc<Store>, shard: ShardId, last: LogId) -> Result<(
     store.commit_now(batch, action)?;
     delete_other_generations(store, shard, generation)?;
     store.sync()
-}
-
-/// Also deletes the snapshots that are incomplete.
-fn delete_snapshots(folder: &Path, shard: ShardId) -> io::Result<()> {
-    let name = format!("shard-{shard}");
-    for entry in fs::read_dir(folder)? {
-        let path = entry?.path();
-        if path.file_stem().is_some_and(|it| *it == *name) {
-            fs::remove_file(path)?;
-        }
-    }
-    sync_dir(folder)
 }

@@ -91,6 +91,8 @@ pub(super) enum Error {
         at: u64,
         evidence: String,
     },
+    #[error("the journal {path} has lost synced data: {evidence}")]
+    Incomplete { path: PathBuf, evidence: String },
 }
 
 /// Returns the journal files with their numbers, the oldest first.
@@ -118,12 +120,23 @@ pub(super) fn fingerprint(database: &Path) -> io::Result<String> {
     let Some((number, newest)) = files(database)?.pop() else {
         return Ok(String::new());
     };
-    let bytes = complete_batches(&newest)?.end;
+    let bytes = length(&newest)?;
     Ok(format!("journal {number} has {bytes} bytes\n"))
 }
 
 /// Checks the journal, and cuts off the remains of an interrupted write.
 pub(super) fn repair(database: &Path) -> Result<(), Error> {
+    if let Some((path, at, bytes)) = check(database)? {
+        let file = File::options().write(true).open(&path)?;
+        file.set_len(at)?;
+        file.sync_all()?;
+        tracing::warn!(journal = %path.display(), at, bytes, "removed an interrupted write from the journal");
+    }
+    Ok(())
+}
+
+/// Checks the journal without changing it. Returns the file, the position and the size of an interrupted write.
+pub(super) fn check(database: &Path) -> Result<Option<(PathBuf, u64, usize)>, Error> {
     let journals = files(database)?;
     let mut last_complete = 0;
     let active = journals.len().saturating_sub(1);
@@ -153,18 +166,20 @@ pub(super) fn repair(database: &Path) -> Result<(), Error> {
                 evidence,
             });
         }
-        let file = File::options().write(true).open(path)?;
-        file.set_len(complete.end)?;
-        file.sync_all()?;
-        tracing::warn!(journal = %path.display(), at = complete.end, bytes = tail.len(), "removed an interrupted write from the journal");
+        return Ok(Some((path.clone(), complete.end, tail.len())));
     }
-    Ok(())
+    Ok(None)
 }
 
 /// Removes the zeros that fjall reserves at the end of a new journal. All batches must be written completely.
 pub(super) fn remove_reserve(path: &Path) -> io::Result<()> {
-    let end = complete_batches(path)?.end;
+    let end = length(path)?;
     File::options().write(true).open(path)?.set_len(end)
+}
+
+/// Returns the size of the complete batches at the beginning of a journal file.
+pub(super) fn length(path: &Path) -> io::Result<u64> {
+    Ok(complete_batches(path)?.end)
 }
 
 /// The complete batches at the beginning of a journal file.
@@ -329,7 +344,7 @@ fn try_read_batch(input: &mut impl Read) -> io::Result<Option<Batch>> {
     }))
 }
 
-fn bytes<const N: usize>(input: &mut impl Read) -> io::Result<[u8; N]> {
+pub(super) fn bytes<const N: usize>(input: &mut impl Read) -> io::Result<[u8; N]> {
     let mut bytes = [0; N];
     input.read_exact(&mut bytes)?;
     Ok(bytes)

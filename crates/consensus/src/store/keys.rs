@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! log    shard:u16 index:u64             → entry
-//! meta   shard:u16 kind:u8               → vote | purge mark | applied mark | membership | erase mark
+//! meta   shard:u16 kind:u8               → vote | purge mark | applied mark | membership | erase mark | history
 //! state  shard:u16 generation:u32 key…   → the state machine's value
 //! ```
 //!
@@ -28,6 +28,7 @@ pub(super) enum Meta {
     Membership = 4,
     /// The last entry of a log that was erased.
     Erased = 5,
+    History = 6,
 }
 
 pub(super) fn log(shard: ShardId, index: u64) -> [u8; 10] {
@@ -74,19 +75,6 @@ pub(super) fn state_range(
         Some(end) => (Bound::Included(start), Bound::Excluded(end)),
         None => (Bound::Included(start), Bound::Unbounded),
     }
-}
-
-/// Returns the range of all generations of a shard's state.
-pub(super) fn state_of_shard(shard: ShardId) -> (Bound<Vec<u8>>, Bound<Vec<u8>>) {
-    let start = shard.get().to_be_bytes().to_vec();
-    let end = successor(&start).map_or(Bound::Unbounded, Bound::Excluded);
-    (Bound::Included(start), end)
-}
-
-pub(super) fn generation_of(key: &[u8]) -> Option<u32> {
-    Some(u32::from_be_bytes(
-        key.get(2..STATE_PREFIX_BYTES)?.try_into().ok()?,
-    ))
 }
 
 /// Returns the first byte string after all those that start with `prefix`.
@@ -163,7 +151,6 @@ mod tests {
         fn state_keys_sort_by_shard_generation_and_key(a: (u16, u32, Vec<u8>), b: (u16, u32, Vec<u8>)) {
             let key = |(shard, generation, key): &(u16, u32, Vec<u8>)| state(ShardId::new(*shard), *generation, key);
             prop_assert_eq!(key(&a).cmp(&key(&b)), a.cmp(&b));
-            prop_assert_eq!(generation_of(&key(&a)), Some(a.1));
         }
 
         #[test]

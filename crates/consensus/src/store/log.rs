@@ -8,7 +8,7 @@ use std::{
     fmt::Debug,
     io,
     ops::{Bound, RangeBounds},
-    sync::{Arc, Mutex, atomic::Ordering},
+    sync::{Arc, Mutex, Weak, atomic::Ordering},
 };
 
 use openraft::{
@@ -21,12 +21,14 @@ use tokio::sync::{oneshot, watch};
 use super::{
     Store, StoreError, blocking,
     erase::erase,
+    history::Point,
     keys, lock,
     tail::Tail,
     writer::{Column, Operation, WriterHandle},
 };
 use crate::{
     ids::ShardId,
+    moments::Moment,
     raft_types::{Entry, LogId, Types, Vote, decode, encode},
 };
 
@@ -66,6 +68,32 @@ impl LogInfo {
 
     pub(crate) fn last(&self) -> Option<LogId> {
         lock(&self.0).last
+    }
+}
+
+/// Reads a shard's log. It does not keep the store open.
+pub(crate) struct WeakLog(Weak<Shared>);
+
+impl WeakLog {
+    fn shared(&self) -> Result<Arc<Shared>, String> {
+        self.0
+            .upgrade()
+            .ok_or_else(|| "the replica has stopped".to_owned())
+    }
+
+    /// Returns the vote that is on disk.
+    pub(crate) fn vote(&self) -> Result<Option<Vote>, String> {
+        let shared = self.shared()?;
+        Ok(*lock(&shared.vote))
+    }
+
+    /// Returns `None` if the entry is purged, or behind the end.
+    pub(crate) fn point(&self, index: u64) -> Result<Option<Point>, String> {
+        let entries = self
+            .shared()?
+            .entries(index..=index)
+            .map_err(|error| error.to_string())?;
+        Ok(entries.first().map(Point::of))
     }
 }
 
@@ -111,6 +139,10 @@ impl LogStore {
     /// Publishes the first index that is not on disk yet.
     pub(crate) fn durable(&self) -> watch::Receiver<u64> {
         self.shared.durable.subscribe()
+    }
+
+    pub(crate) fn downgrade(&self) -> WeakLog {
+        WeakLog(Arc::downgrade(&self.shared))
     }
 
     pub(crate) fn info(&self) -> LogInfo {
@@ -178,7 +210,7 @@ fn scan(shard: ShardId, store: &Store, purged: Option<LogId>) -> Result<Tail, St
     {
         let (key, value) = item
             .into_inner()
-            .map_err(|error| StoreError::new(action(), error))?;
+            .map_err(|error| store.damage.convert(action(), error))?;
         let index =
             keys::log_index(&key).ok_or_else(|| StoreError::new(action(), "a key is damaged"))?;
         if purged.is_some_and(|purged| index <= purged.index) {
@@ -244,7 +276,7 @@ impl Shared {
         {
             let value = item
                 .value()
-                .map_err(|error| StoreError::new(action(), error))?;
+                .map_err(|error| self.store.damage.convert(action(), error))?;
             let entry: Entry = decode(&value).map_err(|error| StoreError::new(action(), error))?;
             let expected = start + entries.len() as u64;
             if entry.index() != expected {
@@ -269,7 +301,7 @@ impl RaftLogReader<Types> for LogStore {
         Ok(self.shared.entries(range)?)
     }
 
-    /// Returns the entries for one message to a follower: at least one, and no more than
+    /// Returns the entries for one message to a follower: at least one unless the first is purged, and no more than
     /// [`APPEND_BYTES`].
     async fn limited_get_log_entries(
         &mut self,
@@ -277,7 +309,12 @@ impl RaftLogReader<Types> for LogStore {
         end: u64,
     ) -> Result<Vec<Entry>, io::Error> {
         let end = lock(&self.shared.tail).end_within(start, end, APPEND_BYTES);
-        Ok(self.shared.entries(start..end)?)
+        let entries = self.shared.entries(start..end);
+        // A stream that openraft has given up can outlast a purge. It would send the later entries as if there were no gap.
+        if lock(&self.shared.tail).first() > start {
+            return Ok(Vec::new());
+        }
+        Ok(entries?)
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
@@ -306,6 +343,7 @@ impl RaftLogStorage<Types> for LogStore {
         self.write_durably(vec![(Column::Meta, key, Some(value))])
             .await?;
         *lock(&self.shared.vote) = Some(*vote);
+        Moment::Vote.report();
         Ok(())
     }
 
@@ -372,6 +410,7 @@ impl RaftLogStorage<Types> for LogStore {
             self.shared.durable.send_replace(tail.durable_next);
             next
         };
+        Moment::Truncate.report();
         // The deletion must be durable before new entries are appended. Otherwise a crash could
         // restore old entries of another leader behind the new ones.
         let writes = (keep..next)
@@ -392,6 +431,7 @@ impl RaftLogStorage<Types> for LogStore {
     }
 
     async fn purge(&mut self, upto: LogId) -> Result<(), io::Error> {
+        Moment::Purge.report();
         let (first, end) = {
             let mut tail = lock(&self.shared.tail);
             let first = tail.purged.map_or(0, |id| id.index + 1);

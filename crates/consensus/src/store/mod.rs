@@ -4,17 +4,21 @@
 //!  openraft ──► log ──► writer ──► journal ──► fsync      log entries and votes
 //!     │                               ▲
 //!     └───────► state ────────────────┘                   applied state, without an fsync of its own
-//!                 └──► snapshot                           files, for log compaction and for other replicas
+//!                 └──► snapshot                           a stream of the state, for other replicas
 //! ```
 //!
 //! There are three keyspaces: `log` (entries), `meta` (vote, purge mark, applied mark, members) and
 //! `state`. All shards share them; see `keys` for the layout. This module may import `raft_types`
 //! and everything below it.
 //!
-//! `changes` has the last changes of a shard. `install` replaces a state by a received snapshot, and `backup` creates new data directories. `dir`
-//! locks and checks the data directory. `journal` repairs the journal after a crash. `garbage` removes the marks of deleted keys.
+//! `changes` has the last changes of a shard. `install` replaces a state by a received snapshot, `ingest` writes a large one, and `backup` creates new data directories. `dir`
+//! locks and checks the data directory. `journal` repairs the journal after a crash.
+//! `garbage` counts deleted bytes, `reclaim` frees them, and `space` measures the disk. `turns` limits the snapshots that are sent,
+//! and `inbox` receives them.
 //! `convert` translates a directory of an earlier format. `live` has the keys of some indexes in memory.
 //! `offline` reads and changes the replicas of a stopped node. `erase` deletes one replica.
+//! `seal` detects a journal that has lost its end. `history` is a short record of the applied entries.
+//! `damage` converts the errors of the database. `tables` checks its files. `pins` keeps states for comparisons.
 //!
 //! # Crash safety
 //!
@@ -36,9 +40,13 @@
 mod backup;
 mod changes;
 mod convert;
+mod damage;
 mod dir;
 mod erase;
 mod garbage;
+mod history;
+mod inbox;
+mod ingest;
 mod install;
 mod journal;
 mod keys;
@@ -46,15 +54,22 @@ mod live;
 mod log;
 mod machine;
 mod offline;
+mod pins;
+mod reclaim;
+mod seal;
 mod snapshot;
+mod space;
 mod state;
+mod tables;
 mod tail;
 #[cfg(test)]
 mod tests;
 mod tracker;
+mod turns;
 mod writer;
 
 use std::{
+    collections::BTreeMap,
     io,
     path::{Path, PathBuf},
     sync::{
@@ -71,23 +86,31 @@ use tokio::{sync::watch, time::Instant};
 
 pub use self::changes::{ChangedKeys, RecentChanges};
 pub use self::convert::{Conversion, Converted};
-pub(crate) use self::dir::add_shards;
+pub(crate) use self::damage::Damage;
+pub use self::damage::check_directory;
+pub(crate) use self::dir::{add_shards, set_shards};
 use self::garbage::Garbage;
 pub(crate) use self::live::LiveKeys;
 pub use self::machine::{CannotApply, MAX_KEY_BYTES, StateMachine, Transaction};
 pub use self::offline::OfflineReplicas;
+pub(crate) use self::pins::Pins;
 use self::tracker::SyncTracker;
 pub(crate) use self::{
     backup::restore,
-    log::{LogInfo, LogStore},
-    snapshot::{SnapshotFile, SnapshotInbox, SnapshotInfo},
+    history::{History, SharedHistory},
+    inbox::SnapshotInbox,
+    log::{LogInfo, LogStore, WeakLog},
+    reclaim::reclaim,
+    snapshot::SnapshotData,
     state::StateStore,
+    turns::Turns,
     writer::{LogWriter, WriterHandle},
 };
 use crate::{
-    errors::{OpenError, ReadError},
+    errors::{FileError, OpenError, ReadError},
     failure::FailureReport,
-    ids::ShardId,
+    ids::{FolderId, ShardId},
+    moments::Moment,
     options::Options,
     status::{Durations, IoStats},
 };
@@ -172,15 +195,28 @@ impl Counters {
 pub(crate) struct Store {
     database: Database,
     log: Keyspace,
-    log_garbage: Garbage,
     meta: Keyspace,
     state: Keyspace,
-    state_garbage: Garbage,
+    garbage: Garbage,
+    database_dir: PathBuf,
+    /// The configured reserve on the disk, in bytes.
+    reserve: Option<u64>,
+    /// Requests that all shards delete their applied log entries.
+    pub(crate) purges: watch::Sender<()>,
     snapshots: PathBuf,
+    turns: Arc<Turns>,
+    arrivals: Arc<inbox::Arrivals>,
+    /// Each commit holds it for reading, so that `ingest` can keep the journal synced.
+    commits: RwLock<()>,
+    /// The keys of replaced generations that are not deleted yet.
+    replaced: Mutex<BTreeMap<ShardId, std::ops::Range<Vec<u8>>>>,
     pub(crate) incarnation: String,
+    pub(crate) folder: FolderId,
     mark: Mutex<journal::SyncMark>,
+    sealer: Mutex<seal::Sealer>,
     pub(crate) counters: Counters,
     pub(crate) failures: FailureReport,
+    pub(crate) damage: Arc<Damage>,
     synced: Option<SyncTracker>,
     write_delay: Option<watch::Receiver<Duration>>,
     /// Held while the store is open. Fields are dropped in order, so the database is closed before
@@ -194,30 +230,30 @@ impl Store {
     /// Opens the data directory. Creates it if it does not exist.
     pub(crate) fn open(root: &Path, options: &Options) -> Result<Self, OpenError> {
         let opened = dir::open(root, options)?;
+        let damage = &Arc::new(Damage::new(&opened.database));
         let at = |action: &'static str| {
-            move |error: fjall::Error| OpenError::io(root, action, io::Error::other(error))
+            move |error: fjall::Error| {
+                damage.examine(&error);
+                damage.explain(root, OpenError::io(root, action, io::Error::other(error)))
+            }
         };
-        journal::repair(&opened.database).map_err(|error| match error {
+        // fjall does not check its lists of tables, and deletes each table that they lack.
+        if let Err(error @ FileError::Damaged(_)) = tables::list(&opened.database) {
+            return Err(error.at(root));
+        }
+        let refused = |error: journal::Error| match error {
             journal::Error::Io(source) => OpenError::io(root, "check the journal", source),
-            error @ journal::Error::Damaged { .. } => OpenError::Damaged {
+            error => OpenError::Damaged {
                 dir: root.to_owned(),
                 reason: error.to_string(),
             },
-        })?;
+        };
+        seal::check(&opened.database).map_err(refused)?;
+        journal::repair(&opened.database).map_err(refused)?;
         let database = open_database(&opened.database, options).map_err(|error| match error {
             // The lock file is free, but this process still has a view of the old store.
             fjall::Error::Locked => OpenError::Locked {
                 dir: root.to_owned(),
-            },
-            error @ (fjall::Error::JournalRecovery(_)
-            | fjall::Error::Unrecoverable
-            | fjall::Error::Decompress(_)) => OpenError::Damaged {
-                dir: root.to_owned(),
-                reason: format!("the database's journal cannot be replayed: {error}"),
-            },
-            fjall::Error::Storage(fjall::LsmError::Unrecoverable) => OpenError::Damaged {
-                dir: root.to_owned(),
-                reason: "tables of the database are missing".to_owned(),
             },
             error => at("open the database")(error),
         })?;
@@ -241,19 +277,30 @@ impl Store {
         let mark = meta
             .get(journal::SYNC_MARK_KEY)
             .map_err(at("read the sync mark"))?;
+        // Opening the database has synced the journal.
+        let mark = journal::SyncMark::after_open(mark.as_deref());
+        let sealer = seal::Sealer::open(&opened.database, mark.batch).map_err(refused)?;
         Ok(Self {
-            // Opening the database has synced the journal.
-            mark: Mutex::new(journal::SyncMark::after_open(mark.as_deref())),
+            mark: Mutex::new(mark),
+            sealer: Mutex::new(sealer),
             log: keyspace("log")?,
-            log_garbage: Garbage::default(),
+            garbage: Garbage::open(&meta).map_err(at("read the count of deleted bytes"))?,
             meta,
             state: keyspace("state")?,
-            state_garbage: Garbage::default(),
+            database_dir: opened.database.clone(),
+            reserve: options.limits.disk_reserve_bytes,
+            purges: watch::Sender::new(()),
             database,
             snapshots: opened.snapshots,
+            turns: Arc::default(),
+            arrivals: Arc::default(),
+            commits: RwLock::default(),
+            replaced: Mutex::default(),
             incarnation: opened.incarnation,
+            folder: opened.folder,
             counters: Counters::default(),
             failures: FailureReport::new(),
+            damage: Arc::clone(damage),
             synced,
             write_delay: options.write_delay.clone(),
             _lock: opened.lock,
@@ -273,6 +320,11 @@ impl Store {
         dir::is_new(root)
     }
 
+    /// Returns the size of the tables with the state of all shards.
+    pub(crate) fn state_bytes(&self) -> u64 {
+        self.state.disk_space()
+    }
+
     fn batch(&self) -> OwnedWriteBatch {
         self.database.batch()
     }
@@ -280,10 +332,17 @@ impl Store {
     /// Writes a batch to the journal without an fsync, and makes it visible. Blocks the thread:
     /// during an fsync, and while the database is behind with writing tables.
     fn commit_now(&self, batch: OwnedWriteBatch, action: &str) -> Result<(), StoreError> {
-        batch.commit().map_err(|error| {
-            self.failures.report(action, &error);
-            StoreError::new(action, error)
-        })
+        let _commit = self.commits.read().unwrap_or_else(PoisonError::into_inner);
+        Moment::Write.report();
+        batch
+            .commit()
+            .map_err(|error| self.write_failed(action, error))
+    }
+
+    fn write_failed(&self, action: &str, error: fjall::Error) -> StoreError {
+        let error = self.damage.convert(action, error);
+        self.failures.report(action, &error.cause);
+        error
     }
 
     /// Like [`commit_now`](Self::commit_now), on a thread that may block. The runtime's threads
@@ -301,6 +360,7 @@ impl Store {
     /// Syncs the journal. If it returns `Ok`, everything that was committed before is durable. It
     /// is never repeated after an error, because the kernel may have dropped the unwritten pages.
     fn sync(&self) -> Result<(), StoreError> {
+        Moment::Write.report();
         let action = "sync the journal";
         if let Some(failure) = self.failures.current() {
             return Err(StoreError::new(action, failure));
@@ -314,10 +374,7 @@ impl Store {
             tracker.record(position);
         }
         self.counters.fsync_took(started.elapsed());
-        result.map_err(|error| {
-            self.failures.report(action, &error);
-            StoreError::new(action, error)
-        })
+        result.map_err(|error| self.write_failed(action, error))
     }
 
     /// Returns a receiver that ends (with an error) when the store is closed and the directory is
@@ -330,7 +387,7 @@ impl Store {
         let value = self
             .meta
             .get(key)
-            .map_err(|error| StoreError::new("read a shard's record", error))?;
+            .map_err(|error| self.damage.convert("read a shard's record", error))?;
         Ok(value.map(|value| Bytes::copy_from_slice(&value)))
     }
 
@@ -342,7 +399,7 @@ impl Store {
         let snapshot = self.database.snapshot();
         let mark = snapshot
             .get(&self.meta, keys::meta(shard, keys::Meta::Applied))
-            .map_err(|error| StoreError::new("read a shard's applied mark", error))?;
+            .map_err(|error| self.damage.convert("read a shard's applied mark", error))?;
         let mark = mark
             .as_deref()
             .map(keys::AppliedMark::decode)
@@ -353,12 +410,13 @@ impl Store {
             keyspace: self.state.clone(),
             shard,
             mark,
-            _store: Arc::clone(self),
+            store: Arc::clone(self),
         })
     }
 
     fn state_base(&self, shard: ShardId, generation: u32) -> StateBase {
         StateBase {
+            damage: Arc::clone(&self.damage),
             keyspace: self.state.clone(),
             shard,
             generation,
@@ -366,10 +424,22 @@ impl Store {
     }
 }
 
+impl Drop for Store {
+    fn drop(&mut self) {
+        if self.sync().is_ok()
+            && let Err(error) = lock(&self.sealer).seal()
+        {
+            tracing::warn!(%error, "cannot seal the journal");
+        }
+    }
+}
+
 fn open_database(path: &Path, options: &Options) -> fjall::Result<Database> {
     Database::builder(path)
         .cache_size(options.limits.block_cache_bytes)
-        .worker_threads(2)
+        // The first worker never compacts, and spins while a request to compact finds no other free worker
+        // (`fjall/src/worker_pool.rs`). With one more for each keyspace, only a rewrite by `reclaim` blocks all.
+        .worker_threads(1 + KEYSPACES.len())
         .max_journaling_size(128 << 20)
         .open()
 }
@@ -429,6 +499,7 @@ impl StoreRef {
 
 /// A shard's committed state, without uncommitted writes.
 pub(crate) struct StateBase {
+    damage: Arc<Damage>,
     keyspace: Keyspace,
     shard: ShardId,
     generation: u32,
@@ -441,7 +512,7 @@ impl StateBase {
         let value = self
             .keyspace
             .get(keys::state(self.shard, self.generation, key))
-            .map_err(|error| StoreError::new("read the state", error))?;
+            .map_err(|error| self.damage.convert("read the state", error))?;
         Ok(value.map(|value| Bytes::copy_from_slice(&value)))
     }
 
@@ -451,7 +522,10 @@ impl StateBase {
         from: Option<&[u8]>,
     ) -> impl Iterator<Item = Result<Pair, StoreError>> + use<> {
         let (start, end) = keys::state_range(self.shard, self.generation, prefix, from);
-        self.keyspace.range((start, end)).map(state_pair)
+        let damage = Arc::clone(&self.damage);
+        self.keyspace
+            .range((start, end))
+            .map(move |item| state_pair(&damage, item))
     }
 }
 
@@ -462,7 +536,7 @@ pub(crate) struct StateSnapshot {
     shard: ShardId,
     mark: keys::AppliedMark,
     /// Keeps the data directory open while the snapshot exists.
-    _store: Arc<Store>,
+    store: Arc<Store>,
 }
 
 impl StateSnapshot {
@@ -481,7 +555,7 @@ impl StateSnapshot {
                 &self.keyspace,
                 keys::state(self.shard, self.mark.generation, key),
             )
-            .map_err(|error| StoreError::new("read the state", error))?;
+            .map_err(|error| self.store.damage.convert("read the state", error))?;
         Ok(value.map(|value| Bytes::copy_from_slice(&value)))
     }
 
@@ -491,14 +565,17 @@ impl StateSnapshot {
         from: Option<&[u8]>,
     ) -> impl DoubleEndedIterator<Item = Result<Pair, StoreError>> + use<> {
         let range = keys::state_range(self.shard, self.mark.generation, prefix, from);
-        self.snapshot.range(&self.keyspace, range).map(state_pair)
+        let damage = Arc::clone(&self.store.damage);
+        self.snapshot
+            .range(&self.keyspace, range)
+            .map(move |item| state_pair(&damage, item))
     }
 }
 
-fn state_pair(item: fjall::Guard) -> Result<Pair, StoreError> {
+fn state_pair(damage: &Damage, item: fjall::Guard) -> Result<Pair, StoreError> {
     let (key, value) = item
         .into_inner()
-        .map_err(|error| StoreError::new("read the state", error))?;
+        .map_err(|error| damage.convert("read the state", error))?;
     let key = key.get(keys::STATE_PREFIX_BYTES..).unwrap_or_default();
     Ok((Bytes::copy_from_slice(key), Bytes::copy_from_slice(&value)))
 }

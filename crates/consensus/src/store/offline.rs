@@ -8,7 +8,6 @@ use super::{
     StateMachine, StateStore, Store,
     backup::begin_log,
     keys::{self, AppliedMark},
-    snapshot::SnapshotSlot,
 };
 use crate::{
     errors::OpenError,
@@ -89,15 +88,21 @@ impl OfflineReplicas {
             .into_iter()
             .map(|entry| Ok((entry, None)));
         state.apply(futures::stream::iter(entries)).await?;
-        // openraft builds a snapshot for the new position only if there is no older one.
-        SnapshotSlot::open(&self.store.snapshots, shard).clear()?;
         let mut mark = self.mark(shard)?;
         let (term, index) = mark.applied.unwrap_or_default();
         mark.applied = Some((term + TERMS_AHEAD, index + ENTRIES_AHEAD));
         let voters = voters
             .iter()
             .map(|(node, member)| (node.get(), member.clone()));
-        begin_log(&self.store, self.node, shard, mark, voters.collect())?;
+        let history = state.history().whole().recovered();
+        begin_log(
+            &self.store,
+            self.node,
+            shard,
+            mark,
+            voters.collect(),
+            &history,
+        )?;
         Ok(self.store.sync()?)
     }
 
@@ -111,8 +116,9 @@ impl OfflineReplicas {
             .store
             .log
             .range(keys::log(shard, first)..=keys::log(shard, u64::MAX));
+        let failed = |error| self.store.damage.convert("read the log", error);
         items
-            .map(|item| decode(&item.value().map_err(io::Error::other)?).map_err(io::Error::other))
+            .map(|item| decode(&item.value().map_err(failed)?).map_err(io::Error::other))
             .collect()
     }
 }

@@ -1,4 +1,4 @@
-//! Snapshot files: the state of a shard, with the last log entry and the members that it contains.
+//! Snapshots: the state of a shard, with the last log entry and the members that it contains.
 //!
 //! ```text
 //! "MESONSNP" version:u8 meta_bytes:u32 meta…            meta: last log id and membership
@@ -6,25 +6,26 @@
 //! END:u32 records:u64 checksum:u64                       FNV-1a of all before the checksum
 //! ```
 //!
-//! A file is written under another name, synced and then renamed. So a file with the name of a
-//! snapshot is always complete. Snapshots are written and read as streams, so memory does not grow
-//! with the state.
+//! A replica keeps no file with its own snapshot, because the database has the same records. A leader encodes them while it sends
+//! them. Only received snapshots and backups are files. All are streams, so memory does not grow with the state.
 
 use std::{
+    collections::VecDeque,
     fs::{self, File},
-    io::{self, BufReader, BufWriter, Read, Write},
-    os::unix::fs::{FileExt, MetadataExt},
-    path::{Path, PathBuf},
-    sync::{Arc, Mutex},
+    io::{self, BufReader, Read, Write},
+    os::unix::fs::FileExt,
+    path::Path,
+    sync::Arc,
 };
 
 use bytes::Bytes;
+use lsm_tree::{AbstractTree, Guard};
 
-use super::{StateSnapshot, StoreError, dir::sync_dir, lock};
+use super::{StateSnapshot, StoreError, dir::sync_dir, keys};
 use crate::{
-    blocking::blocking,
     ids::ShardId,
-    raft_types::{LogId, SnapshotMeta, Vote, decode, encode},
+    moments::Moment,
+    raft_types::{SnapshotMeta, decode, encode},
 };
 
 const MAGIC: &[u8; 8] = b"MESONSNP";
@@ -36,61 +37,37 @@ const MAX_META_BYTES: u32 = 1 << 20;
 /// The maximum size of a key or value.
 const MAX_RECORD_BYTES: u32 = 1 << 30;
 
-/// An open snapshot file. It can still be read after a newer snapshot has replaced it.
+/// An open snapshot file.
 #[derive(Clone, Debug)]
 pub(crate) struct SnapshotFile {
-    path: PathBuf,
     file: Arc<File>,
     len: u64,
 }
 
 impl SnapshotFile {
     pub(super) fn open(path: &Path) -> io::Result<Self> {
-        let file = File::open(path)?;
+        Self::new(Arc::new(File::open(path)?))
+    }
+
+    pub(super) fn new(file: Arc<File>) -> io::Result<Self> {
         let len = file.metadata()?.len();
-        Ok(Self {
-            path: path.to_owned(),
-            file: Arc::new(file),
-            len,
-        })
+        Ok(Self { file, len })
     }
 
     /// Reads the whole file and checks its checksum.
     pub(crate) fn verify(&self) -> io::Result<()> {
-        read(self, |_, _| Ok(())).map(drop)
+        read(self.reader(), |_, _| Ok(())).map(drop)
     }
 
-    /// Deletes the file if it is damaged, so that a new snapshot is built. Does not delete a newer
-    /// snapshot with the same name.
-    pub(crate) fn remove_if_damaged(&self) -> io::Result<()> {
-        let Err(damage) = self.verify() else {
-            return Ok(());
-        };
-        tracing::error!(path = %self.path.display(), %damage, "deleting a damaged snapshot, a new one is built; check the disk's health");
-        let current = match fs::metadata(&self.path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-            current => current?,
-        };
-        if current.ino() == self.file.metadata()?.ino() {
-            fs::remove_file(&self.path)?;
-        }
-        Ok(())
+    /// Returns the checksum at the end of the file.
+    pub(super) fn checksum(&self) -> io::Result<u64> {
+        let mut end = [0; 8];
+        self.file
+            .read_exact_at(&mut end, self.len.saturating_sub(8))?;
+        Ok(u64::from_be_bytes(end))
     }
 
-    /// Returns the size in bytes.
-    pub(crate) fn len(&self) -> u64 {
-        self.len
-    }
-
-    /// Reads up to `bytes` bytes from `offset`. Returns fewer at the end of the file.
-    pub(crate) fn read_chunk(&self, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
-        let left = self.len.saturating_sub(offset);
-        let mut chunk = vec![0; bytes.min(usize::try_from(left).unwrap_or(bytes))];
-        self.file.read_exact_at(&mut chunk, offset)?;
-        Ok(chunk)
-    }
-
-    fn reader(&self) -> impl Read + use<> {
+    pub(super) fn reader(&self) -> impl Read + use<> {
         BufReader::with_capacity(
             64 << 10,
             At {
@@ -115,115 +92,67 @@ impl Read for At {
     }
 }
 
-/// The file with a shard's newest snapshot.
-pub(super) struct SnapshotSlot {
-    path: PathBuf,
-    /// The last log entry in the file. The lock is held while the file is replaced.
-    newest: Mutex<Option<LogId>>,
+/// The bytes of a snapshot. They can be read once.
+pub(crate) struct SnapshotData {
+    pub(super) input: Box<dyn Read + Send>,
+    /// The size in bytes. `None`: it is unknown, because the records are encoded while they are read.
+    pub(super) len: Option<u64>,
 }
 
-impl SnapshotSlot {
-    pub(super) fn open(directory: &Path, shard: ShardId) -> Self {
-        let path = directory.join(format!("shard-{shard}.snapshot"));
-        let slot = Self {
-            path,
-            newest: Mutex::new(None),
-        };
-        let newest = slot.current().unwrap_or_else(|error| {
-            tracing::warn!(%shard, %error, "cannot read a snapshot, a new one is built");
-            None
+impl SnapshotData {
+    /// Returns a snapshot of `state`, without reading a record yet.
+    pub(super) fn of(meta: &SnapshotMeta, state: &StateSnapshot) -> io::Result<Self> {
+        let (shard, store) = (state.shard, Arc::clone(&state.store));
+        let range = keys::state_range(shard, state.mark.generation, &[], None);
+        // An open view of fjall keeps all later write buffers in memory. An iterator of its tree keeps only the present ones.
+        let items = (state.keyspace.tree).range::<Vec<u8>, _>(range, state.snapshot.seqno(), None);
+        let records = items.map(move |item| match item.into_inner() {
+            Ok((key, value)) => {
+                let key = key.get(keys::STATE_PREFIX_BYTES..).unwrap_or_default();
+                Ok((fjall::Slice::from(key), value))
+            }
+            Err(error) => {
+                let action = format!("read a snapshot of shard {shard}");
+                Err(store.damage.convert(&action, error.into()))
+            }
         });
-        *lock(&slot.newest) = newest.and_then(|(meta, _)| meta.last_log_id);
-        slot
-    }
-
-    /// Deletes the snapshot.
-    pub(super) fn clear(&self) -> io::Result<()> {
-        let mut newest = lock(&self.newest);
-        match fs::remove_file(&self.path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => *newest = None,
-        }
-        Ok(())
-    }
-
-    pub(super) fn newest(&self) -> Option<LogId> {
-        *lock(&self.newest)
-    }
-
-    /// Opens the newest snapshot. Returns `None` if there is none yet.
-    pub(super) fn current(&self) -> io::Result<Option<(SnapshotMeta, SnapshotFile)>> {
-        let file = match SnapshotFile::open(&self.path) {
-            Ok(file) => file,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(error),
-        };
-        let meta = read_header(&mut Summed::new(file.reader()))?;
-        Ok(Some((meta, file)))
-    }
-
-    /// Builds a snapshot of `state`. Keeps the existing one if it is newer.
-    pub(super) fn build(&self, meta: &SnapshotMeta, state: &StateSnapshot) -> io::Result<()> {
-        self.replace(meta, "building", |out| {
-            write(meta, state.scan(&[], None), out)
+        Moment::Build.report();
+        Ok(Self {
+            input: Box::new(Encoder::new(meta, records)?),
+            len: None,
         })
     }
 
-    /// Stores a received snapshot. Keeps the existing one if it is newer.
-    pub(super) fn keep(&self, meta: &SnapshotMeta, file: &SnapshotFile) -> io::Result<()> {
-        self.replace(meta, "installing", |out| {
-            io::copy(&mut file.reader(), out).map(drop)
-        })
-    }
-
-    fn replace(
-        &self,
-        meta: &SnapshotMeta,
-        doing: &str,
-        write: impl FnOnce(&mut BufWriter<File>) -> io::Result<()>,
-    ) -> io::Result<()> {
-        let building = self.path.with_extension(doing);
-        let mut out = BufWriter::with_capacity(64 << 10, File::create(&building)?);
-        write(&mut out)?;
-        out.into_inner()
-            .map_err(io::IntoInnerError::into_error)?
-            .sync_all()?;
-        let mut newest = lock(&self.newest);
-        if *newest > meta.last_log_id {
-            return fs::remove_file(&building);
-        }
-        fs::rename(&building, &self.path)?;
-        if let Some(directory) = self.path.parent() {
-            sync_dir(directory)?;
-        }
-        *newest = meta.last_log_id;
-        Ok(())
+    /// Reads the next `bytes` bytes. Returns fewer only at the end. Blocks the thread.
+    pub(crate) fn read_chunk(&mut self, bytes: usize) -> io::Result<Vec<u8>> {
+        let mut chunk = Vec::with_capacity(bytes);
+        (&mut self.input)
+            .take(bytes as u64)
+            .read_to_end(&mut chunk)?;
+        Ok(chunk)
     }
 }
 
-/// Index and size of a shard's newest snapshot.
-#[derive(Clone)]
-pub(crate) struct SnapshotInfo(Arc<SnapshotSlot>);
-
-impl SnapshotInfo {
-    pub(super) fn new(slot: &Arc<SnapshotSlot>) -> Self {
-        Self(Arc::clone(slot))
+impl From<SnapshotFile> for SnapshotData {
+    fn from(file: SnapshotFile) -> Self {
+        Self {
+            input: Box::new(file.reader()),
+            len: Some(file.len),
+        }
     }
+}
 
-    /// Returns whether something else can still write the snapshot: the state of the replica, or a builder.
-    pub(crate) fn is_shared(&self) -> bool {
-        Arc::strong_count(&self.0) > 1
+/// Deletes the files of a shard: an incomplete snapshot, or one that release 0.4 keeps. That release builds a missing one.
+pub(super) fn delete_files(folder: &Path, shard: ShardId) -> io::Result<()> {
+    let name = format!("shard-{shard}");
+    for entry in fs::read_dir(folder)? {
+        let path = entry?.path();
+        if path.file_stem().is_some_and(|it| *it == *name) {
+            fs::remove_file(path)?;
+            sync_dir(folder)?;
+        }
     }
-
-    /// Returns the last entry in the snapshot, or 0 without a snapshot.
-    pub(crate) fn index(&self) -> u64 {
-        self.0.newest().map_or(0, |id| id.index)
-    }
-
-    /// Returns the size of the file, or 0 without a snapshot.
-    pub(crate) fn bytes(&self) -> u64 {
-        fs::metadata(&self.0.path).map_or(0, |file| file.len())
-    }
+    Ok(())
 }
 
 /// Writes a snapshot.
@@ -232,25 +161,55 @@ pub(super) fn write(
     records: impl Iterator<Item = Result<(Bytes, Bytes), StoreError>>,
     out: &mut impl Write,
 ) -> io::Result<()> {
-    let mut out = Summed::new(out);
-    let bytes = encode(meta).map_err(io::Error::other)?;
-    out.write_all(MAGIC)?;
-    out.write_all(&[VERSION])?;
-    out.write_all(&length(&bytes)?.to_be_bytes())?;
-    out.write_all(&bytes)?;
-    let mut count: u64 = 0;
-    for record in records {
-        let (key, value) = record?;
-        out.write_all(&length(&key)?.to_be_bytes())?;
-        out.write_all(&length(&value)?.to_be_bytes())?;
-        out.write_all(&key)?;
-        out.write_all(&value)?;
-        count += 1;
+    io::copy(&mut Encoder::new(meta, records)?, out).map(drop)
+}
+
+/// Encodes records when their bytes are read.
+struct Encoder<I> {
+    /// `None`: the end is encoded.
+    records: Option<I>,
+    count: u64,
+    unread: Summed<VecDeque<u8>>,
+}
+
+impl<I> Encoder<I> {
+    fn new(meta: &SnapshotMeta, records: I) -> io::Result<Self> {
+        let mut out = Summed::new(VecDeque::<u8>::new());
+        let bytes = encode(meta).map_err(io::Error::other)?;
+        out.write_all(MAGIC)?;
+        out.write_all(&[VERSION])?;
+        out.write_all(&length(&bytes)?.to_be_bytes())?;
+        out.write_all(&bytes)?;
+        Ok(Self {
+            records: Some(records),
+            count: 0,
+            unread: out,
+        })
     }
-    out.write_all(&END.to_be_bytes())?;
-    out.write_all(&count.to_be_bytes())?;
-    let checksum = out.sum;
-    out.inner.write_all(&checksum.to_be_bytes())
+}
+
+impl<B: AsRef<[u8]>, I: Iterator<Item = Result<(B, B), StoreError>>> Read for Encoder<I> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let out = &mut self.unread;
+        while out.inner.len() < buffer.len().min(64 << 10)
+            && let Some(records) = &mut self.records
+        {
+            if let Some((key, value)) = records.next().transpose()? {
+                let (key, value) = (key.as_ref(), value.as_ref());
+                out.write_all(&length(key)?.to_be_bytes())?;
+                out.write_all(&length(value)?.to_be_bytes())?;
+                out.write_all(key)?;
+                out.write_all(value)?;
+                self.count += 1;
+            } else {
+                out.write_all(&END.to_be_bytes())?;
+                out.write_all(&self.count.to_be_bytes())?;
+                out.inner.extend(out.sum.to_be_bytes());
+                self.records = None;
+            }
+        }
+        out.inner.read(buffer)
+    }
 }
 
 fn length(bytes: &[u8]) -> io::Result<u32> {
@@ -259,10 +218,10 @@ fn length(bytes: &[u8]) -> io::Result<u32> {
 
 /// Reads all records of a snapshot in order, and checks that it is complete.
 pub(super) fn read(
-    file: &SnapshotFile,
+    input: impl Read,
     mut record: impl FnMut(Vec<u8>, Vec<u8>) -> io::Result<()>,
 ) -> io::Result<SnapshotMeta> {
-    let mut input = Summed::new(file.reader());
+    let mut input = Summed::new(input);
     let meta = read_header(&mut input)?;
     let mut records: u64 = 0;
     loop {
@@ -322,7 +281,7 @@ fn read_u64(input: &mut impl Read) -> io::Result<u64> {
 
 /// Reads bytes. Memory grows with the received data, not with the expected length.
 fn read_bytes(input: &mut impl Read, bytes: u32) -> io::Result<Vec<u8>> {
-    let mut buffer = Vec::new();
+    let mut buffer = Vec::with_capacity(bytes.min(64 << 10) as usize);
     input.take(u64::from(bytes)).read_to_end(&mut buffer)?;
     if buffer.len() == bytes as usize {
         Ok(buffer)
@@ -377,93 +336,5 @@ impl<W: Write> Write for Summed<W> {
 
     fn flush(&mut self) -> io::Result<()> {
         self.inner.flush()
-    }
-}
-
-/// Identifies a snapshot: the vote of the leader that sends it, and its last log entry.
-type Origin = (Vote, Option<LogId>);
-
-/// Assembles a snapshot that another node sends in parts. There is one at a time per shard. A part
-/// with offset 0 starts a new one and replaces an incomplete one.
-#[derive(Clone)]
-pub(crate) struct SnapshotInbox {
-    path: PathBuf,
-    receiving: Arc<Mutex<Option<Receiving>>>,
-}
-
-struct Receiving {
-    origin: Origin,
-    file: File,
-    /// The offset of the next part.
-    next: u64,
-}
-
-impl SnapshotInbox {
-    pub(super) fn new(directory: &Path, shard: ShardId) -> Self {
-        Self {
-            path: directory.join(format!("shard-{shard}.receiving")),
-            receiving: Arc::new(Mutex::new(None)),
-        }
-    }
-
-    /// Adds the next part. Returns the file after the last part.
-    pub(crate) async fn take(
-        &self,
-        origin: Origin,
-        offset: u64,
-        data: Bytes,
-        last: bool,
-    ) -> io::Result<Option<SnapshotFile>> {
-        let inbox = self.clone();
-        blocking(move || inbox.take_now(origin, offset, &data, last))
-            .await
-            .map_err(io::Error::other)?
-    }
-
-    fn take_now(
-        &self,
-        origin: Origin,
-        offset: u64,
-        data: &[u8],
-        last: bool,
-    ) -> io::Result<Option<SnapshotFile>> {
-        let refuse = |reason: String| {
-            Err(io::Error::other(format!(
-                "cannot receive a part of a snapshot: {reason}; start again with the first part"
-            )))
-        };
-        let mut receiving = lock(&self.receiving);
-        if offset == 0 {
-            if let Some(Receiving { origin: newer, .. }) = &*receiving
-                && newer.0 > origin.0
-            {
-                return refuse("a newer leader is sending a snapshot".to_owned());
-            }
-            *receiving = Some(Receiving {
-                origin,
-                file: File::create(&self.path)?,
-                next: 0,
-            });
-        }
-        let Some(current) = receiving.as_mut() else {
-            return refuse("the first part is missing".to_owned());
-        };
-        if current.origin != origin {
-            return refuse("another snapshot is being received".to_owned());
-        }
-        if current.next != offset {
-            return refuse(format!("expected offset {}, got {offset}", current.next));
-        }
-        current.file.write_all_at(data, offset)?;
-        current.next += data.len() as u64;
-        if !last {
-            return Ok(None);
-        }
-        *receiving = None;
-        // The open file stays readable after its name was removed, so nothing must be deleted
-        // later.
-        let whole = SnapshotFile::open(&self.path)?;
-        fs::remove_file(&self.path)?;
-        Ok(Some(whole))
     }
 }

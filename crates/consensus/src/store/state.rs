@@ -5,7 +5,7 @@
 
 use std::{
     io,
-    sync::{Arc, atomic::Ordering},
+    sync::{Arc, Weak, atomic::Ordering},
 };
 
 use bytes::Bytes;
@@ -18,15 +18,19 @@ use openraft::{
 use tokio::sync::watch;
 
 use super::{
-    LiveKeys, StateSnapshot, Store, StoreError, blocking,
+    LiveKeys, StateSnapshot, Store, StoreError, Turns, blocking,
     changes::RecentChanges,
+    history::{History, SharedHistory},
+    inbox::SnapshotInbox,
     install::{check, delete_other_generations, install},
     keys::{self, AppliedMark},
     machine::{Applied, CannotApply, Overlay, StateMachine, Transaction},
-    snapshot::{SnapshotFile, SnapshotInbox, SnapshotInfo, SnapshotSlot},
+    pins::Pins,
+    snapshot::{self, SnapshotData},
 };
 use crate::{
     ids::ShardId,
+    moments::Moment,
     raft_types::{
         Commands, LogId, Membership, Outcome, SnapshotMeta, Types, Written, decode, encode,
     },
@@ -42,10 +46,11 @@ pub(crate) struct StateStore {
     machine: Arc<dyn StateMachine>,
     mark: AppliedMark,
     membership: Membership,
-    slot: Arc<SnapshotSlot>,
     applied_term: watch::Sender<u64>,
     changes: Arc<RecentChanges>,
     live: Arc<LiveKeys>,
+    history: Arc<SharedHistory>,
+    pins: Arc<Pins>,
     /// The first index that is not on disk in the log yet. `None`: the state is used without a log
     /// (only in tests).
     durable: Option<watch::Receiver<u64>>,
@@ -57,6 +62,7 @@ struct Group {
     writes: Overlay,
     bytes: usize,
     commands: u64,
+    changes_history: bool,
     last: Option<LogId>,
     membership: Option<Membership>,
     replies: Vec<(ApplyResponder<Types>, Written)>,
@@ -86,22 +92,17 @@ impl StateStore {
             .unwrap_or_default();
         check(store, &*machine, shard, mark.generation)?;
         delete_other_generations(store, shard, mark.generation)?;
-        let slot = SnapshotSlot::open(&store.snapshots, shard);
-        // If the state is newer than the log (after an interrupted installation, or written by an
-        // early release), openraft deletes the log up to the state. It then needs a snapshot that
-        // is as new as the state. It makes one only if an older one does not exist.
-        let ahead = durable.as_ref().zip(mark.applied);
-        if ahead.is_some_and(|(durable, (_, applied))| applied >= *durable.borrow()) {
-            slot.clear()
-                .map_err(|error| StoreError::new("remove an outdated snapshot", error))?;
-        }
+        snapshot::delete_files(&store.snapshots, shard)
+            .map_err(|error| StoreError::new("remove an outdated snapshot", error))?;
         let live = Arc::new(LiveKeys::new(machine.short_lived()));
         live.load(&store.state_snapshot(shard)?)?;
+        let history = History::read(store, shard, mark.applied)?;
         Ok(Self {
             shard,
+            history: Arc::new(SharedHistory::new(history)),
             live,
+            pins: Arc::default(),
             durable,
-            slot: Arc::new(slot),
             store: Arc::clone(store),
             machine,
             applied_term: watch::Sender::new(mark.applied.map_or(0, |(term, _)| term)),
@@ -113,7 +114,7 @@ impl StateStore {
         })
     }
 
-    /// Publishes the term of the last applied entry.
+    /// Publishes the term of the last applied entry. The channel is closed when the state is dropped.
     pub(crate) fn applied_term(&self) -> watch::Receiver<u64> {
         self.applied_term.subscribe()
     }
@@ -126,13 +127,25 @@ impl StateStore {
         Arc::clone(&self.live)
     }
 
-    pub(crate) fn snapshots(&self) -> SnapshotInfo {
-        SnapshotInfo::new(&self.slot)
+    pub(crate) fn history(&self) -> Arc<SharedHistory> {
+        Arc::clone(&self.history)
+    }
+
+    pub(crate) fn pins(&self) -> Weak<Pins> {
+        Arc::downgrade(&self.pins)
+    }
+
+    pub(crate) fn turns(&self) -> Arc<Turns> {
+        Arc::clone(&self.store.turns)
     }
 
     /// Returns the receiver for snapshots from other nodes.
     pub(crate) fn inbox(&self) -> SnapshotInbox {
-        SnapshotInbox::new(&self.store.snapshots, self.shard)
+        SnapshotInbox::new(
+            &self.store.snapshots,
+            self.shard,
+            Arc::clone(&self.store.arrivals),
+        )
     }
 
     /// Checks that an entry follows the last applied one. A gap would make this replica differ from
@@ -236,15 +249,16 @@ impl StateStore {
         let is_news = self.changes.add(last.index, announced);
         let ended = self.live.add(&group.writes);
         let mut batch = self.store.batch();
-        let mut deleted = 0;
+        let (base, mut deleted) = (self.store.state_base(self.shard, mark.generation), 0);
+        for (key, _) in group.writes.iter().filter(|(_, value)| value.is_none()) {
+            deleted += base.get(key)?.map_or(0, |value| key.len() + value.len());
+        }
+        self.store.garbage.add(&mut batch, deleted);
         for (key, value) in group.writes {
             let key = keys::state(self.shard, mark.generation, &key);
             match value {
                 Some(value) => batch.insert(&self.store.state, key, &value[..]),
-                None => {
-                    deleted += 1;
-                    batch.remove(&self.store.state, key);
-                }
+                None => batch.remove(&self.store.state, key),
             }
         }
         batch.insert(
@@ -261,9 +275,13 @@ impl StateStore {
                 bytes,
             );
         }
+        if group.changes_history {
+            self.history
+                .whole()
+                .write(&self.store, self.shard, &mut batch)?;
+        }
         self.store.commit(batch, "write the state").await?;
         self.live.remove(&ended);
-        self.store.state_garbage.add(&self.store.state, deleted);
         self.store
             .counters
             .commands
@@ -289,6 +307,13 @@ impl StateStore {
             .send_if_modified(|current| std::mem::replace(current, term) != term);
     }
 
+    fn builder(&self) -> Builder {
+        Builder {
+            state: self.store.state_snapshot(self.shard),
+            membership: self.membership.clone(),
+        }
+    }
+
     /// Reports a failure to apply entries. The node must stop, because its state is incomplete.
     fn failed(&self, error: StoreError) -> io::Error {
         self.store
@@ -299,7 +324,7 @@ impl StateStore {
 }
 
 impl RaftStateMachine<Types> for StateStore {
-    type SnapshotData = SnapshotFile;
+    type SnapshotData = SnapshotData;
     type SnapshotBuilder = Builder;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, Membership), io::Error> {
@@ -317,11 +342,14 @@ impl RaftStateMachine<Types> for StateStore {
             reached!("committed", self.shard, id.index);
             self.check_order(id, &group)
                 .map_err(|error| self.failed(error))?;
+            group.changes_history |= self.history.add(&entry);
+            let is_pin = matches!(&entry.payload, EntryPayload::Normal(it) if it.0.is_empty());
             let written = match entry.payload {
                 EntryPayload::Normal(commands) => self
                     .apply_commands(id, commands, &mut group)
                     .map_err(|error| self.failed(error))?,
                 EntryPayload::Membership(membership) => {
+                    Moment::Members.report();
                     group.membership = Some(Membership::new(Some(id), membership));
                     Written {
                         term: id.leader_id.term,
@@ -339,41 +367,43 @@ impl RaftStateMachine<Types> for StateStore {
             group
                 .replies
                 .extend(responder.map(|responder| (responder, written)));
-            if group.bytes >= GROUP_BYTES {
+            if is_pin || group.bytes >= GROUP_BYTES {
                 let full = std::mem::take(&mut group);
                 self.write(full).await.map_err(|error| self.failed(error))?;
+            }
+            if is_pin && let Ok(state) = self.store.state_snapshot(self.shard) {
+                self.pins.add(state);
             }
         }
         self.write(group).await.map_err(|error| self.failed(error))
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder {
-        Builder {
-            store: Arc::clone(&self.store),
-            state: self.store.state_snapshot(self.shard).map(Arc::new),
-            membership: self.membership.clone(),
-            slot: Arc::clone(&self.slot),
-        }
+        let built = &self.store.counters.snapshots_built;
+        built.fetch_add(1, Ordering::Relaxed);
+        self.builder()
     }
 
     async fn install_snapshot(
         &mut self,
         meta: &SnapshotMeta,
-        snapshot: SnapshotFile,
+        snapshot: SnapshotData,
     ) -> Result<(), io::Error> {
-        let (store, slot, machine) = (
-            Arc::clone(&self.store),
-            Arc::clone(&self.slot),
-            Arc::clone(&self.machine),
-        );
+        let (store, machine) = (Arc::clone(&self.store), Arc::clone(&self.machine));
         let (shard, old, live) = (self.shard, self.mark, self.live());
         let meta = meta.clone();
         let membership = meta.last_membership.clone();
-        let bytes = snapshot.len();
+        let bytes = snapshot.len;
+        // Written first, so that the sync of the installation covers it.
+        self.history
+            .adopt(meta.last_log_id.map(|id| (id.leader_id.term, id.index)));
+        let mut batch = store.batch();
+        self.history.whole().write(&store, shard, &mut batch)?;
+        store.commit(batch, "write the history").await?;
         self.changes
             .restart(meta.last_log_id.map_or(0, |last| last.index));
         let mark = blocking("install a snapshot", move || {
-            let mark = install(&store, &slot, &*machine, (shard, old), &meta, &snapshot)?;
+            let mark = install(&store, &*machine, (shard, old), &meta, snapshot)?;
             live.load(&store.state_snapshot(shard)?)?;
             Ok(mark)
         })
@@ -388,23 +418,11 @@ impl RaftStateMachine<Types> for StateStore {
 
     async fn get_current_snapshot(
         &mut self,
-    ) -> Result<Option<SnapshotOf<Types, SnapshotFile>>, io::Error> {
-        let slot = Arc::clone(&self.slot);
-        let current = crate::blocking(move || slot.current().ok().flatten())
-            .await
-            .map_err(io::Error::other)?;
-        match current {
-            Some((meta, snapshot)) => {
-                Ok(Some(SnapshotOf::<Types, SnapshotFile> { meta, snapshot }))
-            }
-            // The snapshot is damaged. openraft stops the shard if a snapshot disappears, so a new
-            // one is built.
-            None if self.slot.newest().is_some() => {
-                let mut builder = self.get_snapshot_builder().await;
-                builder.build_snapshot().await.map(Some)
-            }
-            None => Ok(None),
+    ) -> Result<Option<SnapshotOf<Types, SnapshotData>>, io::Error> {
+        if self.mark.applied.is_none() {
+            return Ok(None);
         }
+        self.builder().build_snapshot().await.map(Some)
     }
 }
 
@@ -415,34 +433,20 @@ pub(super) fn log_id(mark: AppliedMark) -> Option<LogId> {
 
 /// Builds a snapshot of the state at the time when the builder was created.
 pub(crate) struct Builder {
-    store: Arc<Store>,
-    state: Result<Arc<StateSnapshot>, StoreError>,
+    state: Result<StateSnapshot, StoreError>,
     membership: Membership,
-    slot: Arc<SnapshotSlot>,
 }
 
 impl RaftSnapshotBuilder<Types> for Builder {
-    type SnapshotData = SnapshotFile;
+    type SnapshotData = SnapshotData;
 
-    async fn build_snapshot(&mut self) -> Result<SnapshotOf<Types, SnapshotFile>, io::Error> {
-        let state = self.state.clone()?;
+    async fn build_snapshot(&mut self) -> Result<SnapshotOf<Types, SnapshotData>, io::Error> {
+        let state = self.state.as_ref().map_err(StoreError::clone)?;
         let meta = SnapshotMeta {
             last_log_id: log_id(state.mark),
             last_membership: self.membership.clone(),
         };
-        let (slot, store) = (Arc::clone(&self.slot), Arc::clone(&self.store));
-        let built = crate::blocking(move || {
-            if slot.newest() < meta.last_log_id || !matches!(slot.current(), Ok(Some(_))) {
-                slot.build(&meta, &state)?;
-                let built = &store.counters.snapshots_built;
-                built.fetch_add(1, Ordering::Relaxed);
-            }
-            slot.current()
-        })
-        .await
-        .map_err(io::Error::other)??;
-        let (meta, snapshot) =
-            built.ok_or_else(|| io::Error::other("cannot build a snapshot of an empty state"))?;
-        Ok(SnapshotOf::<Types, SnapshotFile> { meta, snapshot })
+        let snapshot = SnapshotData::of(&meta, state)?;
+        Ok(SnapshotOf::<Types, SnapshotData> { meta, snapshot })
     }
 }

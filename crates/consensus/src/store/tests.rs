@@ -2,7 +2,6 @@
 
 use std::{
     ops::{Range, RangeBounds},
-    path::Path,
     sync::Arc,
 };
 
@@ -18,13 +17,14 @@ use openraft::{
 use tempfile::TempDir;
 
 use super::{
-    CannotApply, LogStore, LogWriter, SnapshotFile, SnapshotInbox, StateMachine, StateStore, Store,
-    Transaction, keys,
+    CannotApply, LogStore, LogWriter, SnapshotData, SnapshotInbox, StateMachine, StateStore, Store,
+    Transaction, keys, snapshot::SnapshotFile,
 };
 use crate::{
     ids::{ClusterId, NodeId, ShardId},
+    members::Member,
     options::Options,
-    raft_types::{Command, Commands, Entry, LogId, Types, Vote},
+    raft_types::{Command, Commands, Entry, LogId, SnapshotMeta, Types, Vote},
 };
 
 /// The command `key=value` sets a key, `key` deletes it.
@@ -63,7 +63,11 @@ impl TestStore {
 
     fn open(dir: TempDir, cache_bytes: usize) -> Self {
         let options = Options::single(ClusterId::new("test"), NodeId::new(0), 2);
-        let store = Arc::new(Store::open(dir.path(), &options).unwrap());
+        Self::open_with(dir, cache_bytes, &options)
+    }
+
+    fn open_with(dir: TempDir, cache_bytes: usize, options: &Options) -> Self {
+        let store = Arc::new(Store::open(dir.path(), options).unwrap());
         let writer = LogWriter::start(Arc::clone(&store));
         Self {
             log: LogStore::open(SHARD, &store, writer.handle(), cache_bytes).unwrap(),
@@ -75,6 +79,10 @@ impl TestStore {
     }
 
     async fn reopen(self) -> Self {
+        Self::open(self.close().await, 0)
+    }
+
+    async fn close(self) -> TempDir {
         let Self {
             store,
             writer,
@@ -86,7 +94,7 @@ impl TestStore {
         writer.close().await;
         assert_eq!(Arc::strong_count(&store), 1, "the store is still in use");
         drop(store);
-        Self::open(dir, 0)
+        dir
     }
 
     /// Opens the state again, with a log that has all entries before `next` on disk.
@@ -317,20 +325,19 @@ async fn an_installed_snapshot_replaces_the_whole_state() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_old_snapshot_is_deleted_if_the_log_was_lost() {
+#[tokio::test]
+async fn the_current_snapshot_is_the_state_without_a_file() {
     let mut opened = TestStore::new();
+    let folder = opened.dir.path().join("node/snapshots");
+    std::fs::write(folder.join("shard-1.snapshot"), "of release 0.4").unwrap();
+    opened = opened.reopen().await;
     opened.apply([entry(1, 0, "a=1")]).await;
     let mut builder = opened.state.get_snapshot_builder().await;
     builder.build_snapshot().await.unwrap();
     opened.apply([entry(1, 1, "b=1")]).await;
-
-    let (_, mut state) = opened.state_with_log(2);
-    let kept = state.get_current_snapshot().await.unwrap();
-    assert!(kept.is_some(), "the log contains all applied entries");
-    let (_, mut state) = opened.state_with_log(1);
-    let kept = state.get_current_snapshot().await.unwrap();
-    assert!(kept.is_none(), "the log has lost entry 1");
+    let current = opened.state.get_current_snapshot().await.unwrap().unwrap();
+    assert_eq!(current.meta.last_log_id, Some(id(1, 1)));
+    assert_eq!(std::fs::read_dir(folder).unwrap().count(), 0);
 }
 
 #[tokio::test]
@@ -338,8 +345,8 @@ async fn a_damaged_received_snapshot_changes_nothing() {
     let mut source = TestStore::new();
     source.apply_many(2, 100, "new-").await;
     let mut builder = source.state.get_snapshot_builder().await;
-    let snapshot = builder.build_snapshot().await.unwrap();
-    let complete = snapshot.snapshot.read_chunk(0, 1 << 20).unwrap();
+    let mut snapshot = builder.build_snapshot().await.unwrap();
+    let complete = snapshot.snapshot.read_chunk(1 << 20).unwrap();
 
     let mut target = TestStore::new();
     target.apply([entry(1, 0, "old=1")]).await;
@@ -356,33 +363,61 @@ async fn a_damaged_received_snapshot_changes_nothing() {
         let file = take(&inbox, 2, 0, damaged.to_vec(), true).await;
         let file = file.unwrap().unwrap();
         assert!(file.verify().is_err());
-        let installed = target.state.install_snapshot(&snapshot.meta, file).await;
+        let installed = target
+            .state
+            .install_snapshot(&snapshot.meta, file.into())
+            .await;
         assert!(installed.is_err());
         assert_eq!(target.keys(), ["old"]);
     }
 }
 
-#[tokio::test]
-async fn a_damaged_own_snapshot_is_built_again() {
-    let mut opened = TestStore::new();
-    opened.apply_many(1, 100, "key-").await;
-    let mut builder = opened.state.get_snapshot_builder().await;
-    let sound = builder.build_snapshot().await.unwrap();
-    sound.snapshot.remove_if_damaged().unwrap();
-
-    flip_a_bit(&opened.dir.path().join("node/snapshots/shard-1.snapshot"));
-    let damaged = opened.state.get_current_snapshot().await.unwrap().unwrap();
-    damaged.snapshot.remove_if_damaged().unwrap();
-    let new = opened.state.get_current_snapshot().await.unwrap().unwrap();
-    new.snapshot.verify().unwrap();
-    assert_eq!(new.meta, sound.meta);
+/// Installs a snapshot with members and the key `new`.
+async fn install_with_members(target: &mut TestStore) -> SnapshotMeta {
+    let nodes = std::collections::BTreeMap::from([(7_u64, Member::at("seven:7071"))]);
+    let members = openraft::Membership::<u64, Member>::new(vec![[7].into()], nodes).unwrap();
+    let members = Entry::new(id(2, 0), openraft::EntryPayload::Membership(members));
+    let mut source = TestStore::new();
+    source.apply([members, entry(2, 1, "new=1")]).await;
+    let mut builder = source.state.get_snapshot_builder().await;
+    let snapshot = builder.build_snapshot().await.unwrap();
+    let (state, file) = (&mut target.state, snapshot.snapshot);
+    state.install_snapshot(&snapshot.meta, file).await.unwrap();
+    snapshot.meta
 }
 
-fn flip_a_bit(path: &Path) {
-    let mut bytes = std::fs::read(path).unwrap();
-    let middle = bytes.len() / 2;
-    bytes[middle] ^= 1;
-    std::fs::write(path, bytes).unwrap();
+#[tokio::test]
+async fn members_of_an_installed_snapshot_survive_a_restart() {
+    let mut target = TestStore::new();
+    let meta = install_with_members(&mut target).await;
+    let mut target = target.reopen().await;
+    let (_, members) = target.state.applied_state().await.unwrap();
+    assert_eq!(Vec::from_iter(members.voter_ids()), [7]);
+    assert_eq!(members, meta.last_membership);
+}
+
+#[tokio::test]
+async fn an_installed_state_survives_a_power_loss() {
+    let dir = TempDir::new().unwrap();
+    let tracker = dir.path().join("synced");
+    let options = Options {
+        track_synced: Some(tracker.clone()),
+        ..Options::single(ClusterId::new("test"), NodeId::new(0), 2)
+    };
+    let mut target = TestStore::open_with(dir, 0, &options);
+    let meta = install_with_members(&mut target).await;
+    let synced = std::fs::read(tracker).unwrap();
+    let [number, bytes] =
+        [&synced[..8], &synced[8..]].map(|it| u64::from_be_bytes(it.try_into().unwrap()));
+
+    let dir = target.close().await;
+    let journal = dir.path().join(format!("node/db/{number}.jnl"));
+    let journal = std::fs::File::options().write(true).open(journal).unwrap();
+    journal.set_len(bytes).unwrap();
+    std::fs::remove_file(dir.path().join("node/seal")).unwrap();
+    let mut target = TestStore::open(dir, 0);
+    assert_eq!(target.applied().await, meta.last_log_id);
+    assert_eq!(target.keys(), ["new"]);
 }
 
 /// Receives a part of a snapshot from the leader of a term.
@@ -408,8 +443,9 @@ async fn parts_of_a_snapshot_are_accepted_only_in_order() {
     assert!(take(&inbox, 2, 0, "abc", false).await.unwrap().is_none());
     assert!(take(&inbox, 2, 4, "x", false).await.is_err(), "a gap");
     let file = take(&inbox, 2, 3, "def", true).await.unwrap().unwrap();
-    assert_eq!(file.read_chunk(0, 100).unwrap(), b"abcdef");
-    assert_eq!(file.read_chunk(4, 100).unwrap(), b"ef");
+    let mut data = SnapshotData::from(file);
+    assert_eq!(data.read_chunk(4).unwrap(), b"abcd");
+    assert_eq!(data.read_chunk(100).unwrap(), b"ef");
 }
 
 #[tokio::test]
@@ -424,5 +460,76 @@ async fn parts_of_two_leaders_are_not_mixed() {
         "the old leader was deposed"
     );
     let file = take(&inbox, 3, 3, "new", true).await.unwrap().unwrap();
-    assert_eq!(file.read_chunk(0, 100).unwrap(), b"newnew");
+    assert_eq!(SnapshotData::from(file).read_chunk(100).unwrap(), b"newnew");
+}
+
+/// Returns an entry that sets `big-<index>` to 100 kB, which cannot be compressed.
+fn big_entry(index: u64) -> Entry {
+    let words = (0..12_500_u64).map(|n| xxhash_rust::xxh3::xxh3_64(&n.to_be_bytes()));
+    let mut body = format!("big-{index}=").into_bytes();
+    body.extend(words.flat_map(u64::to_be_bytes));
+    let commands = Commands(vec![Command {
+        fence: 1,
+        body: body.into(),
+    }]);
+    Entry::new(id(1, index), openraft::EntryPayload::Normal(commands))
+}
+
+fn bytes_on_disk(path: &std::path::Path) -> u64 {
+    use std::os::unix::fs::MetadataExt;
+    match std::fs::read_dir(path) {
+        Ok(entries) => entries.map(|it| bytes_on_disk(&it.unwrap().path())).sum(),
+        Err(_) => path.metadata().map_or(0, |it| it.blocks() * 512),
+    }
+}
+
+#[tokio::test]
+async fn deleted_records_free_their_space_after_a_restart() {
+    let mut opened = TestStore::new();
+    let entries = Vec::from_iter((0..50).map(big_entry));
+    opened.log.blocking_append(entries.clone()).await.unwrap();
+    opened.apply(entries).await;
+    opened.store.state.rotate_memtable_and_wait().unwrap();
+    opened
+        .apply((1..50).map(|n| entry(1, 49 + n, &format!("big-{n}"))))
+        .await;
+    opened.log.purge(id(1, 49)).await.unwrap();
+    let opened = opened.reopen().await;
+    assert!(opened.store.garbage.bytes() > 4_900_000);
+    assert!(bytes_on_disk(opened.dir.path()) > 14_000_000);
+
+    super::reclaim::round(&opened.store).await.unwrap();
+    let left = bytes_on_disk(opened.dir.path());
+    assert!(left < 2_000_000, "{left}");
+    let opened = opened.reopen().await;
+    assert_eq!(opened.keys(), ["big-0"]);
+    assert_eq!(opened.store.garbage.bytes(), 0);
+}
+
+#[tokio::test]
+async fn a_large_snapshot_does_not_pass_the_journal() {
+    let mut source = TestStore::new();
+    source.apply((0..50).map(big_entry)).await;
+    let mut sent = source.state.get_current_snapshot().await.unwrap().unwrap();
+    let expected = source.keys();
+    source
+        .apply([entry(1, 50, "big-7"), entry(1, 51, "later=1")])
+        .await;
+    super::reclaim::round(&source.store).await.unwrap();
+    let bytes = sent.snapshot.read_chunk(8 << 20).unwrap();
+
+    let mut target = TestStore::new();
+    target.apply_many(1, 10, "old-").await;
+    let file = take(&target.state.inbox(), 1, 0, bytes, true).await;
+    let data = file.unwrap().unwrap().into();
+    target
+        .state
+        .install_snapshot(&sent.meta, data)
+        .await
+        .unwrap();
+    assert!(bytes_on_disk(&target.dir.path().join("node/db/0.jnl")) < 1 << 20);
+    let target = target.reopen().await;
+    assert_eq!(target.keys(), expected);
+    super::install::delete_replaced(&target.store).unwrap();
+    assert_eq!(target.store.state.len().unwrap(), 50);
 }

@@ -179,7 +179,6 @@ fn write_batch(store: &Store, operations: &[Operation]) -> Result<(), StoreError
         }
     }
     let mut batch = store.batch();
-    let mut deleted = 0;
     for ((column, key), value) in writes {
         let keyspace = match column {
             Column::Log => &store.log,
@@ -187,21 +186,18 @@ fn write_batch(store: &Store, operations: &[Operation]) -> Result<(), StoreError
         };
         match value {
             Some(value) => batch.insert(keyspace, key.as_slice(), value.as_slice()),
-            None => {
-                deleted += 1;
-                batch.remove(keyspace, key.as_slice());
-            }
+            None => batch.remove(keyspace, key.as_slice()),
         }
     }
     let mut mark = super::lock(&store.mark);
     mark.batch += 1;
     batch.insert(&store.meta, SYNC_MARK_KEY, mark.encode());
     store.commit_now(batch, "write the log")?;
-    store.log_garbage.add(&store.log, deleted);
     store.counters.log_batches.fetch_add(1, Ordering::Relaxed);
     if operations.iter().any(|operation| operation.sync) {
         store.sync()?;
         mark.synced = mark.batch;
     }
+    super::lock(&store.sealer).note(mark.synced);
     Ok(())
 }

@@ -121,6 +121,10 @@ impl Network for NodeNetwork {
         shard: ShardId,
     ) -> BoxFuture<'_, Result<FrameStream, NetworkError>> {
         Box::pin(async move {
+            // openraft repeats a failed call at once, so a paused clock would never advance.
+            if self.network.reach(self.node, target).is_err() {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
             let node = self.network.reach(self.node, target)?;
             let end = |from, to| {
                 let network = Arc::clone(&self.network);

@@ -83,7 +83,7 @@ async fn shut_down(nodes: &BTreeMap<NodeId, ConsensusNode>) {
     }
 }
 
-fn copy(from: &Path, to: &Path) {
+pub(crate) fn copy(from: &Path, to: &Path) {
     std::fs::create_dir_all(to).expect("a folder");
     for entry in std::fs::read_dir(from).expect("a folder") {
         let (path, name) = entry
@@ -158,8 +158,47 @@ async fn a_node_with_an_older_copy_of_its_data_stops_for_good() {
     shut_down(&nodes).await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn damaged_node_leaves_unless_the_majority_needs_it() {
+    for count in [1, 2, 3] {
+        let dir = TempDir::new().unwrap();
+        let (_network, nodes) =
+            cluster_of(count, count, dir.path(), SnapshotPolicy::default()).await;
+        let (first, term) = leader(&nodes, |_| true).await;
+        propose(&first.shards()[0], term, "set key 1").await;
+        let folder = dir.path().join(format!("{}/node", first.node_id()));
+        for table in std::fs::read_dir(folder.join("db/keyspaces/0/tables")).unwrap() {
+            std::fs::write(table.unwrap().path(), "damaged").unwrap();
+        }
+        let reason = first.scrub(false).await.unwrap_err().to_string();
+        assert_eq!(first.damage().as_ref(), Some(&reason));
+        let expected = (count > 2).then_some(reason);
+        assert_eq!(first.status().failure.map(|it| it.cause), expected);
+        assert_eq!(std::fs::read_to_string(folder.join("unfit")).ok(), expected);
+        shut_down(&nodes).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn pinned_state_is_the_same_despite_later_writes() {
+    let dir = TempDir::new().unwrap();
+    let (_network, nodes) = cluster(dir.path(), SnapshotPolicy::default()).await;
+    let (first, term) = leader(&nodes, |_| true).await;
+    let shard = &first.shards()[0];
+    propose(shard, term, "set key before").await;
+    let entry = shard.pin().await.unwrap();
+    propose(shard, term, "set key after").await;
+    for node in nodes.values() {
+        caught_up(node, &first).await;
+        let view = node.shards()[0].pinned(entry).await.unwrap();
+        assert_eq!(view.applied(), Some(entry.1));
+        assert_eq!(view.get(b"key").unwrap().unwrap(), "before");
+    }
+    shut_down(&nodes).await;
+}
+
 /// Waits until one of the selected nodes leads, and returns it.
-async fn leader(
+pub(crate) async fn leader(
     nodes: &BTreeMap<NodeId, ConsensusNode>,
     among: impl Fn(NodeId) -> bool,
 ) -> (ConsensusNode, Term) {
@@ -432,7 +471,7 @@ async fn rests(nodes: &BTreeMap<NodeId, ConsensusNode>) {
 }
 
 /// Sets a value on the present leader, and returns the leader. A slow machine may cause an election meanwhile.
-async fn set(nodes: &BTreeMap<NodeId, ConsensusNode>, value: &str) -> ConsensusNode {
+pub(crate) async fn set(nodes: &BTreeMap<NodeId, ConsensusNode>, value: &str) -> ConsensusNode {
     loop {
         let (node, term) = leader(nodes, |_| true).await;
         let command = Bytes::from(format!("set key {value}"));
@@ -542,17 +581,15 @@ async fn an_erased_replica_is_empty_and_can_be_added_again() {
     let dir = TempDir::new().unwrap();
     let snapshots = SnapshotPolicy {
         every_entries: 5,
+        keep_entries: 0,
         ..SnapshotPolicy::default()
     };
     let (_network, nodes) = cluster(dir.path(), snapshots).await;
     let (first, term) = leader(&nodes, |_| true).await;
     let (id, node) = nodes.iter().find(|it| *it.0 != first.node_id()).unwrap();
     let (shard, lost) = (&first.shards()[0], &node.shards()[0]);
-    let snapshot = dir
-        .path()
-        .join(format!("{id}/node/snapshots/shard-0.snapshot"));
     let written = async {
-        while !snapshot.exists() {
+        while lost.status().snapshot_index.is_none() {
             propose(shard, term, "set key 1").await;
         }
     };
@@ -570,7 +607,7 @@ async fn an_erased_replica_is_empty_and_can_be_added_again() {
     assert!(!lost.erase_if(async { false }).await);
     assert!(has_key().await);
     assert!(lost.erase_if(async { true }).await);
-    assert!(!has_key().await && !snapshot.exists());
+    assert!(!has_key().await);
     assert_eq!(lost.replica_log().last, None);
 
     shard.add_voter(*id, Member::at("back")).await.unwrap();
