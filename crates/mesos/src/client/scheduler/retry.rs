@@ -64,6 +64,11 @@ impl SubscribeRetry {
         self.lock().backoff.next_delay()
     }
 
+    /// Starts again with the shortest delay. A master may learn of its own election a moment after its clients.
+    pub(super) fn leader_changed(&self) {
+        self.lock().backoff.reset();
+    }
+
     pub(super) fn subscribed(&self, now: Instant) {
         self.lock().subscribed = Some(now);
     }
@@ -119,6 +124,15 @@ mod tests {
             retry.next_delay() <= Duration::from_secs(1),
             "the delays start again from the first"
         );
+    }
+
+    #[test]
+    fn new_leader_resets_the_delay() {
+        let (retry, _) = retry();
+        let longest = (0..8).map(|_| retry.next_delay()).max();
+        assert!(longest > Some(Duration::from_secs(4)));
+        retry.leader_changed();
+        assert!(retry.next_delay() <= Duration::from_secs(1));
     }
 
     #[test]

@@ -117,7 +117,9 @@ impl SchedulerClient {
                     last,
                 });
             }
-            let _ = timeout(delay, elected(detection.as_mut())).await;
+            if timeout(delay, elected(detection.as_mut())).await.is_ok() {
+                client.retry.leader_changed();
+            }
         }
     }
 

@@ -11,7 +11,8 @@ use meson_mesos::types::{
 use super::records::{FrameworkRecord, RunRecord, TaskRecord};
 use super::updates::TaskOutcome;
 use super::{
-    AgentState, Executor, ExecutorPhase, Framework, Lifecycle, Out, Output, RequestId, Task,
+    AgentState, Executor, ExecutorExit, ExecutorPhase, Framework, Lifecycle, Out, Output,
+    RequestId, Task,
 };
 use crate::clock::Moment;
 
@@ -29,8 +30,9 @@ impl AgentState {
         if self.lifecycle != Lifecycle::Running {
             return;
         }
-        // The master only sends tasks to agents that are not drained.
-        self.draining = false;
+        // A drain lasts until the last executor has ended, even if the master has reactivated the agent; see
+        // `updateDrainStatus` in https://github.com/apache/mesos/blob/master/src/slave/slave.cpp.
+        self.draining &= !self.containers.is_empty();
         let task_id = task.task_id.clone();
         let info = task.executor.clone().map(|mut info| {
             info.framework_id.get_or_insert(framework_id.clone());
@@ -102,6 +104,22 @@ impl AgentState {
                 return self.report(&framework_id, &task_id, outcome, now, out);
             }
         };
+        if self.draining {
+            let is_new = !entry.executors.contains_key(&executor_id);
+            let message = "Task was received while agent was already draining";
+            let outcome = self.dropped(&framework_id, StatusReason::AgentDraining, message);
+            self.report(&framework_id, &task_id, outcome, now, out);
+            if is_new {
+                // The master has already counted the resources of the executor.
+                out.push(Output::ExecutorExited(ExecutorExit {
+                    framework_id,
+                    executor_id,
+                    status: -1,
+                    quiet: false,
+                }));
+            }
+            return;
+        }
         if let Some(executor) = entry.executors.get_mut(&executor_id) {
             match executor.phase {
                 ExecutorPhase::Subscribed { stream } => {

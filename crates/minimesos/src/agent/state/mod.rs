@@ -177,7 +177,7 @@ pub struct AgentState {
     timers: BTreeSet<(Moment, Timer)>,
     /// Ended executors that the master does not know about yet.
     exits: Vec<ExecutorExit>,
-    /// Killed tasks get the reason AGENT_DRAINING.
+    /// New tasks are dropped. They and killed tasks get the reason AGENT_DRAINING.
     draining: bool,
     /// Frameworks with the capability PARTITION_AWARE.
     aware: BTreeSet<FrameworkId>,

@@ -305,7 +305,7 @@ fn invalid_executor_ids_are_rejected() {
 
 #[test]
 fn draining_kills_all_tasks_within_the_limit() {
-    let (mut harness, _, stream) = Harness::with_running_task();
+    let (mut harness, container, stream) = Harness::with_running_task();
     let mut slow = custom("slow");
     slow.kill_policy = Some(KillPolicy {
         grace_period: Some(seconds(60).into()),
@@ -328,8 +328,16 @@ fn draining_kills_all_tasks_within_the_limit() {
     assert_eq!(killed.reason, Some(StatusReason::AgentDraining));
     harness.acknowledge("t", 9);
 
-    // A new task means that the agent is no longer drained.
-    harness.run_custom("next");
+    // The drain lasts as long as the executor.
+    harness.run_custom("early");
+    assert_eq!(
+        harness.only_update().reason,
+        Some(StatusReason::AgentDraining)
+    );
+    harness.end(&container, 0);
+    harness.take();
+    harness.start_custom("next");
+    harness.subscribe("e");
     harness.update("e", status("next", TaskState::Killed, 10));
     assert_eq!(harness.only_update().reason, None);
 }
