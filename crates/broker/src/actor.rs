@@ -4,14 +4,15 @@
 //! Decisions are made once per burst of messages: the first message of a burst puts [`Tick`] at the end of the
 //! mailbox. [`Tick`] then places, launches and releases for all of them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use actix::prelude::*;
 use meson_core::ids::TaskId;
-use meson_protocol::api::{PoolView, Reason};
+use meson_protocol::api::Reason;
 use meson_protocol::worker::WorkerAnswer;
+use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::host::{BrokerContext, MAILBOX};
@@ -46,6 +47,10 @@ pub struct BrokerActor {
     workers: BTreeMap<TaskId, oneshot::Sender<WorkerAnswer>>,
     /// `None` without a session.
     commands: Option<mpsc::Sender<Command>>,
+    /// Commands that wait for room in the session. Meanwhile the broker places and repeats nothing.
+    unsent: VecDeque<Command>,
+    /// Waits for that room.
+    sending: Option<SpawnHandle>,
     /// The reason for the missing session.
     session_problem: Option<String>,
     outputs: Vec<Output>,
@@ -70,6 +75,8 @@ impl BrokerActor {
             observers: BTreeMap::new(),
             workers: BTreeMap::new(),
             commands: None,
+            unsent: VecDeque::new(),
+            sending: None,
             session_problem: None,
             outputs: Vec::new(),
             tick_queued: false,
@@ -82,6 +89,10 @@ impl BrokerActor {
         let now = self.context.clock.now();
         self.state.handle(input, now, &mut self.outputs);
         self.carry_out(ctx);
+        self.queue_tick(ctx);
+    }
+
+    fn queue_tick(&mut self, ctx: &mut Context<Self>) {
         if !self.tick_queued {
             self.tick_queued = true;
             ctx.notify(Tick);
@@ -116,6 +127,14 @@ impl BrokerActor {
             Output::AgentReturned(host) => {
                 tracing::info!(%pool, agent = host, "agent reconnected");
             }
+            Output::AgentSetAside { host, reason } => {
+                tracing::warn!(%pool, agent = host, reason, "agent set aside");
+                self.metrics.mark_agent(host, true);
+            }
+            Output::AgentInUse(host) => {
+                tracing::info!(%pool, agent = host, "agent no longer set aside");
+                self.metrics.mark_agent(host, false);
+            }
             Output::LaunchesPaused(reason) => {
                 tracing::error!(%pool, reason, "launches paused; they resume by themselves, or with `mesonctl pool release`");
             }
@@ -139,13 +158,29 @@ impl BrokerActor {
     }
 
     fn send_command(&mut self, command: Command, ctx: &mut Context<Self>) {
-        let Some(commands) = &self.commands else {
-            return;
-        };
-        if commands.try_send(command).is_err() {
-            tracing::warn!(pool = %self.context.pool, "too many unsent commands; giving up the session");
-            self.commands = None;
-            ctx.notify(SessionMessage::Ended("too many unsent commands".to_owned()));
+        if self.commands.is_some() {
+            self.unsent.push_back(command);
+            self.send_unsent(ctx);
+        }
+    }
+
+    /// Sends commands in order. If the session is full, continues when it has room.
+    fn send_unsent(&mut self, ctx: &mut Context<Self>) {
+        while self.sending.is_none()
+            && let Some(commands) = &self.commands
+            && let Some(command) = self.unsent.pop_front()
+        {
+            // A closed session reports its end with its events.
+            if let Err(TrySendError::Full(command)) = commands.try_send(command) {
+                let commands = commands.clone();
+                let sent = async move { commands.send(command).await.is_ok() };
+                let sent = sent.into_actor(self).map(|_, actor, ctx| {
+                    actor.sending = None;
+                    actor.send_unsent(ctx);
+                    actor.queue_tick(ctx);
+                });
+                self.sending = Some(ctx.spawn(sent));
+            }
         }
     }
 
@@ -232,7 +267,7 @@ impl Handler<Tick> for BrokerActor {
 
     fn handle(&mut self, _: Tick, ctx: &mut Context<Self>) {
         self.tick_queued = false;
-        if self.stopping {
+        if self.stopping || self.sending.is_some() {
             return;
         }
         let now = self.context.clock.now();
@@ -277,6 +312,10 @@ impl Handler<SessionMessage> for BrokerActor {
             }
             SessionMessage::Ended(reason) => {
                 self.commands = None;
+                self.unsent.clear();
+                if let Some(sending) = self.sending.take() {
+                    ctx.cancel_future(sending);
+                }
                 self.session_problem = Some(reason);
                 self.context.host.publish_session(false);
                 self.handle_input(Input::SessionEnded, ctx);
@@ -313,11 +352,24 @@ impl StepMessage for Enqueue {
             signals: self.observer,
         };
         let observer = (self.task.clone(), observer);
-        let input = Input::Enqueue {
-            task: self.task,
-            shape: self.shape,
-            owner: self.owner,
-            deadline: self.deadline,
+        let input = match self.backlog {
+            Some(backlog) if self.is_recount => Input::Recount {
+                task: self.task,
+                backlog,
+            },
+            Some(backlog) => Input::EnqueueWithBacklog {
+                task: self.task,
+                shape: self.shape,
+                owner: self.owner,
+                deadline: self.deadline,
+                backlog,
+            },
+            None => Input::Enqueue {
+                task: self.task,
+                shape: self.shape,
+                owner: self.owner,
+                deadline: self.deadline,
+            },
         };
         (input, Some(observer))
     }
@@ -425,10 +477,9 @@ impl Handler<Look> for BrokerActor {
             self.handle_input(Input::ResumeLaunches, ctx);
         }
         let now = self.context.clock.now();
-        MessageResult(Some(PoolView {
-            remarks: self.remarks(),
-            ..self.state.view(&self.context.pool, now)
-        }))
+        let mut view = self.state.view(&self.context.pool, now);
+        view.remarks.extend(self.remarks());
+        MessageResult(Some(view))
     }
 }
 

@@ -74,6 +74,8 @@ fn enqueue(n: u32, term: u64, observer: &Recipient<Signal>) -> Enqueue {
         shape: Shape::default(),
         deadline: None,
         owner: String::new(),
+        backlog: None,
+        is_recount: false,
         payload: Default::default(),
         term,
         observer: observer.clone(),
@@ -127,4 +129,23 @@ async fn stopping_broker_sends_its_last_launches() {
         }
     }
     assert_eq!(launched, [task(1)]);
+}
+
+#[actix::test]
+async fn full_session_gets_all_commands_later() {
+    let (commands, mut sent) = mpsc::channel(1);
+    let supervisor = Supervisor::start(SupervisorOptions::new("test"));
+    let link = start(&supervisor, commands).await;
+    let mut alive: Vec<TaskId> = (1..=20).map(task).collect();
+    for task in alive.clone() {
+        let agent = Some("a".into());
+        link.kill.do_send(Kill { task, agent });
+    }
+    while !alive.is_empty() {
+        let command = tokio::time::timeout(Duration::from_secs(60), sent.recv()).await;
+        if let Command::Kill { task, .. } = command.unwrap().unwrap() {
+            alive.retain(|it| *it != task);
+        }
+    }
+    supervisor.shutdown().await;
 }

@@ -15,8 +15,8 @@ use crate::messages::{
 };
 use crate::metrics::BrokerMetrics;
 
-/// Mailbox size of a broker. A loop with many iterations sends thousands of requests at once. If the
-/// mailbox is full, the step actor sends its message again later.
+/// Mailbox size of a broker. A loop with many iterations sends thousands of requests at once. The messages
+/// of step actors may exceed it, because the number of attempts bounds them.
 pub const MAILBOX: usize = 65_536;
 
 /// An actor that takes all messages for a broker: the broker itself, or an actor that forwards the messages to

@@ -92,7 +92,7 @@ pub struct Session {
     pub exclusive: bool,
     /// Events, until the session ends.
     pub events: BoxStream<'static, Result<Event, SessionEnd>>,
-    /// Takes commands. The broker gives the session up if this channel is full.
+    /// Takes commands. The broker waits while this channel is full.
     pub commands: mpsc::Sender<Command>,
 }
 
@@ -197,6 +197,8 @@ pub struct LaunchTask {
     pub revocable: Resources,
     /// Ports that belong to this task while it runs.
     pub ports: Vec<u16>,
+    /// Machines on which launches fail, if the manager chooses the machine. The names are from [`Event::OnNode`].
+    pub excluded: Vec<String>,
     /// The owner of the step.
     pub owner: String,
     /// An encoded [`TaskPayload`](meson_protocol::task::TaskPayload), for the executor.
@@ -244,13 +246,15 @@ pub enum Event {
     Message(Bytes),
     /// The manager has chosen the machine of a task. The task still counts for the agent of its launch.
     Located { task: TaskId, host: String },
+    /// The manager's own name for that machine. It precedes the final update, also if the task never starts.
+    OnNode { task: TaskId, node: String },
     /// It is unknown whether these tasks were launched. The broker reconciles them at once.
     LaunchUncertain(Vec<TaskId>),
     /// The manager has lost contact with an agent.
     AgentLost(String),
     /// The agent has contact with the manager.
     AgentSeen(String),
-    /// The agent will be down for maintenance. The broker places nothing there any more.
+    /// The agent will be down for maintenance. The manager repeats this every few seconds while tasks run there.
     Maintenance { agent: String, outage: Outage },
     /// The maintenance of this agent was called off.
     MaintenanceCancelled(String),

@@ -27,6 +27,7 @@ use bytes::Bytes;
 use meson_core::ids::TaskId;
 use meson_core::matching::Shape;
 use meson_core::run::Seat;
+use meson_core::run::backlog::Backlog;
 use meson_core::run::{Allocation, FailureCause, FailureClass, TaskPlacement};
 use meson_core::sizing::Usage;
 use meson_core::units::Timestamp;
@@ -44,6 +45,10 @@ pub struct Enqueue {
     pub deadline: Option<Timestamp>,
     /// The team or user that the step counts for, in quotas and fair shares.
     pub owner: String,
+    /// The iterations of the same step that wait without a request.
+    pub backlog: Option<Backlog>,
+    /// Whether the attempt is requested already, and only its backlog is news.
+    pub is_recount: bool,
     /// The payload of [`Confirm`], for brokers of release 0.1, which read it here. Empty in newer clusters.
     pub payload: Bytes,
     /// The Raft term in which the sender's coordinator leads the run's shard. A message of an earlier term has come too
@@ -214,7 +219,7 @@ impl Signal {
 }
 
 /// The state of a task, as a step actor needs it.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Update {
     pub task: TaskId,
     /// The agent's id, if the update contains it.

@@ -23,6 +23,12 @@ struct PoolAndReason {
     reason: &'static str,
 }
 
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct PoolAndAgent {
+    pool: String,
+    agent: String,
+}
+
 type Counters = Family<Pool, Counter>;
 type Gauges = Family<Pool, Gauge<i64, AtomicI64>>;
 type Histograms = Family<Pool, Histogram, fn() -> Histogram>;
@@ -98,6 +104,7 @@ pub struct BrokerMetrics {
     gauges: [Gauges; GAUGES.len()],
     offers: [Counters; OFFER_COUNTERS.len()],
     released: Family<PoolAndReason, Counter>,
+    set_aside: Family<PoolAndAgent, Gauge<i64, AtomicI64>>,
     capacity_held: Histograms,
     request_to_launch: Histograms,
     capacity_to_launch: Histograms,
@@ -125,6 +132,7 @@ impl BrokerMetrics {
             gauges: Default::default(),
             offers: Default::default(),
             released: Family::default(),
+            set_aside: Family::default(),
             capacity_held: times(),
             request_to_launch: times(),
             capacity_to_launch: times(),
@@ -140,6 +148,11 @@ impl BrokerMetrics {
         for ((short, help, _), gauges) in GAUGES.iter().zip(&metrics.gauges) {
             registry.register(name(short), *help, gauges.clone());
         }
+        registry.register(
+            name("agent_set_aside"),
+            "1 for each agent that is set aside because launches fail there",
+            metrics.set_aside.clone(),
+        );
         registry.register(
             name("offers_declined"),
             "Capacity of agents that was released, by reason",
@@ -178,6 +191,7 @@ impl BrokerMetrics {
             pool: pool.to_owned(),
             metrics: self.clone(),
             exported: Stats::default(),
+            set_aside: Vec::new(),
         }
     }
 
@@ -219,6 +233,7 @@ pub(crate) struct PoolMetrics {
     pool: String,
     metrics: BrokerMetrics,
     exported: Stats,
+    set_aside: Vec<PoolAndAgent>,
 }
 
 impl PoolMetrics {
@@ -254,6 +269,20 @@ impl PoolMetrics {
         self.exported = stats.clone();
     }
 
+    pub(crate) fn mark_agent(&mut self, agent: String, is_set_aside: bool) {
+        let label = PoolAndAgent {
+            pool: self.pool.clone(),
+            agent,
+        };
+        if is_set_aside {
+            self.metrics.set_aside.get_or_create(&label).set(1);
+            self.set_aside.push(label);
+        } else {
+            self.metrics.set_aside.remove(&label);
+            self.set_aside.retain(|it| *it != label);
+        }
+    }
+
     pub(crate) fn observe(&self, timing: Timing) {
         let (times, Duration(ms)) = match timing {
             Timing::CapacityHeld(time) => (&self.metrics.capacity_held, time),
@@ -269,6 +298,9 @@ impl Drop for PoolMetrics {
     /// Sets the gauges to zero: the broker has ended, or runs on another coordinator now.
     fn drop(&mut self) {
         let label = self.label();
+        for agent in &self.set_aside {
+            self.metrics.set_aside.remove(agent);
+        }
         for gauges in &self.metrics.gauges {
             gauges.get_or_create(&label).set(0);
         }
@@ -304,6 +336,7 @@ mod tests {
         pool.export(&stats, &status);
         pool.observe(Timing::CapacityToLaunch(Duration(12)));
         pool.observe(Timing::LaunchToRunning(Duration(250)));
+        pool.mark_agent("a1".to_owned(), true);
         let offers = metrics.offers("default");
         offers.received.inc_by(6);
         offers.used.inc_by(2);
@@ -318,6 +351,7 @@ mod tests {
             "meson_broker_offers_declined_total{pool=\"default\",reason=\"mem\"} 2",
             "meson_broker_offers_declined_total{pool=\"default\",reason=\"gpus_total\"} 1",
             "meson_broker_offers_declined_total{pool=\"default\",reason=\"where\"} 0",
+            "meson_broker_agent_set_aside{pool=\"default\",agent=\"a1\"} 1",
             "meson_broker_revives_total{pool=\"default\"} 3",
             "meson_broker_suppressions_total{pool=\"default\"} 1",
             "meson_broker_reconcile_rounds_total{pool=\"default\"} 4",

@@ -6,15 +6,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use k8s_openapi::api::core::v1::Pod;
 use meson_broker::manager::{LaunchTask, TaskFailure, TaskReport, TaskUpdate};
-use meson_core::ids::TaskId;
+use meson_core::ids::{RunId, TaskId};
 use meson_core::resources::Resources;
-use meson_core::run::{Failure, FailureClass};
+use meson_core::run::Failure;
 use meson_core::run::{FailureCause, Seat};
 use meson_core::units::{Duration, Timestamp};
 use meson_protocol::pod::PodResult;
 
 use crate::nodes::Use;
-use crate::objects::{Note, name, note};
+use crate::objects::{EXCLUDED, Note, name, note};
 use crate::verdict::{State, state};
 
 /// A final update that is not acknowledged is reported again after this time.
@@ -27,6 +27,12 @@ const END_WITHIN: Duration = Duration::from_secs(180);
 const NODE_WITHIN: Duration = Duration::from_secs(3);
 /// After this time, other Pods may pass a waiting one. It may fit on no node, for example because of its volumes.
 const PASS_AFTER: Duration = Duration::from_secs(300);
+/// A Pod that excludes nodes and suits no other one ends after this time. An autoscaler may add a node before.
+const EXCLUDE_FOR: Duration = Duration::from_secs(600);
+/// For this time afterwards, new Pods of its step exclude no nodes.
+const LIFT_FOR: Duration = Duration::from_secs(600);
+/// If other nodes lack room, the Pod ends after this time. They may be too small even when they are empty.
+const EXCLUDE_WHILE_FULL: Duration = Duration::from_secs(6 * 3600);
 
 /// Something to do.
 #[derive(Debug, Clone, PartialEq)]
@@ -58,6 +64,7 @@ struct Attempt {
     /// Identifies the Pod.
     uid: Option<String>,
     killed: bool,
+    excludes_nodes: bool,
     /// Why the namespace does not accept its Pod now.
     quota: Option<String>,
     /// When this session first saw that the Pod is deleted.
@@ -73,13 +80,15 @@ struct Attempt {
 #[derive(Default)]
 pub(crate) struct Attempts {
     all: BTreeMap<TaskId, Attempt>,
+    /// The steps whose Pods exclude no nodes, and until when.
+    lifted: BTreeMap<(RunId, String), Timestamp>,
 }
 
 impl Attempts {
     /// Starts an attempt.
     pub(crate) fn launch(
         &mut self,
-        task: LaunchTask,
+        mut task: LaunchTask,
         place: &str,
         now: Timestamp,
         actions: &mut Vec<Action>,
@@ -87,6 +96,10 @@ impl Attempts {
         if self.all.contains_key(&task.task) {
             tracing::warn!(task = %task.task, "ignored a second launch");
             return;
+        }
+        let step = (task.task.run.clone(), task.task.step.clone());
+        if self.lifted.contains_key(&step) {
+            task.excluded.clear();
         }
         let attempt = Attempt::new(place, task.resources, now);
         self.all.insert(task.task.clone(), attempt);
@@ -131,6 +144,8 @@ impl Attempts {
         let attempt = self.all.entry(task.clone());
         let attempt = attempt.or_insert_with(|| Attempt::new(&place, resources, now));
         attempt.uid.clone_from(&pod.metadata.uid);
+        let notes = pod.metadata.annotations.as_ref();
+        attempt.excludes_nodes = notes.is_some_and(|it| it.contains_key(EXCLUDED));
         if attempt.removed || attempt.end.is_some() {
             return Some(task);
         }
@@ -281,7 +296,20 @@ impl Attempts {
 
     /// Decides what is due.
     pub(crate) fn decide(&mut self, now: Timestamp, actions: &mut Vec<Action>) {
+        self.lifted.retain(|_, until| now < *until);
         for (task, attempt) in &mut self.all {
+            if let Some(is_full) = attempt.stranded(now) {
+                if !is_full {
+                    let step = (task.run.clone(), task.step.clone());
+                    self.lifted.insert(step, now.after(LIFT_FOR));
+                }
+                let mut failure = TaskFailure::infrastructure(format!(
+                    "{}the Pod excluded the nodes on which launches fail, and found no other one",
+                    Failure::FREE_IN_0_4
+                ));
+                failure.cause = FailureCause::NotStarted;
+                attempt.ended(task, TaskReport::Failed(failure));
+            }
             if let Some(State::Starting(Some(problem))) = &attempt.state
                 && attempt.end.is_none()
                 && !attempt.killed
@@ -289,7 +317,7 @@ impl Attempts {
                 && (problem.permanent || now.since(attempt.since) >= START_WITHIN)
             {
                 let failure = TaskFailure::new(
-                    FailureClass::Step,
+                    problem.class,
                     format!("Kubernetes cannot start the container: {}", problem.message),
                     Bytes::new(),
                 );
@@ -354,12 +382,31 @@ impl Attempt {
             since: now,
             uid: None,
             killed: false,
+            excludes_nodes: false,
             quota: None,
             deleted_at: None,
             end: None,
             reported_at: None,
             removed: false,
         }
+    }
+
+    /// If the Pod has waited too long with its exclusions, returns whether other nodes lack room.
+    fn stranded(&self, now: Timestamp) -> Option<bool> {
+        let Some(State::Unscheduled(Some(why))) = &self.state else {
+            return None;
+        };
+        if !self.excludes_nodes || self.end.is_some() || self.killed || self.removed {
+            return None;
+        }
+        let is_full = why.contains("Insufficient ") || why.contains("Too many pods");
+        let limit = if is_full {
+            EXCLUDE_WHILE_FULL
+        } else {
+            EXCLUDE_FOR
+        };
+        // A Pod behind a scheduling gate has another message, and keeps its place in that queue.
+        (why.contains("nodes are available") && now.since(self.since) >= limit).then_some(is_full)
     }
 
     fn is_overdue(&self, now: Timestamp) -> bool {
@@ -444,6 +491,7 @@ mod tests {
             resources: Resources::DEFAULT,
             revocable: Resources::ZERO,
             ports: Vec::new(),
+            excluded: Vec::new(),
             owner: "".into(),
             payload: Bytes::new(),
         }
@@ -567,7 +615,7 @@ mod tests {
         let [TaskReport::Failed(failure)] = reports(&actions)[..] else {
             panic!("{actions:?}")
         };
-        assert_eq!(failure.class, FailureClass::Step);
+        assert_eq!(failure.class, meson_core::run::FailureClass::Step);
     }
 
     #[test]
@@ -579,6 +627,40 @@ mod tests {
         let reason = &attempts.used(later).waiting["cpu"];
         assert!(reason.starts_with("0/1 nodes are available"), "{reason}");
         assert!(attempts.used(later).closed.contains("cpu"));
+    }
+
+    #[test]
+    fn pod_that_excludes_its_only_node_is_planned_again() {
+        for (why, limit, kept) in [
+            ("node(s) were unschedulable", EXCLUDE_FOR, 0),
+            ("Insufficient cpu", EXCLUDE_WHILE_FULL, 1),
+        ] {
+            let (mut attempts, mut actions) = (Attempts::default(), Vec::new());
+            let text = serde_json::to_string(&pod("unschedulable")).unwrap();
+            let mut pod: Pod =
+                serde_json::from_str(&text.replace("Insufficient cpu", why)).unwrap();
+            let notes = pod.metadata.annotations.get_or_insert_default();
+            notes.insert(EXCLUDED.to_owned(), "n1".to_owned());
+            attempts.seen(&pod, NOW, &mut Vec::new());
+            let due = NOW.after(limit);
+            attempts.decide(due.before(Duration(1)), &mut actions);
+            assert_eq!(actions, []);
+            attempts.decide(due, &mut actions);
+            let [TaskReport::Failed(failure)] = reports(&actions)[..] else {
+                panic!("{actions:?}")
+            };
+            assert_eq!(failure.cause, FailureCause::NotStarted);
+            let next = LaunchTask {
+                task: "r-1.a.2".parse().unwrap(),
+                excluded: vec!["n1".to_owned()],
+                ..launch()
+            };
+            attempts.launch(next, "cpu-1", due, &mut actions);
+            let Some(Action::Create { task, .. }) = actions.last() else {
+                panic!("{actions:?}")
+            };
+            assert_eq!(task.excluded.len(), kept);
+        }
     }
 
     #[test]

@@ -57,6 +57,7 @@ pub(crate) async fn refused_pods(
         resources: Resources::DEFAULT,
         revocable: Resources::ZERO,
         ports: Vec::new(),
+        excluded: Vec::new(),
         owner: String::new(),
         payload: payload.encode().unwrap_or_default().into(),
     };

@@ -26,6 +26,7 @@ mod attempts;
 mod cache;
 mod check;
 mod cluster;
+mod exclusion;
 pub mod nodes;
 mod objects;
 mod quota;

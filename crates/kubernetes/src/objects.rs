@@ -31,7 +31,7 @@ use sha2::{Digest, Sha256};
 
 use crate::nodes::{NodeClass, ZONE};
 use crate::template::{self, EXECUTOR, SECRET_FOLDER, STEP, WORK};
-use crate::{KubernetesPool, cache, spark};
+use crate::{KubernetesPool, cache, exclusion, spark};
 
 /// Keeps an ended Pod until its result is stored.
 pub(crate) const FINALIZER: &str = "meson-workflows/result";
@@ -48,6 +48,8 @@ const KUEUE_RETRIABLE: &str = "kueue.x-k8s.io/retriable-in-group";
 const TASK: &str = "meson-workflows/task";
 const SLOT: &str = "meson-workflows/slot";
 const RESOURCES: &str = "meson-workflows/resources";
+/// Only if the Pod excludes nodes on which launches fail.
+pub(crate) const EXCLUDED: &str = "meson-workflows/excluded";
 /// The key of the description in a Secret.
 const DESCRIPTION: &str = "task";
 
@@ -198,6 +200,9 @@ impl Objects {
             spec.automount_service_account_token = Some(true);
             spec.service_account_name = account;
         }
+        for node in &task.excluded {
+            exclusion::exclude(spec, node);
+        }
         mount_secret(spec, name(&task.task), files.keys());
         pod.metadata.merge_from(self.metadata(&task.task));
         pod.metadata.finalizers = Some(vec![FINALIZER.to_owned()]);
@@ -206,6 +211,10 @@ impl Objects {
             (SLOT.to_owned(), slot.to_owned()),
             (RESOURCES.to_owned(), resources),
         ]);
+        if !task.excluded.is_empty() {
+            let notes = pod.metadata.annotations.get_or_insert_default();
+            notes.insert(EXCLUDED.to_owned(), task.excluded.join(","));
+        }
         if !payload.spec.gang.is_single() {
             join_gang(&task.task, &payload.spec.gang, &mut pod.metadata, spec);
         }
@@ -569,6 +578,7 @@ mod tests {
             resources: Resources::DEFAULT,
             revocable: Resources::ZERO,
             ports: Vec::new(),
+            excluded: Vec::new(),
             owner: "".into(),
             payload: payload.encode().unwrap().into(),
         };

@@ -26,8 +26,9 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::attempts::{Action, Attempts};
 use crate::cluster::{self, Cluster, NotCreated, SESSION};
+use crate::exclusion::{self, SeenNodes};
 use crate::nodes::{Nodes, classes};
-use crate::objects::{Objects, POOL};
+use crate::objects::{Objects, POOL, note};
 use crate::quota::{lacks_only_gpus, never_fits};
 use crate::{KubernetesPool, PodTemplate, check, verdict};
 
@@ -117,6 +118,7 @@ impl KubernetesManager {
             refusals,
             listed: None,
             is_complete: false,
+            seen_nodes: SeenNodes::default(),
             queue: VecDeque::new(),
             creating: 0,
             quota: None,
@@ -178,6 +180,7 @@ struct Driver {
     listed: Option<BTreeSet<TaskId>>,
     /// Whether the first list is complete. Before, an attempt may exist although it is unknown.
     is_complete: bool,
+    seen_nodes: SeenNodes,
     /// Pods that will be created.
     queue: VecDeque<(Box<LaunchTask>, String)>,
     creating: usize,
@@ -297,6 +300,7 @@ impl Driver {
         match event {
             Init => self.listed = Some(BTreeSet::new()),
             InitApply(pod) => {
+                self.note_node(&pod);
                 let task = self.attempts.seen(&pod, now, actions);
                 if let Some(listed) = &mut self.listed {
                     listed.extend(task);
@@ -309,6 +313,7 @@ impl Driver {
                 }
             }
             Apply(pod) => {
+                self.note_node(&pod);
                 if let Some(task) = self.attempts.seen(&pod, now, actions)
                     && let Some(host) = verdict::node(&pod).map(str::to_owned)
                     && matches!(verdict::state(&pod), verdict::State::Starting(_))
@@ -340,6 +345,16 @@ impl Driver {
             }
             // The watch of the Pods notices a longer failure.
             Ok(_) | Err(_) => {}
+        }
+    }
+
+    fn note_node(&mut self, pod: &Pod) {
+        if let (Some(note), Some(node)) = (note(pod), verdict::node(pod)) {
+            if let Some(class) = self.nodes.class(&note.slot) {
+                self.seen_nodes.add(&class.name, node);
+            }
+            let (task, node) = (note.task, node.to_owned());
+            self.ready.push_back(Event::OnNode { task, node });
         }
     }
 
@@ -382,26 +397,38 @@ impl Driver {
             self.quota = None;
         }
         while self.creating < CREATIONS
-            && let Some((task, place)) = self.queue.pop_front()
+            && let Some((mut task, place)) = self.queue.pop_front()
         {
             let mut actions = Vec::new();
             if !self.attempts.may_start(&task.task, &mut actions) {
                 self.carry_out(actions);
                 continue;
             }
-            let objects = match self.nodes.class(&place) {
+            let class = self.nodes.class(&place);
+            let may_lack_others = !self.objects.pool.nodes.is_empty()
+                && class.is_some_and(|it| self.seen_nodes.are_all_in(&it.name, &task.excluded));
+            let avoided = match may_lack_others {
+                true => std::mem::take(&mut task.excluded),
+                false => Vec::new(),
+            };
+            let objects = match class {
                 Some(class) => self.objects.attempt(&task, &place, class),
                 None => Err(format!(
                     "the cluster has no nodes of the class of {place} any more"
                 )),
             };
-            let (secret, pod) = match objects {
+            let (secret, mut pod) = match objects {
                 Ok(objects) => objects,
                 Err(problem) => {
                     self.refuse(&task.task, problem);
                     continue;
                 }
             };
+            for node in &avoided {
+                exclusion::avoid(pod.spec.get_or_insert_default(), node);
+            }
+            // A quota may send the task back to the queue.
+            task.excluded.extend(avoided);
             self.creating += 1;
             let cluster = self.cluster.clone();
             self.work.spawn(async move {

@@ -11,7 +11,7 @@ use meson_core::run::FailureClass;
 use meson_protocol::pod::{EndState, PodEnd, PodResult};
 use meson_protocol::task::TaskResult;
 
-use crate::template::STEP;
+use crate::template::{EXECUTOR, STEP};
 
 /// The state of a Pod.
 #[derive(Debug, Clone, PartialEq)]
@@ -32,6 +32,7 @@ pub(crate) struct Problem {
     pub(crate) message: String,
     /// It does not go away by itself.
     pub(crate) permanent: bool,
+    pub(crate) class: FailureClass,
 }
 
 /// The end of an attempt.
@@ -93,7 +94,8 @@ pub(crate) fn state(pod: &Pod) -> State {
     let deleted = pod.metadata.deletion_timestamp.is_some()
         && (pod.metadata.deletion_grace_period_seconds == Some(0) || node(pod).is_none());
     if matches!(phase, "Failed" | "Succeeded") || deleted {
-        let message = format!("the Pod ended before its step: {}", reason(status));
+        let why = init_failure(status).unwrap_or_else(|| reason(status));
+        let message = format!("the Pod ended before its step: {why}");
         return State::Ended(End {
             state: match deleted {
                 true => EndState::Killed,
@@ -200,6 +202,17 @@ fn cause(status: &PodStatus, terminated: Option<&ContainerStateTerminated>) -> O
     })
 }
 
+/// Describes the init container that has failed. The Pod itself has no reason then.
+fn init_failure(status: &PodStatus) -> Option<String> {
+    let mut all = status.init_container_statuses.iter().flatten();
+    all.find_map(|container| {
+        let end = container.state.as_ref()?.terminated.as_ref()?;
+        let (name, code) = (&container.name, end.exit_code);
+        let details = end.message.as_deref().unwrap_or_default();
+        (code != 0).then(|| format!("container {name} failed: exit code {code} {details:.500}"))
+    })
+}
+
 fn reason(status: &PodStatus) -> String {
     let reason = status.reason.as_deref().unwrap_or("no reason given");
     match status.message.as_deref() {
@@ -229,6 +242,11 @@ fn problem(status: &PodStatus) -> Option<Problem> {
         Some(Problem {
             message: format!("{reason}: {} {details}", container.image),
             permanent,
+            // A step has no influence on the container that installs the executor.
+            class: match container.name == EXECUTOR && !permanent {
+                true => FailureClass::Infrastructure,
+                false => FailureClass::Step,
+            },
         })
     })
 }
@@ -304,6 +322,21 @@ mod tests {
         assert_eq!(without_cause(EndState::Failed), Step);
         // A deletion by somebody else is not the step's failure.
         assert_eq!(without_cause(EndState::Killed), Infrastructure);
+    }
+
+    #[test]
+    fn failed_init_container_is_named() {
+        let mut pod: Pod = recorded("initializing");
+        let status = pod.status.as_mut().unwrap();
+        status.phase = Some("Failed".to_owned());
+        let failed = r#"{"terminated": {"exitCode": 128, "message": "no such file"}}"#;
+        status.init_container_statuses.as_mut().unwrap()[0].state =
+            serde_json::from_str(failed).unwrap();
+        let State::Ended(end) = state(&pod) else {
+            panic!("expected an end")
+        };
+        let (_, message) = class(end.report(Bytes::new()));
+        assert!(message.ends_with("executor failed: exit code 128 no such file"));
     }
 
     #[test]

@@ -91,6 +91,7 @@ mod tests {
             resources,
             revocable: Resources::ZERO,
             ports: ports.to_vec(),
+            excluded: Vec::new(),
             owner: "ada".to_owned(),
             payload: Bytes::new(),
         }

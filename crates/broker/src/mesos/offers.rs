@@ -3,28 +3,35 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use meson_core::matching::{Agent, Outage};
+use meson_core::matching::{Agent, Outage, Shape};
 use meson_core::resources::{MilliCpus, Resources};
 use meson_core::units::{Duration, Timestamp};
+use meson_mesos::scheduler::{Call, Message};
 use meson_mesos::types::{
-    Attribute, ExecutorId, ExecutorInfo, Offer, OfferId, Resource, Unavailability,
+    AgentId, Attribute, ExecutorId, ExecutorInfo, Offer, OfferId, Resource, Unavailability,
 };
+use meson_protocol::task::EXIT_WHEN_IDLE;
 use serde_json::Value;
 
 use super::resources::{free_ports, total};
 use crate::manager::Capacity;
+
+/// Messages may get lost, so executors are dismissed again after this time.
+const DISMISS_AGAIN: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub(super) struct AgentOffers {
     /// Offers that are not answered yet. One ACCEPT uses all of them.
     offers: Vec<Offer>,
     about: Option<Arc<Agent>>,
-    /// Executors that run there, including those of other frameworks.
+    /// Executors of this framework that run there, in any role.
     executors: BTreeSet<ExecutorId>,
     /// Executors that were started with reserved resources, by the usual executor that each replaces.
     special: BTreeMap<ExecutorId, ExecutorInfo>,
     /// The executors that the next launch probably needs: those of the last one. Empty: the pool's usual one.
     expected: Vec<ExecutorInfo>,
+    /// When the executors were dismissed. `None`: not since the last launch.
+    dismissed_at: Option<Timestamp>,
 }
 
 impl AgentOffers {
@@ -62,6 +69,11 @@ impl AgentOffers {
         self.offers.is_empty()
     }
 
+    /// Returns whether the offers announce maintenance.
+    pub(super) fn has_outage(&self) -> bool {
+        self.offers.iter().any(|it| it.unavailability.is_some())
+    }
+
     /// Returns whether there is nothing to remember about the agent.
     pub(super) fn is_forgettable(&self) -> bool {
         self.offers.is_empty() && self.special.is_empty() && self.expected.is_empty()
@@ -76,6 +88,7 @@ impl AgentOffers {
 
     /// Notes that an executor is started in the place of the `usual` one.
     pub(super) fn executor_started(&mut self, started: &ExecutorInfo, usual: &ExecutorInfo) {
+        self.dismissed_at = None;
         self.executors.insert(started.executor_id.clone());
         if started.executor_id != usual.executor_id {
             let usual = usual.executor_id.clone();
@@ -99,6 +112,65 @@ impl AgentOffers {
         self.expected = executors;
     }
 
+    /// Returns the resources of all executors but one.
+    pub(super) fn reclaimable(&self, overhead: &Resources) -> Resources {
+        let others = self.executors.len().saturating_sub(1);
+        overhead.times(u32::try_from(others).unwrap_or(u32::MAX))
+    }
+
+    /// Returns whether a request of one of these shapes lacks only the resources of executors.
+    pub(super) fn executors_block(
+        &self,
+        shapes: &[Shape],
+        executor: &ExecutorInfo,
+        overhead: &Resources,
+    ) -> bool {
+        let Some(agent) = self.about.as_ref().filter(|_| !self.executors.is_empty()) else {
+            return false;
+        };
+        let offered = total(self.offers.iter().flat_map(|it| &it.resources), false);
+        let free = offered.minus(&overhead.times(self.missing(executor)));
+        let possible = offered.plus(&self.reclaimable(overhead));
+        shapes.iter().any(|shape| {
+            let wanted = Resources {
+                ports: 0,
+                ..shape.resources
+            };
+            let require = shape.require.as_ref();
+            !wanted.fits_in(&free)
+                && wanted.fits_in(&possible)
+                && require.is_none_or(|it| matches!(it.holds(&agent.context()), Ok(true)))
+        })
+    }
+
+    /// Asks the executors to exit when they have no tasks. SHUTDOWN would also kill tasks that a new broker does not know yet.
+    pub(super) fn dismiss_executors(&mut self, agent: &str, now: Timestamp, calls: &mut Vec<Call>) {
+        if self
+            .dismissed_at
+            .is_some_and(|at| now.since(at) < DISMISS_AGAIN)
+        {
+            return;
+        }
+        self.dismissed_at = Some(now);
+        calls.extend(self.executors.iter().map(|executor| {
+            Call::Message(Message {
+                agent_id: AgentId::new(agent),
+                executor_id: executor.clone(),
+                data: EXIT_WHEN_IDLE.into(),
+            })
+        }));
+    }
+
+    /// Returns how many executors the next launch probably has to start.
+    fn missing(&self, usual: &ExecutorInfo) -> u32 {
+        let expected = match &self.expected[..] {
+            [] => std::slice::from_ref(usual),
+            expected => expected,
+        };
+        let missing = expected.iter().filter(|it| self.running(it).is_none());
+        u32::try_from(missing.count()).unwrap_or(u32::MAX)
+    }
+
     /// Returns the capacity for tasks. `None`: there are no offers.
     pub(super) fn capacity(
         &self,
@@ -109,12 +181,7 @@ impl AgentOffers {
     ) -> Option<Capacity> {
         let newest = self.offers.last()?;
         let resources = || self.offers.iter().flat_map(|offer| &offer.resources);
-        let expected = match &self.expected[..] {
-            [] => std::slice::from_ref(executor),
-            expected => expected,
-        };
-        let missing = expected.iter().filter(|it| self.running(it).is_none());
-        let missing = u32::try_from(missing.count()).unwrap_or(u32::MAX);
+        let missing = self.missing(executor);
         let warm = missing == 0;
         let free = total(resources(), false).minus(&overhead.times(missing));
         Some(Capacity {

@@ -14,12 +14,13 @@ use meson_core::ids::TaskId;
 use meson_mesos::scheduler::{Call, Decline, Event as MesosEvent};
 use meson_mesos::types::{FrameworkId, OfferId};
 use tokio::sync::mpsc;
+use tokio::sync::mpsc::error::TrySendError;
 use tokio::task::JoinSet;
 
 use super::translator::{Translated, Translator};
 use crate::manager::{Command, Event, Session, SessionEnd, events};
 
-/// Most commands and calls that wait. If there are more, the session is given up, and the next one reconciles.
+/// Most commands and calls that wait. If there are more, the broker waits.
 const BACKLOG: usize = 8192;
 /// Most commands that are translated before demand is sent to the master.
 const BURST: usize = 256;
@@ -75,6 +76,7 @@ pub fn start(
         acknowledgements,
         problems,
         ready: VecDeque::new(),
+        unsent: VecDeque::new(),
         _senders: senders,
     };
     Session {
@@ -95,6 +97,8 @@ struct Driver {
     problems: mpsc::Receiver<Problem>,
     /// Events for the broker.
     ready: VecDeque<Event>,
+    /// Calls that wait for room in their channel. Meanwhile no command is read.
+    unsent: VecDeque<Call>,
     /// Tasks that send calls. They are aborted with the session.
     _senders: JoinSet<()>,
 }
@@ -114,13 +118,16 @@ impl Driver {
             // At least a millisecond, because everything that is due now has just been done.
             let wait = wait.map_or(Duration::MAX, |wait| wait.max(Duration::from_millis(1)));
             let mut out = Translated::default();
+            let full = self.unsent.front().map(|call| self.channel(call).clone());
+            let room = async move { Some(full?.reserve_owned().await.is_ok()) };
             tokio::select! {
+                Some(_) = room => {}
                 event = self.master.next() => {
                     let ended = || SessionEnd::Lost("the stream of events ended".to_owned());
                     let event = event.ok_or_else(ended)??;
                     lock(&self.translator).event(event, self.clock.now(), &mut out);
                 }
-                command = self.commands.recv() => {
+                command = self.commands.recv(), if self.unsent.is_empty() => {
                     let gave_up = || SessionEnd::Lost("the broker gave the session up".to_owned());
                     self.translate(command.ok_or_else(gave_up)?, &mut out);
                 }
@@ -152,14 +159,26 @@ impl Driver {
         }
     }
 
-    fn send(&self, calls: Vec<Call>) -> Result<(), SessionEnd> {
-        for call in calls {
-            let channel = match call {
-                Call::Acknowledge(_) => &self.acknowledgements,
-                _ => &self.ordered,
-            };
-            let sent = channel.try_send(call);
-            sent.map_err(|_| SessionEnd::Lost("too many unsent calls".to_owned()))?;
+    fn channel(&self, call: &Call) -> &mpsc::Sender<Call> {
+        match call {
+            Call::Acknowledge(_) => &self.acknowledgements,
+            _ => &self.ordered,
+        }
+    }
+
+    fn send(&mut self, calls: Vec<Call>) -> Result<(), SessionEnd> {
+        self.unsent.extend(calls);
+        while let Some(call) = self.unsent.pop_front() {
+            match self.channel(&call).try_send(call) {
+                Ok(()) => {}
+                Err(TrySendError::Full(call)) => {
+                    self.unsent.push_front(call);
+                    break;
+                }
+                Err(TrySendError::Closed(_)) => {
+                    return Err(SessionEnd::Lost("the master takes no calls".to_owned()));
+                }
+            }
         }
         Ok(())
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use meson_core::ids::TaskId;
 use meson_core::matching::Shape;
+use meson_core::resources::Resources;
 use meson_core::run::Seat;
 use meson_core::units::{Duration, Timestamp};
 use meson_mesos::scheduler::{
@@ -165,7 +166,7 @@ impl Translator {
                     out.events.push(Event::MaintenanceCancelled(agent));
                 }
             }
-            MesosEvent::Update(update) => self.update(&update.status, out),
+            MesosEvent::Update(update) => self.update(&update.status, now, out),
             MesosEvent::Message(message) => {
                 let agent = message.agent_id.as_str().to_owned();
                 out.events.push(Event::AgentSeen(agent));
@@ -236,7 +237,7 @@ impl Translator {
             }));
     }
 
-    fn update(&mut self, status: &TaskStatus, out: &mut Translated) {
+    fn update(&mut self, status: &TaskStatus, now: Timestamp, out: &mut Translated) {
         let agent = status.agent_id.as_ref();
         // Other updates of the master do not show that the agent is connected.
         let is_connected = status.reason == Some(StatusReason::AgentReregistered)
@@ -244,6 +245,14 @@ impl Translator {
         if let Some(agent) = agent.filter(|_| is_connected) {
             let agent = agent.as_str().to_owned();
             out.events.push(Event::AgentSeen(agent));
+        }
+        if let Some(agent) = agent.filter(|_| status.reason == Some(StatusReason::AgentDraining)) {
+            // The agent drops all launches until its executors have ended, even if it is reactivated.
+            for (key, offers) in &mut self.agents {
+                if key.agent == agent.as_str() {
+                    offers.dismiss_executors(&key.agent, now, &mut out.calls);
+                }
+            }
         }
         if let Ok(task) = status.task_id.as_str().parse::<TaskId>() {
             out.events.push(Event::Update(status::update(task, status)));
@@ -307,7 +316,7 @@ impl Translator {
         let task_id = |task: &TaskId| meson_mesos::types::TaskId::new(task.to_string());
         match command {
             Command::Launch(launch) => self.launch(launch, out),
-            Command::Release(keys) => self.release(&keys, out),
+            Command::Release(keys) => self.release(&keys, now, out),
             Command::Demand(demand) => self.demand(demand, now),
             Command::Kill { task, agent } => out.calls.push(Call::Kill(Kill {
                 task_id: task_id(&task),
@@ -383,18 +392,29 @@ impl Translator {
         out.calls.push(call);
     }
 
-    fn release(&mut self, keys: &[CapacityKey], out: &mut Translated) {
+    fn release(&mut self, keys: &[CapacityKey], now: Timestamp, out: &mut Translated) {
         self.observed += 1;
         let (mut declined, mut leaving) = (Vec::new(), Vec::new());
         for key in keys {
             let Some(offers) = self.agents.get_mut(key) else {
                 continue;
             };
+            if let Some(demand) = self.roles.get(&key.role)
+                && let Some(executor) = self.executors.get(&key.role)
+                && offers.executors_block(
+                    &demand.shapes,
+                    executor,
+                    &self.options.executor.resources,
+                )
+            {
+                offers.dismiss_executors(&key.agent, now, &mut out.calls);
+            }
+            let has_outage = offers.has_outage();
             let (ids, _) = offers.take();
             if let Some(demand) = self.roles.get_mut(&key.role) {
                 demand.offers.declined(ids.len());
             }
-            if self.inverse_offers.contains_key(&key.agent) {
+            if has_outage {
                 leaving.extend(ids);
             } else {
                 declined.extend(ids);
@@ -475,7 +495,17 @@ impl Translator {
             && self.roles.values().any(|role| role.has_waited(now))
         {
             let waited = self.roles.iter().filter(|(_, role)| role.has_waited(now));
-            let useful = waited.map(|(name, role)| (name.clone(), UsefulOffers::of(&role.shapes)));
+            // An offer that lacks only the resources of executors is useful: it leads to their dismissal.
+            let overhead = &self.options.executor.resources;
+            let reclaimable = self.agents.values().map(|it| it.reclaimable(overhead));
+            let reclaimable = reclaimable.fold(Resources::ZERO, |most, it| most.max(&it));
+            let useful = waited.map(|(name, role)| {
+                let mut shapes = role.shapes.clone();
+                for shape in &mut shapes {
+                    shape.resources = shape.resources.minus(&reclaimable);
+                }
+                (name.clone(), UsefulOffers::of(&shapes))
+            });
             changed = constraints.tighten(useful.collect(), now);
         }
         if !changed {

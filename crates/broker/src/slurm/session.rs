@@ -27,6 +27,8 @@ use super::{SlurmPool, job};
 use crate::manager::{Command, Event, LaunchTask, Remarks, SessionEnd, TaskReport, events};
 use crate::mesos::{OWNER_LABEL, resources, status};
 
+/// A label of a task for each node on which launches fail.
+const EXCLUDED_LABEL: &str = "meson.excluded";
 /// How often folders are read while there are attempts. The end of a step is noticed this late.
 const READ_EVERY: Duration = Duration::from_millis(250);
 /// How often folders are read otherwise, only to notice a newer session.
@@ -479,6 +481,10 @@ impl Driver {
     fn report(&mut self, update: &TaskStatus, report: Option<TaskReport>) {
         if let Ok(task) = update.task_id.as_str().parse::<TaskId>() {
             let mut update = status::update(task, update);
+            if let Some(node) = self.attempts.node_of(&update.task.to_string()) {
+                let task = update.task.clone();
+                self.ready.push_back(Event::OnNode { task, node });
+            }
             update.report = report.unwrap_or(update.report);
             self.ready.push_back(Event::Update(update));
         }
@@ -525,15 +531,25 @@ impl Driver {
 
 /// Describes a task for its executor, in the same format as for a Mesos agent.
 fn task_info(task: LaunchTask, node: &str) -> TaskInfo {
+    let excluded = task.excluded.iter().map(|it| (EXCLUDED_LABEL, it.as_str()));
+    let labels = [(OWNER_LABEL, task.owner.as_str())]
+        .into_iter()
+        .chain(excluded);
     TaskInfo {
         name: task.task.step.clone(),
         task_id: meson_mesos::types::TaskId::new(task.task.to_string()),
         agent_id: AgentId::new(node),
         resources: resources::scalars(&task.resources).collect(),
-        labels: Some([(OWNER_LABEL, task.owner.as_str())].into_iter().collect()),
+        labels: Some(labels.collect()),
         data: Some(Data(task.payload)),
         ..TaskInfo::default()
     }
+}
+
+fn broken_nodes(info: &TaskInfo) -> Vec<String> {
+    let labels = info.labels.iter().flat_map(|it| &it.labels);
+    let excluded = labels.filter(|it| it.key == EXCLUDED_LABEL);
+    excluded.filter_map(|it| it.value.clone()).collect()
 }
 
 /// Writes the folder of an attempt, and submits its job if there is an `inventory`.
@@ -575,7 +591,17 @@ async fn submit(
     };
     job.user = user.map(|owner| owner.user);
     let has_options = || job::payload(&info).is_some_and(|it| it.spec.env.contains_key(SBATCH));
-    match slurm.submit(&job).await {
+    let unfit = job.excluded.len();
+    job.excluded.extend(broken_nodes(&info));
+    let mut answer = slurm.submit(&job).await;
+    let is_refused =
+        matches!(&answer, Err(error @ SlurmError::Refused { .. }) if !error.is_not_now());
+    if is_refused && job.excluded.len() > unfit {
+        // The options of the step may need a broken node.
+        job.excluded.truncate(unfit);
+        answer = slurm.submit(&job).await;
+    }
+    match answer {
         Err(error @ SlurmError::Refused { .. }) if !error.is_not_now() && has_options() => {
             SubmissionResult::Invalid(format!("{error}; check {SBATCH}"))
         }

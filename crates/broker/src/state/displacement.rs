@@ -93,8 +93,7 @@ impl Broker {
             return;
         };
         let requests = role.queue.urgent(now.before(DECIDE_EVERY), MAX_REQUESTS);
-        let mut offers = role.agents.offers(|_, _| true);
-        offers.retain(|it| !self.maintenance.includes(it.agent.id(), now));
+        let offers = self.maintenance.mark(role.agents.offers(|_, _| true), now);
         let index: BTreeMap<&str, usize> = offers.iter().map(|it| it.agent.id()).zip(0..).collect();
         let mut free: Vec<Resources> = offers.iter().map(|it| it.total.minus(&it.held)).collect();
         let mut held = self.held.clone();
@@ -133,10 +132,24 @@ impl Broker {
             let Some(role) = self.roles.get_mut(name) else {
                 return;
             };
+            // The room of a broken agent does not help this request.
+            let broken: Vec<String> = role
+                .queue
+                .faults
+                .closed(&request.owner, &task)
+                .filter(|(_, it)| it.keeps_failing())
+                .map(|(id, _)| id.clone())
+                .collect();
+            let works = |offer: &Offer| broken.iter().all(|it| it != offer.agent.id());
             let (keep_gpus, constraints) =
                 (self.settings.policy.keep_gpus, role.queue.constraints());
-            let Some(found) = rooms.take(&request.shape, &request.owner, keep_gpus, constraints)
-            else {
+            let Some(found) = rooms.take(
+                &request.shape,
+                &request.owner,
+                keep_gpus,
+                constraints,
+                works,
+            ) else {
                 self.displacements.claims.remove(&task);
                 continue;
             };

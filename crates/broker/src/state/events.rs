@@ -20,6 +20,11 @@ impl Broker {
             }
             Event::Update(update) => self.manager_update(update, now, out),
             Event::Located { task, host } => self.located(task, host, now, out),
+            Event::OnNode { task, node } => {
+                if let Some(known) = self.tasks.get_mut(&task) {
+                    known.node = Some(node);
+                }
+            }
             Event::Message(message) => self.message(&message, out),
             Event::LaunchUncertain(tasks) => {
                 for task in tasks {
@@ -30,7 +35,7 @@ impl Broker {
             }
             Event::AgentLost(agent) => self.agent_lost(&agent, now, out),
             Event::AgentSeen(agent) => self.agent_seen(&agent, now, out),
-            Event::Maintenance { agent, outage } => self.maintenance.plan(agent, outage),
+            Event::Maintenance { agent, outage } => self.maintenance.plan(agent, outage, now),
             Event::MaintenanceCancelled(agent) => self.maintenance.cancel(&agent),
         }
     }
@@ -39,8 +44,9 @@ impl Broker {
         let agent = capacity.agent.id().to_owned();
         self.agent_seen(&agent, now, out);
         self.breaker.agent_returned(&agent);
-        if capacity.outage.is_none() {
-            self.maintenance.cancel(&agent);
+        match capacity.outage {
+            Some(outage) => self.maintenance.plan(agent.clone(), outage, now),
+            None => self.maintenance.cancel(&agent),
         }
         if let Some(role) = self.roles.get_mut(&capacity.role) {
             role.agents.report(capacity, now);

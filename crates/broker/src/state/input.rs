@@ -4,6 +4,7 @@ use bytes::Bytes;
 use meson_core::ids::TaskId;
 use meson_core::matching::Shape;
 use meson_core::run::Seat;
+use meson_core::run::backlog::Backlog;
 use meson_core::run::{Allocation, TaskPlacement};
 use meson_core::sizing::Usage;
 use meson_core::units::Timestamp;
@@ -31,6 +32,19 @@ pub enum Input {
         shape: Shape,
         owner: String,
         deadline: Option<Timestamp>,
+    },
+    /// The same for an iteration of a large loop.
+    EnqueueWithBacklog {
+        task: TaskId,
+        shape: Shape,
+        owner: String,
+        deadline: Option<Timestamp>,
+        backlog: Backlog,
+    },
+    /// The backlog of the task's step has changed.
+    Recount {
+        task: TaskId,
+        backlog: Backlog,
     },
     /// See [`Confirm`](crate::messages::Confirm).
     Confirm {
@@ -95,6 +109,13 @@ pub enum Output {
     },
     /// The host name of an agent that was lost and is back.
     AgentReturned(String),
+    /// Launches fail on an agent, the last one for this reason.
+    AgentSetAside {
+        host: String,
+        reason: String,
+    },
+    /// The host name of an agent that is not set aside any more.
+    AgentInUse(String),
 }
 
 /// A [`Signal`] without its task.

@@ -11,12 +11,13 @@
 //! | `requests` | messages of step actors |
 //! | `session`, `events`, `updates` | start and end of sessions; agents and capacity; states of tasks |
 //! | `place`, `release` | places and launches tasks; releases capacity, and describes demand |
-//! | `periodic` | reconciliation, repeated kills, the circuit breaker, maintenance, and when to tick next |
+//! | `periodic` | reconciliation, repeated kills, the circuit breaker, and when to tick next |
 //! | `gang` | attempts of several tasks, which are placed and launched together |
 //! | `workers` | tasks that run several attempts |
 //! | `displacement` | stops preemptible tasks for requests with a higher priority |
 //! | `threads` | divides the idle cores of one machine |
 //! | `manager_queue` | launched tasks that wait in the queue of their resource manager |
+//! | `launch_failures` | decides whether a failed launch counts for its step |
 //! | `memory` | finds the task that used too much memory, if several share a container |
 //! | `task`, `tasks`, `role` | data about one task, all tasks, one role |
 //! | `agents`, `queue` | agents with their capacity; waiting requests, and why they wait |
@@ -32,6 +33,7 @@ mod events;
 mod gang;
 mod hold_timeout;
 mod input;
+mod launch_failures;
 mod maintenance;
 mod manager_queue;
 mod memory;
@@ -57,6 +59,7 @@ mod workers;
 use std::collections::{BTreeMap, BTreeSet};
 
 use meson_core::ids::TaskId;
+use meson_core::matching::Predicate;
 use meson_core::resources::Resources;
 use meson_core::units::{Duration, Timestamp};
 use meson_protocol::api::{BreakerView, PoolView, Reason};
@@ -115,6 +118,8 @@ pub struct Broker {
     unacknowledged: BTreeMap<TaskId, TaskUpdate>,
     recent: RecentAcknowledgements,
     breaker: CircuitBreaker,
+    /// The hosts that were reported as set aside.
+    set_aside: BTreeSet<String>,
     launch_limit: RateLimiter,
     kill_limit: RateLimiter,
     hold_timeout: HoldTimeout,
@@ -152,10 +157,11 @@ impl Broker {
             unacknowledged: BTreeMap::new(),
             recent: RecentAcknowledgements::default(),
             breaker: CircuitBreaker::default(),
+            set_aside: BTreeSet::new(),
             launch_limit: RateLimiter::new(settings.pacing.per_second),
             kill_limit: RateLimiter::new(KILLS_PER_SECOND),
             hold_timeout: HoldTimeout::default(),
-            maintenance: MaintenanceSchedule::default(),
+            maintenance: MaintenanceSchedule::new(&settings),
             starting: 0,
             next_implicit: Timestamp(0),
             next_explicit: Timestamp(0),
@@ -179,11 +185,10 @@ impl Broker {
             Input::Event(event) => self.event(event, now, out),
             Input::Enqueue {
                 task,
-                mut shape,
+                shape,
                 owner,
                 deadline,
             } => {
-                shape.priority = self.settings.priority_of(&owner, shape.priority);
                 let request = QueuedRequest {
                     shape,
                     owner,
@@ -192,6 +197,23 @@ impl Broker {
                 };
                 self.enqueue(task, request, now, out);
             }
+            Input::EnqueueWithBacklog {
+                task,
+                shape,
+                owner,
+                deadline,
+                backlog,
+            } => {
+                let request = QueuedRequest {
+                    shape,
+                    owner,
+                    deadline,
+                    since: backlog.since.unwrap_or(now).min(now),
+                };
+                self.enqueue(task.clone(), request, now, out);
+                self.set_backlog(&task, backlog);
+            }
+            Input::Recount { task, backlog } => self.set_backlog(&task, backlog),
             Input::Confirm {
                 task,
                 agents,
@@ -223,6 +245,7 @@ impl Broker {
         self.expire_workers(now, out);
         self.end_holds(now, out);
         self.update_breaker(now, out);
+        self.update_faults(now, out);
         if self.connected {
             if self.next_settle <= now {
                 self.settle(now, out);
@@ -235,6 +258,9 @@ impl Broker {
         self.repeat_kills(now, out);
         self.address_workers(out, start);
         self.answer_windows(now, out);
+        for role in self.roles.values_mut() {
+            role.queue.prune_backlogs();
+        }
         self.tasks.reindex();
     }
 
@@ -255,7 +281,8 @@ impl Broker {
 
     /// Explains why a task waits. `None`: it is not in the queue.
     pub fn explain(&mut self, task: &TaskId, now: Timestamp) -> Option<Waiting> {
-        if let Some(waiting) = self.explain_launched(task) {
+        if let Some(mut waiting) = self.explain_launched(task) {
+            waiting.reasons.extend(self.explain_closed(task));
             return Some(waiting);
         }
         let connected = self.connected;
@@ -263,6 +290,12 @@ impl Broker {
             let agents = role.agents.present().count();
             role.queue.explain(task, connected, agents, now)
         })?;
+        let closed = self.explain_closed(task);
+        if !closed.is_empty() {
+            // The broker has released the capacity of these agents itself.
+            waiting.reasons.retain(|it| it.code != "no_offers");
+            waiting.reasons.splice(..0, closed);
+        }
         waiting
             .reasons
             .splice(..0, self.displacements.explain(task));
@@ -282,6 +315,13 @@ impl Broker {
         } else if waiting.reasons.is_empty() && self.workers.are_leaving() {
             let text = "idle workers are giving their resources back".to_owned();
             waiting.reasons.push(Reason::new("workers", text));
+        }
+        let leaving = Predicate::Leaving.code();
+        if waiting.reasons.iter().any(|it| it.code == leaving) {
+            let remark = self.maintenance_remark(now);
+            waiting
+                .reasons
+                .extend(remark.map(|text| Reason::new("remark", text)));
         }
         Some(waiting)
     }
@@ -322,7 +362,11 @@ impl Broker {
             agents: status.agents as u64,
             unreachable_hosts: unreachable.into_iter().map(|id| self.host_of(id)).collect(),
             roles: self.roles.keys().cloned().collect(),
-            remarks: Vec::new(),
+            remarks: [
+                self.set_aside_remarks(),
+                Vec::from_iter(self.maintenance_remark(now)),
+            ]
+            .concat(),
             problem: None,
             breaker: self.breaker.pause().map(|pause| BreakerView {
                 reason: pause.reason.clone(),
@@ -340,7 +384,7 @@ impl Broker {
         &self.stats
     }
 
-    /// Returns how many requests wait for a place.
+    /// Returns how many requests wait for a place, with the backlogs of their steps.
     pub fn queued(&self) -> usize {
         self.roles.values().map(|role| role.queue.len()).sum()
     }

@@ -1,4 +1,4 @@
-//! What the broker does by itself: reconciliation, repeated kills, the circuit breaker, maintenance.
+//! What the broker does by itself: reconciliation, repeated kills, the circuit breaker.
 
 use meson_core::units::{Duration, Timestamp};
 use rand::RngExt;
@@ -16,16 +16,13 @@ impl Broker {
             self.tasks.next_due(self.kill_limit.next()),
             self.breaker.closes_at(&self.settings.breaker),
             self.workers.next_due(),
+            self.next_fault_update(),
         ];
         if self.connected {
             times.push(self.next_use());
             times.push(self.reconciler.next_due());
             times.push(self.next_displacement());
             times.push(Some(self.next_implicit.min(self.next_explicit)));
-        }
-        if let Some(before) = self.settings.vacate_before {
-            // Those that were due at the last tick are done.
-            times.push(self.maintenance.next(before, self.last_tick));
         }
         times.into_iter().flatten().min()
     }
@@ -145,29 +142,6 @@ impl Broker {
             self.next_implicit = self.jittered(self.settings.implicit_every, now);
             self.stats.reconciliations += 1;
             out.push(Output::Command(Command::Reconcile(Vec::new())));
-        }
-    }
-
-    /// Kills the tasks on agents that are about to go down for maintenance, if the settings say so.
-    pub(super) fn vacate_agents(&mut self, now: Timestamp) {
-        let Some(before) = self.settings.vacate_before else {
-            return;
-        };
-        let agents = self.maintenance.to_vacate(before, now);
-        if agents.is_empty() {
-            return;
-        }
-        let running = self.tasks.iter();
-        let running = running.filter(|(_, task)| task.is_launched() && !task.killing);
-        let leaving = running.filter(|(_, task)| {
-            let agent = task.agent.as_deref();
-            agent.is_some_and(|agent| agents.contains(&agent))
-        });
-        let leaving: Vec<_> = leaving.map(|(id, _)| id.clone()).collect();
-        for task in leaving {
-            if let Some(task) = self.tasks.get_mut(&task) {
-                task.vacate(None, now);
-            }
         }
     }
 

@@ -52,6 +52,9 @@ impl Broker {
         let Some(role) = self.roles.get_mut(name) else {
             return;
         };
+        if role.queue.give_up_refill() {
+            role.grow_demand();
+        }
         if self.launch_limit.available(now) == 0 {
             role.rate_limited = true;
             return;
@@ -59,15 +62,18 @@ impl Broker {
         role.changed = false;
         role.machine_full = false;
         role.matched_at = now;
-        let (maintenance, agents_full) = (&self.maintenance, &mut role.agents_full);
-        let offers = role.agents.offers(|id, agent| {
+        let agents_full = &mut role.agents_full;
+        let offers = role.agents.offers(|_, agent| {
             *agents_full |= agent.starting >= limit;
-            agent.starting < limit && !maintenance.includes(id, now)
+            agent.starting < limit
         });
+        let offers = self.maintenance.mark(offers, now);
         // Offers include the room of workers. A new task needs capacity that the resource manager has reported.
         let reported = |offer: &Offer| role.agents.get(offer.agent.id())?.open_capacity();
         let mut reported: Vec<Option<Resources>> = offers.iter().map(reported).collect();
         let (terms, policy) = (&self.settings.owners, self.settings.policy);
+        role.queue.has_unknown_agents = role.agents.have_unknown_size();
+        role.queue.gone_agents = role.agents.find_gone(self.exclusive, now);
         let matched = role.queue.place(&offers, &self.held, terms, policy, now);
         let mut missing: BTreeMap<usize, Resources> = BTreeMap::new();
         for placed in matched {
@@ -91,6 +97,10 @@ impl Broker {
                 && let Some(worker) =
                     self.idle_worker(&placed.task, &placed.request, agent, &place.resources)
             {
+                if let Some(role) = self.roles.get_mut(name) {
+                    let faults = &mut role.queue.faults;
+                    faults.take_probes(&placed.request.owner, &placed.probed, now);
+                }
                 self.place_in_worker(&worker, placed.task, placed.request, now, out);
                 continue;
             }
@@ -146,8 +156,10 @@ impl Broker {
             task,
             request,
             places,
+            probed,
         } = matched;
         let limit = self.settings.pacing.starting_per_agent.max(1);
+        let manager_chooses = self.manager_chooses_node();
         let Some(role) = self.roles.get_mut(self.settings.role_of(&request.owner)) else {
             return;
         };
@@ -164,11 +176,20 @@ impl Broker {
             role.queue.add(task, request);
             return;
         }
+        role.queue.faults.take_probes(&request.owner, &probed, now);
         let seat = |place: &OfferPlace| TaskPlacement {
             agent: Seat::on(agent_of(place).id()),
             host: self.settings.planned_host(agent_of(place).hostname()),
         };
         let seats: Vec<TaskPlacement> = places.iter().map(seat).collect();
+        // The planned agents are never excluded, so the attempt still fits. A closed one among them is probed.
+        let excluded: Vec<String> = role
+            .queue
+            .faults
+            .closed(&request.owner, &task)
+            .filter(|(id, _)| manager_chooses && seats.iter().all(|it| it.agent.id != **id))
+            .map(|(_, it)| it.host.clone())
+            .collect();
         let ports = role.agents.choose_ports(
             seats.iter().map(|seat| seat.agent.id.as_str()),
             request.shape.resources.ports,
@@ -196,7 +217,8 @@ impl Broker {
             };
             let owner = request.owner.clone();
             let agent = seat.agent.clone();
-            let state = TrackedTask::placed(agent, place.resources, owner, stage);
+            let mut state = TrackedTask::placed(agent, place.resources, owner, stage);
+            state.excluded.clone_from(&excluded);
             self.tasks.insert(member, state);
         }
         out.extend(placed(&task, seats));
@@ -235,6 +257,7 @@ impl Broker {
                         resources: state.resources,
                         revocable,
                         ports: place.ports,
+                        excluded: state.excluded.clone(),
                         owner: state.owner.clone(),
                         payload,
                     });

@@ -32,7 +32,7 @@ impl Broker {
                     let reason = match () {
                         () if !waiting => Some(ReleaseReason::Idle),
                         () if paused => Some(ReleaseReason::Breaker),
-                        () if self.maintenance.includes(id, now) => Some(ReleaseReason::Leaving),
+                        () if self.maintenance.is_near(id, now) => Some(ReleaseReason::Leaving),
                         () if limited => Some(ReleaseReason::Paced),
                         () => None,
                     };

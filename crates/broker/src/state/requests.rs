@@ -4,6 +4,7 @@ use meson_core::ids::TaskId;
 use meson_core::resources::Resources;
 use meson_core::run::Allocation;
 use meson_core::run::Seat;
+use meson_core::run::backlog::Backlog;
 use meson_core::units::Timestamp;
 
 use super::queue::QueuedRequest;
@@ -16,10 +17,12 @@ impl Broker {
     pub(super) fn enqueue(
         &mut self,
         task: TaskId,
-        request: QueuedRequest,
+        mut request: QueuedRequest,
         now: Timestamp,
         out: &mut Vec<Output>,
     ) {
+        let priority = request.shape.priority;
+        request.shape.priority = self.settings.priority_of(&request.owner, priority);
         let known = self.members(&task);
         if !known.is_empty() {
             // A new step actor repeats the request of an earlier one.
@@ -37,6 +40,12 @@ impl Broker {
             role.grow_demand();
         }
         out.push(Output::Signal(task, TaskSignal::Queued));
+    }
+
+    pub(super) fn set_backlog(&mut self, task: &TaskId, backlog: Backlog) {
+        for role in self.roles.values_mut() {
+            role.queue.set_backlog(task, backlog);
+        }
     }
 
     /// Removes the request of a task from the queue, if it is there.

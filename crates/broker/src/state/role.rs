@@ -5,7 +5,7 @@
 use meson_core::units::{Duration, Timestamp};
 
 use super::agents::{AgentRecord, Agents};
-use super::queue::Queue;
+use super::queue::{Queue, REFILL_WITHIN};
 use crate::settings::Settings;
 
 /// Capacity that is not exclusive stays known while requests wait. Even if nothing changes, it is matched again after
@@ -82,7 +82,9 @@ impl RoleState {
 
     /// Returns when the next matching is due. `None`: only after a change.
     pub(super) fn next_match(&self) -> Option<Timestamp> {
-        if self.queue.is_empty() || !self.agents.have_open_capacity() {
+        if let Some(due) = self.queue.refill_due() {
+            Some(due)
+        } else if self.queue.is_empty() || !self.agents.have_open_capacity() {
             None
         } else if self.changed || self.queue.is_unfinished() {
             Some(Timestamp(0))
@@ -103,10 +105,13 @@ impl RoleState {
     ///
     /// While requests wait, it is released at once, or a little later if room is reserved there for a long-waiting
     /// request. If no request waits, it is released after a moment. Keeping it for later requests does harm: they
-    /// would be placed on the agents at hand, and not where they fit best.
+    /// would be placed on the agents at hand, and not where they fit best. The next requests of a backlog are
+    /// an exception.
     pub(super) fn release_at(&self, agent: &AgentRecord, settings: &Settings) -> Timestamp {
         let since = agent.capacity_since();
-        if self.queue.is_empty() {
+        if self.queue.refill_due().is_some() {
+            since.after(REFILL_WITHIN)
+        } else if self.queue.is_empty() {
             since.after(settings.idle_hold)
         } else if self.queue.reserves_room_on(agent.id()) {
             since.after(settings.reserved_hold)

@@ -36,6 +36,8 @@ pub(super) struct TrackedTask {
     pub(super) vacating: bool,
     /// The attempt for which it is vacating, if it is not the maintenance.
     pub(super) displaced_by: Option<Box<TaskId>>,
+    /// Whether it is vacating because of the maintenance of its agent.
+    pub(super) for_maintenance: bool,
     /// How many kill commands were sent.
     pub(super) kills: u32,
     /// When to send the next kill command, or to check whether a run needs the task.
@@ -47,6 +49,10 @@ pub(super) struct TrackedTask {
     pub(super) wait: Option<Box<Wait>>,
     /// The machine that the resource manager has chosen.
     pub(super) host: Option<String>,
+    /// The manager's own name for that machine.
+    pub(super) node: Option<String>,
+    /// The machines that the manager should not choose.
+    pub(super) excluded: Vec<String>,
     /// The result of a new worker, until its machine is known.
     pub(super) early_result: Option<bytes::Bytes>,
     /// The container that it runs in, once that is known.
@@ -122,6 +128,7 @@ impl TrackedTask {
             killing: false,
             vacating: false,
             displaced_by: None,
+            for_maintenance: false,
             kills: 0,
             next_action: None,
             launched_at: None,
@@ -129,6 +136,8 @@ impl TrackedTask {
             request: None,
             wait: None,
             host: None,
+            node: None,
+            excluded: Vec::new(),
             early_result: None,
             peak_rss_bytes: 0,
             bystander: false,

@@ -23,12 +23,6 @@ enum Meaning {
 
 /// Interprets a report. `reported`: the task is known to have started. `killing`: the broker asked for its end.
 fn interpret(report: TaskReport, reported: bool, killing: bool) -> Meaning {
-    let failed = |failure: TaskFailure| AttemptState::Failed {
-        class: failure.class,
-        cause: Some(failure.cause),
-        message: failure.message,
-        data: failure.result,
-    };
     Meaning::State(match report {
         TaskReport::Launching | TaskReport::Queued { .. } => AttemptState::Launching,
         TaskReport::Running { url } => AttemptState::Running { url },
@@ -38,10 +32,10 @@ fn interpret(report: TaskReport, reported: bool, killing: bool) -> Meaning {
             AttemptState::Killed
         }
         TaskReport::Killed(failure) | TaskReport::Failed(failure) | TaskReport::Lost(failure) => {
-            failed(failure)
+            failed_with(failure)
         }
         TaskReport::Refused(_) if reported => return Meaning::Ignore,
-        TaskReport::Refused(failure) => failed(failure),
+        TaskReport::Refused(failure) => failed_with(failure),
         // The step actor waits for the result, and only then decides about the attempt.
         TaskReport::ResultFollows { .. } => AttemptState::Finished { data: Bytes::new() },
         TaskReport::Unreachable => AttemptState::Unreachable,
@@ -129,7 +123,13 @@ impl Broker {
     }
 
     /// Handles an update of a task that has a step actor.
-    fn observed_update(&mut self, update: TaskUpdate, now: Timestamp, out: &mut Vec<Output>) {
+    fn observed_update(&mut self, mut update: TaskUpdate, now: Timestamp, out: &mut Vec<Output>) {
+        if let Some(failure) = self.give_up_launch(&update, now) {
+            self.reconciler.answered(&update.task);
+            let signal = TaskSignal::state(failed_with(failure));
+            return out.push(Output::Signal(update.task, signal));
+        }
+        self.judge_launch(&mut update, now);
         let task = update.task.clone();
         let Some(known) = self.tasks.get_mut(&task) else {
             return;
@@ -175,6 +175,7 @@ impl Broker {
         }
         let state = self.excuse_memory(&task, state);
         let state = self.name_displacement(&task, state);
+        let state = self.name_maintenance(&task, state);
         if state == AttemptState::Unreachable {
             let agent = self.tasks.get(&task).and_then(|known| known.agent.clone());
             self.reconciler.unreachable(task.clone(), agent, now);
@@ -273,7 +274,7 @@ impl Broker {
         }
     }
 
-    /// Remembers how long a task took, or where it was lost, for other tasks of its step.
+    /// Remembers how long a task took, for other tasks of its step.
     fn note_outcome(&mut self, task: &TaskId, state: &AttemptState, now: Timestamp) {
         let Some(known) = self.tasks.get(task) else {
             return;
@@ -282,17 +283,18 @@ impl Broker {
         let Some(role) = self.roles.get_mut(role) else {
             return;
         };
-        match (state, &known.agent) {
-            (AttemptState::Finished { .. }, _) => role.queue.finished(task, now),
-            (
-                AttemptState::Failed {
-                    class: FailureClass::Infrastructure,
-                    ..
-                },
-                Some(agent),
-            ) if known.displaced_by.is_none() => role.queue.lost_on(task, agent, now),
-            _ => {}
+        if matches!(state, AttemptState::Finished { .. }) {
+            role.queue.finished(task, now);
         }
+    }
+}
+
+fn failed_with(failure: TaskFailure) -> AttemptState {
+    AttemptState::Failed {
+        class: failure.class,
+        cause: Some(failure.cause),
+        message: failure.message,
+        data: failure.result,
     }
 }
 

@@ -1,6 +1,8 @@
 //! Reserved resources, special disks, and executors of several users.
 
-use meson_mesos::types::{AllocationInfo, ExecutorInfo, Reservation, ReservationType};
+use meson_mesos::types::{
+    AllocationInfo, ExecutorId, ExecutorInfo, Reservation, ReservationType, StatusReason,
+};
 use serde_json::json;
 
 use super::*;
@@ -111,4 +113,37 @@ fn each_user_has_its_own_executor_on_an_agent() {
     world.enqueue_for("ada", 3, 1);
     world.offer("o2", "a", 1);
     assert_eq!(executors(&world.confirm(3))[..], first[..1]);
+}
+
+fn is_message(call: &Call) -> bool {
+    matches!(call, Call::Message(_))
+}
+
+#[test]
+fn executors_are_dismissed_only_if_a_request_then_fits() {
+    // The executors belong to other users. Each has one processor, and four are free.
+    for (executors, cpus, dismissed) in [(1, 3, 0), (1, 4, 1), (1, 5, 0), (2, 5, 2), (2, 6, 0)] {
+        let mut world = World::with(|_| {}, |it| it.executor.resources = resources(1, 32));
+        world.enqueue(1, cpus);
+        let ids = (0..executors).map(|n| ExecutorId::new(format!("e{n}")));
+        let out = world.offers(vec![Offer {
+            executor_ids: ids.collect(),
+            ..offer("o1", "a", 4)
+        }]);
+        assert_eq!(out.count(is_message), dismissed, "{executors}, {cpus}");
+    }
+}
+
+#[test]
+fn executors_of_a_draining_agent_are_dismissed_once() {
+    let mut world = World::running(1);
+    for (state, dismissed) in [(TaskState::Killing, 1), (TaskState::Killed, 0)] {
+        let status = TaskStatus {
+            agent_id: Some(AgentId::new("a")),
+            reason: Some(StatusReason::AgentDraining),
+            ..TaskStatus::new(meson_mesos::types::TaskId::new(task(1).to_string()), state)
+        };
+        let out = world.event(Event::Update(Update { status }));
+        assert_eq!(out.count(is_message), dismissed);
+    }
 }

@@ -107,6 +107,15 @@ impl Attempts {
             .collect()
     }
 
+    /// Returns the node of a task. Slurm names only the node of the script, and a gang may fail because of another one. So a gang
+    /// has a node only if its first task never started.
+    pub(super) fn node_of(&self, name: &str) -> Option<String> {
+        let attempt = self.all.get(name)?;
+        let first = self.all.get(attempt.first.as_deref().unwrap_or(name))?;
+        let is_known = first.mates.is_empty() || first.claim == Some(Claim::Void);
+        first.job.as_ref().filter(|_| is_known)?.node.clone()
+    }
+
     /// Returns the resources of the attempts, by the node for which the broker counts them.
     pub(super) fn planned(&self) -> BTreeMap<String, Amounts> {
         let mut planned = BTreeMap::new();

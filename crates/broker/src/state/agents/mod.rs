@@ -2,7 +2,7 @@
 
 mod record;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use meson_core::ids::TaskId;
 use meson_core::matching;
@@ -198,6 +198,27 @@ impl Agents {
     pub(super) fn of_session(&self) -> impl Iterator<Item = &str> {
         let seen = self.iter().filter(|(_, agent)| agent.in_session);
         seen.map(|(id, _)| id)
+    }
+
+    /// Returns the agents that have had neither capacity nor tasks of ours for long.
+    ///
+    /// If capacity is `exclusive`, other frameworks may fill an agent, and the manager reports a loss during the session.
+    pub(super) fn find_gone(&mut self, exclusive: bool, now: Timestamp) -> BTreeSet<String> {
+        let mut gone = BTreeSet::new();
+        for (id, agent) in &mut self.0 {
+            if (exclusive && agent.in_session) || agent.has_capacity() || !agent.is_unused() {
+                agent.absent_since = None;
+            } else if now.since(*agent.absent_since.get_or_insert(now)) >= FORGET_AFTER {
+                gone.insert(id.clone());
+            }
+        }
+        gone
+    }
+
+    /// Returns whether an agent runs tasks of ours, and has not reported its size.
+    pub(super) fn have_unknown_size(&self) -> bool {
+        let mut all = self.0.values();
+        all.any(|it| !it.has_reported() && it.is_present() && !it.is_unused())
     }
 
     /// Returns whether any agent has capacity on which no task has a place yet, or an idle worker.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use meson_core::ids::TaskId;
-use meson_core::matching::{self, Agent, Outage};
+use meson_core::matching::{self, Agent};
 use meson_core::resources::{MilliCpus, Resources};
 use meson_core::units::Timestamp;
 use rand::rngs::StdRng;
@@ -22,7 +22,6 @@ pub(in crate::state) struct AgentRecord {
     free: Option<FreeCapacity>,
     warm: bool,
     cpu_unit: MilliCpus,
-    outage: Option<Outage>,
     /// Resources that our tasks hold.
     pub(super) held: Resources,
     /// Resources of idle workers, and of those that leave.
@@ -36,6 +35,8 @@ pub(in crate::state) struct AgentRecord {
     pub(super) in_session: bool,
     /// When the contact was lost. `None`: there is contact.
     pub(super) lost_at: Option<Timestamp>,
+    /// Since when nothing shows that it exists.
+    pub(super) absent_since: Option<Timestamp>,
     /// Tasks that are placed on the free capacity and not launched yet.
     pub(in crate::state) places: BTreeMap<TaskId, HeldPlace>,
     /// Tasks that are launched there and do not run yet.
@@ -77,7 +78,6 @@ impl AgentRecord {
             free: None,
             warm: false,
             cpu_unit: MilliCpus(0),
-            outage: None,
             held: Resources::ZERO,
             idle: Resources::ZERO,
             leaving: Resources::ZERO,
@@ -85,6 +85,7 @@ impl AgentRecord {
             reported_at: Timestamp(0),
             in_session: false,
             lost_at: None,
+            absent_since: None,
             places: BTreeMap::new(),
             starting: 0,
             last_port: None,
@@ -111,8 +112,8 @@ impl AgentRecord {
         }
         self.warm = capacity.warm;
         self.cpu_unit = capacity.cpu_unit;
-        self.outage = capacity.outage;
         self.reported_at = now;
+        self.absent_since = None;
         self.in_session = true;
         let free = FreeCapacity {
             resources: Resources {
@@ -146,6 +147,7 @@ impl AgentRecord {
 
     pub(super) fn hold(&mut self, resources: &Resources) {
         self.held = self.held.plus(resources);
+        self.absent_since = None;
         self.in_session = true;
     }
 
@@ -223,7 +225,9 @@ impl AgentRecord {
             offered: open,
             seen_at: self.reported_at,
             warm: self.warm,
-            outage: self.outage,
+            // The maintenance schedule sets both.
+            outage: None,
+            is_leaving: false,
             cpu_unit: self.cpu_unit,
         }
     }

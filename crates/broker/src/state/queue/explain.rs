@@ -62,7 +62,11 @@ impl Queue {
                 let mut verdicts = misfit.verdicts.iter();
                 verdicts.all(|verdict| verdict.predicate != Predicate::Fits)
             });
+        // Agents before their maintenance are silent because their capacity was released.
+        let mut verdicts = misfit.iter().flat_map(|it| &it.verdicts);
+        let has_leaving = verdicts.any(|it| it.predicate == Predicate::Leaving);
         if waiting.reasons.is_empty()
+            && !has_leaving
             && !impossible
             && let Some(silence) = self.no_offers(&request, agents_known, now)
         {
@@ -94,13 +98,14 @@ impl Queue {
         let own = urgency(request);
         let (mut position, mut position_of_owner) = (0, 0);
         let mut others: BTreeMap<&str, usize> = BTreeMap::new();
-        for (other, known) in &self.requests {
+        let requests = self.requests.iter().map(|(other, known)| (other, known, 1));
+        for (other, known, count) in requests.chain(self.other_backlogs(task)) {
             if (urgency(known), other) < (own, task) {
-                position += 1;
-                position_of_owner += usize::from(known.owner == request.owner);
+                position += count;
+                position_of_owner += count * usize::from(known.owner == request.owner);
             }
             if known.owner != request.owner {
-                *others.entry(&known.owner).or_default() += 1;
+                *others.entry(&known.owner).or_default() += count;
             }
         }
         let mut others: Vec<OwnerShare> = others
@@ -118,7 +123,7 @@ impl Queue {
         let last = last.filter(|last| last.at >= request.since);
         WaitingView {
             position,
-            queue_length: self.requests.len(),
+            queue_length: self.len(),
             since: request.since.to_rfc3339(),
             deadline: request.deadline.map(Timestamp::to_rfc3339),
             owner: OwnerView {

@@ -1,4 +1,4 @@
-//! Which task holds what, how long tasks of a step take, and on which agents they were lost.
+//! Which task holds what, and how long tasks of a step take.
 //!
 //! Nothing of it is stored. It covers the tasks that this broker has placed, and adopted tasks as soon as their step
 //! actors report what they hold.
@@ -12,12 +12,8 @@ use meson_core::units::{Duration, Timestamp};
 
 use super::QueuedRequest;
 
-/// How long a step avoids an agent that lost one of its tasks.
-const AVOID: Duration = Duration::from_secs(600);
-/// Most steps whose durations or losses are remembered. When there are more, all are forgotten.
+/// Most steps whose durations are remembered. When there are more, all are forgotten.
 const MAX_STEPS: usize = 20_000;
-/// Most agents that a step avoids. If there are more, the agents are not the cause.
-const MAX_AVOIDED: usize = 16;
 
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
@@ -25,7 +21,6 @@ pub(super) struct Ledger {
     /// The preemptible ones, with their priorities.
     pub(super) preemptible: BTreeSet<(i32, TaskId)>,
     durations: BTreeMap<Step, Durations>,
-    losses: BTreeMap<Step, BTreeMap<String, Timestamp>>,
 }
 
 type Step = (RunId, String);
@@ -146,36 +141,6 @@ impl Ledger {
         durations.tasks += 1;
         let took = now.since(holding.since).0;
         durations.total_ms = durations.total_ms.saturating_add(took);
-    }
-
-    pub(super) fn lost_on(&mut self, task: &TaskId, agent: &str, now: Timestamp) {
-        if self.losses.len() >= MAX_STEPS {
-            self.losses.clear();
-        }
-        let step = (task.run.clone(), task.step.clone());
-        let agents = self.losses.entry(step).or_default();
-        agents.retain(|_, at| now.since(*at) < AVOID);
-        if agents.len() < MAX_AVOIDED {
-            agents.insert(agent.to_owned(), now);
-        }
-    }
-
-    /// Returns agents that a step avoids if there are others.
-    pub(super) fn avoided(
-        &self,
-        run: &RunId,
-        step: &str,
-        now: Timestamp,
-    ) -> impl Iterator<Item = &str> {
-        // Usually there are no losses, and the look-up can be saved.
-        let losses = (!self.losses.is_empty())
-            .then(|| self.losses.get(&(run.clone(), step.to_owned())))
-            .flatten();
-        losses
-            .into_iter()
-            .flatten()
-            .filter(move |(_, at)| now.since(**at) < AVOID)
-            .map(|(agent, _)| agent.as_str())
     }
 
     /// Returns how many tasks of a step are on each agent.

@@ -4,11 +4,13 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use meson_core::ids::TaskId;
 use meson_core::matching::{
-    Class, Matching, Offer, Owner, Placement, Policy, Problem, Request, match_offers,
+    Class, Matching, Offer, Owner, Placement, Policy, Problem, Request, fits_when_empty,
+    match_offers,
 };
 use meson_core::resources::Resources;
 use meson_core::units::Timestamp;
 
+use super::faults::Access;
 use super::ledger::Holding;
 use super::{ClassKey, Queue, QueuedRequest};
 use crate::settings::OwnerTerms;
@@ -20,6 +22,8 @@ pub(in crate::state) struct PlacedRequest {
     pub(in crate::state) request: QueuedRequest,
     /// A place for each of its tasks, by rank.
     pub(in crate::state) places: Vec<OfferPlace>,
+    /// The closed agents whose probes it uses, unless it returns to the queue.
+    pub(in crate::state) probed: Vec<String>,
 }
 
 /// A place for one task.
@@ -98,8 +102,26 @@ impl Queue {
         }
         // Taken out, because the batch borrows the queue.
         let mut constraints = std::mem::take(&mut self.constraints);
-        let batch = self.batch(self.groups.candidates(offers), held, terms, now);
-        let classes = self.classes(&batch.classes, offers, now);
+        let batch = self.batch(self.groups.candidates(offers), held, terms);
+        let has_choice = |key: &ClassKey| {
+            let is_open = |offer: &Offer| {
+                matches!(
+                    key.access.get(offer.agent.id()),
+                    None | Some(Access::LastChoice)
+                ) && !self.gone_agents.contains(offer.agent.id())
+            };
+            key.access.is_empty()
+                || self.has_unknown_agents
+                || fits_when_empty(
+                    &key.shape,
+                    offers,
+                    policy.keep_gpus,
+                    &mut constraints,
+                    is_open,
+                )
+        };
+        let has_choice: Vec<bool> = batch.classes.iter().map(has_choice).collect();
+        let classes = self.classes(&batch.classes, &has_choice, offers);
         let problem = Problem {
             classes: &classes,
             owners: &batch.owners,
@@ -114,17 +136,18 @@ impl Queue {
         let of_requests = matching
             .placements
             .chunk_by(|one, other| one.request == other.request);
-        let placed: Vec<(TaskId, Vec<OfferPlace>)> = of_requests
+        let placed: Vec<(TaskId, usize, Vec<OfferPlace>)> = of_requests
             .map(|placements| {
                 let request = placements[0].request;
-                let shape = &classes[batch.requests[request].class].shape;
+                let class = batch.requests[request].class;
+                let shape = &classes[class].shape;
                 let place = |placement: &Placement| OfferPlace {
                     offer: placement.offer,
                     resources: offers[placement.offer].holds(shape),
                     revocable: placement.revocable,
                 };
                 let places = placements.iter().map(place).collect();
-                (batch.tasks[request].clone(), places)
+                (batch.tasks[request].clone(), class, places)
             })
             .collect();
         let keys = batch.classes;
@@ -138,8 +161,9 @@ impl Queue {
             let agent = offers[*offer].agent.id().to_owned();
             self.reserved.entry(key.clone()).or_default().push(agent);
         }
-        self.unfinished = matching.unfinished;
-        if matching.unfinished {
+        self.unfinished =
+            matching.unfinished && offers.iter().any(|it| it.offered && !it.is_leaving);
+        if self.unfinished {
             let refused = matching.refused.iter().map(|&class| keys[class].clone());
             self.refused.extend(refused);
         } else {
@@ -157,10 +181,30 @@ impl Queue {
             terms: terms.clone(),
             keep_gpus: policy.keep_gpus,
         });
+        let mut probes: BTreeMap<String, Vec<String>> = BTreeMap::new();
         let placed = placed.into_iter();
         placed
-            .filter_map(|(task, places)| {
+            .filter_map(|(task, class, places)| {
+                if self.refill_due().is_some() {
+                    return None;
+                }
+                let agents = places.iter().map(|it| offers[it.offer].agent.id());
+                let probed: Vec<String> = agents
+                    .filter(|it| {
+                        has_choice[class] && keys[class].access.get(*it) == Some(&Access::Probe)
+                    })
+                    .map(str::to_owned)
+                    .collect();
+                if !probed.is_empty() {
+                    let owner = self.requests.get(&task)?.owner.clone();
+                    let taken = probes.entry(owner).or_default();
+                    if probed.iter().any(|it| taken.contains(it)) {
+                        return None;
+                    }
+                    taken.extend_from_slice(&probed);
+                }
                 let request = self.remove(&task)?;
+                self.await_refill(&task, now);
                 for (rank, place) in (0..).zip(&places) {
                     let agent = offers[place.offer].agent.id();
                     let holding = Holding::new(&request, agent, place.resources, now);
@@ -170,6 +214,7 @@ impl Queue {
                     task,
                     request,
                     places,
+                    probed,
                 })
             })
             .collect()
@@ -180,7 +225,6 @@ impl Queue {
         tasks: Vec<&'a TaskId>,
         held: &BTreeMap<String, Resources>,
         terms: &BTreeMap<String, OwnerTerms>,
-        now: Timestamp,
     ) -> Batch<'a> {
         let owners = tasks.iter().map(|task| self.requests[*task].owner.as_str());
         let owners: BTreeSet<&str> = owners.collect();
@@ -202,7 +246,7 @@ impl Queue {
                 (Some(_), Some(last)) => (last.class, last.owner),
                 _ => {
                     let owner = owner_index[waiting.owner.as_str()];
-                    let key = self.class_key(task, waiting, now);
+                    let key = self.class_key(task, waiting);
                     let class = *class_index.entry(key).or_insert_with_key(|key| {
                         classes.push(key.clone());
                         classes.len() - 1
@@ -235,25 +279,22 @@ impl Queue {
         }
     }
 
-    /// Returns the class of a request. The step matters if its tasks are spread over agents, or avoid some of them.
-    fn class_key(&self, task: &TaskId, request: &QueuedRequest, now: Timestamp) -> ClassKey {
-        let avoids = || {
-            let mut avoided = self.ledger.avoided(&task.run, &task.step, now);
-            avoided.next().is_some()
-        };
-        let step_matters = request.shape.spread.is_some() || avoids();
+    /// Returns the class of a request. The step matters if its tasks are spread over agents.
+    fn class_key(&self, task: &TaskId, request: &QueuedRequest) -> ClassKey {
+        let step_matters = request.shape.spread.is_some();
         ClassKey {
             shape: request.shape.clone(),
             step: step_matters.then(|| (task.run.clone(), task.step.clone())),
+            access: self.faults.access(&request.owner, task),
         }
     }
 
-    fn classes(&self, keys: &[ClassKey], offers: &[Offer], now: Timestamp) -> Vec<Class> {
+    fn classes(&self, keys: &[ClassKey], has_choice: &[bool], offers: &[Offer]) -> Vec<Class> {
         let indexed = offers.iter().enumerate();
         let agents: HashMap<&str, usize> = indexed
             .map(|(index, offer)| (offer.agent.id(), index))
             .collect();
-        let class = |key: &ClassKey| {
+        let class = |(key, has_choice): (&ClassKey, &bool)| {
             let mut class = Class {
                 shape: key.shape.clone(),
                 refused: self.refused.contains(key),
@@ -265,22 +306,24 @@ impl Queue {
                 let reserved = reserved.filter_map(|agent| agents.get(agent.as_str()));
                 class.reserved_on = reserved.copied().collect();
             }
+            for (agent, access) in &key.access {
+                let list = match access {
+                    Access::Paused if *has_choice => &mut class.excluded,
+                    _ => &mut class.avoid,
+                };
+                list.extend(agents.get(agent.as_str()));
+            }
+            class.avoid.sort_unstable();
+            class.excluded.sort_unstable();
             if let Some((run, step)) = &key.step {
-                let avoided = self.ledger.avoided(run, step, now);
-                class.avoid = avoided
-                    .filter_map(|agent| agents.get(agent).copied())
+                let running = self.ledger.running(run, step).into_iter();
+                class.running = running
+                    .filter_map(|(agent, tasks)| Some((*agents.get(agent)?, tasks)))
                     .collect();
-                class.avoid.sort_unstable();
-                if key.shape.spread.is_some() {
-                    let running = self.ledger.running(run, step).into_iter();
-                    class.running = running
-                        .filter_map(|(agent, tasks)| Some((*agents.get(agent)?, tasks)))
-                        .collect();
-                }
             }
             class
         };
-        keys.iter().map(class).collect()
+        keys.iter().zip(has_choice).map(class).collect()
     }
 }
 

@@ -1,12 +1,16 @@
 //! The waiting requests of one role.
 //!
 //! * `groups`: requests that are interchangeable, in the order in which they are served.
+//! * `backlogs`: iterations that wait without a request.
 //! * `matching`: matches them against offers.
-//! * `ledger`: which task holds what, how long tasks of a step take, and on which agents they were lost.
+//! * `ledger`: which task holds what, and how long tasks of a step take.
+//! * `faults`: the agents on which tasks have failed.
 //! * `urgent`: the requests that can displace tasks.
 //! * `explain`: why a request waits. `refusal`: why no request can use an offer.
 
+mod backlogs;
 mod explain;
+mod faults;
 mod groups;
 mod ledger;
 mod matching;
@@ -15,7 +19,7 @@ mod refusal;
 mod tests;
 mod urgent;
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use meson_core::ids::{RunId, TaskId};
 use meson_core::matching::{ConstraintCache, Shape};
@@ -23,6 +27,10 @@ use meson_core::resources::Resources;
 use meson_core::run::Allocation;
 use meson_core::units::Timestamp;
 
+use self::backlogs::Backlogs;
+pub(super) use self::backlogs::REFILL_WITHIN;
+pub(super) use self::faults::Site;
+use self::faults::{Access, Faults};
 use self::groups::Groups;
 use self::ledger::{Holding, Ledger};
 use self::matching::LastMatching;
@@ -68,6 +76,7 @@ impl From<&QueuedRequest> for Allocation {
 pub(super) struct Queue {
     requests: BTreeMap<TaskId, QueuedRequest>,
     groups: Groups,
+    backlogs: Backlogs,
     /// How many requests are gangs.
     gangs: usize,
     /// How many requests have each shape.
@@ -76,6 +85,11 @@ pub(super) struct Queue {
     shapes_version: u64,
     constraints: ConstraintCache,
     ledger: Ledger,
+    pub(super) faults: Faults,
+    /// Whether agents without an offer run our tasks. A new broker learns the size of a full agent only when a task ends there.
+    pub(super) has_unknown_agents: bool,
+    /// Agents for which a step does not wait after a failed launch.
+    pub(super) gone_agents: BTreeSet<String>,
     last_matching: Option<LastMatching>,
     /// Agents on which room is reserved, by class.
     reserved: HashMap<ClassKey, Vec<String>>,
@@ -93,6 +107,8 @@ struct ClassKey {
     shape: Shape,
     /// The run and the step, if they matter.
     step: Option<(RunId, String)>,
+    /// The agents with a fault that concerns the requests.
+    access: BTreeMap<String, Access>,
 }
 
 impl Queue {
@@ -111,6 +127,7 @@ impl Queue {
             }
         }
         self.groups.add(&task, &request);
+        self.backlogs.added(&task);
         self.requests.insert(task, request);
         is_new
     }
@@ -118,6 +135,7 @@ impl Queue {
     pub(super) fn remove(&mut self, task: &TaskId) -> Option<QueuedRequest> {
         let request = self.requests.remove(task)?;
         self.groups.remove(task, &request);
+        self.backlogs.removed(task);
         self.gangs -= usize::from(request.is_gang());
         if let Some(count) = self.shapes.get_mut(&request.shape) {
             *count -= 1;
@@ -138,8 +156,9 @@ impl Queue {
         self.requests.is_empty()
     }
 
+    /// Returns the number of requests, with the backlogs of their steps.
     pub(super) fn len(&self) -> usize {
-        self.requests.len()
+        self.requests.len() + self.backlogs.count()
     }
 
     pub(super) fn has_gangs(&self) -> bool {
@@ -207,11 +226,6 @@ impl Queue {
     /// Notes that a task has succeeded. Its duration is used to estimate those of the step's other tasks.
     pub(super) fn finished(&mut self, task: &TaskId, now: Timestamp) {
         self.ledger.finished(task, now);
-    }
-
-    /// Notes that a task was lost by an infrastructure failure. Other tasks of its step avoid the agent for a while.
-    pub(super) fn lost_on(&mut self, task: &TaskId, agent: &str, now: Timestamp) {
-        self.ledger.lost_on(task, agent, now);
     }
 
     #[cfg(test)]

@@ -21,6 +21,7 @@ impl Queue {
             Some(Predicate::GpusKept) => ReleaseReason::GpusKept,
             Some(Predicate::Where(_)) => ReleaseReason::Where,
             Some(Predicate::TooSmall(shortage)) => ReleaseReason::TooSmall(shortage),
+            Some(Predicate::Leaving) => ReleaseReason::Leaving,
             Some(Predicate::Busy(shortage)) => ReleaseReason::Busy(shortage),
             Some(Predicate::SetAside) => ReleaseReason::SetAside,
             Some(Predicate::Fits) if self.gangs > 0 => ReleaseReason::Gang,

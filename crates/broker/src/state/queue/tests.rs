@@ -60,6 +60,7 @@ fn offer(name: &str, cpus: u64, held: u64) -> Offer {
         seen_at: START,
         warm: true,
         outage: None,
+        is_leaving: false,
         cpu_unit: MilliCpus(0),
     }
 }
@@ -251,7 +252,13 @@ fn step_avoids_an_agent_that_lost_its_task() {
     let mut pool = Pool::default();
     pool.policy.packing = Packing::Spread;
     let agents = [offer("a", 8, 0), offer("b", 8, 0)];
-    pool.queue.lost_on(&task(1, 0), "a", START);
+    let site = Site {
+        task: &task(1, 0),
+        owner: "ada",
+        agent: "a",
+        host: "a",
+    };
+    pool.queue.faults.lost(site, START);
     pool.queue.add(task(1, 1), request(1, "ada"));
     pool.queue.add(task(2, 1), request(1, "ada"));
     let places = pool.place(&agents, 1000);
@@ -268,6 +275,7 @@ fn step_avoids_an_agent_that_lost_its_task() {
         "there is no other agent"
     );
     pool.queue.add(task(1, 3), request(1, "ada"));
+    pool.queue.faults.expire(START.after(Duration(700_000)));
     assert_eq!(
         pool.place(&agents, 700_000),
         [(task(1, 3), 0)],

@@ -51,6 +51,10 @@ impl Queue {
         self.requests.contains_key(task)
     }
 
+    pub(in crate::state) fn owner_of(&self, task: &TaskId) -> Option<&str> {
+        self.requests.get(task).map(|it| it.owner.as_str())
+    }
+
     pub(in crate::state) fn constraints(&mut self) -> &mut ConstraintCache {
         &mut self.constraints
     }

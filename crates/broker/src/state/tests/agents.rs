@@ -109,9 +109,9 @@ fn maintenance(agent: &str, from: Timestamp) -> Event {
 }
 
 #[test]
-fn nothing_is_placed_on_an_agent_before_its_maintenance() {
+fn near_maintenance_closes_an_agent_and_is_explained() {
     let mut world = World::running(1);
-    let from = Timestamp(world.now.0 + 2_000_000);
+    let from = Timestamp(world.now.0 + 900_000);
     let out = world.event(maintenance("a", from));
     assert_eq!(count(&out, is_kill), 0);
     world.enqueue(2, 1);
@@ -120,26 +120,60 @@ fn nothing_is_placed_on_an_agent_before_its_maintenance() {
     let out = world.event(Event::Capacity(Capacity { outage, ..capacity }));
     assert!(placed(&out).is_empty());
     assert_eq!(world.broker.stats().released[&ReleaseReason::Leaving], 1);
+    world.wait(10_000);
+    let reasons = world.broker.explain(&task(2), world.now).unwrap().reasons;
+    let codes: Vec<&str> = reasons.iter().map(|it| it.code.as_str()).collect();
+    assert_eq!(codes, ["leaving", "remark"]);
+    let remarks = world.broker.view("default", world.now).remarks;
+    assert!(remarks[0].contains("maintenance: a.example"), "{remarks:?}");
     // Capacity without an outage shows that the maintenance was called off.
     assert_eq!(placed(&world.report("a", 4)), [task(2)]);
 }
 
 #[test]
-fn agent_is_vacated_before_its_maintenance_if_configured() {
+fn agent_takes_tasks_until_its_time_to_vacate_is_near() {
+    let week = Duration::from_secs(7 * 24 * 3600);
+    for (before, places) in [(None, 1), (Some(Duration(600_000)), 1), (Some(week), 0)] {
+        let mut world = World::with(|settings| settings.vacate_before = before);
+        let from = world.now.after(week);
+        world.event(maintenance("a", from));
+        world.enqueue(1, 1);
+        let outage = Some(Outage { from, until: None });
+        let capacity = world.capacity("a", 4);
+        let out = world.event(Event::Capacity(Capacity { outage, ..capacity }));
+        assert_eq!(placed(&out).len(), places, "{before:?}");
+    }
+}
+
+/// Returns a task on an agent that must be vacated in a second, and the start of the maintenance.
+fn about_to_vacate() -> (World, Timestamp) {
     let before = Duration::from_secs(60);
     let mut world = World::with(|settings| settings.vacate_before = Some(before));
     world.enqueue(1, 1);
     world.report("a", 4);
     world.confirm([1]);
     world.update(1, RUNNING, Some(b"1"));
-    let from = Timestamp(world.now.0 + 600_000);
+    let from = Timestamp(world.now.0 + 61_000);
     let out = world.event(maintenance("a", from));
     assert_eq!(count(&out, is_kill), 0);
-    let next = world.broker.next_tick().expect("the time to vacate");
-    assert!(next.0 <= from.0 - 60_000);
-    assert_eq!(count(&world.wait(539_000), is_kill), 0);
-    assert_eq!(count(&world.wait(1_000), is_kill), 1);
+    (world, from)
+}
+
+#[test]
+fn maintenance_that_is_not_repeated_kills_nothing_and_ends() {
+    let (mut world, _) = about_to_vacate();
+    assert_eq!(count(&world.wait(1_000), is_kill), 0);
+    assert_eq!(count(&world.wait(30_000), is_kill), 0);
+    assert!(world.broker.view("default", world.now).remarks.is_empty());
+}
+
+#[test]
+fn agent_is_vacated_before_its_maintenance_if_configured() {
+    let (mut world, from) = about_to_vacate();
+    world.wait(1_000);
+    assert_eq!(count(&world.event(maintenance("a", from)), is_kill), 1);
     let killed = TaskReport::Killed(TaskFailure::infrastructure("killed"));
     let out = world.update(1, killed, Some(b"2"));
+    assert!(format!("{out:?}").contains("the maintenance of a.example"));
     assert_eq!(failure(&out), Some(FailureClass::Infrastructure));
 }

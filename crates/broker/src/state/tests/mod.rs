@@ -2,8 +2,10 @@
 
 mod adoption;
 mod agents;
+mod backlogs;
 mod displacement;
 mod gangs;
+mod launch_failures;
 mod limits;
 mod manager_queue;
 mod placement;

@@ -1,6 +1,7 @@
 //! Tasks that run several attempts.
 
 use meson_core::run::Allocation;
+use meson_core::run::backlog::Backlog;
 use meson_protocol::task::TaskResult;
 use meson_protocol::worker::{Success, WindowReport, WorkerAnswer, WorkerRequest};
 
@@ -131,6 +132,16 @@ impl World {
 
     /// Reports these successes from the window of task 1, and a slow attempt.
     fn report_window(&mut self, successes: &[u32], slow: Option<u32>) -> Vec<Output> {
+        self.report_current(successes, slow, slow.is_some())
+    }
+
+    /// Attempts that are neither successful nor `current` are returned.
+    fn report_current(
+        &mut self,
+        successes: &[u32],
+        current: Option<u32>,
+        is_slow: bool,
+    ) -> Vec<Output> {
         let success = |n: &u32| Success {
             ticket: u64::from(n - 12),
             task: task(*n),
@@ -140,8 +151,8 @@ impl World {
         let report = WindowReport {
             received: 3,
             successes: successes.iter().map(success).collect(),
-            current: slow.map(task),
-            is_slow: slow.is_some(),
+            current: current.map(task),
+            is_slow,
             ..WindowReport::default()
         };
         let request = WorkerRequest::of_window(String::new(), task(1), report);
@@ -401,4 +412,29 @@ fn kill_of_a_waiting_attempt_spares_the_running_one() {
     out.extend(world.report_window(&[], Some(13)));
     out.extend(world.wait(120_000));
     assert_eq!(count(&out, is_kill), 0);
+}
+
+#[test]
+fn window_leaves_last_request_of_a_backlog_if_others_wait() {
+    for is_alone in [true, false] {
+        let mut world = World::with_window();
+        for n in 17..=20 {
+            world.cancel(n);
+        }
+        let backlog = Backlog {
+            count: 9,
+            refills: true,
+            since: None,
+        };
+        world.input(Input::Recount {
+            task: task(16),
+            backlog,
+        });
+        if !is_alone {
+            world.request("run-2.other.1".parse().unwrap(), "ada", 1);
+        }
+        let out = world.report_current(&[13], Some(14), false);
+        assert_eq!(placed(&out).contains(&task(16)), is_alone);
+        assert_eq!(world.broker.roles["*"].queue.refill_due(), None);
+    }
 }

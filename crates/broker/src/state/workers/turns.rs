@@ -117,6 +117,10 @@ impl Broker {
         let task = task
             .filter(|it| !turn.request.is_repetition(it) && *it != id)?
             .clone();
+        // The matching decides about it, and so waits for further requests only if their step is next.
+        if queue.stands_for_backlog(&task) {
+            return None;
+        }
         let stage = Stage::Placed {
             request: Box::new(queue.remove(&task)?),
             revocable: Resources::ZERO,
