@@ -128,6 +128,18 @@ pub(crate) fn pack<W: Write>(
     tar.into_inner().map_err(Error::io("pack", root))
 }
 
+/// Returns the header of a file, without its path.
+pub(crate) fn file_header(mode: u32, bytes: u64) -> Header {
+    let mut header = Header::new_gnu();
+    header.set_entry_type(EntryType::Regular);
+    header.set_mode(mode & MODE_BITS);
+    header.set_uid(0);
+    header.set_gid(0);
+    header.set_mtime(0);
+    header.set_size(bytes);
+    header
+}
+
 /// Adds one entry to a tar file.
 pub(crate) fn append<W: Write>(
     tar: &mut Builder<W>,
@@ -142,12 +154,7 @@ pub(crate) fn append<W: Write>(
         problem,
     };
     let meta = links.metadata(root, entry)?;
-    let mut header = Header::new_gnu();
-    header.set_mode(meta.permissions().mode() & MODE_BITS);
-    header.set_uid(0);
-    header.set_gid(0);
-    header.set_mtime(0);
-    header.set_size(0);
+    let mut header = file_header(meta.permissions().mode(), 0);
     let failed = Error::io("pack", &path);
     if meta.is_dir() {
         header.set_entry_type(EntryType::Directory);
@@ -167,7 +174,6 @@ pub(crate) fn append<W: Write>(
             "it is not a file, folder or symbolic link, but a socket, pipe or device".into(),
         ));
     }
-    header.set_entry_type(EntryType::Regular);
     header.set_size(meta.len());
     let file = File::open(&path).map_err(Error::io("open", &path))?;
     // The header contains the size. If the file grows, the rest is ignored. If it shrinks, the archive would be
@@ -213,6 +219,16 @@ pub(crate) fn unpack(
     root: &Path,
     limit: Option<(u64, &'static str)>,
 ) -> Result<(), Error> {
+    unpack_entries(from, root, limit, None)
+}
+
+/// Does the same. With `files`, collects the paths of the files there, and refuses folders and links.
+pub(crate) fn unpack_entries(
+    from: impl Read,
+    root: &Path,
+    limit: Option<(u64, &'static str)>,
+    mut files: Option<&mut Vec<PathBuf>>,
+) -> Result<(), Error> {
     let (mut archive, allowed) = open(from);
     let broken = |source| Error::Io {
         action: "read the archive for",
@@ -237,6 +253,12 @@ pub(crate) fn unpack(
         };
         let relative = inside(&name).map_err(|problem| refuse(problem.into()))?;
         let path = root.join(&relative);
+        if let Some(files) = &mut files {
+            if entry.header().entry_type() != EntryType::Regular {
+                return Err(refuse("a chunk can only contain files".into()));
+            }
+            files.push(relative.clone());
+        }
         if limit.is_some() && count > MAX_ENTRIES {
             return Err(refuse(format!("there are more than {MAX_ENTRIES} entries")));
         }

@@ -4,7 +4,7 @@
 use std::fs::DirBuilder;
 use std::ops::Range;
 use std::os::unix::fs::DirBuilderExt;
-use std::path::Path as FsPath;
+use std::path::{Path as FsPath, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
 
@@ -14,10 +14,11 @@ use futures::{StreamExt, TryStreamExt};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt, PutMode, PutOptions, PutPayload};
+use tokio::sync::OnceCell;
 
 use crate::clouds::{Bucket, Signing};
 use crate::config::StoreConfig;
-use crate::error::Error;
+use crate::error::{Error, blocking};
 
 /// An entry of a listing.
 #[derive(Debug, Clone)]
@@ -30,7 +31,7 @@ pub(crate) struct Object {
 
 /// A store, and the prefix of all paths in it.
 pub(crate) struct Backend {
-    pub(crate) store: Arc<dyn ObjectStore>,
+    connection: Connection,
     /// `None`: the store has no signed requests, like a folder.
     pub(crate) signing: Option<Signing>,
     /// See [`Bucket`].
@@ -40,14 +41,53 @@ pub(crate) struct Backend {
     pub(crate) url: String,
 }
 
+#[derive(Clone)]
+enum Connection {
+    Open(Arc<dyn ObjectStore>),
+    /// A folder that each request tries to open, until one succeeds.
+    Lazy(Arc<(PathBuf, OnceCell<Arc<dyn ObjectStore>>)>),
+}
+
+impl Connection {
+    async fn store(&self) -> Result<&dyn ObjectStore, Error> {
+        let (folder, opened) = match self {
+            Self::Open(store) => return Ok(&**store),
+            Self::Lazy(lazy) => &**lazy,
+        };
+        let open = || {
+            let folder = folder.clone();
+            blocking("open a store", move || open_folder(&folder))
+        };
+        Ok(&**Box::pin(opened.get_or_try_init(open)).await?)
+    }
+}
+
+/// Creates the folder if it is missing. Blocks the thread.
+fn open_folder(folder: &FsPath) -> Result<Arc<dyn ObjectStore>, Error> {
+    // Steps of other users may run on this machine. They must not read the store.
+    DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(folder)
+        .map_err(Error::io("create the folder", folder))?;
+    let local = LocalFileSystem::new_with_prefix(folder)
+        .map_err(std::io::Error::other)
+        .map_err(Error::io("open the folder", folder))?
+        .with_fsync(true)
+        // Deletes the empty folders that remain when the logs of a run are deleted.
+        .with_automatic_cleanup(true);
+    Ok(Arc::new(local))
+}
+
 impl Backend {
-    pub(crate) fn open(config: &StoreConfig) -> Result<Self, Error> {
+    /// With `is_lazy`, a folder is not touched before the first request.
+    pub(crate) fn open(config: &StoreConfig, is_lazy: bool) -> Result<Self, Error> {
         let problem = |problem: String| Error::Config {
             url: config.shown_url(),
             problem,
         };
-        let with = |store, prefix| Self {
-            store,
+        let with = |connection, prefix| Self {
+            connection,
             signing: None,
             authority: None,
             prefix,
@@ -65,25 +105,22 @@ impl Backend {
                     "the path of the folder must be absolute: file:///folder".into(),
                 ));
             }
-            // Steps of other users may run on this machine. They must not read the store.
-            DirBuilder::new()
-                .recursive(true)
-                .mode(0o700)
-                .create(folder)
-                .map_err(Error::io("create the folder", folder))?;
-            let local = LocalFileSystem::new_with_prefix(folder)
-                .map_err(|error| problem(error.to_string()))?
-                .with_fsync(true)
-                // Deletes the empty folders that remain when the logs of a run are deleted.
-                .with_automatic_cleanup(true);
-            return Ok(with(Arc::new(local), Path::default()));
+            let connection = match is_lazy {
+                true => Connection::Lazy(Arc::new((folder.to_owned(), OnceCell::new()))),
+                false => Connection::Open(open_folder(folder)?),
+            };
+            return Ok(with(connection, Path::default()));
         }
         let (bucket, prefix) = Bucket::open(config, true).map_err(problem)?;
         Ok(Self {
             signing: bucket.signing,
             authority: bucket.authority,
-            ..with(bucket.store, prefix)
+            ..with(Connection::Open(bucket.store), prefix)
         })
+    }
+
+    pub(crate) async fn store(&self) -> Result<&dyn ObjectStore, Error> {
+        self.connection.store().await
     }
 
     /// Returns the folder of a `file://` store.
@@ -120,7 +157,8 @@ impl Backend {
     }
 
     pub(crate) async fn put(&self, object: &str, bytes: Bytes) -> Result<(), Error> {
-        self.store
+        self.store()
+            .await?
             .put(&self.path(object), PutPayload::from_bytes(bytes))
             .await
             .map_err(self.failed("write", object))?;
@@ -132,7 +170,8 @@ impl Backend {
         let options = PutOptions::from(PutMode::Create);
         let payload = PutPayload::from_bytes(bytes);
         match self
-            .store
+            .store()
+            .await?
             .put_opts(&self.path(object), payload, options)
             .await
         {
@@ -143,12 +182,14 @@ impl Backend {
     }
 
     pub(crate) async fn get(&self, object: &str) -> Result<Bytes, Error> {
-        let get = async { self.store.get(&self.path(object)).await?.bytes().await };
+        let store = self.store().await?;
+        let get = async { store.get(&self.path(object)).await?.bytes().await };
         get.await.map_err(self.failed("read", object))
     }
 
     pub(crate) async fn get_range(&self, object: &str, range: Range<u64>) -> Result<Bytes, Error> {
-        self.store
+        self.store()
+            .await?
             .get_range(&self.path(object), range)
             .await
             .map_err(self.failed("read", object))
@@ -156,7 +197,7 @@ impl Backend {
 
     /// Returns the size of an object, or `None` if it does not exist.
     pub(crate) async fn size(&self, object: &str) -> Result<Option<u64>, Error> {
-        match self.store.head(&self.path(object)).await {
+        match self.store().await?.head(&self.path(object)).await {
             Ok(meta) => Ok(Some(meta.size)),
             Err(object_store::Error::NotFound { .. }) => Ok(None),
             Err(error) => Err(self.failed("read the size or age of", object)(error)),
@@ -165,7 +206,7 @@ impl Backend {
 
     /// Returns when an object was last written, by the clock of the store, or `None` if it does not exist.
     pub(crate) async fn modified(&self, object: &str) -> Result<Option<SystemTime>, Error> {
-        match self.store.head(&self.path(object)).await {
+        match self.store().await?.head(&self.path(object)).await {
             Ok(meta) => Ok(Some(meta.last_modified.into())),
             Err(object_store::Error::NotFound { .. }) => Ok(None),
             Err(error) => Err(self.failed("read the size or age of", object)(error)),
@@ -174,7 +215,7 @@ impl Backend {
 
     /// Deletes an object. Succeeds if it does not exist.
     pub(crate) async fn delete(&self, object: &str) -> Result<(), Error> {
-        match self.store.delete(&self.path(object)).await {
+        match self.store().await?.delete(&self.path(object)).await {
             Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
             Err(error) => Err(self.failed("delete", object)(error)),
         }
@@ -187,10 +228,21 @@ impl Backend {
         after: Option<&str>,
     ) -> BoxStream<'static, Result<Object, Error>> {
         let path = self.path(folder);
-        let listed = match after {
-            Some(after) => self.store.list_with_offset(Some(&path), &self.path(after)),
-            None => self.store.list(Some(&path)),
+        let (connection, offset) = (self.connection.clone(), after.map(|it| self.path(it)));
+        let listed = async move {
+            let store = connection
+                .store()
+                .await
+                .map_err(|error| object_store::Error::Generic {
+                    store: "folder",
+                    source: Box::new(error),
+                })?;
+            Ok::<_, object_store::Error>(match offset {
+                Some(offset) => store.list_with_offset(Some(&path), &offset),
+                None => store.list(Some(&path)),
+            })
         };
+        let listed = futures::stream::once(listed).try_flatten().boxed();
         let (prefix, after) = (self.prefix.clone(), after.unwrap_or_default().to_owned());
         let (folder, store) = (folder.to_owned(), self.url.clone());
         listed

@@ -2,10 +2,12 @@
 //!
 //! `mesonctl` packs it when a workflow is submitted. The coordinators store it on a majority of them before
 //! they acknowledge the run. The executor unpacks it as the working directory of a step.
+//!
+//! The bundle of a large [project](crate::project) is only an index.
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::{self, Read, Write};
+use std::io::{self, BufRead, BufReader, Read, Write};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
@@ -15,6 +17,7 @@ use flate2::{Compression, GzBuilder};
 use crate::archive::{self, Links};
 use crate::digest::Digest;
 use crate::error::Error;
+use crate::project::{Index, PACKED_LIMIT, Project};
 use crate::temporary::TemporaryPath;
 
 /// The largest packed bundle, in bytes.
@@ -62,10 +65,7 @@ pub fn pack(root: &Path, files: &[PathBuf], packing: Packing) -> Result<(Digest,
         entries.push(relative);
     }
     archive::sort(&mut entries);
-    let limited = Limited {
-        bytes: Vec::new(),
-        exceeded: false,
-    };
+    let limited = Limited::default();
     let packed = match packing {
         Packing::Plain => archive::pack(root, &entries, LINKS, limited),
         Packing::Gzip => {
@@ -94,7 +94,34 @@ pub fn pack(root: &Path, files: &[PathBuf], packing: Packing) -> Result<(Digest,
     }
 }
 
+/// Packs a large project for a cluster that cannot store chunks. `None`: it exceeds the limits of a bundle.
+///
+/// # Errors
+/// [`Error::Unsafe`] if a file has changed; [`Error::Io`].
+pub fn pack_project(project: &Project) -> Result<Option<Bytes>, Error> {
+    if project.0.iter().map(|it| it.bytes).sum::<u64>() > MAX_UNPACKED_BYTES {
+        return Ok(None);
+    }
+    let gzip = GzBuilder::new()
+        .mtime(0)
+        .write(Limited::default(), Compression::best());
+    let mut tar = tar::Builder::new(gzip);
+    let appended = project.0.iter().try_for_each(|it| it.append_to(&mut tar));
+    let packed = tar.into_inner().and_then(|gzip| gzip.finish());
+    match appended.and(packed.map_err(Error::io("pack", Path::new("the project")))) {
+        Err(Error::Io { source, .. }) if source.kind() == io::ErrorKind::FileTooLarge => Ok(None),
+        packed => packed.map(|it| Some(it.bytes.into())),
+    }
+}
+
+/// Returns the blobs that hold the chunks of a bundle: none, or one whose pieces they are. It has the digest of the bundle.
+#[must_use]
+pub fn chunks_of(bundle: &[u8]) -> Vec<Digest> {
+    Vec::from_iter(Index::begins(bundle).then(|| Digest::of(bundle)))
+}
+
 /// Collects the bundle in memory, and returns an error at the limit.
+#[derive(Default)]
 struct Limited {
     bytes: Vec<u8>,
     exceeded: bool,
@@ -135,6 +162,19 @@ pub fn unpack(bytes: &[u8], into: &Path) -> Result<(), Error> {
 pub fn unpack_in_place(bytes: &[u8], into: &Path) -> Result<(), Error> {
     check_size(bytes.len() as u64)?;
     archive::unpack(decompress(bytes), into, Some(UNPACKED_LIMIT))
+}
+
+/// The same for a download from a coordinator, which can have all files of a large project.
+///
+/// # Errors
+/// [`Error::Unsafe`], [`Error::TooLarge`] above the limit of a project, or [`Error::Io`].
+pub fn unpack_file(packed: &Path, into: &Path) -> Result<(), Error> {
+    let mut file = BufReader::new(fs::File::open(packed).map_err(Error::io("open", packed))?);
+    let start = file.fill_buf().map_err(Error::io("read", packed))?;
+    match start.starts_with(&GZIP_MAGIC) {
+        true => archive::unpack(GzDecoder::new(file), into, Some(UNPACKED_LIMIT)),
+        false => archive::unpack(file, into, Some(PACKED_LIMIT)),
+    }
 }
 
 /// Returns the digests of the files in a bundle, by path. Blocks the thread.

@@ -99,7 +99,7 @@ fn save(
 }
 
 /// Reads blocks, of which it holds the current one.
-struct BlockReader(mpsc::Receiver<Bytes>, Bytes);
+pub(crate) struct BlockReader(pub(crate) mpsc::Receiver<Bytes>, pub(crate) Bytes);
 
 impl Read for BlockReader {
     fn read(&mut self, to: &mut [u8]) -> io::Result<usize> {

@@ -4,6 +4,7 @@
 //!  file or folder ──► send ──► BlobSink ──► blobs/sha256/ab/cdef…, or pieces there and a list in lists/…
 //!  input of a task ◄── fetch, Cache ◄── BlobSource: the store, or a coordinator
 //!  files of a workflow ──► bundle::pack ──► at most 16 MiB, the same bytes on every machine
+//!  a large project ──► project ──► chunks as pieces, and their index as the bundle
 //!  output of a step ──► LogStore::append ──► logs/{run}/{step}/…/{offset:020}
 //! ```
 //!
@@ -15,9 +16,9 @@
 //!
 //! No type of the `object_store` crate is public.
 //!
-//! Imports point down this list: `regions`, `lost_logs`, `marker`, `reports`, `external`;
+//! Imports point down this list: `bundle`; `project`; `regions`, `lost_logs`, `marker`, `reports`, `external`;
 //! `logs`, `areas`, `signing`, `cache`, `linking`, `sending`; `lists`;
-//! `store`, `cutting`, `seal`; `upload`, `download`, `bundle`, `recent`; `backend`, `archive`, `pieces`; `clouds`; `blob`,
+//! `store`, `cutting`, `seal`; `upload`, `download`, `recent`; `backend`, `archive`, `pieces`; `clouds`; `blob`,
 //! `temporary`, `hashing`, `locks`, `proxy`; `error`, `config`; `digest`.
 
 mod archive;
@@ -43,6 +44,7 @@ mod logs;
 mod lost_logs;
 mod marker;
 mod pieces;
+pub mod project;
 mod proxy;
 mod recent;
 mod regions;
@@ -71,7 +73,7 @@ pub use locks::DigestLocks;
 pub use logs::{LogChunk, LogInfo, LogKey, LogStore, MAX_SEGMENT_BYTES};
 pub use marker::Marker;
 pub use pieces::{FileEntry, MAX_LIST_BYTES, PIECE_BYTES, Piece, PieceList};
-pub use regions::{Found, OnlyCopies, SingleCopy, Store, Stores};
+pub use regions::{Found, OnlyCopies, Shortage, SingleCopy, Store, Stores};
 pub use seal::is_program;
 pub use sending::{BlobSink, send};
 pub use signing::SignedRequest;

@@ -25,6 +25,9 @@ pub struct Marker {
     pub nodes: BTreeMap<u64, String>,
     /// Nodes that a restore or a recovery has replaced. They must not work any more.
     pub retired: BTreeSet<u64>,
+    /// The time of the backup that the cluster was restored from. `None`: there is none, or it is unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<String>,
 }
 
 impl BlobStore {

@@ -28,7 +28,7 @@ pub struct Piece {
 #[serde(deny_unknown_fields)]
 pub struct PieceList {
     pub content: Vec<Piece>,
-    /// The pieces of a text with a [`FileEntry`] in each line. Empty for a file.
+    /// The pieces of a text with a [`FileEntry`] in each line. Empty for a file. For a project, its chunks.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub files: Vec<Piece>,
 }

@@ -30,7 +30,11 @@ impl RecentLists {
         all.retain(|(name, ..)| name != object);
         all.extend(list.map(|list| (object.to_owned(), Instant::now(), list)));
         while all.len() > Self::COUNT
-            || all.iter().map(|it| it.2.content.len()).sum::<usize>() > Self::PIECES
+            || all
+                .iter()
+                .map(|it| it.2.content.len() + it.2.files.len())
+                .sum::<usize>()
+                > Self::PIECES
         {
             all.pop_front();
         }

@@ -38,8 +38,13 @@ impl BlobStore {
     /// # Errors
     /// [`Error::Config`], or [`Error::Io`] if the folder cannot be created.
     pub fn open(config: &StoreConfig) -> Result<Self, Error> {
+        Self::open_with(config, false)
+    }
+
+    /// With `is_lazy`, a folder that fails affects only its requests, like a bucket.
+    pub(crate) fn open_with(config: &StoreConfig, is_lazy: bool) -> Result<Self, Error> {
         Ok(Self {
-            backend: Arc::new(Backend::open(config)?),
+            backend: Arc::new(Backend::open(config, is_lazy)?),
             area: String::new(),
             lists: Arc::default(),
         })

@@ -226,7 +226,11 @@ pub(crate) async fn store(
         return backend.put(object, whole.freeze()).await;
     }
 
-    let started = backend.store.put_multipart(&backend.path(object)).await;
+    let started = backend
+        .store()
+        .await?
+        .put_multipart(&backend.path(object))
+        .await;
     let started = started.map_err(backend.failed("write", object))?;
     let part_bytes = usize::try_from(PART_BYTES.max(bytes / MAX_PARTS + 1)).unwrap_or(usize::MAX);
     let mut upload = WriteMultipart::new_with_chunk_size(started, part_bytes);

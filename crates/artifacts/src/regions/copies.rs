@@ -1,14 +1,15 @@
-//! Copies blobs between stores: inputs into the region that reads them, and the files of global runs into a second region.
+//! Copies blobs between stores: inputs into the region that reads them, and the files that global state names into a second region.
 //!
 //! A copy stays in its [area](crate::areas), and continues if its caller stops waiting. Callers that want the same copy share it.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use futures::future::{BoxFuture, Shared};
 use futures::{FutureExt, TryStreamExt};
 use tokio::sync::Semaphore;
 
+use super::redundancy::Shortage;
 use super::{Found, Store, Stores};
 use crate::areas::Area;
 use crate::digest::Digest;
@@ -147,11 +148,29 @@ impl Found {
     }
 
     fn can_go_to(&self, store: &Store) -> bool {
-        store.region != self.store.region && self.area().allows(&store.region)
+        store.region != self.store.region && !store.is_closed() && self.area().allows(&store.region)
     }
 }
 
 impl Stores {
+    /// Copies a whole blob to the store `to`. Does nothing if that store is down, or must not get the blob.
+    ///
+    /// # Errors
+    /// An error of either store.
+    pub async fn bring_all(&self, found: &Found, to: &Store) -> Result<(), Arc<Error>> {
+        if found.can_go_to(to) && to.is_up() {
+            self.copies.blob(found, to).await?;
+        }
+        Ok(())
+    }
+
+    /// Does the same without waiting.
+    pub fn bring_later(&self, found: &Found, to: &Store) {
+        if found.can_go_to(to) && to.is_up() {
+            drop(self.copies.blob(found, to));
+        }
+    }
+
     /// Begins to copy a blob to the store `to`, and waits for one of its objects. Returns the area from which to read that
     /// object. If the copy fails, this is the original one.
     pub async fn bring(&self, found: &Found, object: Piece, to: &Store) -> BlobStore {
@@ -181,8 +200,39 @@ impl Stores {
         let Some(found) = found.map_err(|error| SingleCopy::Unreadable(error.to_string()))? else {
             return Ok(());
         };
+        let holders = BTreeSet::from([found.store.region.clone()]);
+        self.spread(&found, &holders).await
+    }
+
+    /// Makes the copies that a blob lacks. If one source is damaged, tries the next.
+    ///
+    /// # Errors
+    /// See [`SingleCopy`].
+    pub async fn make_up(&self, shortage: &Shortage) -> Result<(), SingleCopy> {
+        let Shortage {
+            digest,
+            area,
+            holders,
+        } = shortage;
+        let mut result = Err(SingleCopy::Unreadable(format!(
+            "cannot read {digest} from any store"
+        )));
+        for region in holders {
+            let found = self.locate(self.of(region), area, digest, &|_| false).await;
+            if let Ok(Some(found)) = found {
+                result = self.spread(&found, holders).await;
+            }
+            if result.is_ok() {
+                break;
+            }
+        }
+        result
+    }
+
+    /// Copies a blob until enough stores have it. `holders` are the regions of those that have it already.
+    async fn spread(&self, found: &Found, holders: &BTreeSet<String>) -> Result<(), SingleCopy> {
+        let (mut missing, mut targets) = self.targets(found.area().0, holders);
         // A fixed target has the unchanged pieces of the last checkpoint. The default store may be in the same region.
-        let mut targets = Vec::from_iter(self.all.iter().filter(|it| found.can_go_to(it)));
         targets.sort_by_key(|it| {
             (
                 it.region.is_empty(),
@@ -192,8 +242,12 @@ impl Stores {
         });
         let mut result = Ok(());
         for target in targets {
-            let Err(error) = self.copies.blob(&found, target).await else {
-                return Ok(());
+            if missing == 0 {
+                break;
+            }
+            let Err(error) = self.copies.blob(found, target).await else {
+                missing -= 1;
+                continue;
             };
             if !found.store.is_up()
                 || matches!(*error, Error::Mismatch { .. } | Error::TooLarge { .. })
@@ -202,6 +256,6 @@ impl Stores {
             }
             result = result.and(Err(SingleCopy::NoTarget(error.to_string())));
         }
-        result
+        if missing == 0 { Ok(()) } else { result }
     }
 }

@@ -40,6 +40,49 @@ impl Stores {
         self.search(self.nearest(), read).await
     }
 
+    /// Does the same, but asks no other store if `home` has the stream. It is the store of the run's home region.
+    ///
+    /// # Errors
+    /// See [`Self::search`].
+    pub async fn read_log_at(
+        &self,
+        home: &Store,
+        key: &LogKey,
+        from: u64,
+        limit: usize,
+    ) -> Result<Option<LogChunk>, Error> {
+        if !self.are_several() {
+            return self.read_log(key, from, limit).await;
+        }
+        let read = |store: Store| async move {
+            let logs = store.logs();
+            let chunk = logs.read(key, from, limit).await?;
+            // Another store may have only the beginning of the stream, from `copy-store`.
+            let is_here = chunk.next_offset > from
+                || (store.region == home.region
+                    && logs.list_task(key).await?.iter().any(|it| it.key == *key));
+            Ok(is_here.then_some(chunk))
+        };
+        let found = self.search(home, read).await?;
+        Ok(found.filter(|it| it.next_offset > from))
+    }
+
+    /// Does the same as [`Self::logs_of_task`] for a running attempt. Asks no other store if `home` has its logs.
+    ///
+    /// # Errors
+    /// [`Error::Name`], or an error of a store.
+    pub async fn logs_of_live_task(
+        &self,
+        home: &Store,
+        key: &LogKey,
+    ) -> Result<Vec<LogInfo>, Error> {
+        let logs = home.logs();
+        match self.ask(home, logs.list_task(key)).await {
+            Ok(found) if !found.is_empty() => Ok(found),
+            _ => self.logs_of_task(key).await,
+        }
+    }
+
     /// Returns the logs of a run in the stores that are up, sorted by key.
     ///
     /// # Errors

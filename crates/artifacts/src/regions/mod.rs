@@ -3,16 +3,17 @@
 //! A reference is only a digest, so a reader searches: first the nearest store, then all others at once. A store that does not
 //! respond counts as down, and delays no further request. A search that finds nothing fails while a store is down.
 //!
-//! * [`copies`]: copies blobs between stores. [`logs`]: reads the logs in all stores.
+//! * [`copies`]: copies blobs between stores. [`redundancy`]: counts the copies. [`logs`]: reads the logs in all stores.
 //! * [`moving`]: empties the store of a region that is retired.
 
 mod copies;
 mod logs;
 mod moving;
+mod redundancy;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, SystemTime};
 
 use futures::StreamExt;
@@ -24,6 +25,7 @@ use tokio::time::{sleep, timeout};
 use self::copies::Copies;
 pub use self::copies::SingleCopy;
 pub use self::moving::OnlyCopies;
+pub use self::redundancy::Shortage;
 use crate::areas::Located;
 use crate::config::StoreConfig;
 use crate::digest::Digest;
@@ -43,6 +45,7 @@ pub struct Store {
     pub blobs: BlobStore,
     is_up: watch::Sender<bool>,
     is_emptied: Arc<AtomicBool>,
+    is_closed: Arc<AtomicBool>,
 }
 
 /// A blob, and the store that has it.
@@ -55,8 +58,10 @@ pub struct Found {
 /// All stores of a cluster. Cheap to clone.
 #[derive(Clone)]
 pub struct Stores {
-    /// The default store is the first one.
+    /// `[store]` is the first one.
     all: Arc<[Store]>,
+    /// The index of the store for new data of regions without an open store.
+    default: Arc<AtomicUsize>,
     /// The region of this process.
     near: String,
     copies: Arc<Copies>,
@@ -69,6 +74,7 @@ impl Store {
             blobs,
             is_up: watch::Sender::new(true),
             is_emptied: Arc::default(),
+            is_closed: Arc::default(),
         }
     }
 
@@ -97,13 +103,23 @@ impl Store {
         *self.is_up.borrow()
     }
 
-    /// Records the result of a periodic check. Only this ends an outage.
-    pub fn set_up(&self, is_up: bool) {
-        self.is_up
-            .send_replace(is_up && !self.is_emptied.load(Ordering::Relaxed));
+    /// Returns whether the store is retired. It is still read, but it gets no new data and does not count as a copy.
+    #[must_use]
+    pub fn is_closed(&self) -> bool {
+        self.is_closed.load(Ordering::Relaxed)
     }
 
-    /// Records whether its content has vanished, as with a lost mount. It then counts as down, so it gets no second copies.
+    /// Records the result of a periodic check. Only this ends an outage.
+    pub fn set_up(&self, is_up: bool) {
+        self.is_up.send_replace(is_up && !self.is_emptied());
+    }
+
+    #[must_use]
+    pub fn is_emptied(&self) -> bool {
+        self.is_emptied.load(Ordering::Relaxed)
+    }
+
+    /// Records whether its content has vanished, as with a lost mount. It then counts as down, and gets no new data.
     pub fn set_emptied(&self, is_emptied: bool) {
         self.is_emptied.store(is_emptied, Ordering::Relaxed);
         if is_emptied {
@@ -150,6 +166,7 @@ impl From<BlobStore> for Stores {
         Self {
             all: [Store::new("", blobs)].into(),
             near: String::new(),
+            default: Arc::default(),
             copies: Arc::default(),
         }
     }
@@ -165,9 +182,11 @@ impl Stores {
         regional: &BTreeMap<String, StoreConfig>,
         near: &str,
     ) -> Result<Self, Error> {
-        let mut all = vec![Store::new("", BlobStore::open(default)?)];
+        // The folder of a lost region must not prevent a start.
+        let is_lazy = regional.values().any(|it| !it.is_same(default));
+        let mut all = vec![Store::new("", BlobStore::open_with(default, is_lazy)?)];
         for (region, config) in regional {
-            let store = Store::new(region, BlobStore::open(config)?);
+            let store = Store::new(region, BlobStore::open_with(config, is_lazy)?);
             match config.is_same(default) {
                 true => all[0] = store,
                 false => all.push(store),
@@ -176,6 +195,7 @@ impl Stores {
         Ok(Self {
             all: all.into(),
             near: near.to_owned(),
+            default: Arc::default(),
             copies: Arc::default(),
         })
     }
@@ -199,22 +219,43 @@ impl Stores {
             .find(|it| !region.is_empty() && it.region == region)
     }
 
-    /// Returns the store that is in this region, or else the default one.
+    /// Returns the store that is in this region, or else `[store]`. It may be closed, because an attempt keeps its store.
     #[must_use]
     pub fn of(&self, region: &str) -> &Store {
         self.within(region).unwrap_or(&self.all[0])
     }
 
+    /// Closes all stores but those of these regions. The first of them becomes the default. Does nothing if none of them exists.
+    pub fn set_open(&self, regions: &[String]) {
+        let index = |region: &String| self.all.iter().position(|it| it.region == *region);
+        if let Some(default) = regions.iter().find_map(index) {
+            self.default.store(default, Ordering::Relaxed);
+            for store in self.all() {
+                let is_closed = !regions.contains(&store.region);
+                store.is_closed.store(is_closed, Ordering::Relaxed);
+            }
+        }
+    }
+
+    /// Returns the store for new data of a region: its own if that is open, or else the default one.
+    #[must_use]
+    pub fn open_for(&self, region: &str) -> &Store {
+        let own = self.within(region).filter(|it| !it.is_closed());
+        own.unwrap_or(&self.all[self.default.load(Ordering::Relaxed)])
+    }
+
     #[must_use]
     pub fn nearest(&self) -> &Store {
-        self.of(&self.near)
+        self.open_for(&self.near)
     }
 
     /// Returns the nearest store, or another one while that is down.
     #[must_use]
     pub fn any_up(&self) -> &Store {
         let mut stores = std::iter::once(self.nearest()).chain(self.all());
-        stores.find(|it| it.is_up()).unwrap_or(self.nearest())
+        stores
+            .find(|it| it.is_up() && !it.is_closed())
+            .unwrap_or(self.nearest())
     }
 
     /// Sends a request to one store. Nothing can replace the only store, so a request waits for that one.

@@ -139,6 +139,39 @@ impl Store {
     /// # Errors
     /// An error of a store. It can then be called again for the rest.
     pub async fn copy_to(&self, to: &Self) -> Result<OnlyCopies, Error> {
+        Box::pin(self.copy_rest(to, &[], &to.region)).await
+    }
+
+    /// Copies each object to the first of the `targets` that may have it. Then returns [`Self::only_copies`].
+    /// The bytes pass through this process, so it leaves out those that its region `via` must not get.
+    ///
+    /// # Errors
+    /// An error of a store. It can then be called again for the rest.
+    pub async fn empty_into(&self, targets: &[&Self], via: &str) -> Result<OnlyCopies, Error> {
+        for (index, to) in targets.iter().enumerate() {
+            Box::pin(self.copy_rest(to, &targets[..index], via)).await?;
+        }
+        Box::pin(self.only_copies(targets)).await
+    }
+
+    /// Returns whether the store has the marker of a cluster.
+    ///
+    /// # Errors
+    /// [`Error::Down`], or an error of the store.
+    pub async fn has_marker(&self) -> Result<bool, Error> {
+        Ok(self
+            .while_up(Box::pin(self.blobs.marker()))
+            .await?
+            .is_some())
+    }
+
+    /// Does the same as [`Self::copy_to`], but leaves out the objects that one of the `earlier` targets may have.
+    async fn copy_rest(
+        &self,
+        to: &Self,
+        earlier: &[&Self],
+        via: &str,
+    ) -> Result<OnlyCopies, Error> {
         // A list is found before its pieces, and copied after them. So no copied list lacks a piece.
         let lists = missing(self, &[to], LISTS).await?;
         let (blobs, logs) = (
@@ -147,19 +180,22 @@ impl Store {
         );
         let mut count = OnlyCopies::default();
         for objects in [blobs, lists, logs] {
-            let free = Vec::from_iter(
-                objects
-                    .iter()
-                    .filter(|(_, area)| Area(area).allows(&to.region))
-                    .map(Ok),
-            );
+            let mut free: Vec<Result<Object, Error>> = Vec::new();
+            for (object, area) in objects {
+                if !Area(&area).allows(&to.region) || !Area(&area).allows(via) {
+                    count.confined += 1;
+                } else if !earlier.iter().any(|it| Area(&area).allows(&it.region)) {
+                    free.push(Ok(object));
+                }
+            }
             count.free += free.len();
-            count.confined += objects.len() - free.len();
-            let free = futures::stream::iter(free);
-            free.try_for_each_concurrent(PARALLEL, |(object, _)| {
-                copy(&self.blobs, object, &to.blobs)
-            })
-            .await?;
+            let copies = Box::pin(
+                futures::stream::iter(free)
+                    .try_for_each_concurrent(PARALLEL, move |object| async move {
+                        copy(&self.blobs, &object, &to.blobs).await
+                    }),
+            );
+            self.while_up(Box::pin(to.while_up(copies))).await?;
         }
         Ok(count)
     }

@@ -3,7 +3,9 @@
 use std::fs;
 use std::path::PathBuf;
 
+use futures::TryStreamExt;
 use meson_artifacts::bundle::{self, MAX_BUNDLE_BYTES, Packing};
+use meson_artifacts::project::{self, Index, Memo, Project};
 use meson_artifacts::{Digest, Error};
 use proptest::prelude::*;
 use tempfile::TempDir;
@@ -148,4 +150,53 @@ proptest! {
         broken[at] ^= 1u8 << bit;
         let _ = bundle::unpack(&broken, &into.path().join("b"));
     }
+}
+
+#[tokio::test]
+async fn a_stored_project_lists_all_its_chunks() {
+    let it = fixture();
+    let names = ["a", "b/c", "large"].map(PathBuf::from);
+    for (name, bytes) in names.iter().zip([0, 100, 1_100_000]) {
+        write(&it.path("source").join(name), noise(bytes, 1), 0o644);
+    }
+    let memo = &mut Memo::default();
+    let files = Project::read(&it.path("source"), &names, memo).unwrap();
+    let index = files.index(memo).unwrap();
+    let encoded = index.encode();
+    let refused = it.store.put_project(&encoded, &index).await;
+    assert!(matches!(refused, Err(Error::MissingPiece { .. })));
+
+    let (missing, mut chunks) = (it.store.missing_chunks(&index).await.unwrap(), Vec::new());
+    let sent = files.send(&index, missing.clone(), |_, chunk| {
+        chunks.push(chunk);
+        Ok(())
+    });
+    sent.unwrap();
+    for chunk in chunks {
+        it.store.put_bytes(chunk).await.unwrap();
+    }
+    it.store.put_project(&encoded, &index).await.unwrap();
+    let kept = it.store.listed_pieces().try_concat().await.unwrap();
+    assert!(missing.iter().all(|chunk| kept.contains(chunk)));
+    let blobs = bundle::chunks_of(&encoded);
+    let found = it
+        .store
+        .locate(&blobs[0], |_| false)
+        .await
+        .unwrap()
+        .unwrap();
+    let blocks: Vec<bytes::Bytes> = found.stream(0..found.bytes).try_collect().await.unwrap();
+    let stored = blocks.concat();
+    assert_eq!(Index::decode(&stored).unwrap().unwrap(), index);
+
+    let whole = bundle::pack_project(&files).unwrap().unwrap();
+    let digests = project::digests(it.store.clone(), &index).await.unwrap();
+    assert_eq!(digests.len(), names.len());
+    assert_eq!(digests, bundle::digests(&whole).unwrap());
+    // An executor of release 0.4 does this.
+    let error = bundle::unpack(&encoded, &it.path("work")).unwrap_err();
+    assert!(
+        error.to_string().contains("needs meson-executor 0.5"),
+        "{error}"
+    );
 }

@@ -113,3 +113,46 @@ async fn new_upload_keeps_the_old_copy_in_another_store() {
         assert_eq!(regions_with(&stores, "", &digest), left);
     }
 }
+
+#[tokio::test]
+async fn each_area_gets_its_copy_within_its_regions() {
+    let folder = tempfile::tempdir().unwrap();
+    let stores = stores(folder.path());
+    let digest = put(&stores, "a").await;
+    put(&stores, "b.asia.eu").await;
+    put(&stores, "c.eu").await;
+    assert!(stores.redundant().await.is_empty());
+    for shortage in stores.shortages(&digest).await.unwrap().unwrap() {
+        stores.make_up(&shortage).await.unwrap();
+    }
+    assert_eq!(regions_with(&stores, "a", &digest), ["eu", "us"]);
+    assert_eq!(regions_with(&stores, "b.asia.eu", &digest), ["eu", "asia"]);
+    assert_eq!(regions_with(&stores, "c.eu", &digest), ["eu"]);
+    assert_eq!(Vec::from_iter(stores.redundant().await), [digest]);
+
+    let unknown = Digest::of(b"unknown");
+    assert_eq!(stores.shortages(&unknown).await.unwrap(), None);
+    stores.of("us").set_up(false);
+    assert!(stores.shortages(&unknown).await.is_err());
+    let shortages = stores.shortages(&digest).await.unwrap().unwrap();
+    assert_eq!(
+        Vec::from_iter(shortages.into_iter().map(|it| it.area)),
+        ["a"]
+    );
+}
+
+#[tokio::test]
+async fn failing_folder_is_fatal_only_for_the_only_store() {
+    let folder = tempfile::tempdir().unwrap();
+    let eu = folder.path().join("eu");
+    std::fs::write(&eu, "").unwrap();
+    let only = StoreConfig::new(format!("file://{}", eu.display()));
+    let opened = Stores::open(&only, &[].into(), "");
+    assert!(matches!(opened, Err(Error::Io { .. })));
+
+    let stores = stores(folder.path());
+    assert!(stores.of("eu").blobs.check().await.is_err());
+    std::fs::remove_file(&eu).unwrap();
+    stores.of("eu").blobs.check().await.unwrap();
+    assert_eq!(eu.metadata().unwrap().mode() & 0o777, 0o700);
+}
