@@ -41,7 +41,7 @@ pub use catalog::owners::OwnerChange;
 pub use cluster::recovery::{Remedy, Survey};
 pub use cluster::shape::{check_groups, check_members};
 pub use cluster::time::cluster_clock;
-pub use cluster::{bootstrap, files};
+pub use cluster::{bootstrap, files, standby};
 pub use foundation::coordinators::{Coordinators, PeerLink, PeerTraffic};
 pub use foundation::error::{EngineError, ErrorKind};
 pub use foundation::layout::{Group, Layout, ShardKey};

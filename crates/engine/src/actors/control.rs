@@ -68,6 +68,9 @@ impl ShardCall<ActorLeader> for ChangeRun {
         let Self { run, input } = self;
         // The run's actor could not commit the events.
         machine::require(&leader.shard, input.needs()).await?;
+        if let Input::Retry { after, .. } = &input {
+            leader.admit_retry(&run, *after).await?;
+        }
         // The time limit of the call ends this loop.
         loop {
             let stuck = leader.read().await?.stuck(&run)?;

@@ -10,6 +10,7 @@ use futures::future::BoxFuture;
 use meson_actors::{Recipient, Supervisor};
 use meson_consensus::Term;
 use meson_core::ids::{Attempt, Instance, NodeId, RunId};
+use meson_core::run::backlog::Backlog;
 use meson_core::run::{AttemptPlacement, Failure, Input, LaunchSpec, SelectError};
 use meson_core::units::Timestamp;
 
@@ -140,6 +141,7 @@ pub(super) struct AttemptDetails {
     pub(super) date_of_children: Option<Timestamp>,
     /// See [`Shape::follows_pause`](meson_core::matching::Shape::follows_pause).
     pub(super) follows_pause: bool,
+    pub(super) backlog: Option<Backlog>,
     /// Whether the attempt has to stop.
     pub(super) kill: bool,
 }

@@ -15,13 +15,16 @@
 //! * [`run`]: the actor of a run. [`calls`]: how executors and users reach its attempts.
 //! * [`step`]: the actors of attempts.
 //! * [`submit`], [`control`], [`stuck`]: create, change and end runs, also for a step that calls a workflow.
-//! * [`node`]: the state that the actors share, such as [`progress`] and the queues for the [`cleanup`] of logs.
+//! * [`intake`]: refuses new runs during an overload.
+//! * [`node`]: the state that the actors share, such as [`progress`], the [`load`] and the queues for the [`cleanup`] of logs.
 //! * [`messages`]: what guardians and runs receive.
 
 pub(crate) mod calls;
 pub(crate) mod cleanup;
 pub(crate) mod control;
 pub(crate) mod guardian;
+mod intake;
+mod load;
 mod messages;
 mod node;
 pub(crate) mod progress;

@@ -12,6 +12,7 @@ use meson_core::ids::RunId;
 use serde::Serialize;
 
 use super::cleanup::CleanupQueue;
+use super::load::Load;
 use super::messages::{EnsureActor, GuardianRef, RunRef};
 use super::progress::ProgressTable;
 use crate::catalog::limits::Lines;
@@ -43,6 +44,7 @@ struct Inner {
     cleanup: CleanupQueue,
     untraced: Untraced,
     lines: Arc<Lines>,
+    load: Arc<Load>,
 }
 
 impl Deref for ActorNode {
@@ -64,6 +66,7 @@ impl ActorNode {
             cleanup: CleanupQueue::new(),
             untraced: Arc::default(),
             lines: Arc::default(),
+            load: Load::new(node.limits().max_load, node.metrics()),
         });
         Self { node, inner }
     }
@@ -92,6 +95,10 @@ impl ActorNode {
 
     pub(crate) fn untraced(&self) -> &Untraced {
         &self.inner.untraced
+    }
+
+    pub(crate) fn load(&self) -> &Arc<Load> {
+        &self.inner.load
     }
 
     pub(super) fn lines(&self) -> &Arc<Lines> {
@@ -137,7 +144,12 @@ impl ActorNode {
     /// Returns this coordinator as the leader of a shard in a known term.
     pub(super) fn leader_in(&self, shard: &Shard, term: Term) -> ActorLeader {
         let (node, shard) = (self.node.clone(), shard.clone());
-        self.clone().lead(Leader { node, shard, term })
+        self.clone().lead(Leader {
+            node,
+            shard,
+            term,
+            replica: None,
+        })
     }
 
     pub(crate) fn lead(self, leader: Leader) -> ActorLeader {

@@ -34,6 +34,7 @@ pub(crate) async fn submit(node: &ActorNode, submission: Submission) -> Result<R
 
 async fn create(node: &ActorNode, submission: Submission) -> Result<RunId, EngineError> {
     let (is_generated, generation) = (submission.id.is_none(), submission.generation);
+    let is_replacement = submission.is_replacement;
     let mut run = NewRun::check(node, submission).await?;
     run.find_references(node).await?;
     run.learn(node).await;
@@ -43,6 +44,7 @@ async fn create(node: &ActorNode, submission: Submission) -> Result<RunId, Engin
             header: Box::new(run.header.clone()),
             definition: run.definition.clone(),
             generation,
+            is_replacement,
         };
         match node.ask(&ShardKey::run(&run.header.id), call).await {
             Err(error) if error.code() == "run_exists" && is_generated => run.draw_id(node)?,
@@ -60,6 +62,8 @@ shard_call! {
         pub(crate) definition: Bytes,
         #[serde(default)]
         pub(crate) generation: Option<usize>,
+        #[serde(default)]
+        pub(crate) is_replacement: bool,
     };
 }
 
@@ -68,6 +72,9 @@ impl ShardCall<ActorLeader> for CreateRun {
 
     async fn serve(mut self, leader: ActorLeader) -> Result<(), EngineError> {
         let (run, created_at) = (self.header.id.clone(), self.header.created_at);
+        let _load = leader
+            .admit_run(Self::ACTION, &self.header, self.is_replacement)
+            .await?;
         let version = version_of(&leader.shard).await?;
         // The user has not asked for these fields, so they must not prevent the run.
         if version < ClusterVersion::FROM_RUN {

@@ -375,6 +375,7 @@ async fn unreadable_run_gets_stuck_and_can_be_cancelled() {
     );
     let call = CreateRun {
         generation: None,
+        is_replacement: false,
         header: Box::new(header),
         definition: bytes::Bytes::from_static(b"{}"),
     };

@@ -3,9 +3,9 @@
 //! | stage | waits for | without an answer |
 //! |---|---|---|
 //! | [`NewRun::check`] | no other node | |
-//! | [`NewRun::find_references`] | the leaders of the bundle, the secrets and the earlier run, if it has them | fails |
-//! | [`NewRun::learn`] | all leaders for `auto` resources; those of the first group for signals | continues after seconds |
-//! | [`NewRun::place`] | the leader of the topology, for the first confined run of a group; a second store for a global run | fails |
+//! | [`NewRun::find_references`] | a replica of the secrets, and the leader of the earlier run, if it has them | fails |
+//! | [`NewRun::learn`] | the leaders of the run's group for `auto` resources; replicas of the first group for signals | continues after seconds |
+//! | [`NewRun::place`] | the leader of the bundle; that of the topology, for the first confined run of a group; a second store for a global run | fails |
 //!
 //! `actors::submit` calls the stages, and then waits until the leader of the run's shard has committed the header.
 

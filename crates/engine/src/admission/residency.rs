@@ -148,7 +148,7 @@ pub(crate) fn check(
 
 /// Checks a new run, and makes sure that no later change takes its group out of its regions. Only the first such run of a group
 /// waits for another region.
-pub(super) async fn admit(
+pub(crate) async fn admit(
     node: &Node,
     definition: &Definition,
     run: &RunId,

@@ -77,10 +77,9 @@ impl NewRun {
         })
     }
 
-    /// Fails unless the bundle, the secrets and the earlier run exist, and the owner may use them.
+    /// Fails unless the secrets and the earlier run exist, and the owner may use them.
     pub(crate) async fn find_references(&mut self, node: &Node) -> Result<(), EngineError> {
         let (header, definition) = (&mut self.header, self.plan.definition());
-        bundles::check(node, header.bundle.as_deref()).await?;
         secrets::check(node, definition, &header.owner).await?;
         if let (Some(origin), None) = (&mut header.from, &header.parent) {
             node.require(ClusterVersion::FROM_RUN).await?;
@@ -92,18 +91,29 @@ impl NewRun {
     /// Adds the resource usage of earlier runs, and the signals that came before this one.
     pub(crate) async fn learn(&mut self, node: &Node) {
         let (header, definition) = (&mut self.header, self.plan.definition());
-        header.learned = profiles::learned(node, definition, &header.owner).await;
+        header.learned = profiles::learned(node, definition, header).await;
         if may_have(definition, |it| matches!(it, StepKind::Signal { .. })) {
-            header.signals_before = signals::newest(node).await;
+            // A trigger can start a run before the replicas have its signal.
+            let from_replicas = definition.automation.triggers.is_empty();
+            header.signals_before = signals::newest(node, from_replicas).await;
         }
     }
 
-    /// Dates the run, confines the shards of its id, and makes the second copies of its files.
+    /// Dates the run, confines the shards of its id, keeps its bundle, and makes the second copies of its files.
     pub(crate) async fn place(&mut self, node: &Node) -> Result<(), EngineError> {
         let (header, definition) = (&mut self.header, self.plan.definition());
         header.created_at = node.now();
         header.due_at = header.version.and(deadline(header, &definition.automation));
         residency::admit(node, definition, &header.id).await?;
+        if let Some(bundle) = &header.bundle {
+            Box::pin(bundles::keep(
+                node,
+                bundle,
+                Some(&header.id),
+                &definition.residency,
+            ))
+            .await?;
+        }
         if let (Some(copier), None) = (Copier::of(node, definition, header), &header.parent) {
             let mut files = files_in(&header.params);
             files.extend(files_in_json(&self.definition));
@@ -115,6 +125,10 @@ impl NewRun {
                         .iter()
                         .flat_map(|it| digests_in(it.as_bytes())),
                 );
+            }
+            if let Some(bundle) = &header.bundle {
+                let bundle = Box::pin(bundles::read(node, bundle)).await?;
+                files.extend(meson_artifacts::bundle::chunks_of(&bundle));
             }
             copier.copy_within(&files, COPY_WITHIN).await?;
         }

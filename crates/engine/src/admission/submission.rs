@@ -16,6 +16,8 @@ pub(crate) struct Submission {
     pub(crate) id: Option<RunId>,
     /// For the id of a key or a nominal time: the [`generation`](crate::runs::ids::generation) before it was derived.
     pub(crate) generation: Option<usize>,
+    /// Whether a schedule has cancelled its previous run for this one.
+    pub(crate) is_replacement: bool,
     pub(crate) definition: Definition,
     pub(crate) params: BTreeMap<String, Value>,
     /// Digest of the bundle.
@@ -46,6 +48,7 @@ impl Submission {
         Self {
             id: None,
             generation: None,
+            is_replacement: false,
             definition,
             params: BTreeMap::new(),
             bundle: None,

@@ -4,7 +4,7 @@ use meson_core::owner::Owner;
 use meson_core::version::ClusterVersion;
 
 use crate::foundation::error::EngineError;
-use crate::machine::{ArtifactEntry, Command, version_of};
+use crate::machine::{ArtifactEntry, Command, Reader, version_of};
 use crate::routing::{Leader, ShardCall, shard_call};
 
 shard_call! {
@@ -29,6 +29,36 @@ impl ShardCall for PutArtifact {
 }
 
 shard_call! {
+    /// Begins to register an artifact, and replies before the commit. Later reads on this leader wait for that commit.
+    /// The sender must keep its record, because the commit can fail. Needs cluster version 5.
+    pub(crate) struct OfferArtifact(pub(crate) Box<ArtifactEntry>);
+}
+
+impl ShardCall for OfferArtifact {
+    const ACTION: &'static str = "register an artifact";
+
+    async fn serve(self, leader: Leader) -> Result<(), EngineError> {
+        let (node, shard) = (leader.node.clone(), leader.shard.id());
+        let (limit, put) = (node.timing().call, PutArtifact(self.0));
+        let commit = async move {
+            let _ = tokio::time::timeout(limit, put.serve(leader)).await;
+        };
+        node.offers().start(shard, Box::pin(commit)).await;
+        Ok(())
+    }
+}
+
+/// Reads the registry, with the artifacts that were offered before.
+async fn read(leader: &Leader) -> Result<Reader, EngineError> {
+    // A read of a replica has no term, and must not wait for other regions.
+    let term = leader.shard.leadership().borrow().term;
+    if leader.term == term {
+        leader.node.offers().settled(leader.shard.id()).await;
+    }
+    leader.read().await
+}
+
+shard_call! {
     /// Finds the newest artifact with this name and id.
     pub(crate) struct FindArtifact as Artifact {
         pub(crate) name: String,
@@ -43,7 +73,7 @@ impl ShardCall for FindArtifact {
     const ACTION: &'static str = "look up an artifact";
 
     async fn serve(self, leader: Leader) -> Result<Option<ArtifactEntry>, EngineError> {
-        let found = leader.read().await?.artifacts_with(&self.name, &self.id)?;
+        let found = read(&leader).await?.artifacts_with(&self.name, &self.id)?;
         let of = |owner: Option<&Owner>| found.iter().find(|it| it.owner.as_ref() == owner);
         let found = match &self.owner {
             Some(owner) => of(Some(owner)).or_else(|| of(None)),
@@ -65,7 +95,7 @@ impl ShardCall for FindArtifacts {
     const ACTION: &'static str = "look up an artifact";
 
     async fn serve(self, leader: Leader) -> Result<Vec<ArtifactEntry>, EngineError> {
-        leader.read().await?.artifacts_with(&self.name, &self.id)
+        read(&leader).await?.artifacts_with(&self.name, &self.id)
     }
 }
 
@@ -85,7 +115,7 @@ impl ShardCall for ListArtifacts {
     const ACTION: &'static str = "list artifacts";
 
     async fn serve(self, leader: Leader) -> Result<Vec<ArtifactEntry>, EngineError> {
-        let reader = leader.read().await?;
+        let reader = read(&leader).await?;
         reader.artifacts(self.name.as_deref(), self.after.as_ref(), self.limit)
     }
 }

@@ -2,18 +2,67 @@
 //!
 //! A bundle is replicated state, so it is as safe as the run that needs it. It makes logs and snapshots larger, so
 //! large data belongs in artifacts.
+//!
+//! | the bundle of | group of shards |
+//! |---|---|
+//! | a regional or a confined run | that of the run |
+//! | a confined deployment | that of its runs |
+//! | another run or deployment, and each one before cluster version 5 | the first group |
+//!
+//! An upload only guesses the group. A confined one goes to the store of its region, because no group may be confined yet.
+//! [`keep`] then copies the bundle to its group. A digest names the content, so a reader can use any copy.
 
 use bytes::Bytes;
-use meson_artifacts::{Area, Located};
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt, TryStreamExt};
+use meson_artifacts::Area;
+use meson_consensus::{Shard, ShardId, shard_of};
+use meson_core::definition::Replication;
+use meson_core::ids::RunId;
+use meson_core::residency::Residency;
+use meson_core::version::ClusterVersion;
 
 use crate::cluster::Cluster;
 use crate::foundation::error::EngineError;
-use crate::foundation::layout::ShardKey;
+use crate::foundation::layout::{Group, ShardKey};
 use crate::machine::{Command, Response, digest_of};
 use crate::routing::{Leader, Node, ShardCall, shard_call};
 
-/// Stores a bundle under its digest (`sha256:…`). Does nothing if it is already stored.
-pub(crate) async fn put(node: &Node, digest: &str, bytes: Bytes) -> Result<(), EngineError> {
+/// Returns the shard for a bundle in the group with this index.
+fn shard_in(node: &Cluster, group: usize, digest: &str) -> Result<Shard, EngineError> {
+    let topology = node.topology();
+    let id = match Group::numbered(topology.widest().groups()).nth(group) {
+        Some((found, shards)) if group > 0 => {
+            ShardId::new(shards.start + shard_of(digest.as_bytes(), found.shards).get())
+        }
+        _ => topology.shard_of(&ShardKey::bundle(digest)),
+    };
+    node.consensus()
+        .shard(id)
+        .ok_or_else(|| EngineError::Unavailable {
+            action: "find the files of the workflow",
+            reason: format!("this coordinator has not opened shard {id} yet"),
+        })
+}
+
+/// Returns the index of the group for the bundle of a run.
+fn group_of(node: &Cluster, run: &RunId, is_confined: bool) -> usize {
+    let topology = node.topology();
+    let group = topology.widest().group_with(&ShardKey::run(run));
+    match is_confined || topology.widest().groups()[group].replication == Replication::Regional {
+        true => group,
+        false => 0,
+    }
+}
+
+/// Stores an upload that is not confined, for a run with an id like `run`. `None`: for a deployment.
+pub(crate) async fn put(
+    node: &Node,
+    digest: &str,
+    bytes: Bytes,
+    run: Option<&RunId>,
+) -> Result<(), EngineError> {
     let limits = *node.limits();
     if bytes.len() > limits.bundle_bytes {
         return Err(EngineError::TooLarge {
@@ -30,11 +79,25 @@ pub(crate) async fn put(node: &Node, digest: &str, bytes: Bytes) -> Result<(), E
             found,
         });
     }
-    if is_in_shard(node, digest).await? {
-        return Ok(());
+    let mut shard = shard_in(node, 0, digest)?;
+    if let Some(run) = run
+        && node.has_seen_version(ClusterVersion::REGIONAL_DATA).await
+    {
+        let near = shard_in(node, group_of(node, run, false), digest)?;
+        // A client of release 0.4 does not state that its run is global, and can do without that region.
+        if !node.leaders().is_lost(&near) {
+            shard = near;
+        }
     }
+    match is_in(node, &shard, digest).await? {
+        true => Ok(()),
+        false => write(node, &shard, digest, bytes).await,
+    }
+}
+
+async fn write(node: &Node, shard: &Shard, digest: &str, bytes: Bytes) -> Result<(), EngineError> {
     let length = bytes.len() as u64;
-    let piece_bytes = limits.bundle_piece_bytes.max(1);
+    let piece_bytes = node.limits().bundle_piece_bytes.max(1);
     let count = bytes.len().div_ceil(piece_bytes).max(1);
     let pieces = u32::try_from(count).map_err(|_| EngineError::Internal {
         action: PutBundlePiece::ACTION,
@@ -49,36 +112,164 @@ pub(crate) async fn put(node: &Node, digest: &str, bytes: Bytes) -> Result<(), E
             index,
             piece: bytes.slice(from..(from + piece_bytes).min(bytes.len())),
         };
-        node.call(&ShardKey::bundle(digest), call).await?;
+        node.call_shard(shard, call).await?;
     }
     Ok(())
 }
 
-/// Asks the leader, and fails if the bundle does not exist.
-pub(crate) async fn check(node: &Node, digest: Option<&str>) -> Result<(), EngineError> {
-    match digest {
-        Some(digest) if !exists(node, digest).await? => Err(EngineError::BundleNotFound {
-            digest: digest.to_owned(),
-        }),
+/// Makes sure that the group for `run` has a bundle, without the mark of the retention. `None`: the first group.
+///
+/// With a residency, the caller must have confined that group.
+pub(crate) async fn keep(
+    node: &Node,
+    digest: &str,
+    run: Option<&RunId>,
+    residency: &Residency,
+) -> Result<(), EngineError> {
+    let is_confined = !residency.is_anywhere();
+    let has_groups = node.has_seen_version(ClusterVersion::REGIONAL_DATA).await;
+    let group = run
+        .filter(|_| has_groups)
+        .map(|it| group_of(node, it, is_confined));
+    let shard = shard_in(node, group.unwrap_or_default(), digest)?;
+    if is_in(node, &shard, digest).await? {
+        return Ok(());
+    }
+    match Box::pin(read_for_copy(node, digest, residency)).await? {
+        Some(bytes) if group.is_some() || !is_confined => write(node, &shard, digest, bytes).await,
         _ => Ok(()),
     }
 }
 
-/// Asks the leader, and then the stores, whether a bundle is complete.
-pub(crate) async fn exists(node: &Node, digest: &str) -> Result<bool, EngineError> {
-    Ok(is_in_shard(node, digest).await? || confined(node, digest).await?.is_some())
+/// Reads a bundle for a group with this residency. `None`: its upload does not allow all these regions, so it stays where it is.
+async fn read_for_copy(
+    node: &Node,
+    digest: &str,
+    residency: &Residency,
+) -> Result<Option<Bytes>, EngineError> {
+    let is_confined = !residency.is_anywhere();
+    if is_confined && let Ok(Some(bytes)) = in_store(node, digest, Some(residency)).await {
+        return Ok(Some(bytes));
+    }
+    let topology = node.topology();
+    let (mut open, mut narrower) = (Vec::new(), Vec::new());
+    for group in 0..topology.layout.groups().len() {
+        let regions = topology.confined.groups.get(&group);
+        let shard = shard_in(node, group, digest).ok();
+        match regions.is_none_or(|it| residency.is_within(it)) {
+            true => open.extend(shard),
+            false => narrower.extend(shard),
+        }
+    }
+    let found = in_shards(node, open, digest).await;
+    if matches!(found, Ok(Some(_))) {
+        return found;
+    }
+    // A confined group also has bundles that are not confined. Only the stores tell them apart.
+    if in_store(node, digest, None).await?.is_some() {
+        // The index of a large project is in a store even if it is not confined.
+        let allowed = in_store(node, digest, Some(residency)).await;
+        return Ok(allowed.unwrap_or_default());
+    }
+    match in_shards(node, narrower, digest).await? {
+        None => Err(found.err().unwrap_or_else(|| not_found(digest))),
+        bytes => Ok(bytes),
+    }
 }
 
-/// Asks only the leader.
-pub(crate) async fn is_in_shard(node: &Node, digest: &str) -> Result<bool, EngineError> {
-    let call = HasBundle {
+/// Returns the nearest copy of a bundle.
+pub(crate) async fn read(node: &Node, digest: &str) -> Result<Bytes, EngineError> {
+    if let Some(bytes) = Box::pin(in_region(node, all_shards(node, digest), digest)).await? {
+        return Ok(bytes);
+    }
+    let searches = vec![
+        in_store(node, digest, None).boxed(),
+        on_leaders(node, all_shards(node, digest), digest).boxed(),
+    ];
+    first_found(searches)
+        .await?
+        .ok_or_else(|| not_found(digest))
+}
+
+fn not_found(digest: &str) -> EngineError {
+    EngineError::BundleNotFound {
+        digest: digest.to_owned(),
+    }
+}
+
+/// Returns whether the first group has a bundle.
+pub(crate) async fn is_shared(node: &Node, digest: &str) -> Result<bool, EngineError> {
+    is_in(node, &shard_in(node, 0, digest)?, digest).await
+}
+
+async fn is_in(node: &Node, shard: &Shard, digest: &str) -> Result<bool, EngineError> {
+    let digest = digest.to_owned();
+    node.call_shard(shard, HasBundle { digest }).await
+}
+
+/// The result of a search. An error: the bundle may be in a place that does not answer.
+type Found = Result<Option<Bytes>, EngineError>;
+
+/// Returns the shard for a bundle in each group.
+fn all_shards(node: &Cluster, digest: &str) -> Vec<Shard> {
+    let groups = 0..node.topology().layout.groups().len();
+    Vec::from_iter(groups.filter_map(|it| shard_in(node, it, digest).ok()))
+}
+
+async fn in_shards(node: &Node, shards: Vec<Shard>, digest: &str) -> Found {
+    match in_region(node, shards.clone(), digest).await? {
+        None => on_leaders(node, shards, digest).await,
+        found => Ok(found),
+    }
+}
+
+/// Asks the replicas in this region, and then its leaders. The only group of a cluster counts as near.
+async fn in_region(node: &Node, mut shards: Vec<Shard>, digest: &str) -> Found {
+    if node.topology().layout.groups().len() == 1 {
+        return on_leaders(node, shards, digest).await;
+    }
+    let call = ReadBundle {
         digest: digest.to_owned(),
     };
-    node.call(&ShardKey::bundle(digest), call).await
+    shards.sort_by_cached_key(|it| !node.leaders().has_replica(it));
+    for shard in &shards {
+        if let Some(Some(bytes)) = node.read_stale(shard, &call).await {
+            return Ok(Some(bytes));
+        }
+    }
+    let own = node.regional_shards();
+    shards.retain(|shard| own.iter().any(|it| it.id() == shard.id()));
+    Ok(on_leaders(node, shards, digest).await.unwrap_or_default())
 }
 
-/// Finds the bundle of a confined workflow. It is in the store of its region, because all regions have the shards of bundles.
-pub(crate) async fn confined(node: &Cluster, digest: &str) -> Result<Option<Located>, EngineError> {
+async fn on_leaders(node: &Node, shards: Vec<Shard>, digest: &str) -> Found {
+    let mut searches = Vec::new();
+    for shard in &shards {
+        let call = ReadBundle {
+            digest: digest.to_owned(),
+        };
+        searches.push(
+            node.call_unless_lost(shard, call, node.timing().call)
+                .boxed(),
+        );
+    }
+    first_found(searches).await
+}
+
+async fn first_found(searches: Vec<BoxFuture<'_, Found>>) -> Found {
+    let mut searches = FuturesUnordered::from_iter(searches);
+    let mut result: Found = Ok(None);
+    while let Some(found) = searches.next().await {
+        match found {
+            Ok(Some(_)) => return found,
+            _ => result = result.and(found),
+        }
+    }
+    result
+}
+
+/// Reads an upload in the stores. With `regions`, a confined one must allow each of them.
+async fn in_store(node: &Cluster, digest: &str, regions: Option<&Residency>) -> Found {
     let has_regions = node.stores().iter().any(|it| !it.region.is_empty());
     let (Some(stores), Ok(digest), true) = (&node.options().stores, digest.parse(), has_regions)
     else {
@@ -87,12 +278,21 @@ pub(crate) async fn confined(node: &Cluster, digest: &str) -> Result<Option<Loca
     let found = stores
         .locate(stores.nearest(), "", &digest, &|area| {
             !Area(area).allows("")
+                && regions.is_none_or(|all| {
+                    !all.is_anywhere() && all.iter().all(|it| Area(area).allows(it))
+                })
         })
         .await;
-    Ok(found
-        .map_err(unreadable)?
-        .map(|it| it.blob)
-        .filter(|it| it.bytes <= node.limits().bundle_bytes as u64))
+    let found = found.map_err(unreadable)?.map(|it| it.blob);
+    let Some(found) = found.filter(|it| it.bytes <= node.limits().bundle_bytes as u64) else {
+        return Ok(None);
+    };
+    let blocks: Vec<Bytes> = found
+        .stream(0..found.bytes)
+        .try_collect()
+        .await
+        .map_err(unreadable)?;
+    Ok(Some(blocks.concat().into()))
 }
 
 pub(crate) fn unreadable(error: meson_artifacts::Error) -> EngineError {
@@ -120,6 +320,7 @@ impl ShardCall for PutBundlePiece {
     const BULK: bool = true;
 
     async fn serve(self, leader: Leader) -> Result<(), EngineError> {
+        leader.require_space(Self::ACTION)?;
         let expected = self.digest.clone();
         let command = Command::PutBundlePiece {
             digest: self.digest,

@@ -3,13 +3,17 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures::future::{join, join_all};
 use meson_core::definition::Definition;
 use meson_core::owner::Owner;
+use meson_core::run::RunHeader;
 use meson_core::sizing::{Profile, UsageSummary};
+use meson_core::version::ClusterVersion;
 use meson_protocol::api::MissingShard;
 use tracing::warn;
 
 use crate::foundation::error::EngineError;
+use crate::foundation::layout::ShardKey;
 use crate::routing::{Leader, Node, ShardCall, shard_call};
 
 /// A new run waits at most this long for the profiles of a shard. It also learns from its own first
@@ -37,10 +41,11 @@ impl ShardCall for ReadProfiles {
     }
 }
 
-/// Asks all leaders for the profiles of a workflow's steps, by owner. Also returns the shards without a reply.
+/// Asks the leaders of these shards for the profiles of a workflow's steps, by owner. Also returns the shards without a reply.
 /// `owner` leaves out other owners.
 pub(crate) async fn read(
     node: &Node,
+    shards: &[meson_consensus::Shard],
     workflow: &str,
     owner: Option<&Owner>,
 ) -> Result<
@@ -55,7 +60,7 @@ pub(crate) async fn read(
         owner: owner.cloned(),
     };
     let (parts, missing) = node
-        .call_reachable(node.shards(), &call, node.timing().call)
+        .call_reachable(shards, &call, node.timing().call)
         .await?;
     let mut owners: BTreeMap<Owner, Vec<_>> = BTreeMap::new();
     for (step, profile) in parts.into_iter().flatten() {
@@ -73,12 +78,12 @@ pub(crate) async fn read(
     Ok((merged.collect(), missing))
 }
 
-/// Asks all leaders for the past resource usage of the steps with `auto` resources. Shards that do not reply in
-/// time are left out.
+/// Asks the leaders of a run's group for the past resource usage of its steps with `auto` resources. Shards that do not reply in
+/// time are left out. Other groups count as far as this region has their replicas.
 pub(crate) async fn learned(
     node: &Node,
     definition: &Definition,
-    owner: &Owner,
+    header: &RunHeader,
 ) -> BTreeMap<String, UsageSummary> {
     let steps: Vec<&str> = definition
         .steps()
@@ -90,20 +95,30 @@ pub(crate) async fn learned(
     }
     let call = ReadProfiles {
         workflow: definition.name.clone(),
-        owner: Some(owner.clone()),
+        owner: Some(header.owner.clone()),
     };
-    let shards = node.shards();
-    let (parts, _) = node
-        .call_reachable(shards, &call, WAIT)
-        .await
-        .unwrap_or_default();
+    let asks_all = node.require(ClusterVersion::REGIONAL_DATA).await.is_err();
+    let group = node
+        .topology()
+        .layout
+        .shards_near(&ShardKey::run(&header.id));
+    let (mut shards, mut others) = (Vec::new(), Vec::new());
+    for shard in node.shards() {
+        if asks_all || group.contains(&shard.id().get()) {
+            shards.push(shard.clone());
+        } else {
+            others.push(node.read_stale(shard, &call));
+        }
+    }
+    let (own, others) = join(node.call_reachable(&shards, &call, WAIT), join_all(others)).await;
+    let (parts, _) = own.unwrap_or_default();
     if parts.len() < shards.len() {
         warn!(
             shards = shards.len() - parts.len(),
             "cannot read all step profiles for a new run"
         );
     }
-    merge(parts)
+    merge(parts.into_iter().chain(others.into_iter().flatten()))
         .into_iter()
         .filter(|(step, _)| steps.contains(&step.as_str()))
         .map(|(step, profile)| (step, profile.learned()))

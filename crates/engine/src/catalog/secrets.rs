@@ -45,7 +45,7 @@ impl Entry for SealedEntry {
     const TABLE: &'static str = "sealed/";
 }
 
-/// Asks the leader whether the secrets of a workflow exist, and its steps may use them. `owner` is the owner
+/// Checks that the secrets of a workflow exist, and its steps may use them. `owner` is the owner
 /// of its runs.
 pub(crate) async fn check(
     node: &Node,
@@ -57,9 +57,22 @@ pub(crate) async fn check(
     if used.is_empty() {
         return Ok(());
     }
-    let known = node.call(&ShardKey::cluster(), ListSecrets {}).await?;
+    let names = BTreeSet::from_iter(used.iter().map(|(name, _)| name.clone()));
+    let (key, what) = (ShardKey::cluster(), describe(&names));
+    let known = node.read_if(&key, ListSecrets {}, &what, |known| {
+        names
+            .iter()
+            .all(|name| known.iter().any(|it| it.name == *name))
+    });
+    let known = known.await?;
     used.iter()
         .try_for_each(|(name, owner)| check_use(&known, name, owner))
+}
+
+/// Names secrets in an error.
+pub(crate) fn describe(names: &BTreeSet<String>) -> String {
+    let names = Vec::from_iter(names.iter().map(String::as_str));
+    format!("the secret {}", names.join(" or "))
 }
 
 /// Collects the names of all secrets, each with the owner of a step that uses it.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::join_all;
-use meson_core::automation::signals::{PAGE, Signal, entry_name, number_of};
+use meson_core::automation::signals::{Newest, PAGE, Signal, entry_name, number_of};
 use meson_core::automation::{Input, Reply};
 use meson_core::owner::{Audience, Owner};
 use meson_core::version::ClusterVersion;
@@ -21,15 +21,39 @@ use crate::routing::{Leader, Node, ShardCall, shard_call};
 const NEWEST_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Asks for the number of the newest signal in each shard whose leader is reachable and has cluster version 3.
-pub(crate) async fn newest(node: &Node) -> BTreeMap<u16, u64> {
+///
+/// With `from_replicas`, a current replica in this region is enough. One that lags would let an earlier signal count.
+pub(crate) async fn newest(node: &Node, from_replicas: bool) -> BTreeMap<u16, u64> {
     let read = node.shared_shards().iter().map(|shard| async {
         require(shard, ClusterVersion::ORDERED_AUTOMATION)
             .await
             .ok()?;
-        let newest = node.call_shard_within(shard, ReadNewestSignal {}, NEWEST_TIMEOUT);
+        if from_replicas
+            && let Some(Some(newest)) = node.read_current(shard, &PeekNewestSignal {}).await
+        {
+            return Some((shard.id().get(), newest));
+        }
+        let newest = node.call_unless_lost(shard, ReadNewestSignal {}, NEWEST_TIMEOUT);
         Some((shard.id().get(), newest.await.ok()?))
     });
     join_all(read).await.into_iter().flatten().collect()
+}
+
+shard_call! {
+    /// Reads the number of the newest signal. `None`: [`ReadNewestSignal`] must choose the first one. Needs cluster version 5.
+    struct PeekNewestSignal {} -> Option<u64>;
+}
+
+impl ShardCall for PeekNewestSignal {
+    const ACTION: &'static str = "read the number of the newest signal";
+
+    async fn serve(self, leader: Leader) -> Result<Option<u64>, EngineError> {
+        Ok(leader
+            .read()
+            .await?
+            .entry::<Newest>("")?
+            .map(|it| it.value.0))
+    }
 }
 
 shard_call! {

@@ -6,7 +6,7 @@
 //!
 //! * If a member has a history, the node registers its number with the cluster, together with its
 //!   *incarnation*, a random text for the new data folder. The cluster accepts the first incarnation of a
-//!   number and refuses all later ones. A registered node then receives all data from the leaders.
+//!   number and refuses all later ones. A registered node then receives all data from the leaders, and a refused one needs a repair.
 //! * If enough members have no history, the node starts a new cluster. Enough means: every majority that
 //!   could have existed contains one of them. With *n* members, the node needs *n − ⌊n/2⌋* others: all of
 //!   three, four of five.
@@ -16,15 +16,14 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use bytes::Bytes;
-use meson_consensus::{ConsensusNode, LogIndex, Members, NetworkError, NodeId, StartMode};
+use meson_consensus::{ConsensusNode, Members, NetworkError, NodeId, OpenError, StartMode};
 use serde::{Deserialize, Serialize};
 
 use super::files::{self, FileError};
-use super::wire::{fetch_topology, register_through};
+pub use super::history::{History, RUNBOOK, new_incarnation};
+use super::wire::{newest_topology, register_through};
 use crate::foundation::coordinators::Coordinators;
 use crate::foundation::error::EngineError;
-use crate::foundation::topology::Topology;
 
 /// Interval between two rounds of requests.
 const ASK_EVERY: Duration = Duration::from_millis(200);
@@ -38,55 +37,6 @@ const FIRST_LOG: u64 = 5;
 
 /// Interval of checks whether a node has data.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
-
-/// Whether a node has ever been part of a running cluster.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum History {
-    /// The node has no log entries of a leader.
-    Empty,
-    /// The node has log entries of a leader.
-    Exists,
-    /// The node has data, but has not opened it yet.
-    Unknown,
-}
-
-impl History {
-    /// Returns the history of this node. `had_data`: whether the node had data when its process started. `None`: it has not
-    /// opened its data yet.
-    #[must_use]
-    pub fn of(consensus: Option<&ConsensusNode>, had_data: bool) -> Self {
-        let Some(consensus) = consensus else {
-            return if had_data { Self::Unknown } else { Self::Empty };
-        };
-        // Each new shard begins with entry 0. A leader has written all entries after it.
-        let has_leader_entry = |last: Option<LogIndex>| last.is_some_and(|last| last.get() > 0);
-        let mut shards = consensus.status().shards.into_iter();
-        if shards.any(|shard| has_leader_entry(shard.last_index)) {
-            Self::Exists
-        } else {
-            Self::Empty
-        }
-    }
-
-    /// Encodes the answer to [`Coordinators::history`].
-    #[must_use]
-    pub fn encode(self) -> Bytes {
-        Bytes::from_static(match self {
-            Self::Empty => b"young",
-            Self::Exists => b"grown",
-            Self::Unknown => b"unknown",
-        })
-    }
-
-    fn decode(bytes: &[u8]) -> Self {
-        match bytes {
-            b"young" => Self::Empty,
-            b"grown" => Self::Exists,
-            // Possibly a value of a later release.
-            _ => Self::Unknown,
-        }
-    }
-}
 
 #[derive(Debug, PartialEq, Eq)]
 enum NextStep {
@@ -126,20 +76,25 @@ fn others_needed(founders: usize) -> usize {
 pub enum BootstrapError {
     #[error(transparent)]
     File(#[from] FileError),
-    #[error(
-        "{} is damaged; remove this node from the cluster, and add a new node with another number",
-        .0.display()
-    )]
-    Damaged(PathBuf),
-    #[error(
-        "{} holds nothing, but this node had data before, so acknowledged entries are lost; remove this node with `mesonctl cluster remove`, and add a new node with another number",
-        .0.display()
-    )]
+    #[error(transparent)]
+    Open(#[from] OpenError),
+    #[error("{} holds nothing, but this node had data before", .0.display())]
     DataLost(PathBuf),
-    #[error(
-        "this node has no data, but the cluster knows node {node} with another data folder; {remedy}"
-    )]
-    NodeTaken { node: NodeId, remedy: String },
+    #[error("cannot move the data to {}", .to.display())]
+    SetAside { to: PathBuf, source: std::io::Error },
+}
+
+impl BootstrapError {
+    /// Returns the cause, if a new data folder would help.
+    #[must_use]
+    pub fn damage(&self) -> Option<String> {
+        match self {
+            Self::File(error) => error.damage(),
+            Self::DataLost(_) => Some(self.to_string()),
+            Self::Open(error) => error.damage(),
+            Self::SetAside { .. } => None,
+        }
+    }
 }
 
 /// A node that is about to open its data.
@@ -147,6 +102,8 @@ pub struct Newcomer<'a> {
     pub node: NodeId,
     /// The data folder. The shards are in its folder `shards`.
     pub data: &'a Path,
+    /// The same folder, also if another one takes its place while the node waits. The decision is written there.
+    pub pinned: &'a Path,
     /// The members in the configuration.
     pub members: &'a Members,
     /// Whether the node joins an existing cluster.
@@ -166,6 +123,7 @@ impl Newcomer<'_> {
     ) -> Result<(StartMode, String), BootstrapError> {
         let mut record = NodeRecord::read_or_create(self.data)?;
         let is_empty = ConsensusNode::is_new(self.data.join(SHARDS));
+        record.had_data |= record.opened && is_empty;
         record.check(is_empty, self.data)?;
         let mode = match record.decision() {
             // The node had data before. An empty shard must be filled by the others, not start a new history.
@@ -174,7 +132,7 @@ impl Newcomer<'_> {
             None if is_empty => {
                 let mode = self.ask(&record.incarnation, report).await?;
                 record.founder = Some(mode == StartMode::Bootstrap);
-                record.write(self.data)?;
+                record.write(self.pinned)?;
                 mode
             }
             // Data from the time before the node had a `[cluster]` section.
@@ -185,18 +143,14 @@ impl Newcomer<'_> {
 
     /// Keeps the newest topology of these members, so that this node opens the shards of a change at once. Release 0.3 has
     /// none; then the configuration counts.
-    async fn copy_topology(&self, members: &BTreeSet<NodeId>) -> Result<(), FileError> {
-        let copies = members
-            .iter()
-            .map(|it| fetch_topology(self.peers, *it, ANSWER_TIMEOUT));
-        let copies = futures::future::join_all(copies)
-            .await
-            .into_iter()
-            .flatten();
-        let newest = copies
-            .filter(Topology::is_stored)
-            .max_by_key(|it| it.revision);
-        newest.map_or(Ok(()), |it| it.write(self.data))
+    async fn copy_topology(&self, members: BTreeSet<NodeId>) -> Result<(), BootstrapError> {
+        match newest_topology(self.peers, Vec::from_iter(members), ANSWER_TIMEOUT).await {
+            Some(it) if !it.folder_of(self.node).is_first() => {
+                Err(BootstrapError::DataLost(self.data.to_owned()))
+            }
+            Some(it) => Ok(it.write(self.pinned)?),
+            None => Ok(()),
+        }
     }
 
     /// Asks the other members until it is clear how the node starts.
@@ -236,19 +190,19 @@ impl Newcomer<'_> {
                     return Ok(StartMode::Bootstrap);
                 }
                 NextStep::Register(via) => {
+                    let asked = tokio::time::Instant::now();
                     let registered =
                         register_through(self.peers, via, node, incarnation, REGISTER_TIMEOUT);
                     match registered.await {
                         Ok(()) => {
-                            self.copy_topology(&others).await?;
+                            self.copy_topology(others).await?;
                             return Ok(StartMode::Join);
                         }
-                        Err(error @ EngineError::NodeTaken { .. }) => {
-                            let remedy = error.remedy();
-                            return Err(BootstrapError::NodeTaken { node, remedy });
+                        Err(EngineError::NodeTaken { .. }) => {
+                            return Err(BootstrapError::DataLost(self.data.to_owned()));
                         }
                         Err(error) => {
-                            format!("node {via} cannot register this node yet: {error}")
+                            unregistered_reason(self.data, via, asked.elapsed(), &error.to_string())
                         }
                     }
                 }
@@ -263,12 +217,19 @@ impl Newcomer<'_> {
     }
 }
 
-/// Fails if the shards are empty although the node had data.
+/// Fails if the shards are empty although the node had data. Must be called before they answer other nodes.
 ///
 /// # Errors
 /// The data is lost, or the record of the node cannot be read.
 pub fn check_data(consensus: &ConsensusNode, data: &Path) -> Result<(), BootstrapError> {
-    NodeRecord::read_or_create(data)?.check(consensus.opened_empty(), data)
+    // The folder of a repair begins empty.
+    let is_empty = consensus.opened_empty() && consensus.folder().is_first();
+    let mut record = NodeRecord::read_or_create(data)?;
+    record.check(is_empty, data)?;
+    if std::mem::replace(&mut record.opened, true) {
+        return Ok(());
+    }
+    record.write(data)
 }
 
 /// Records on disk that this node has data, as soon as a shard has applied an entry.
@@ -289,6 +250,19 @@ pub async fn record_first_data(consensus: ConsensusNode, data: PathBuf) {
     if let Err(error) = recorded {
         tracing::error!(%error, "cannot record that this node has data");
     }
+}
+
+/// The member `via` has just answered another request. So if it takes the whole time limit, it waits for a majority itself.
+fn unregistered_reason(data: &Path, via: NodeId, waited: Duration, error: &str) -> String {
+    let cause = if waited < REGISTER_TIMEOUT {
+        format!("node {via} cannot register this node yet: {error}")
+    } else {
+        format!("node {via} runs, but has no majority")
+    };
+    format!(
+        "{} has no data, and it waits for a majority of the cluster ({cause}); mount its disk, or start the other nodes; if most nodes have lost their data, see {RUNBOOK}",
+        data.display()
+    )
 }
 
 /// `errors`: why the other members did not answer. A member also refuses a node that has not joined yet.
@@ -316,6 +290,9 @@ struct NodeRecord {
     /// Whether the shards of this node have had data. If they are empty later, the data was lost.
     #[serde(default, rename = "grown")]
     had_data: bool,
+    /// Whether the shards were opened. They may have voted from then on.
+    #[serde(default)]
+    opened: bool,
 }
 
 impl NodeRecord {
@@ -323,15 +300,14 @@ impl NodeRecord {
     /// interrupted start continues with the same incarnation.
     fn read_or_create(data: &Path) -> Result<Self, BootstrapError> {
         let path = data.join(FILE);
-        match files::read(&path) {
-            Ok(Some(record)) => return Ok(record),
-            Err(error) if error.is_damaged() => return Err(BootstrapError::Damaged(path)),
-            other => drop(other?),
+        if let Some(record) = files::read(&path)? {
+            return Ok(record);
         }
         let record = Self {
             incarnation: new_incarnation(),
             founder: None,
             had_data: false,
+            opened: false,
         };
         record.write(data)?;
         Ok(record)
@@ -359,30 +335,24 @@ impl NodeRecord {
     }
 }
 
-/// Records that the node has data from a backup, so that it starts without asking other members.
+/// Records that the node has shards from a backup or for a repair, so that it starts without asking other members.
 ///
 /// # Errors
 /// The record cannot be written.
-pub fn write_restored_record(data: &Path, incarnation: String) -> Result<(), BootstrapError> {
+pub fn write_filled_record(data: &Path, incarnation: String) -> Result<(), BootstrapError> {
     let record = NodeRecord {
         incarnation,
         founder: Some(true),
         had_data: true,
+        opened: true,
     };
     record.write(data)
-}
-
-/// Returns a random text that identifies a data folder.
-#[must_use]
-pub fn new_incarnation() -> String {
-    let random: [u8; 16] = rand::random();
-    random.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Name of the record in the data folder. Released versions have written it.
 const FILE: &str = "birth.json";
 /// The folder for all shards.
-const SHARDS: &str = "shards";
+pub(super) const SHARDS: &str = "shards";
 
 #[cfg(test)]
 mod tests {
@@ -459,6 +429,13 @@ mod tests {
     }
 
     #[test]
+    fn member_without_a_majority_is_not_blamed() {
+        let after = |waited| unregistered_reason(Path::new("d"), NodeId::new(1), waited, "refused");
+        assert!(after(REGISTER_TIMEOUT).contains("(node 1 runs, but has no majority)"));
+        assert!(after(Duration::ZERO).contains("refused"));
+    }
+
+    #[test]
     fn record_keeps_incarnation_and_decision() {
         let folder = tempfile::tempdir().unwrap();
         let data = folder.path();
@@ -478,6 +455,6 @@ mod tests {
         assert!(error.to_string().contains("holds nothing"), "{error}");
         std::fs::write(data.join(FILE), b"{").unwrap();
         let error = NodeRecord::read_or_create(data).unwrap_err();
-        assert!(error.to_string().contains("damaged"), "{error}");
+        assert!(error.damage().unwrap().contains("damaged"), "{error}");
     }
 }

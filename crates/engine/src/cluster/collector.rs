@@ -16,13 +16,11 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use super::leaders::Leaders;
 use super::topology::{Known, lacking_replicas};
 use crate::foundation::coordinators::Coordinators;
-use crate::foundation::disk::Disk;
 
 /// Reads these metrics.
 pub(super) struct NodeCollector {
     pub(super) consensus: ConsensusNode,
     pub(super) peers: Arc<dyn Coordinators>,
-    pub(super) disk: Disk,
     pub(super) leaders: Arc<Leaders>,
     pub(super) topology: Arc<Known>,
 }
@@ -77,13 +75,20 @@ impl Collector for NodeCollector {
         )?;
         fsyncs(&mut encoder, &io.fsync_times)?;
         self.leadership(&mut encoder, &status)?;
+        self.repairs(&mut encoder)?;
+        gauge(
+            &mut encoder,
+            "data_damaged",
+            "1 if this coordinator has found damage in its database",
+            self.consensus.damage().is_some().into(),
+        )?;
         gauge(
             &mut encoder,
             "disk_stalled",
             "1 while writes to the data folder make no progress",
             self.leaders.table.is_stalled().into(),
         )?;
-        if let Some(space) = self.disk.space() {
+        if let Some(space) = self.consensus.disk_space() {
             gauge(
                 &mut encoder,
                 "disk_free_bytes",
@@ -95,6 +100,12 @@ impl Collector for NodeCollector {
                 "disk_size_bytes",
                 "Size of the disk with this coordinator's data",
                 space.size,
+            )?;
+            gauge(
+                &mut encoder,
+                "disk_reserve_bytes",
+                "Free space that new runs must leave on this disk",
+                space.reserve,
             )?;
         }
         let directions = |of: fn(meson_consensus::Amount) -> u64| {
@@ -148,6 +159,38 @@ impl Collector for NodeCollector {
 }
 
 impl NodeCollector {
+    fn repairs(&self, encoder: &mut DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
+        let labels = |node: &NodeId, reason: &str| {
+            // The encoder does not escape values.
+            let reason = reason
+                .replace('\\', r"\\")
+                .replace('"', "\\\"")
+                .replace('\n', " ");
+            [("peer", node.to_string()), ("reason", reason)]
+        };
+        let (topology, outages) = (self.topology.get(), self.leaders.table.outages());
+        let repairs = topology.repairs.iter();
+        let unfinished = repairs
+            .clone()
+            .filter(|(node, _)| topology.is_repairing(**node) && !outages.contains_key(node));
+        let out = outages
+            .iter()
+            .map(|(node, it)| (node, &it.reason))
+            .chain(unfinished.map(|(node, it)| (node, &it.reason)));
+        gauges(
+            encoder,
+            "node_out_of_service",
+            "1 for a coordinator whose data cannot be used, until its repair has ended",
+            out.map(|(node, reason)| (labels(node, reason), 1)),
+        )?;
+        gauges(
+            encoder,
+            "node_repair_timestamp_seconds",
+            "When the last repair of a coordinator began",
+            repairs.map(|(node, it)| (labels(node, &it.reason), it.at.0 / 1_000)),
+        )
+    }
+
     fn leadership(
         &self,
         encoder: &mut DescriptorEncoder<'_>,
@@ -182,6 +225,12 @@ impl NodeCollector {
             "shards_without_leader",
             "Shards for which this coordinator reaches no working leader",
             without.count() as u64,
+        )?;
+        gauge(
+            encoder,
+            "replicas_with_other_history",
+            "Replicas on other coordinators whose history differs from that of this one",
+            status.forks.len() as u64,
         )?;
         let changes = status.shards.iter();
         counters(

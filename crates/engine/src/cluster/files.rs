@@ -16,10 +16,11 @@ pub struct FileError {
 }
 
 impl FileError {
-    /// Returns whether the file was read, and has invalid content.
-    pub(super) fn is_damaged(&self) -> bool {
-        let cause = self.source.get_ref();
-        cause.is_some_and(|it| it.is::<serde_json::Error>())
+    /// Returns the problem if the file was read, and has invalid content.
+    #[must_use]
+    pub fn damage(&self) -> Option<String> {
+        let cause = self.source.get_ref()?.downcast_ref::<serde_json::Error>()?;
+        Some(format!("{} is damaged: {cause}", self.path.display()))
     }
 }
 

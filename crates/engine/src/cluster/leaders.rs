@@ -35,6 +35,15 @@ impl Leaders {
         }
     }
 
+    /// Returns the connections to the other nodes. A node that is out of service counts as unreachable.
+    pub(crate) fn links(&self) -> Vec<PeerLink> {
+        let (mut links, outages) = (self.peers.links(), self.table.outages());
+        for link in links.iter_mut().filter(|it| outages.contains_key(&it.node)) {
+            link.problem = Some("it is out of service".to_owned());
+        }
+        links
+    }
+
     /// Returns the last known leader. It may be down.
     pub(crate) fn of(&self, shard: &Shard) -> Option<NodeId> {
         let local = *shard.leadership().borrow();
@@ -63,7 +72,7 @@ impl Leaders {
 
     /// Returns the leader of each shard, if this node has a connection to it and it has a majority.
     pub(crate) fn working(&self, shards: &[Shard]) -> Vec<Option<NodeId>> {
-        let links = self.peers.links();
+        let links = self.links();
         let works = |shard, leader: &NodeId| match *leader == self.own {
             true => has_majority(&Lead::of(shard).voters, &links),
             false => !is_lost(*leader, &links) && !self.table.lacks_majority(*leader, shard.id()),

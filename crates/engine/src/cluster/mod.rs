@@ -9,27 +9,35 @@
 //! ```
 //!
 //! * [`Cluster`]: gives all layers above access to the replicas, the options and the peers.
-//! * [`wire`]: requests between coordinators and their encoding.
+//! * [`wire`]: requests between coordinators and their encoding; [`checks`]: those that verify data.
 //! * [`peer_table`]: the last reported state of each coordinator; [`monitor`]: keeps it up to date.
 //! * [`bootstrap`]: decides how a node without data starts; [`time`]: compares its clock with the others.
+//! * [`standby`]: what a node does whose data cannot be used; [`history`]: what it answers meanwhile.
 //! * [`placement`]: selects the leader of a shard; [`upgrade`]: checks before the cluster version
 //!   is raised.
-//! * [`leaders`]: the leader of each shard; [`stall`]: watches the disk of this node.
+//! * [`leaders`]: the leader of each shard; [`stall`]: watches the disk of this node; [`space`]: its reserve.
 //! * [`topology`]: the groups of shards, as this node knows them; [`shape`]: plans their changes; [`files`]: small files.
 //! * [`recovery`]: decides how shards continue after the loss of their majority.
-//! * [`stores`]: selects the store for the data of a region.
+//! * [`stores`]: selects the store for the data of a region. [`places`]: the open pools and stores.
+//! * [`copies`]: the files that lack a second copy.
 //! * [`collector`]: metrics of the log, the disk and the network.
 
 pub mod bootstrap;
+pub(crate) mod checks;
 mod collector;
+pub(crate) mod copies;
 pub mod files;
+mod history;
 mod leaders;
 pub(crate) mod monitor;
 mod peer_table;
 mod placement;
+mod places;
 pub(crate) mod recovery;
 pub(crate) mod shape;
+mod space;
 pub(crate) mod stall;
+pub mod standby;
 mod stores;
 pub(crate) mod time;
 mod topology;
@@ -40,6 +48,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use meson_consensus::{ConsensusNode, NodeId, Shard, ShardId};
+use meson_core::definition::Replication;
 use meson_core::residency::Residency;
 use meson_core::units::Timestamp;
 use meson_core::version::ClusterVersion;
@@ -56,7 +65,6 @@ pub(crate) use self::peer_table::{NodeState, PeerTable};
 use self::stall::DiskState;
 use self::topology::Known;
 use crate::foundation::coordinators::Coordinators;
-use crate::foundation::disk::Disk;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::{Layout, ShardKey};
 use crate::foundation::metrics::Metrics;
@@ -79,6 +87,7 @@ struct Inner {
     definitions: Definitions,
     random: Mutex<StdRng>,
     closing: watch::Sender<bool>,
+    copies: copies::CopyReports,
 }
 
 impl Cluster {
@@ -131,10 +140,9 @@ impl Cluster {
             topology: Arc::clone(&topology),
             consensus: consensus.clone(),
             peers: Arc::clone(&options.peers),
-            disk: Disk(options.data.clone()),
         };
         metrics.register(|registry| registry.register_collector(Box::new(collector)));
-        Self {
+        let cluster = Self {
             inner: Arc::new(Inner {
                 definitions: Definitions::new(options.limits.cached_definitions),
                 random: Mutex::new(StdRng::seed_from_u64(options.seed)),
@@ -144,8 +152,11 @@ impl Cluster {
                 metrics,
                 leaders,
                 closing: watch::Sender::new(false),
+                copies: Mutex::default(),
             }),
-        }
+        };
+        cluster.mark_stores(&cluster.topology());
+        cluster
     }
 
     pub(crate) fn consensus(&self) -> &ConsensusNode {
@@ -188,10 +199,6 @@ impl Cluster {
         random.unwrap_or_else(PoisonError::into_inner).random()
     }
 
-    pub(crate) fn disk(&self) -> Disk {
-        Disk(self.inner.options.data.clone())
-    }
-
     pub(crate) fn peers(&self) -> &dyn Coordinators {
         &*self.inner.options.peers
     }
@@ -214,7 +221,18 @@ impl Cluster {
         self.topology().shard_of(key)
     }
 
-    /// Returns the shard that stores `key`. `None`: this node must restart to open it.
+    /// Returns the shards of the regional groups whose home is the region of this node.
+    pub(crate) fn regional_shards(&self) -> Vec<Shard> {
+        let (topology, mut shards) = (self.topology(), self.shards().to_vec());
+        shards.retain(|shard| {
+            topology.group(shard.id()).is_some_and(|it| {
+                it.replication == Replication::Regional && it.home == self.options().region
+            })
+        });
+        shards
+    }
+
+    /// Returns the shard that stores `key`. `None`: this node has not opened it yet.
     pub(crate) fn shard_at(&self, key: &ShardKey) -> Option<Shard> {
         self.inner.consensus.shard(self.shard_of(key))
     }
@@ -279,7 +297,7 @@ impl Cluster {
             .iter()
             .filter(|it| it.leadership().borrow().local);
         let details: BTreeMap<_, _> = led.map(|it| (it.id().get(), Lead::of(it))).collect();
-        let links = self.peers().links();
+        let links = self.leaders().links();
         let alone = details
             .iter()
             .filter(|(_, it)| !has_majority(&it.voters, &links));
@@ -288,10 +306,14 @@ impl Cluster {
             leads: details.keys().copied().collect(),
             without_majority: alone.map(|(shard, _)| *shard).collect(),
             details,
+            damage: self.consensus().damage(),
             disk: *self.peer_table().disk().borrow(),
+            low_space: self.low_space(),
+            copies: Box::new(self.own_missing_copies()),
             region: self.options().region.clone(),
             topology: self.topology().revision,
             stores: self.regions_with_store(),
+            places: Some(Box::new(self.configured().places)),
             shards: u16::try_from(self.consensus().shards().len()).unwrap_or(u16::MAX),
             version: machine::RELEASE.to_owned(),
             knows: self.options().newest_version,

@@ -18,6 +18,8 @@ use super::{Cluster, other_nodes};
 use crate::machine;
 
 const FETCH_INTERVAL: Duration = Duration::from_secs(1);
+/// The same while the disks may reach their reserve within a second.
+const FETCH_NEAR_RESERVE: Duration = Duration::from_millis(100);
 /// A node gets leadership when it has been up for this time.
 const STABLE_AFTER: Duration = Duration::from_secs(3);
 /// A node gets leadership only if it replies within this time.
@@ -55,7 +57,9 @@ async fn follow_peers(cluster: Cluster) {
                 let _ = tokio::time::timeout(REPLICA_TIMEOUT, update_versions(&cluster)).await;
                 if cluster.peer_table().version().is_none() && other_nodes(&cluster).is_empty() {
                     fetch.reset_after(FIRST_VERSION_INTERVAL);
-                } else if cluster.topology().change.is_some() {
+                } else if cluster.is_near_reserve() {
+                    fetch.reset_after(FETCH_NEAR_RESERVE);
+                } else if cluster.topology().is_changing() {
                     fetch.reset_after(LOOK_DURING_CHANGE);
                 }
             }
@@ -106,13 +110,19 @@ pub(crate) async fn states_of(
 
 async fn fetch_states(cluster: &Cluster) {
     let fetched = other_nodes(cluster).into_iter().map(|node| async move {
-        let sent_at = cluster.now();
+        let (sent_at, asked) = (cluster.now(), Instant::now());
         // A node without a reply expires in the table.
         if let Ok(state) = fetch_state(cluster.peers(), node, FETCH_INTERVAL).await {
             // The other node read its clock after about half of the round trip.
             let half = units::Duration(cluster.now().since(sent_at).0 / 2);
             let table = cluster.peer_table();
             table.update(node, state, sent_at.after(half));
+        } else if let Some(left) = FETCH_INTERVAL
+            .checked_sub(asked.elapsed())
+            .filter(|it| !it.is_zero())
+            && let Ok(history) = cluster.peers().history(node, left).await
+        {
+            cluster.peer_table().update_absence(node, &history);
         }
     });
     futures::future::join_all(fetched).await;

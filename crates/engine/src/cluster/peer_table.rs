@@ -4,16 +4,19 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use meson_consensus::{NodeId, Shard, ShardId};
+use meson_consensus::{DiskSpace, NodeId, Shard, ShardId};
 use meson_core::units::{self, Timestamp};
 use meson_core::version::ClusterVersion;
+use meson_protocol::api::ShapePlaces;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::copies::MissingCopies;
+use super::history::{History, Outage, RUNBOOK};
 use super::stall::DiskState;
 
-/// A coordinator that did not report its state for this time counts as down.
+/// A coordinator that did not report its state for this time counts as down. The length of a read lease depends on it.
 const EXPIRES_AFTER: Duration = Duration::from_secs(3);
 /// Larger differences between clocks are logged.
 const MAX_CLOCK_DIFFERENCE_MS: u64 = 1_000;
@@ -39,6 +42,15 @@ pub(crate) struct NodeState {
     pub(crate) without_majority: Vec<u16>,
     #[serde(default)]
     pub(crate) disk: DiskState,
+    /// A damaged file of its database.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) damage: Option<String>,
+    /// Its disk, if that is below the reserve.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) low_space: Option<DiskSpace>,
+    /// The missing copies in the shards that it leads.
+    #[serde(default, skip_serializing_if = "MissingCopies::is_empty")]
+    pub(crate) copies: Box<MissingCopies>,
     /// The region in its configuration.
     #[serde(default)]
     pub(crate) region: String,
@@ -51,6 +63,9 @@ pub(crate) struct NodeState {
     /// The regions with a store in its configuration.
     #[serde(default)]
     pub(crate) stores: Vec<String>,
+    /// The pools and stores in its configuration. `None`: it has release 0.4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) places: Option<Box<ShapePlaces>>,
 }
 
 /// The term and the voters of a shard.
@@ -58,6 +73,9 @@ pub(crate) struct NodeState {
 pub(crate) struct Lead {
     pub(crate) term: u64,
     pub(crate) voters: Vec<NodeId>,
+    /// The index of the newest commit. Release 0.4 does not send it.
+    #[serde(default)]
+    pub(crate) committed: Option<u64>,
 }
 
 impl Lead {
@@ -66,6 +84,7 @@ impl Lead {
         let status = shard.status();
         Self {
             term: status.term.get(),
+            committed: status.commit_index.map(|it| it.get()),
             voters: status.voters,
         }
     }
@@ -75,6 +94,7 @@ impl Lead {
 #[derive(Debug)]
 pub(crate) struct PeerTable {
     peers: Mutex<BTreeMap<NodeId, Entry>>,
+    absent: Mutex<BTreeMap<NodeId, Absence>>,
     /// Counts changes of shard leaders.
     leader_changes: watch::Sender<u64>,
     draining: watch::Sender<bool>,
@@ -90,6 +110,15 @@ struct Entry {
     up_since: Instant,
 }
 
+/// A coordinator that runs, but does not serve.
+#[derive(Debug)]
+struct Absence {
+    outage: Outage,
+    /// When it begins to count.
+    from: Instant,
+    reported: Instant,
+}
+
 /// A coordinator that is up.
 #[derive(Debug, Clone)]
 pub(crate) struct Peer {
@@ -103,6 +132,7 @@ impl PeerTable {
     pub(super) fn new() -> Self {
         Self {
             peers: Mutex::default(),
+            absent: Mutex::default(),
             leader_changes: watch::Sender::new(0),
             draining: watch::Sender::new(false),
             disk: watch::Sender::default(),
@@ -115,6 +145,45 @@ impl PeerTable {
         self.peers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn absent(&self) -> MutexGuard<'_, BTreeMap<NodeId, Absence>> {
+        self.absent.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Stores the history of a coordinator that has refused to report its state.
+    pub(super) fn update_absence(&self, node: NodeId, history: &[u8]) {
+        let (mut absent, reported) = (self.absent(), Instant::now());
+        let before = absent.remove(&node);
+        let (outage, from) = match Outage::decode(history) {
+            Some(outage) => (outage, reported),
+            // Each new member has no data for a moment.
+            None if History::decode(history) == History::Empty => (
+                Outage::new(format!("it has no data; see {RUNBOOK}"), false),
+                before.map_or(reported + EXPIRES_AFTER, |it| it.from),
+            ),
+            None => return,
+        };
+        absent.insert(
+            node,
+            Absence {
+                outage,
+                from,
+                reported,
+            },
+        );
+        drop(absent);
+        self.peers().remove(&node);
+    }
+
+    /// Returns the coordinators that run, but are out of service.
+    pub(crate) fn outages(&self) -> BTreeMap<NodeId, Outage> {
+        let mut absent = self.absent();
+        absent.retain(|_, it| it.reported.elapsed() <= EXPIRES_AFTER);
+        let counted = absent.iter().filter(|(_, it)| it.from <= it.reported);
+        counted
+            .map(|(node, it)| (*node, it.outage.clone()))
+            .collect()
+    }
+
     /// Stores a state that was just received. `own_clock` is the time of this coordinator's clock
     /// when the other coordinator read its own.
     pub(crate) fn update(&self, node: NodeId, state: NodeState, own_clock: Timestamp) {
@@ -122,6 +191,7 @@ impl PeerTable {
             signed(state.clock.since(own_clock)) - signed(own_clock.since(state.clock));
         let differs = |ahead_ms: i64| ahead_ms.unsigned_abs() > MAX_CLOCK_DIFFERENCE_MS;
         let now = Instant::now();
+        self.absent().remove(&node);
         let mut peers = self.peers();
         let old = peers.get(&node);
         let up_since = match old {
@@ -155,6 +225,11 @@ impl PeerTable {
         })
     }
 
+    /// Returns whether the last report of any coordinator has a disk below the reserve.
+    pub(super) fn has_low_space(&self) -> bool {
+        self.peers().values().any(|it| it.state.low_space.is_some())
+    }
+
     /// Returns a coordinator. `None`: it is down or unknown.
     pub(crate) fn get(&self, node: NodeId) -> Option<Peer> {
         let now = Instant::now();
@@ -168,7 +243,7 @@ impl PeerTable {
     }
 
     /// Returns the coordinator that reports to lead a shard in the latest term.
-    pub(super) fn leader_of(&self, shard: ShardId) -> Option<(NodeId, Lead)> {
+    pub(crate) fn leader_of(&self, shard: ShardId) -> Option<(NodeId, Lead)> {
         let now = Instant::now();
         self.peers()
             .iter()

@@ -41,6 +41,15 @@ impl Cluster {
             ));
         }
         if self
+            .stores()
+            .iter()
+            .any(|it| it.region == *region && it.is_closed())
+        {
+            return Some(format!(
+                "[store.{region}] is retired; use another region, or open it with `mesonctl cluster apply`"
+            ));
+        }
+        if self
             .peer_table()
             .version()
             .is_some_and(|it| it < ClusterVersion::RESIDENCY)
@@ -57,10 +66,21 @@ impl Cluster {
 
     /// Returns why stores in the configuration get no data.
     pub(super) fn store_problems(&self) -> Vec<String> {
-        self.regions_with_store()
+        self.stores()
             .iter()
-            .filter_map(|it| self.store_problem(it))
+            .filter(|it| !it.region.is_empty() && !it.is_closed())
+            .filter_map(|it| self.store_problem(&it.region))
             .collect()
+    }
+
+    /// Returns the region of the default store. Empty: it is `[store]`, which all nodes have.
+    fn default_store(&self) -> String {
+        match &self.options().stores {
+            Some(all) if all.open_for("").region != all.of("").region => {
+                all.open_for("").region.clone()
+            }
+            _ => String::new(),
+        }
     }
 
     /// Returns the place for data that arises in a region, or why it would leave its residency, with a remedy.
@@ -85,7 +105,10 @@ impl Cluster {
         let (store, residency) = (region.to_owned(), residency.clone());
         match self.store_problem(&store) {
             None => Ok(DataPlace { store, residency }),
-            Some(_) if residency.is_anywhere() => Ok(DataPlace::default()),
+            Some(_) if residency.is_anywhere() => Ok(DataPlace {
+                store: self.default_store(),
+                residency,
+            }),
             Some(problem) => Err(problem),
         }
     }
@@ -97,8 +120,15 @@ impl Cluster {
         for (_, member) in members.iter().filter(|(node, _)| self.is_up(**node)) {
             lost.remove(&member.region);
         }
-        let mut down = stores.all().iter().filter(|it| !it.is_up()).peekable();
+        let mut down = stores
+            .all()
+            .iter()
+            .filter(|it| !it.is_up() && !it.is_closed())
+            .peekable();
         down.peek().is_some()
-            && down.all(|store| lost.iter().any(|it| stores.of(it).region == store.region))
+            && down.all(|store| {
+                lost.iter()
+                    .any(|it| stores.open_for(it).region == store.region)
+            })
     }
 }

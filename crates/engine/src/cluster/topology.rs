@@ -151,6 +151,7 @@ impl Cluster {
             })?;
         }
         self.consensus().set_removed(topology.removed.clone());
+        self.mark_stores(&topology);
         self.inner.topology.present.send_replace(topology);
         Ok(())
     }
@@ -164,10 +165,10 @@ impl Cluster {
     pub(crate) fn shape_problems(&self) -> Vec<String> {
         let topology = self.topology();
         let mut problems = Vec::from_iter(self.lacking_replicas().into_iter().map(|it| it.0));
-        if usize::from(topology.shards_to_open()) > self.consensus().shards().len() {
-            problems.push("the cluster has new shards; restart this node to open them".to_owned());
-        }
         problems.extend(self.store_problems());
+        if !self.options().is_drill {
+            problems.extend(topology.missing_in(&self.configured()));
+        }
         let configured = self.options().configured_groups.as_deref();
         if topology.change.is_none() && configured.is_some_and(|it| it != topology.layout.groups())
         {
@@ -182,7 +183,7 @@ pub(super) fn lacking_replicas(
     leaders: &super::Leaders,
     topology: &Topology,
 ) -> Vec<(String, usize)> {
-    if topology.change.is_some() {
+    if topology.is_changing() {
         return Vec::new();
     }
     let voters = consensus
@@ -199,7 +200,10 @@ pub(super) async fn follow(cluster: &Cluster) {
         if let Err(error) = fetch_later(cluster).await {
             tracing::warn!(%error, "cannot update the topology");
         }
-        let topology = cluster.topology();
+        let (topology, consensus) = (cluster.topology(), cluster.consensus());
+        if consensus.folder() < topology.folder_of(consensus.node_id()) {
+            consensus.leave_service(super::standby::REPLACED);
+        }
         if let Some(change) = topology.change.as_ref().filter(|it| it.is_creating) {
             let new = (topology.layout.shards()..change.layout.shards()).map(ShardId::new);
             for shard in new.filter_map(|it| cluster.consensus().shard(it)) {
@@ -208,8 +212,7 @@ pub(super) async fn follow(cluster: &Cluster) {
                 }
             }
         }
-        let is_changing = topology.change.is_some();
-        tokio::time::sleep(if is_changing {
+        tokio::time::sleep(if topology.is_changing() {
             LOOK_DURING_CHANGE
         } else {
             LOOK_EVERY

@@ -13,6 +13,7 @@ use meson_protocol::wire::{self, WireError};
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 
+use super::checks::{Check, Checked};
 use super::peer_table::NodeState;
 use crate::foundation::coordinators::Coordinators;
 use crate::foundation::error::{EngineError, ErrorKind};
@@ -37,6 +38,12 @@ pub(crate) enum PeerCall<C> {
     Logs,
     /// Asks for the coordinator's copy of the topology.
     Topology,
+    /// A part of a verification of data.
+    Check(Check),
+    /// Reports that reads of a shard need this log index. Needs cluster version 5.
+    Published { shard: u16, index: u64 },
+    /// An encoded [`LeaderCall`] that only reads, for any replica. Needs cluster version 5.
+    Replica { request: Bytes, may_lag: bool },
 }
 
 /// A [`PeerCall::Shard`]. With this type, the other variants are not compiled again for each call.
@@ -54,6 +61,7 @@ pub(crate) enum PeerAnswer {
     State(NodeState),
     Logs(Vec<ReplicaLog>),
     Topology(Box<Topology>),
+    Checked(Checked),
     Done,
     /// This coordinator does not lead the shard.
     NotLeader {
@@ -90,12 +98,15 @@ impl PeerAnswer {
                 action,
                 reason: format!("coordinator {from} does not lead the shard"),
             },
-            Self::Shard(_) | Self::State(_) | Self::Logs(_) | Self::Topology(_) | Self::Done => {
-                EngineError::Internal {
-                    action,
-                    reason: format!("unexpected reply from coordinator {from}"),
-                }
-            }
+            Self::Shard(_)
+            | Self::State(_)
+            | Self::Logs(_)
+            | Self::Topology(_)
+            | Self::Checked(_)
+            | Self::Done => EngineError::Internal {
+                action,
+                reason: format!("unexpected reply from coordinator {from}"),
+            },
         }
     }
 }
@@ -166,6 +177,51 @@ pub(super) async fn fetch_topology(
     let action = "fetch the topology";
     match ask(peers, node, &PeerCall::Topology, action, limit).await? {
         PeerAnswer::Topology(topology) => Ok(*topology),
+        other => Err(other.unexpected(action, node)),
+    }
+}
+
+/// Returns the newest stored topology of these nodes. Release 0.3 has none.
+pub(super) async fn newest_topology(
+    peers: &dyn Coordinators,
+    nodes: Vec<NodeId>,
+    limit: Duration,
+) -> Option<Topology> {
+    let copies = nodes.into_iter().map(|it| fetch_topology(peers, it, limit));
+    let copies = futures::future::join_all(copies)
+        .await
+        .into_iter()
+        .flatten();
+    copies
+        .filter(Topology::is_stored)
+        .max_by_key(|it| it.revision)
+}
+
+pub(crate) async fn check(
+    peers: &dyn Coordinators,
+    node: NodeId,
+    check: Check,
+    limit: Duration,
+) -> Result<Checked, EngineError> {
+    let action = "verify the data";
+    match ask(peers, node, &PeerCall::Check(check), action, limit).await? {
+        PeerAnswer::Checked(checked) => Ok(checked),
+        other => Err(other.unexpected(action, node)),
+    }
+}
+
+/// Sends a [`PeerCall::Published`].
+pub(crate) async fn publish(
+    peers: &dyn Coordinators,
+    node: NodeId,
+    shard: u16,
+    index: u64,
+    limit: Duration,
+) -> Result<(), EngineError> {
+    let action = "publish a change";
+    let call = PeerCall::Published { shard, index };
+    match ask(peers, node, &call, action, limit).await? {
+        PeerAnswer::Done => Ok(()),
         other => Err(other.unexpected(action, node)),
     }
 }

@@ -26,6 +26,47 @@ pub enum ErrorKind {
     Internal,
 }
 
+/// Why new work is refused for now. Nothing was stored.
+///
+/// Its kind is [`ErrorKind::Unavailable`], and only its code differs. So a coordinator of release 0.4 can read the
+/// error, and keeps the runs of schedules and triggers for another try.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Overload {
+    /// A coordinator has too many runs and attempts.
+    Load,
+    /// Disks are below their reserve.
+    Disk,
+}
+
+impl Overload {
+    fn code(self) -> &'static str {
+        match self {
+            Self::Load => "overloaded",
+            Self::Disk => "disk_full",
+        }
+    }
+
+    fn remedy(self) -> &'static str {
+        match self {
+            Self::Load => {
+                "try again later, cancel runs, or raise `max_load` in [runs]; see docs/operations/runbooks/overload.md"
+            }
+            Self::Disk => {
+                "delete runs, or enlarge the disk; see docs/operations/runbooks/disk-full.md"
+            }
+        }
+    }
+
+    /// Returns the seconds that the sender should wait before it tries again.
+    #[must_use]
+    pub fn retry_after(self) -> u64 {
+        match self {
+            Self::Load => 5,
+            Self::Disk => 30,
+        }
+    }
+}
+
 /// Why a request to the engine failed. `action` fields complete "cannot …".
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum EngineError {
@@ -95,6 +136,12 @@ pub enum EngineError {
     #[error("cannot {action}: {reason}")]
     Unavailable {
         action: &'static str,
+        reason: String,
+    },
+    #[error("cannot {action}: {reason}")]
+    Overloaded {
+        action: &'static str,
+        cause: Overload,
         reason: String,
     },
     #[error("cannot {action}: no reply within {waited_ms} ms")]
@@ -200,7 +247,7 @@ impl EngineError {
             | Self::ClusterVersion { .. }
             | Self::TokenExists { .. } => ErrorKind::Conflict,
             Self::TooLarge { .. } => ErrorKind::TooLarge,
-            Self::Unavailable { .. } => ErrorKind::Unavailable,
+            Self::Unavailable { .. } | Self::Overloaded { .. } => ErrorKind::Unavailable,
             Self::Timeout { .. } => ErrorKind::Timeout,
             Self::Remote { kind, .. } => *kind,
             Self::Internal { .. } => ErrorKind::Internal,
@@ -211,6 +258,19 @@ impl EngineError {
     #[must_use]
     pub(crate) fn is_transient(&self) -> bool {
         matches!(self.kind(), ErrorKind::Unavailable | ErrorKind::Timeout)
+    }
+
+    /// Returns why this or another coordinator has refused new work. `None`: it is another error.
+    #[must_use]
+    pub fn overload(&self) -> Option<Overload> {
+        [Overload::Load, Overload::Disk]
+            .into_iter()
+            .find(|it| it.code() == self.code())
+    }
+
+    /// Returns whether a call to a leader should be repeated at once.
+    pub(crate) fn is_brief(&self) -> bool {
+        self.kind() == ErrorKind::Unavailable && self.overload().is_none()
     }
 
     /// A stable code for programs.
@@ -233,6 +293,7 @@ impl EngineError {
             Self::TooLarge { .. } => "too_large",
             Self::DigestMismatch { .. } => "digest_mismatch",
             Self::Unavailable { .. } => "unavailable",
+            Self::Overloaded { cause, .. } => cause.code(),
             Self::Timeout { .. } => "timeout",
             Self::NodeTaken { .. } => "node_taken",
             Self::ClusterVersion { .. } => "cluster_version",
@@ -279,7 +340,7 @@ impl EngineError {
             Self::BundleNotFound { .. } => {
                 "upload the bundle before you submit the run".to_owned()
             }
-            Self::Rejected { .. } => "run `mesonctl check` on the file".to_owned(),
+            Self::Rejected { .. } => "correct the file, and run or deploy it again; `mesonctl check` finds the problems that do not depend on the cluster".to_owned(),
             Self::RunExists { .. } => {
                 "choose another id, or submit the run without an id".to_owned()
             }
@@ -289,12 +350,13 @@ impl EngineError {
             Self::Unavailable { .. } => {
                 "try again in a moment, or use another coordinator".to_owned()
             }
+            Self::Overloaded { cause, .. } => cause.remedy().to_owned(),
             Self::Timeout { .. } => {
                 "the request may have been carried out: check the result before you repeat it"
                     .to_owned()
             }
             Self::NodeTaken { .. } => {
-                "configure a number that was never used; if the node has lost its data, restore a backup, or remove the node from the cluster and add a new one".to_owned()
+                "configure a number that was never used; if this is the right node with the wrong data, move its data folder away, and it is repaired".to_owned()
             }
             Self::ClusterVersion { needs, .. } => format!(
                 "install release {} or later on all coordinators, then run `mesonctl cluster upgrade`",

@@ -8,7 +8,7 @@
 //! | object | group |
 //! |---|---|
 //! | run | selected by the end of its id, which is chosen when the id is created |
-//! | cached result of a confined run | the group of the run |
+//! | cached result of a confined run, or of one in a regional group | the group of the run |
 //! | broker of a pool | a group of the pool's region |
 //! | everything else | the first group |
 //!
@@ -314,7 +314,28 @@ impl Layout {
     /// Returns the shard of an object.
     #[must_use]
     pub fn shard_of(&self, key: &ShardKey) -> ShardId {
-        let group = self.group_with(key);
+        self.shard_in(self.group_with(key), key)
+    }
+
+    /// Returns the shards of an object in the groups that its group has replaced, the latest first, and in the first group.
+    pub(crate) fn earlier_shards(&self, key: &ShardKey) -> Vec<ShardId> {
+        let own = self.group_with(key);
+        let (home, replication) = (&self.groups[own].home, self.groups[own].replication);
+        let replaced = self
+            .former(Timestamp(0))
+            .map(|it| it.group_for(home, replication));
+        let mut seen = std::collections::BTreeSet::from([own]);
+        let groups = replaced.chain([0]).filter(|it| seen.insert(*it));
+        groups.map(|it| self.shard_in(it, key)).collect()
+    }
+
+    /// Returns the numbers of the shards in the group of an object.
+    pub(crate) fn shards_near(&self, key: &ShardKey) -> std::ops::Range<u16> {
+        let group = Group::numbered(&self.groups).nth(self.group_with(key));
+        group.map(|(_, shards)| shards).unwrap_or_default()
+    }
+
+    fn shard_in(&self, group: usize, key: &ShardKey) -> ShardId {
         let first: u16 = self.groups[..group].iter().map(|group| group.shards).sum();
         let within = shard_of(&key.key, self.groups[group].shards);
         ShardId::new(first + within.get())
@@ -393,6 +414,25 @@ impl Layout {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn added_group_inherits_from_its_predecessor_and_the_first() {
+        let regional = |home| Group::new(home, Replication::Regional, 1);
+        let mut groups = vec![
+            Group::new("", Replication::Global, 1),
+            regional("us"),
+            regional("eu"),
+        ];
+        let before = Layout::new(groups.clone()).unwrap();
+        groups.push(regional("eu"));
+        let after = before.next(groups, Timestamp(1), || 0).unwrap();
+        let earlier = |run: &str| {
+            after.earlier_shards(&ShardKey::result("series").near(&run.parse().unwrap()))
+        };
+        assert_eq!(earlier("w-1_000000"), [2, 0].map(ShardId::new));
+        assert_eq!(earlier("w-1"), [ShardId::new(0)]);
+        assert!(earlier("w-0").is_empty());
+    }
 
     fn group(home: &str, reach: Replication, shards: u16) -> Group {
         Group::new(home, reach, shards)

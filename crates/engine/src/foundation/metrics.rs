@@ -37,6 +37,9 @@ pub struct Metrics {
     pub active_runs: Gauge<i64, AtomicI64>,
     pub active_steps: Gauge<i64, AtomicI64>,
     pub waiting_steps: Gauge<i64, AtomicI64>,
+    pub load: Gauge<i64, AtomicI64>,
+    pub max_load: Gauge<i64, AtomicI64>,
+    pub runs_refused: Counter,
     pub attempts_spilled: Counter,
     pub restarts: Family<ActorLabel, Counter>,
     pub crashes: Counter,
@@ -48,6 +51,8 @@ pub struct Metrics {
     pub runs_stuck: Gauge<i64, AtomicI64>,
     pub runs_deleted: Counter,
     pub blobs_deleted: Counter,
+    pub copies_missing: Gauge<i64, AtomicI64>,
+    pub copies_lost: Gauge<i64, AtomicI64>,
     pub store_up: Gauge<i64, AtomicI64>,
     pub notifications_sent: Counter,
     pub notifications_given_up: Counter,
@@ -73,6 +78,9 @@ impl Metrics {
             active_runs: Gauge::default(),
             active_steps: Gauge::default(),
             waiting_steps: Gauge::default(),
+            load: Gauge::default(),
+            max_load: Gauge::default(),
+            runs_refused: Counter::default(),
             attempts_spilled: Counter::default(),
             restarts: Family::default(),
             crashes: Counter::default(),
@@ -84,6 +92,8 @@ impl Metrics {
             runs_stuck: Gauge::default(),
             runs_deleted: Counter::default(),
             blobs_deleted: Counter::default(),
+            copies_missing: Gauge::default(),
+            copies_lost: Gauge::default(),
             store_up: Gauge::default(),
             notifications_sent: Counter::default(),
             notifications_given_up: Counter::default(),
@@ -161,6 +171,21 @@ impl Metrics {
             m.certificates.clone(),
         );
         registry.register("runs_submitted", "Submitted runs", m.runs_submitted.clone());
+        registry.register(
+            "load",
+            "Runs and attempts in the memory of this coordinator",
+            m.load.clone(),
+        );
+        registry.register(
+            "max_load",
+            "Load from which this coordinator refuses new runs",
+            m.max_load.clone(),
+        );
+        registry.register(
+            "runs_refused",
+            "Submissions and retries that were refused because of the load or a full disk",
+            m.runs_refused.clone(),
+        );
         registry.register("runs_ended", "Ended runs", m.runs_ended.clone());
         registry.register(
             "runs_stuck",
@@ -176,6 +201,16 @@ impl Metrics {
             "blobs_deleted",
             "Blobs deleted because no run or artifact refers to them",
             m.blobs_deleted.clone(),
+        );
+        registry.register(
+            "copies_missing",
+            "Objects in the shards led here whose files lack a second copy or cannot be read. An unfinished count adds 1",
+            m.copies_missing.clone(),
+        );
+        registry.register(
+            "copies_lost",
+            "Artifacts, aliases, workflows and active runs in the shards led here with a file that no store has",
+            m.copies_lost.clone(),
         );
         registry.register(
             "store_up",

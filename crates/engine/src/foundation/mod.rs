@@ -5,20 +5,20 @@
 //! * [`options`]: the settings of an engine; [`coordinators`]: the trait through which the binary
 //!   passes the network; [`notifier`]: the same for the targets of notifications.
 //! * [`layout`]: assigns runs, artifacts, bundles and pools to shards. [`topology`]: the layout as replicated state.
-//! * [`clock`]: wall time without jumps; [`metrics`]: counters in Prometheus's format; [`disk`]:
-//!   free disk space.
+//! * [`places`]: the pools and stores in the topology.
+//! * [`clock`]: wall time without jumps; [`metrics`]: counters in Prometheus's format.
 //! * [`supervision`]: runs and restarts lasting tasks.
 //!
 //! This layer imports nothing from the rest of the crate.
 
 pub mod clock;
 pub(crate) mod coordinators;
-pub(crate) mod disk;
 pub mod error;
 pub(crate) mod layout;
 pub mod metrics;
 pub(crate) mod notifier;
 pub mod options;
+pub(crate) mod places;
 pub(crate) mod shape_error;
 pub(crate) mod supervision;
 pub(crate) mod topology;

@@ -10,6 +10,7 @@ use meson_actors::{ArbiterSpawner, Intensity, LocalSpawner, Spawner};
 use meson_artifacts::Stores;
 use meson_broker::BrokerFactory;
 use meson_core::clock::{Clock, SharedClock};
+use meson_core::run::backlog::BacklogLimits;
 use meson_core::run::view::Prices;
 use meson_core::units;
 use meson_core::version::ClusterVersion;
@@ -25,7 +26,7 @@ use super::topology::Topology;
 /// Settings and dependencies of an engine.
 #[derive(Clone)]
 pub struct EngineOptions {
-    /// The threads of the shards. All actors of a shard run on the same thread.
+    /// The threads of the shards. All actors of a shard run on the same thread. For new groups, they must take work from any task.
     pub spawners: Vec<Arc<dyn Spawner>>,
     /// Wall time.
     pub clock: SharedClock,
@@ -41,9 +42,9 @@ pub struct EngineOptions {
     /// executors use the authorities that their operating system trusts.
     pub authority: watch::Receiver<Option<String>>,
     /// Problems from outside the engine, such as a certificate that expires soon. The node's health
-    /// lists them, but the node stays ready.
+    /// and its cluster status list them, but the node stays ready.
     pub warnings: Vec<watch::Receiver<Vec<String>>>,
-    /// The data folder, to watch its free disk space and to keep the topology. `None`: neither is done.
+    /// The data folder, to keep the topology. `None`: it is not kept.
     pub data: Option<PathBuf>,
     /// The stores of artifacts and logs. `None`: nothing is deleted or copied there.
     pub stores: Option<Stores>,
@@ -104,6 +105,8 @@ pub struct EngineLimits {
     pub run_mailbox: usize,
     /// Attempts per run with an actor. Further attempts stay `ready` until others end.
     pub run_attempts: usize,
+    /// Iterations of large loops that have records and requests while they wait.
+    pub backlog: BacklogLimits,
     /// Attempts with stored progress.
     pub progress_entries: usize,
     /// Items on one page of a list.
@@ -112,6 +115,10 @@ pub struct EngineLimits {
     pub page_scan: usize,
     /// Parsed definitions in memory.
     pub cached_definitions: usize,
+    /// Received messages of one link to a broker that wait for an actor. Further ones wait at their sender.
+    pub link_window: usize,
+    /// Runs and attempts with an actor on this coordinator, from which it refuses new runs.
+    pub max_load: usize,
 }
 
 impl Default for EngineLimits {
@@ -124,10 +131,13 @@ impl Default for EngineLimits {
             starting_runs: 64,
             run_mailbox: 4_096,
             run_attempts: 10_000,
+            backlog: BacklogLimits::default(),
             progress_entries: 100_000,
             page_items: 1_000,
             page_scan: 20_000,
             cached_definitions: 256,
+            link_window: 256,
+            max_load: 100_000,
         }
     }
 }
@@ -201,6 +211,8 @@ pub struct EngineTiming {
     pub pool_failover: Duration,
     /// How often the leader of a limit checks whether its holders are gone.
     pub check_holders: Duration,
+    /// How often a node reads all its files, and compares the replicas of the shards that it leads.
+    pub verify_every: Duration,
     /// Restarts of actors that each supervisor tolerates. Restarts of runs' actors do not count.
     pub intensity: Intensity,
     /// Restarts of a run's actor before the run is marked as stuck.
@@ -221,6 +233,7 @@ impl Default for EngineTiming {
             notify_retry: Duration::from_secs(2),
             pool_failover: Duration::from_secs(30),
             check_holders: Duration::from_secs(10),
+            verify_every: Duration::from_secs(86_400),
             intensity: Intensity::default(),
             run_intensity: Intensity {
                 restarts: 5,

@@ -1,18 +1,20 @@
-//! The topology: the groups of shards, and the change of the cluster's shape that is in progress.
+//! The topology: the groups of shards, the pools and stores, and the change of the cluster's shape that is in progress.
 //!
 //! It is an entry in the shard of [`ShardKey::cluster`]. The nodes and the replicas are not part of it, because Raft
 //! replicates them with each shard. The configuration only founds a topology.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use meson_consensus::{Members, NodeId, ShardId};
+use meson_consensus::{FolderId, Member, Members, NodeId, ShardId};
 use meson_core::automation::Entry;
 use meson_core::ids::RunId;
 use meson_core::residency::{ConfinedOwners, Residency};
+use meson_core::units::Timestamp;
 use meson_protocol::api::ShapeProgress;
 use serde::{Deserialize, Serialize};
 
 use super::layout::{Group, Layout, ShardKey};
+use super::places::{PlaceChange, Places};
 
 /// The voters of a shard.
 pub(crate) type Voters = BTreeSet<NodeId>;
@@ -31,6 +33,24 @@ pub struct Topology {
     pub(crate) finished: u64,
     #[serde(default)]
     pub(crate) confined: Confined,
+    /// The last repair of each node.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) repairs: BTreeMap<NodeId, Repair>,
+    /// Without the change that is in progress; see [`Self::present_places`].
+    #[serde(default, skip_serializing_if = "Places::is_empty")]
+    pub(crate) places: Box<Places>,
+}
+
+/// The replacement of a node's data folder.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Repair {
+    /// The node with its new folder, whose number is the revision of the grant.
+    pub(crate) member: Member,
+    pub(crate) incarnation: String,
+    pub(crate) reason: String,
+    pub(crate) at: Timestamp,
+    /// The shards whose replicas are not rebuilt yet.
+    pub(crate) left: BTreeSet<u16>,
 }
 
 /// What must stay in its regions. It is a part of the topology, so no change can begin without seeing it.
@@ -56,6 +76,9 @@ pub(crate) struct Change {
     pub(crate) is_creating: bool,
     /// Its id is the revision in which it began.
     pub(crate) progress: ShapeProgress,
+    /// `None`: the pools and stores stay as they are.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) places: Option<Box<PlaceChange>>,
 }
 
 impl Entry for Topology {
@@ -77,6 +100,48 @@ impl Topology {
             change: None,
             finished: 0,
             confined: Confined::default(),
+            repairs: BTreeMap::new(),
+            places: Box::default(),
+        }
+    }
+
+    pub(crate) fn place_change(&self) -> Option<&PlaceChange> {
+        self.change.as_ref()?.places.as_deref()
+    }
+
+    /// Returns the pools and stores that count now. So a cancelled change opens again what it has closed.
+    pub(crate) fn present_places(&self) -> &Places {
+        self.place_change().map_or(&*self.places, |it| &it.wanted)
+    }
+
+    /// Returns the only data folder that a node may use.
+    pub(crate) fn folder_of(&self, node: NodeId) -> FolderId {
+        self.repairs
+            .get(&node)
+            .map(|it| it.member.folder)
+            .unwrap_or_default()
+    }
+
+    pub(crate) fn unfinished_repair(&self, node: NodeId) -> Option<&Repair> {
+        self.repairs
+            .get(&node)
+            .filter(|it| !it.left.is_empty() && !self.removed.contains(&node))
+    }
+
+    #[must_use]
+    pub fn is_repairing(&self, node: NodeId) -> bool {
+        self.unfinished_repair(node).is_some()
+    }
+
+    /// Returns whether a change or a repair is in progress.
+    pub(crate) fn is_changing(&self) -> bool {
+        self.change.is_some() || self.repairs.keys().any(|it| self.is_repairing(*it))
+    }
+
+    /// Gives each member its present folder.
+    pub fn set_folders(&self, members: &mut Members) {
+        for (node, member) in members {
+            member.folder = self.folder_of(*node);
         }
     }
 

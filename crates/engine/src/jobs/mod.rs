@@ -1,7 +1,11 @@
 //! Background jobs. Each works for the shards that this coordinator leads, or for its actors.
 
+pub(crate) mod artifacts;
 pub(crate) mod automation;
+pub(crate) mod copies;
+pub(crate) mod former_ids;
 pub(crate) mod reshape;
 pub(crate) mod retention;
 pub(crate) mod signals;
 pub(crate) mod traces;
+pub(crate) mod verify;

@@ -64,6 +64,9 @@ fn holder(key: &[u8]) -> Holder {
     let (kind, name) = match start.split_once('/').unwrap_or_default() {
         ("run", id) => ("run", id),
         ("art", name) => ("artifact", name),
+        ("entry", name) if name.starts_with(keys::NEW_ARTIFACTS) => {
+            ("artifact", name.rsplit('/').next().unwrap_or_default())
+        }
         ("entry", name) if name.starts_with(RESULTS) => ("cache", ""),
         ("entry", name) if name.starts_with(BACKUPS) => ("backups", ""),
         ("entry", name) if name.starts_with("alias") => ("aliases", ""),

@@ -63,6 +63,8 @@ pub(crate) const NEWEST_NEWS: &[u8] = b"news";
 pub(crate) const NEWS: &[u8] = b"news/";
 pub(crate) const OWNERLESS_PROFILES: &[u8] = b"prof/";
 pub(crate) const PROFILE_USES: &[u8] = b"usage-day/";
+/// The table of the artifacts that wait for the registry. The names of its entries end with that of the artifact.
+pub(crate) const NEW_ARTIFACTS: &str = "new-artifact/";
 
 /// Keys that change when a run is created, ends, continues or gets stuck, and when a registered
 /// workflow changes. The event stream follows them. So a new state of runs must change one of them.
@@ -76,6 +78,7 @@ pub(super) const SHORT_LIVED: &[&[u8]] = &[
     b"entry/cause/",
     b"entry/delivery/",
     b"entry/limit/",
+    b"entry/new-artifact/",
     b"entry/outbox/",
     b"entry/watch/",
 ];

@@ -1,7 +1,9 @@
-//! Finds the attempts of a run in its history.
+//! Finds the attempts of a run in its history and its records.
 
 use meson_core::ids::{Attempt, Instance, RunId, TaskId};
-use meson_core::run::{Reuse, RunEvent};
+use meson_core::run::record::StepPhase;
+use meson_core::run::{Family, Records, Reuse, RunEvent, Scan, step_record};
+use meson_core::units::Timestamp;
 
 use super::definitions::Definitions;
 use super::read::Reader;
@@ -26,6 +28,20 @@ impl Reader {
             } => Some((instance, attempt, pool)),
             _ => None,
         })
+    }
+
+    /// Returns the pool of each live attempt that has an agent, with the time at which its step was entered.
+    pub(crate) fn live_launches(&self, run: &RunId) -> Vec<(String, Timestamp)> {
+        let (records, mut found) = (self.records(run), Vec::new());
+        for (key, _) in records.scan(&Scan::all(Family::Live), None, usize::MAX) {
+            if let Some(step) = key.instance().and_then(|it| step_record(&records, it))
+                && step.phase == StepPhase::Attempt
+                && let Some(place) = step.place.as_ref().filter(|it| !it.agent.is_empty())
+            {
+                found.push((place.pool.clone(), step.entered_at));
+            }
+        }
+        found
     }
 
     /// Returns the first task of each attempt that can have logs. Attempt 0 has the metrics that a step has taken over.

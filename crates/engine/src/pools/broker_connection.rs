@@ -2,24 +2,21 @@
 //! to the local broker, and sends the broker's signals back.
 
 use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
 
 use actix::prelude::*;
 use bytes::Bytes;
 use meson_broker::BrokerLink;
 use meson_broker::messages::{Acknowledge, Adopt, Confirm, Enqueue, Kill, Signal, Unheard};
-use meson_consensus::{FrameSink, FrameSource, FrameStream, NodeId, Urgency};
+use meson_consensus::{FrameSource, FrameStream, NodeId};
 use meson_core::ids::TaskId;
-use serde::Serialize;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{oneshot, watch};
 
 use super::directory::BrokerDirectory;
+use super::flow::{Backlog, Window};
 use super::messages::{FromBroker, ToBroker};
 use super::reachability::Session;
 use crate::cluster::{Cluster, wire};
-
-/// Signals that wait to be sent. If there are more, the connection is closed, and the other
-/// coordinator connects again.
-const MAX_QUEUED: usize = 8_192;
 
 /// Serves a connection until the broker's current incarnation ends or the connection is closed.
 pub(crate) async fn serve(
@@ -34,17 +31,24 @@ pub(crate) async fn serve(
     };
     let (ended, end) = oneshot::channel();
     let brokers = brokers.clone();
+    let window = Window::new(cluster.limits().link_window);
     // Actors must run on one of the engine's threads.
     spawner.spawn(Box::new(move || {
         Box::pin(async move {
-            connect(&brokers, from, &pool, stream).await;
+            connect(&brokers, from, &pool, stream, window).await;
             let _ = ended.send(());
         })
     }));
     let _ = end.await;
 }
 
-async fn connect(brokers: &BrokerDirectory, from: NodeId, pool: &str, stream: FrameStream) {
+async fn connect(
+    brokers: &BrokerDirectory,
+    from: NodeId,
+    pool: &str,
+    stream: FrameStream,
+    window: Window,
+) {
     let FrameStream { sink, mut source } = stream;
     let mut links = brokers.watch_local(pool);
     // The client closes the stream when another coordinator becomes the leader.
@@ -56,16 +60,15 @@ async fn connect(brokers: &BrokerDirectory, from: NodeId, pool: &str, stream: Fr
         _ = source.next() => return,
     };
     let sessions = brokers.watch_local_session(pool);
-    let (out, signals) = mpsc::channel(MAX_QUEUED);
-    if out.try_send(FromBroker::Up).is_err() {
-        return;
-    }
+    let signals = Arc::new(Backlog::<FromBroker>::new());
+    signals.push(FromBroker::Up);
+    let out = Arc::downgrade(&signals);
     let relay = SignalRelay { out }.start();
     tracing::debug!(%from, pool, "coordinator connected to the broker");
     let reason = tokio::select! {
-        reason = receive(&mut *source, &link, &relay) => reason,
-        reason = send_all("a broker's signal", sink, signals) => reason,
-        reason = report_sessions(sessions, &relay) => reason,
+        reason = receive(&mut *source, &link, &relay, window) => reason,
+        reason = signals.send_all("a broker's signal", sink) => reason,
+        reason = report_sessions(sessions, &signals) => reason,
         // The new broker does not know the requests of the old one. The client sends them again.
         _ = links.changed() => "the broker restarted".to_owned(),
     };
@@ -76,6 +79,7 @@ async fn receive(
     source: &mut dyn FrameSource,
     link: &BrokerLink,
     relay: &Addr<SignalRelay>,
+    mut window: Window,
 ) -> String {
     let mut payloads = BTreeMap::new();
     loop {
@@ -85,11 +89,7 @@ async fn receive(
             Err(error) => return error.to_string(),
         };
         match wire::decode::<ToBroker>("a message to a broker", &frame) {
-            Ok(message) => {
-                if !forward(link, relay, &mut payloads, message) {
-                    return "the broker's mailbox is full".to_owned();
-                }
-            }
+            Ok(message) => forward(link, relay, &mut window, &mut payloads, message).await,
             Err(error) => {
                 tracing::warn!(%error, "invalid message to a broker");
                 return error.to_string();
@@ -98,31 +98,35 @@ async fn receive(
     }
 }
 
-/// Passes a message to the broker. Returns false if the broker's mailbox is full.
+/// Passes a message to the broker. Waits while the broker is behind.
 ///
 /// Release 0.1 sends the payload of a task with the request, and not with the confirmation.
 /// `payloads` keeps it until then.
-fn forward(
+async fn forward(
     link: &BrokerLink,
     relay: &Addr<SignalRelay>,
+    window: &mut Window,
     payloads: &mut BTreeMap<TaskId, Bytes>,
     message: ToBroker,
-) -> bool {
+) {
     let observer = relay.clone().recipient();
     match message {
         ToBroker::Enqueue(request) => {
             if !request.payload.is_empty() {
                 payloads.insert(request.task.clone(), request.payload);
             }
-            has_room(link.enqueue.try_send(Enqueue {
+            let enqueue = Enqueue {
                 task: request.task,
                 shape: request.shape,
                 deadline: request.deadline,
                 owner: request.owner,
+                backlog: request.backlog,
+                is_recount: request.is_recount,
                 payload: Bytes::new(),
                 term: request.term,
                 observer,
-            }))
+            };
+            window.pass(&link.enqueue, enqueue).await;
         }
         ToBroker::Confirm {
             task,
@@ -132,120 +136,80 @@ fn forward(
             if payload.is_empty() {
                 payload = payloads.get(&task).cloned().unwrap_or_default();
             }
-            has_room(link.confirm.try_send(Confirm {
+            let confirm = Confirm {
                 task,
                 agents,
                 payload,
-            }))
+            };
+            window.pass(&link.confirm, confirm).await;
         }
         ToBroker::Adopt {
             task,
             agent,
             claim,
             term,
-        } => has_room(link.adopt.try_send(Adopt {
-            task,
-            agent,
-            claim,
-            term,
-            observer,
-        })),
+        } => {
+            let adopt = Adopt {
+                task,
+                agent,
+                claim,
+                term,
+                observer,
+            };
+            window.pass(&link.adopt, adopt).await;
+        }
         ToBroker::Kill { task, agent } => {
             payloads.remove(&task);
-            has_room(link.kill.try_send(Kill { task, agent }))
+            let kill = Kill { task, agent };
+            window.pass(&link.kill, kill).await;
         }
         ToBroker::Acknowledge { task, agent, uuid } => {
             payloads.remove(&task);
-            has_room(link.acknowledge.try_send(Acknowledge { task, agent, uuid }))
+            let acknowledge = Acknowledge { task, agent, uuid };
+            window.pass(&link.acknowledge, acknowledge).await;
         }
         ToBroker::Unheard { task } => {
             payloads.remove(&task);
-            has_room(link.unheard.try_send(Unheard { task, observer }))
+            let unheard = Unheard { task, observer };
+            window.pass(&link.unheard, unheard).await;
         }
     }
-}
-
-/// Returns false only for a full mailbox. If the broker has stopped, the connection ends by itself.
-fn has_room<M>(sent: Result<(), SendError<M>>) -> bool {
-    !matches!(sent, Err(SendError::Full(_)))
 }
 
 /// Reports whether the broker has a session with the resource manager, now and after each change.
 async fn report_sessions(
     mut sessions: watch::Receiver<Session>,
-    relay: &Addr<SignalRelay>,
+    out: &Backlog<FromBroker>,
 ) -> String {
     loop {
         let session = *sessions.borrow_and_update();
-        if relay.send(SessionChanged(session)).await.is_err() {
-            return "too many signals wait to be sent".to_owned();
-        }
+        out.push(match session {
+            Session::NoAgents => FromBroker::NoAgents,
+            other => FromBroker::Session(other == Session::Open),
+        });
         if sessions.changed().await.is_err() {
             return "this coordinator shuts down".to_owned();
         }
     }
 }
 
-/// Sends all messages in order. Returns why it stopped.
-pub(super) async fn send_all<T: Serialize>(
-    what: &'static str,
-    mut sink: Box<dyn FrameSink>,
-    mut messages: mpsc::Receiver<T>,
-) -> String {
-    while let Some(message) = messages.recv().await {
-        let sent = match wire::encode(what, &message) {
-            Ok(frame) => sink.send(Urgency::Append, frame).await,
-            Err(error) => {
-                tracing::error!(%error, "cannot encode {what}");
-                continue;
-            }
-        };
-        if let Err(error) = sent {
-            return error.to_string();
-        }
-    }
-    "too many messages wait to be sent".to_owned()
-}
-
-/// Whether the broker has a session with the resource manager.
-#[derive(Message)]
-#[rtype(result = "()")]
-struct SessionChanged(Session);
-
 /// Receives the broker's signals for all step actors of the other coordinator.
 struct SignalRelay {
-    out: mpsc::Sender<FromBroker>,
+    out: Weak<Backlog<FromBroker>>,
 }
 
 impl Actor for SignalRelay {
     type Context = Context<Self>;
 }
 
-impl SignalRelay {
-    fn send(&mut self, message: FromBroker, ctx: &mut Context<Self>) {
-        if self.out.try_send(message).is_err() {
-            // This drops the sender, which closes the connection.
-            ctx.stop();
-        }
-    }
-}
-
 impl Handler<Signal> for SignalRelay {
     type Result = ();
 
     fn handle(&mut self, signal: Signal, ctx: &mut Context<Self>) {
-        self.send(FromBroker::Signal(signal), ctx);
-    }
-}
-
-impl Handler<SessionChanged> for SignalRelay {
-    type Result = ();
-
-    fn handle(&mut self, SessionChanged(session): SessionChanged, ctx: &mut Context<Self>) {
-        let message = match session {
-            Session::NoAgents => FromBroker::NoAgents,
-            other => FromBroker::Session(other == Session::Open),
-        };
-        self.send(message, ctx);
+        match self.out.upgrade() {
+            Some(out) => out.push(FromBroker::Signal(signal)),
+            // The connection has ended. The broker notices that these attempts have no observer.
+            None => ctx.stop(),
+        }
     }
 }

@@ -3,15 +3,20 @@
 //!
 //! The names of variants and fields are part of the protocol with release 0.1.
 
+use std::mem::discriminant;
+
 use bytes::Bytes;
 use meson_broker::messages::Signal;
 use meson_core::ids::TaskId;
 use meson_core::matching::Shape;
 use meson_core::run::Allocation;
 use meson_core::run::Seat;
+use meson_core::run::backlog::Backlog;
 use meson_core::units::Timestamp;
 use meson_protocol::backup::Part;
 use serde::{Deserialize, Serialize};
+
+use super::flow::Outgoing;
 
 /// The first message of a stream between coordinators.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -27,7 +32,7 @@ pub(crate) enum Opening {
 }
 
 /// From a step actor to the broker.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) enum ToBroker {
     Enqueue(Box<Request>),
     Confirm {
@@ -61,12 +66,16 @@ pub(super) enum ToBroker {
 }
 
 /// [`Enqueue`](meson_broker::messages::Enqueue) without its observer.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Request {
     pub(super) task: TaskId,
     pub(super) shape: Shape,
     pub(super) deadline: Option<Timestamp>,
     pub(super) owner: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) backlog: Option<Backlog>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_recount: bool,
     /// Only for brokers of release 0.1.
     #[serde(default)]
     pub(super) payload: Bytes,
@@ -84,4 +93,40 @@ pub(super) enum FromBroker {
     /// The broker has a session, but no agents. Needs cluster version 4.
     NoAgents,
     Signal(Signal),
+}
+
+impl Outgoing for ToBroker {
+    fn task(&self) -> Option<&TaskId> {
+        Some(match self {
+            Self::Enqueue(request) => &request.task,
+            Self::Confirm { task, .. }
+            | Self::Adopt { task, .. }
+            | Self::Kill { task, .. }
+            | Self::Acknowledge { task, .. }
+            | Self::Unheard { task } => task,
+        })
+    }
+
+    fn replaces(&self, earlier: &Self) -> bool {
+        self == earlier
+    }
+}
+
+impl Outgoing for FromBroker {
+    fn task(&self) -> Option<&TaskId> {
+        match self {
+            Self::Signal(signal) => Some(signal.task()),
+            Self::Up | Self::Session(_) | Self::NoAgents => None,
+        }
+    }
+
+    fn replaces(&self, earlier: &Self) -> bool {
+        match (self, earlier) {
+            (Self::Signal(Signal::Update(new)), Self::Signal(Signal::Update(old))) => new == old,
+            // Of each other kind, only the newest signal counts.
+            (Self::Signal(new), Self::Signal(old)) => discriminant(new) == discriminant(old),
+            (Self::Session(_) | Self::NoAgents, Self::Session(_) | Self::NoAgents) => true,
+            _ => false,
+        }
+    }
 }

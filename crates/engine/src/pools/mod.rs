@@ -12,7 +12,7 @@
 //! * [`directory`]: the current address of each pool's broker. Step actors watch it, so they notice
 //!   a restart.
 //! * [`remote_broker`]: the client side of a broker on another coordinator; [`broker_connection`]:
-//!   its server side; [`messages`]: their protocol.
+//!   its server side; [`messages`]: their protocol; [`flow`]: their flow control.
 //! * [`reachability`]: whether a pool can be used from here, and since when not.
 //! * [`regions`]: refuses steps whose regions have no pool.
 //! * [`route`]: the pools that an attempt may use, and when it moves to the next one.
@@ -22,6 +22,7 @@
 
 pub(crate) mod broker_connection;
 mod directory;
+mod flow;
 pub(crate) mod messages;
 mod reachability;
 mod regions;

@@ -8,9 +8,9 @@ use crate::cluster::Cluster;
 
 impl Cluster {
     pub(crate) fn regions_of_pools(&self) -> BTreeSet<String> {
-        let pools = self.options().brokers.iter().flat_map(|it| it.pools());
-        pools
-            .map(|pool| self.region_of(&pool))
+        self.open_pools()
+            .into_iter()
+            .map(|pool| pool.region)
             .filter(|it| !it.is_empty())
             .collect()
     }
@@ -37,6 +37,12 @@ impl Cluster {
         ))
     }
 
+    /// Returns the problem of a step that names this pool, if it is closed.
+    pub(super) fn closed_pool(&self, pool: &str) -> Option<String> {
+        let is_closed = self.is_pool_closed(&self.topology(), pool);
+        is_closed.then(|| format!("pool {pool} is retired; change `pool`, or remove it"))
+    }
+
     /// Returns a problem for each step that would run in a region that it does not allow. Includes called workflows.
     pub(crate) fn misplaced_steps(&self, definition: &Definition) -> Vec<String> {
         let mut problems = Vec::new();
@@ -49,11 +55,12 @@ impl Cluster {
                 (_, "", []) if !definition.region.is_empty() => {
                     self.missing_pool(std::slice::from_ref(&definition.region))
                 }
-                (_, _, []) => None,
+                (_, pool, []) => self.closed_pool(pool),
                 (_, "", regions) => self.missing_pool(regions),
                 (_, pool, regions) => Some(self.region_of(pool))
                     .filter(|it| !it.is_empty() && !regions.contains(it))
-                    .map(|it| format!("pool {pool} is in region {it}; change `pool` or `region`")),
+                    .map(|it| format!("pool {pool} is in region {it}; change `pool` or `region`"))
+                    .or_else(|| self.closed_pool(pool)),
             };
             problems.extend(problem.map(|problem| format!("step {}: {problem}", step.name)));
         }

@@ -2,6 +2,7 @@
 //! broker: it forwards their messages, and passes the broker's signals back.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use actix::prelude::*;
@@ -14,16 +15,13 @@ use meson_broker::{BrokerLink, MAILBOX};
 use meson_consensus::{FrameSource, FrameStream, NodeId};
 use meson_core::ids::TaskId;
 use meson_protocol::worker::WorkerAnswer;
-use tokio::sync::mpsc;
 
-use super::broker_connection::send_all;
 use super::directory::BrokerDirectory;
+use super::flow::{Backlog, Window};
 use super::messages::{FromBroker, Opening, Request, ToBroker};
 use super::reachability::Session;
 use crate::cluster::{Cluster, wire};
 
-/// Messages that wait to be sent. If there are more, the connection is closed and opened again.
-const MAX_QUEUED: usize = 16_384;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Pause between two connections.
 const RECONNECT_AFTER: Duration = Duration::from_millis(50);
@@ -34,7 +32,7 @@ struct RemoteBroker {
     brokers: BrokerDirectory,
     pool: String,
     /// Sends messages to the broker. `None`: not connected.
-    out: Option<mpsc::Sender<ToBroker>>,
+    out: Option<Arc<Backlog<ToBroker>>>,
     /// The step actors of attempts, by the id of the attempt's first task.
     observers: BTreeMap<TaskId, Recipient<Signal>>,
 }
@@ -130,19 +128,21 @@ async fn connect(
         Ok(stream) => stream,
         Err(error) => return error.to_string(),
     };
-    let (out, messages) = mpsc::channel(MAX_QUEUED);
+    let out = Arc::new(Backlog::<ToBroker>::new());
+    let window = Window::new(cluster.limits().link_window);
     tokio::select! {
-        reason = receive(source, client, out) => reason,
-        reason = send_all("a message to a broker", sink, messages) => reason,
+        reason = receive(source, client, Arc::clone(&out), window) => reason,
+        reason = out.send_all("a message to a broker", sink) => reason,
     }
 }
 
 async fn receive(
     mut source: Box<dyn FrameSource>,
     client: &Addr<RemoteBroker>,
-    out: mpsc::Sender<ToBroker>,
+    out: Arc<Backlog<ToBroker>>,
+    mut window: Window,
 ) -> String {
-    // The actor gets the only sender. When it drops the sender, the connection ends.
+    let signals = client.clone().recipient::<Received>();
     let mut out = Some(out);
     loop {
         let frame = match source.next().await {
@@ -162,7 +162,10 @@ async fn receive(
             },
             FromBroker::Session(is_open) => client.send(SessionChanged(is_open.into())).await,
             FromBroker::NoAgents => client.send(SessionChanged(Session::NoAgents)).await,
-            FromBroker::Signal(signal) => client.send(Received(signal)).await,
+            FromBroker::Signal(signal) => {
+                window.pass(&signals, Received(signal)).await;
+                Ok(())
+            }
         };
         if sent.is_err() {
             return "the client stopped".to_owned();
@@ -172,7 +175,7 @@ async fn receive(
 
 #[derive(Message)]
 #[rtype(result = "()")]
-struct Connected(mpsc::Sender<ToBroker>);
+struct Connected(Arc<Backlog<ToBroker>>);
 
 #[derive(Message)]
 #[rtype(result = "()")]
@@ -188,19 +191,10 @@ struct SessionChanged(Session);
 struct Received(Signal);
 
 impl RemoteBroker {
-    fn send(&mut self, message: ToBroker) {
-        let Some(out) = &self.out else { return };
-        if out.try_send(message).is_err() {
-            tracing::warn!(pool = %self.pool, "too many messages to the remote broker, reconnecting");
-            self.disconnect();
+    fn send(&self, message: ToBroker) {
+        if let Some(out) = &self.out {
+            out.push(message);
         }
-    }
-
-    fn disconnect(&mut self) {
-        self.out = None;
-        // Step actors send their requests again when a broker is available.
-        self.observers.clear();
-        self.brokers.publish_remote(&self.pool, None);
     }
 
     fn observe(&mut self, task: &TaskId, observer: Recipient<Signal>) {
@@ -226,7 +220,10 @@ impl Handler<Disconnected> for RemoteBroker {
     type Result = ();
 
     fn handle(&mut self, _: Disconnected, _: &mut Context<Self>) {
-        self.disconnect();
+        self.out = None;
+        // Step actors send their requests again when a broker is available.
+        self.observers.clear();
+        self.brokers.publish_remote(&self.pool, None);
     }
 }
 
@@ -267,6 +264,8 @@ impl Handler<Enqueue> for RemoteBroker {
             shape: request.shape,
             deadline: request.deadline,
             owner: request.owner,
+            backlog: request.backlog,
+            is_recount: request.is_recount,
             payload: request.payload,
             term: request.term,
         })));

@@ -39,6 +39,8 @@ impl PoolOption {
 pub(crate) struct Route {
     pools: Vec<PoolOption>,
     current: usize,
+    /// The `pool` and the regions of the step.
+    stated: (String, Vec<String>),
 }
 
 /// The reaction of an attempt to an outage of its pool.
@@ -53,43 +55,59 @@ pub(crate) enum Decision {
 
 impl Cluster {
     /// Returns the pools for a step that names `pool` or `regions`. If it names neither, uses the
-    /// pool in the home region of the run, or else the default pool. Regions without a pool are
+    /// pool in the home region of the run, or else the default pool. Regions without an open pool are
     /// left out.
     pub(crate) fn route(&self, run: &RunId, pool: &str, regions: &[String]) -> Route {
-        let options = self.options();
-        let factory = options.brokers.as_ref();
         let option = |name: String| PoolOption {
             region: self.region_of(&name),
             name,
         };
+        let route = |pools| Route {
+            stated: (pool.to_owned(), regions.to_vec()),
+            ..Route::new(pools)
+        };
         if !pool.is_empty() {
-            return Route::new(vec![option(pool.to_owned())]);
+            return route(vec![option(pool.to_owned())]);
         }
         let shard = self.shard_of(&ShardKey::run(run));
         let home = self.home_of(shard);
-        let regions: Vec<&str> = match regions {
-            [] => home.as_deref().into_iter().collect(),
-            regions => regions.iter().map(String::as_str).collect(),
+        let wanted = match regions {
+            [] => home.as_slice(),
+            regions => regions,
         };
-        let pools: Vec<PoolOption> = match factory {
-            Some(factory) if !regions.is_empty() => {
-                let all: Vec<PoolOption> = factory.pools().into_iter().map(option).collect();
-                let in_region = |region: &&str| all.iter().find(|it| it.region == *region).cloned();
-                regions.iter().filter_map(in_region).collect()
-            }
-            _ => Vec::new(),
-        };
-        if pools.is_empty() {
-            return Route::new(vec![option(options.default_pool.clone())]);
+        let mut pools = Vec::new();
+        for region in wanted {
+            let found = self
+                .open_pools()
+                .into_iter()
+                .find(|it| it.region == *region);
+            pools.extend(found.map(|it| option(it.name)));
         }
-        Route::new(pools)
+        if pools.is_empty() {
+            pools.push(option(self.default_pool()));
+        }
+        route(pools)
+    }
+
+    /// Returns the route for an attempt whose pool was closed, or why it has none, with a remedy.
+    pub(crate) fn reroute(&self, run: &RunId, former: &Route) -> Result<Route, String> {
+        let (pool, regions) = &former.stated;
+        let route = self.route(run, pool, regions);
+        let problem = self
+            .closed_pool(route.pool())
+            .or_else(|| self.missing_pool(regions));
+        problem.map_or(Ok(route), Err)
     }
 }
 
 impl Route {
     /// Creates a route that starts at the first of `pools`, which must not be empty.
     fn new(pools: Vec<PoolOption>) -> Self {
-        Self { pools, current: 0 }
+        Self {
+            pools,
+            current: 0,
+            stated: Default::default(),
+        }
     }
 
     /// Sets the current pool. It is added if it is missing, because the configuration may have changed.

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::inbox::Request;
 use super::node::Node;
 use super::updates::Subscription;
-use crate::foundation::error::EngineError;
+use crate::foundation::error::{EngineError, Overload};
 use crate::machine::{self, Change, Command, Reader, Response};
 
 /// The leader of a shard in one term, while it serves a call.
@@ -17,6 +17,8 @@ pub(crate) struct Leader {
     pub(crate) node: Node,
     pub(crate) shard: Shard,
     pub(crate) term: Term,
+    /// The state of a replica that serves a read in place of the leader; see [`Node::read`].
+    pub(crate) replica: Option<Reader>,
 }
 
 impl Leader {
@@ -27,12 +29,38 @@ impl Leader {
             node: node.clone(),
             shard: shard.clone(),
             term: now.term,
+            replica: None,
         })
+    }
+
+    /// Returns a stand-in for the leader that reads this state. No leader has its term, so it cannot write.
+    pub(super) fn of_replica(node: &Node, shard: &Shard, replica: Reader) -> Self {
+        Self {
+            node: node.clone(),
+            shard: shard.clone(),
+            term: Term::new(0),
+            replica: Some(replica),
+        }
     }
 
     /// Reads the state with everything that was committed before this call.
     pub(crate) async fn read(&self) -> Result<Reader, EngineError> {
-        Reader::latest(&self.shard).await
+        match &self.replica {
+            Some(replica) => Ok(replica.clone()),
+            None => Reader::latest(&self.shard).await,
+        }
+    }
+
+    /// Fails while the disks of the shard are below their reserve. For writes that no active run needs.
+    pub(crate) fn require_space(&self, action: &'static str) -> Result<(), EngineError> {
+        match self.node.lacks_space(&self.shard) {
+            None => Ok(()),
+            Some(reason) => Err(EngineError::Overloaded {
+                action,
+                cause: Overload::Disk,
+                reason,
+            }),
+        }
     }
 
     pub(crate) async fn propose(&self, command: &Command) -> Result<Response, EngineError> {

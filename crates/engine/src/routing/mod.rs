@@ -11,13 +11,20 @@
 //!
 //! A call is repeated until a leader has answered or its time limit is over. So all calls must be
 //! idempotent: runs have ids, and bundles and artifacts have names.
+//!
+//! [`Node::read`] serves a call from a replica in this region; see [`replicas`].
 
 mod declare;
 pub(crate) mod inbox;
 mod leader;
+mod leases;
 mod message;
 pub(crate) mod node;
+mod offers;
+mod publish;
 mod receive;
+mod refusals;
+mod replicas;
 mod send;
 pub(crate) mod updates;
 

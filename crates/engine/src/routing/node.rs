@@ -7,6 +7,9 @@ use meson_consensus::{ConsensusNode, ShardId};
 use tokio::sync::{Notify, broadcast};
 
 use super::inbox::Inboxes;
+use super::leases::Leases;
+use super::offers::Offers;
+use super::refusals::Refusals;
 use super::updates::RunUpdates;
 use crate::cluster::Cluster;
 use crate::foundation::options::EngineOptions;
@@ -28,6 +31,10 @@ struct Inner {
     updates: RunUpdates,
     changes: broadcast::Sender<EntryChanges>,
     inboxes: Inboxes,
+    leases: Leases,
+    offers: Offers,
+    outbox: Notify,
+    refusals: Refusals,
     retention: Notify,
 }
 
@@ -45,6 +52,10 @@ impl Node {
             updates: RunUpdates::default(),
             changes: broadcast::Sender::new(CHANGES),
             inboxes: Inboxes::default(),
+            leases: Leases::default(),
+            offers: Offers::default(),
+            outbox: Notify::new(),
+            refusals: Refusals::default(),
             retention: Notify::new(),
         };
         Self {
@@ -73,5 +84,22 @@ impl Node {
 
     pub(crate) fn inboxes(&self) -> &Inboxes {
         &self.inner.inboxes
+    }
+
+    pub(crate) fn leases(&self) -> &Leases {
+        &self.inner.leases
+    }
+
+    pub(crate) fn offers(&self) -> &Offers {
+        &self.inner.offers
+    }
+
+    /// Wakes the job that registers artifacts.
+    pub(crate) fn outbox_work(&self) -> &Notify {
+        &self.inner.outbox
+    }
+
+    pub(crate) fn refusals(&self) -> &Refusals {
+        &self.inner.refusals
     }
 }

@@ -12,7 +12,7 @@ use super::leader::Leader;
 use super::message::{Declared, NamedCall, NamedReply};
 use super::node::Node;
 use crate::cluster::wire::{self, LeaderAnswer, LeaderCall, PeerAnswer};
-use crate::foundation::error::{EngineError, ErrorKind};
+use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 
 /// Pause before a call is repeated on this coordinator.
@@ -32,7 +32,7 @@ pub(crate) trait ShardCall<L = Leader>: Declared {
         Duration::ZERO
     }
 
-    /// Runs on the leader. [`ErrorKind::Unavailable`] means that the caller should try again.
+    /// Runs on the leader. [`EngineError::Unavailable`] means that the caller should try again.
     fn serve(self, leader: L) -> impl Future<Output = Result<Self::Reply, EngineError>> + Send;
 }
 
@@ -49,6 +49,7 @@ impl Node {
                 node: self.clone(),
                 shard: shard.clone(),
                 term: now.term,
+                replica: None,
             };
             tokio::select! {
                 changed = leadership.wait_for(|next| *next != now) => if changed.is_err() { return },
@@ -175,7 +176,7 @@ impl Node {
             let found = self.reach_leader(shard, &request, C::ACTION, C::BULK, until, last_error);
             match found.await? {
                 Reached::Here(leader) => match call.clone().serve(leader).await {
-                    Err(error) if error.kind() == ErrorKind::Unavailable => {
+                    Err(error) if error.is_brief() => {
                         *last_error = Some(error);
                         tokio::time::sleep(RETRY_HERE).await;
                     }
@@ -238,7 +239,7 @@ impl Node {
                 Ok((_, other)) => other.unexpected(action, leader),
                 Err(error) => error,
             };
-            if error.kind() != ErrorKind::Unavailable {
+            if !error.is_brief() {
                 return Err(error);
             }
             *last_error = Some(error);

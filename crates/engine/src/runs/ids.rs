@@ -15,7 +15,7 @@ use super::summary;
 use crate::cluster::Cluster;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::{ID_ALPHABET, Layout, ShardKey, TAG_BYTES};
-use crate::machine::{Change, Generation, version_of};
+use crate::machine::{Change, Generation, Reader, version_of};
 use crate::routing::{Leader, Node, ShardCall, shard_call};
 
 /// Characters after the name of the workflow in an id that is derived from a hash.
@@ -175,15 +175,61 @@ async fn resolve(
     former.retain(|it| *it != present);
     former.dedup();
     for run in former {
-        let call = CloseFormerId {
-            run: run.clone(),
-            generation,
-        };
-        if node.call(&ShardKey::run(&run), call).await? {
+        if has_former(node, &run, generation).await? {
             return Ok(run);
         }
     }
     Ok(present)
+}
+
+/// Returns whether a run has this id of an earlier layout. If not, it never will.
+async fn has_former(node: &Node, run: &RunId, generation: usize) -> Result<bool, EngineError> {
+    let (key, run) = (ShardKey::run(run), run.clone());
+    let call = LacksFormerId {
+        run: run.clone(),
+        generation,
+    };
+    if let Some(shard) = node.shard_at(&key)
+        && node.read_stale(&shard, &call).await == Some(true)
+    {
+        return Ok(false);
+    }
+    node.call(&key, CloseFormerId { run, generation }).await
+}
+
+/// Makes a shard refuse the ids of all layouts before `generation`.
+pub(crate) async fn close(leader: &Leader, generation: usize) -> Result<(), EngineError> {
+    loop {
+        let reader = Reader::local(&leader.shard).await?;
+        let stored = reader
+            .entry::<Generation>(Generation::NAME)?
+            .unwrap_or_default();
+        if stored.value.0 >= generation {
+            return Ok(());
+        }
+        let change = Change::put(Generation::NAME, stored.revision, &Generation(generation))?;
+        leader.write(vec![change]).await?;
+    }
+}
+
+shard_call! {
+    /// Returns whether a shard is closed and lacks a run. That is final, so any replica can answer. Needs cluster version 5.
+    struct LacksFormerId {
+        run: RunId,
+        generation: usize,
+    } -> bool;
+}
+
+impl ShardCall for LacksFormerId {
+    const ACTION: &'static str = "look for the run in its former group of shards";
+
+    async fn serve(self, leader: Leader) -> Result<bool, EngineError> {
+        let reader = leader.read().await?;
+        let stored = reader
+            .entry::<Generation>(Generation::NAME)?
+            .unwrap_or_default();
+        Ok(stored.value.0 >= self.generation && reader.header(&self.run)?.is_none())
+    }
 }
 
 shard_call! {
@@ -198,21 +244,8 @@ impl ShardCall for CloseFormerId {
     const ACTION: &'static str = "look for the run in its former group of shards";
 
     async fn serve(self, leader: Leader) -> Result<bool, EngineError> {
-        loop {
-            let reader = leader.read().await?;
-            let stored = reader
-                .entry::<Generation>(Generation::NAME)?
-                .unwrap_or_default();
-            if stored.value.0 >= self.generation {
-                return Ok(reader.header(&self.run)?.is_some());
-            }
-            let change = Change::put(
-                Generation::NAME,
-                stored.revision,
-                &Generation(self.generation),
-            )?;
-            leader.write(vec![change]).await?;
-        }
+        close(&leader, self.generation).await?;
+        Ok(leader.read().await?.header(&self.run)?.is_some())
     }
 }
 

@@ -9,8 +9,10 @@ use meson_protocol::api::{AliasVersion, AliasView, ArtifactView};
 use super::Engine;
 use crate::catalog::aliases::{AliasEntry, MoveAlias, ReadAliases, Version, history};
 use crate::catalog::artifacts::FindArtifact;
+use crate::catalog::copies;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
+use crate::machine::digests_in;
 use crate::routing::ShardCall;
 
 impl Engine {
@@ -144,6 +146,10 @@ impl Engine {
                 by: by.to_owned(),
                 at: self.node.now(),
             });
+        }
+        if let Some(version) = &to {
+            let files = digests_in(version.blob.digest.as_bytes()).collect();
+            copies::before_response(&self.node, files, None).await;
         }
         let call = MoveAlias {
             alias: alias.to_owned(),

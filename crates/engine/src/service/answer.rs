@@ -39,7 +39,18 @@ impl Engine {
                 Ok(serve) => self.lead(ShardId::new(shard), serve).await,
                 Err(error) => invalid(error),
             },
-            Ok(PeerCall::State) => encode(&PeerAnswer::State(self.node.own_state())),
+            Ok(PeerCall::State) => {
+                self.node.leases().grant(from);
+                encode(&PeerAnswer::State(self.node.own_state()))
+            }
+            Ok(PeerCall::Published { shard, index }) => {
+                self.node.follow_published(ShardId::new(shard), index).await;
+                encode(&PeerAnswer::Done)
+            }
+            Ok(PeerCall::Replica { request, may_lag }) => {
+                let reply = Box::pin(self.node.answer_neighbor(&request, may_lag));
+                reply.await.unwrap_or_else(failed)
+            }
             Ok(PeerCall::Register { node, incarnation }) => {
                 match self.register_as(node, incarnation).await {
                     Ok(()) => encode(&PeerAnswer::Done),
@@ -50,6 +61,10 @@ impl Engine {
             Ok(PeerCall::Topology) => {
                 let topology = Topology::clone(&self.node.topology());
                 encode(&PeerAnswer::Topology(Box::new(topology)))
+            }
+            Ok(PeerCall::Check(check)) => {
+                let checked = Box::pin(self.verifier.serve(check)).await;
+                encode(&PeerAnswer::Checked(checked))
             }
             Ok(PeerCall::Drain { on }) => {
                 self.node.drain(on);

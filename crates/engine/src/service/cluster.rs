@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use meson_consensus::{NodeId, Shard, ShardId};
 use meson_core::version::ClusterVersion;
-use meson_protocol::api::{ClusterView, NodeView, ShardView};
+use meson_protocol::api::{ClusterView, NodeView, RepairView, ShardView};
 
 use super::Engine;
 use crate::cluster::monitor::reachable_among;
@@ -48,6 +48,11 @@ impl Engine {
                 .node
                 .shape_problems()
                 .into_iter()
+                .chain(self.repair_problems())
+                .chain(self.verifier.problems())
+                .chain(self.node.reserve_problem())
+                .chain(self.own_warnings())
+                .chain(self.node.missing_copies().problems_with_names())
                 .chain(drill)
                 .collect(),
             stores: self.store_views(),
@@ -61,6 +66,17 @@ impl Engine {
                 .map(view)
                 .collect(),
         }
+    }
+
+    /// Returns the warnings about the stores and certificates of this node, with its number.
+    fn own_warnings(&self) -> Vec<String> {
+        let node = self.node.consensus().node_id();
+        let sources = self.node.options().warnings.iter();
+        sources
+            .flat_map(|it| it.borrow().to_vec())
+            .filter(|it| it.as_str() != DRILL)
+            .map(|it| format!("node {node}: {it}"))
+            .collect()
     }
 
     /// Returns the cluster version to which an operator can raise the cluster now.
@@ -77,7 +93,7 @@ impl Engine {
         let this = members.entry(own).or_default();
         this.region.clone_from(&options.region);
         this.http.clone_from(&options.http_addr);
-        let links = self.node.peers().links();
+        let links = self.node.leaders().links();
         members
             .into_iter()
             .map(|(node, member)| {
@@ -98,6 +114,15 @@ impl Engine {
                         .then(|| self.node.peer_table().get(node))
                         .flatten()
                         .map(|peer| peer.clock_ahead_ms),
+                    last_repair: self
+                        .node
+                        .topology()
+                        .repairs
+                        .get(&node)
+                        .map(|it| RepairView {
+                            at: it.at.to_rfc3339(),
+                            reason: it.reason.clone(),
+                        }),
                     rtt_ms: round_trip.map(|time| time.as_secs_f64() * 1e3),
                     problem: link
                         .and_then(|link| link.problem.clone())

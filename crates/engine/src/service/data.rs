@@ -3,23 +3,23 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::TryStreamExt;
+use meson_core::definition::Replication;
 use meson_core::expression::ArtifactRef;
 use meson_core::ids::{TaskId, is_name};
 use meson_core::owner::Owner;
 use meson_core::run::ARTIFACT_ID_BYTES;
 use meson_core::version::ClusterVersion;
 use meson_protocol::api::ArtifactView;
-use tokio::time::timeout;
 
 use super::Engine;
 use crate::catalog::artifacts::{FindArtifact, FindArtifacts, PutArtifact};
-use crate::catalog::bundles::{self, ReadBundle};
+use crate::catalog::bundles;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::jobs::retention::IsIdle;
 use crate::machine::{ArtifactEntry, codec, require};
 use crate::routing::ShardCall;
+use crate::runs::ids;
 
 impl Engine {
     /// Returns the artifact of each owner with this name and id, the newest first.
@@ -104,12 +104,18 @@ impl Engine {
     /// Returns whether the retention leaves a stored piece alone until an upload that skips it has ended.
     pub async fn keeps_piece(&self, digest: &str) -> bool {
         let (key, digest) = (ShardKey::bundle(digest), digest.to_owned());
-        // Without a leader, it is faster to send the piece.
-        let is_idle = timeout(
-            Duration::from_secs(2),
-            self.node.call(&key, IsIdle { digest }),
-        );
-        matches!(is_idle.await, Ok(Ok(false)))
+        let (Some(shard), call) = (self.node.shard_at(&key), IsIdle { digest }) else {
+            return false;
+        };
+        // A current replica can miss a mark for some seconds. The deletion comes much later.
+        if let Some(is_idle) = self.node.read_current(&shard, &call).await {
+            return !is_idle;
+        }
+        // Without a leader, the piece is sent again, so it counts as new.
+        let is_idle = self
+            .node
+            .call_unless_lost(&shard, call, Duration::from_secs(2));
+        matches!(is_idle.await, Ok(false))
     }
 
     /// Returns whether `grant` allows the attempt to read the artifact with this digest.
@@ -123,7 +129,22 @@ impl Engine {
     /// # Errors
     /// The bundle is too large or has another digest, or its shard is unavailable.
     pub async fn put_bundle(&self, digest: &str, bytes: Bytes) -> Result<(), EngineError> {
-        bundles::put(&self.node, digest, bytes).await
+        bundles::put(&self.node, digest, bytes, None).await
+    }
+
+    /// Does the same for a run with this region and replication. A regional run needs no other region for it.
+    ///
+    /// # Errors
+    /// See [`put_bundle`](Self::put_bundle).
+    pub async fn put_bundle_for_run(
+        &self,
+        digest: &str,
+        bytes: Bytes,
+        region: &str,
+        replication: Replication,
+    ) -> Result<(), EngineError> {
+        let run = ids::generate_id(&self.node, "upload", region, replication)?;
+        bundles::put(&self.node, digest, bytes, Some(&run)).await
     }
 
     /// Returns a secret for a bundle and the owners of a token. It is the same on all coordinators.
@@ -139,21 +160,7 @@ impl Engine {
     /// # Errors
     /// The bundle does not exist, or its shard is unavailable.
     pub async fn bundle(&self, digest: &str) -> Result<Bytes, EngineError> {
-        let (key, digest) = (ShardKey::bundle(digest), digest.to_owned());
-        let call = ReadBundle {
-            digest: digest.clone(),
-        };
-        if let Some(bytes) = self.node.call(&key, call).await? {
-            return Ok(bytes);
-        }
-        let found = bundles::confined(&self.node, &digest).await?;
-        let found = found.ok_or(EngineError::BundleNotFound { digest })?;
-        let blocks: Vec<Bytes> = found
-            .stream(0..found.bytes)
-            .try_collect()
-            .await
-            .map_err(bundles::unreadable)?;
-        Ok(blocks.concat().into())
+        bundles::read(&self.node, digest).await
     }
 
     /// Returns whether a bundle is stored completely.
@@ -161,7 +168,10 @@ impl Engine {
     /// # Errors
     /// Its shard is unavailable.
     pub async fn has_bundle(&self, digest: &str) -> Result<bool, EngineError> {
-        bundles::exists(&self.node, digest).await
+        match self.bundle(digest).await {
+            Err(EngineError::BundleNotFound { .. }) => Ok(false),
+            found => found.map(|_| true),
+        }
     }
 }
 

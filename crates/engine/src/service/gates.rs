@@ -81,7 +81,10 @@ impl Engine {
             values,
             owner: owner.unwrap_or_default(),
         };
-        let number = self.node.call(&ShardKey::signal(name), call).await?;
+        let number = self
+            .node
+            .call_and_publish(&ShardKey::signal(name), call)
+            .await?;
         Ok(SignalSent {
             name: name.to_owned(),
             number,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use meson_consensus::{NodeId, ShardId};
+use meson_consensus::{NodeId, Shard, ShardId};
 use meson_protocol::api::{JobState, JobView};
 use serde::Serialize;
 
@@ -36,9 +36,20 @@ impl Engine {
 
     #[must_use]
     pub fn health(&self) -> Health {
+        self.health_for(self.node.shared_shards())
+    }
+
+    /// Returns whether this node works, and reaches the leaders of the regional groups of its region.
+    #[must_use]
+    pub fn serves_its_region(&self) -> bool {
+        let own = self.node.regional_shards();
+        !own.is_empty() && self.health_for(&own).ready
+    }
+
+    fn health_for(&self, needed: &[Shard]) -> Health {
         let consensus = self.node.consensus();
         let status = consensus.status();
-        let (leaders, links) = (self.node.leaders(), self.node.peers().links());
+        let (leaders, links) = (self.node.leaders(), self.node.leaders().links());
         let is_lost = |node: &NodeId| {
             links
                 .iter()
@@ -49,7 +60,7 @@ impl Engine {
         let shards = shards.map(|(shard, working)| ShardLeader {
             id: shard.id(),
             leader: working.or_else(|| leaders.of(shard).filter(is_lost)),
-            is_shared: usize::from(shard.id().get()) < self.node.shared_shards().len(),
+            is_needed: needed.iter().any(|it| it.id() == shard.id()),
         });
         let mut health = check_leaders(shards, &links);
         if self.node.peer_table().is_stalled() {
@@ -61,16 +72,31 @@ impl Engine {
         health.ready &=
             usize::from(self.node.topology().layout.shards()) <= consensus.shards().len();
         health.problems.extend(self.node.shape_problems());
+        // One shard for each node is enough.
+        let forks = BTreeMap::from_iter(status.forks.iter().rev().map(|it| (it.node, it)));
+        health
+            .problems
+            .extend(forks.values().map(ToString::to_string));
+        health.problems.extend(self.repair_problems());
         let failed = status.failure.map(|failure| failure.to_string());
         let crashed = self.failures().borrow().as_deref().map(str::to_owned);
         for problem in failed.into_iter().chain(crashed) {
             health.ready = false;
             health.problems.push(problem);
         }
+        if let Some(excess) = self.node.load().excess() {
+            let problem = format!("this node refuses new runs: it has {excess}");
+            health.problems.push(problem);
+        }
         for warnings in &self.node.options().warnings {
             health.problems.extend(warnings.borrow().iter().cloned());
         }
-        health.problems.extend(self.node.disk().problem());
+        health.problems.extend(self.node.disk_problem());
+        health.problems.extend(self.node.peer_disk_problem());
+        health.problems.extend(self.verifier.problems());
+        health
+            .problems
+            .extend(self.node.missing_copies().problems());
         health.jobs = self.jobs.views();
         for JobView { name, state, .. } in &health.jobs {
             if matches!(state, JobState::Restarting | JobState::Failed) {
@@ -86,8 +112,8 @@ impl Engine {
 struct ShardLeader {
     id: ShardId,
     leader: Option<NodeId>,
-    /// Whether the shard is in the first group.
-    is_shared: bool,
+    /// Whether the node is unready without it.
+    is_needed: bool,
 }
 
 /// Checks that this node has a connection to the leader of each shard. A follower that is
@@ -115,7 +141,7 @@ fn check_leaders(shards: impl Iterator<Item = ShardLeader>, links: &[PeerLink]) 
             }
             Some(_) => continue,
         }
-        health.ready &= !shard.is_shared;
+        health.ready &= !shard.is_needed;
     }
     if health.problems.is_empty() && led_by_lost.is_empty() {
         // Unreachable nodes that lead no shard are shown in the cluster status only.
@@ -148,10 +174,10 @@ mod tests {
     fn health(shards: &[(Option<u64>, bool)], lost: &[u64]) -> Health {
         let shards = (0..)
             .zip(shards)
-            .map(|(id, (leader, is_shared))| ShardLeader {
+            .map(|(id, (leader, is_needed))| ShardLeader {
                 id: ShardId::new(id),
                 leader: leader.map(NodeId::new),
-                is_shared: *is_shared,
+                is_needed: *is_needed,
             });
         check_leaders(shards, &links(lost))
     }

@@ -119,6 +119,25 @@ impl Engine {
         })
     }
 
+    /// Returns the newest runs in these shards that match a filter.
+    pub(super) async fn runs_in(
+        &self,
+        shards: &[Shard],
+        filter: RunFilter,
+        limit: usize,
+    ) -> Result<Vec<RunSummary>, EngineError> {
+        let call = ListRuns {
+            after: None,
+            limit,
+            filter,
+            hidden: self.hidden().clone(),
+        };
+        let (pages, _) = self.call_shards(shards, &call, Coverage::Whole).await?;
+        let mut items = Vec::from_iter(pages.into_iter().flat_map(|page| page.items));
+        items.sort_by_key(|(at, _)| std::cmp::Reverse(*at));
+        Ok(items.into_iter().take(limit).map(|(_, it)| it).collect())
+    }
+
     /// Lists artifacts, sorted by name and id.
     ///
     /// # Errors

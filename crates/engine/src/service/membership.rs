@@ -11,7 +11,9 @@ use crate::cluster::monitor;
 use crate::cluster::shape::is_eligible;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
-use crate::jobs::reshape::members::{CATCH_UP_TIMEOUT, blocking_nodes, membership_result};
+use crate::jobs::reshape::members::{
+    AddVoter, CATCH_UP_TIMEOUT, blocking_nodes, membership_result,
+};
 use crate::jobs::reshape::requests::{Forget, in_progress};
 use crate::jobs::retention::ownership;
 use crate::machine::{Command, Response};
@@ -82,6 +84,7 @@ impl Engine {
                 });
             }
         }
+        member.folder = topology.folder_of(node);
         let has_region = !member.region.is_empty();
         if !has_region {
             member.region.clone_from(&self.node.options().region);
@@ -162,7 +165,7 @@ impl Engine {
         {
             return Err(in_progress(RemoveMember::ACTION, change));
         }
-        if topology.change.is_some() || topology.limits_replicas() {
+        if topology.change.is_some() || topology.limits_replicas() || topology.is_repairing(node) {
             return self
                 .reshape_and_wait(|members, _| drop(members.remove(&node)))
                 .await;
@@ -185,6 +188,14 @@ impl Engine {
             self.wait_until_follower(node).await;
         }
         let removed = self.remove_from_shards(node).await;
+        // A repair that has begun meanwhile would add the node again.
+        if removed.is_ok()
+            && self.newest_topology().await.folder_of(node) != topology.folder_of(node)
+        {
+            return self
+                .reshape_and_wait(|members, _| drop(members.remove(&node)))
+                .await;
+        }
         // After a change, other nodes may have removed replicas that still name this node.
         if removed.is_ok() && topology.has_changed() {
             return self.node.call(&ShardKey::cluster(), Forget { node }).await;
@@ -271,6 +282,10 @@ impl Engine {
     /// means that this could not be checked now.
     pub async fn register(&self) -> Result<(), EngineError> {
         let consensus = self.node.consensus();
+        // The topology has the later folders.
+        if !consensus.folder().is_first() {
+            return Ok(());
+        }
         self.register_as(consensus.node_id(), consensus.incarnation().to_owned())
             .await
     }
@@ -324,22 +339,6 @@ impl ShardCall for KnowsNode {
 
     async fn serve(self, leader: Leader) -> Result<bool, EngineError> {
         leader.read().await?.knows_node(self.node)
-    }
-}
-
-shard_call! {
-    pub(super) struct AddVoter {
-        node: NodeId,
-        member: Member,
-    };
-}
-
-impl ShardCall for AddVoter {
-    const ACTION: &'static str = "add the node";
-
-    async fn serve(self, leader: Leader) -> Result<(), EngineError> {
-        let added = leader.shard.add_voter(self.node, self.member).await;
-        membership_result(added, Self::ACTION)
     }
 }
 

@@ -23,7 +23,7 @@
 //! * [`cluster`]: nodes, shards and leaders; [`membership`]: adds and removes nodes; [`replicas`]:
 //!   the replicas of this node; [`backup`]: copies of shards; [`health`]: whether this node is
 //!   ready.
-//! * [`answer`]: serves requests of other coordinators.
+//! * [`answer`]: serves requests of other coordinators. [`new_shards`]: opens the shards of new groups.
 //!
 //! A read needs two places: a method of [`Engine`], and the implementation of its
 //! [`ShardCall`](crate::routing::ShardCall), which is usually in the same file.
@@ -41,13 +41,16 @@ mod gates;
 mod health;
 mod iterations;
 mod lists;
+mod logs;
 mod membership;
 mod named_calls;
+mod new_shards;
 mod owners;
 mod pause;
 mod pools;
 mod privacy;
 mod profile;
+mod repairs;
 mod replicas;
 mod residency;
 mod run_detail;
@@ -87,6 +90,7 @@ use crate::cluster::monitor;
 use crate::foundation::metrics::Metrics;
 use crate::foundation::options::EngineOptions;
 use crate::foundation::supervision::{AtLimit, Jobs};
+use crate::jobs::verify::Verifier;
 use crate::jobs::{retention, signals, traces};
 use crate::pools::remote_broker;
 use crate::routing::Node;
@@ -98,6 +102,7 @@ pub struct Engine {
     supervisors: Arc<Mutex<Vec<Supervisor>>>,
     jobs: Jobs,
     feed: stream::Feed,
+    verifier: Verifier,
     /// See [`privacy`].
     hidden: Arc<std::collections::BTreeSet<meson_core::owner::Owner>>,
     durations: time_left::KnownDurations,
@@ -130,18 +135,23 @@ impl Engine {
         let (name, cluster) = ("monitor the cluster", node.cluster().clone());
         jobs.start(name, AtLimit::FailNode, cluster, monitor::run);
         crate::jobs::reshape::start(&jobs, &node);
+        crate::jobs::copies::start(&jobs, &node);
         retention::start(&jobs, &node, node.cleanup());
+        crate::jobs::former_ids::start(&jobs, &node);
         signals::start(&jobs, &node, node.signals());
+        crate::jobs::artifacts::start(&jobs, &node);
         traces::start(&jobs, &node, node.untraced());
         crate::jobs::automation::start(&jobs, &node);
         Self {
             feed: stream::Feed::start(&jobs, &node),
+            verifier: Verifier::start(&jobs, &node),
             jobs,
             node,
             supervisors: Arc::new(Mutex::new(supervisors)),
             hidden: Arc::default(),
             durations: time_left::KnownDurations::default(),
         }
+        .with_new_shards()
     }
 
     /// Stops all jobs and actors. The caller then shuts down the consensus node.

@@ -47,6 +47,8 @@ impl Engine {
         let key = ShardKey::cluster();
         self.node.require(ClusterVersion::OWNERS).await?;
         let owner = owner.clone();
-        self.node.call(&key, ChangeOwner { owner, change }).await
+        self.node
+            .call_and_publish(&key, ChangeOwner { owner, change })
+            .await
     }
 }

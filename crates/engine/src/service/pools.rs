@@ -100,7 +100,11 @@ impl Engine {
         let shard = shard.ok_or_else(|| unavailable("this coordinator has no shards"))?;
         let call = self.node.attach(call);
         let view = self.node.call_shard_within(&shard, call, limit).await?;
-        let view = view.ok_or_else(|| unavailable("its broker is starting"))?;
+        let mut view = view.ok_or_else(|| unavailable("its broker is starting"))?;
+        if self.node.is_pool_closed(&self.node.topology(), name) {
+            view.remarks
+                .push("the pool is retired, and takes no new attempts".to_owned());
+        }
         Ok(PoolView {
             shard: Some(shard.id().get()),
             ..view

@@ -12,7 +12,7 @@ use meson_core::version::ClusterVersion;
 use meson_protocol::api::Page;
 
 use super::Engine;
-use crate::catalog::owners;
+use crate::catalog::owners::{self, ReadOwners};
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::{Reader, stored_version};
@@ -26,12 +26,16 @@ const SEALED: char = '~';
 const PURPOSE: &str = "position in a list";
 
 impl Engine {
-    /// Returns the settings of owners in this node's replica. So a request needs no other node, as for its token.
+    /// Returns the settings of owners for the check of a request. As for its token, this node's replica is normally enough.
     ///
     /// # Errors
     /// The replica cannot be read, or it is empty and the leader is unavailable.
     pub async fn owners_here(&self) -> Result<Owners, EngineError> {
-        match self.node.shard_at(&ShardKey::cluster()) {
+        let key = ShardKey::cluster();
+        if self.node.reads_replicas().await {
+            return self.node.read(&key, ReadOwners {}, "the owners").await;
+        }
+        match self.node.shard_at(&key) {
             Some(shard) if stored_version(&shard).await?.is_some() => {
                 owners::in_replica(&Reader::local(&shard).await?)
             }

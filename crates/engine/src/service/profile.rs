@@ -22,7 +22,8 @@ impl Engine {
         &self,
         workflow: &str,
     ) -> Result<(Vec<WorkflowProfile>, Vec<MissingShard>), EngineError> {
-        let (owners, missing) = profiles::read(&self.node, workflow, None).await?;
+        let (owners, missing) =
+            profiles::read(&self.node, self.node.shards(), workflow, None).await?;
         let mut owners = Vec::from_iter(owners);
         owners.sort_by_key(|(_, steps)| Reverse(steps.values().map(|it| it.last_at).max()));
         let view = |(owner, steps): (_, BTreeMap<_, _>)| WorkflowProfile {

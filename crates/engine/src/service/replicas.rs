@@ -1,13 +1,19 @@
-//! Shows the replicas on this node, so that tests and operators can compare them with other nodes.
+//! Shows the replicas on this node, and verifies those of all nodes.
 
-use meson_consensus::{Consistency, Shard, View};
-use meson_protocol::api::{ReplicaState, ReplicasView};
-use sha2::{Digest, Sha256};
+use meson_consensus::{Consistency, Shard};
+use meson_protocol::api::{ReplicaState, ReplicasView, Verification};
 
 use super::Engine;
 use crate::foundation::error::EngineError;
+use crate::jobs::verify::digest::hash_all;
 
 impl Engine {
+    /// Checks the files of all nodes, and compares the replicas of all shards, at a limited rate. A node with damaged data
+    /// leaves service.
+    pub async fn verify(&self) -> Verification {
+        Box::pin(self.verifier.verify()).await
+    }
+
     /// Returns the state of all replicas on this node, without a request to other nodes. With
     /// `digest`, adds a hash of each shard's records. This reads all records, so do not use it on a
     /// busy cluster.
@@ -39,7 +45,7 @@ async fn replica(shard: &Shard, digest: bool) -> Result<ReplicaState, EngineErro
         .map_err(|error| failed(&error))?;
     let applied = view.applied().map_or(0, |index| index.get());
     let digest = if digest {
-        let hashed = meson_consensus::blocking(move || hash(&view)).await;
+        let hashed = meson_consensus::blocking(move || hash_all(&view)).await;
         let hashed = hashed.map_err(|error| failed(&error))?;
         Some(hashed.map_err(|error| failed(&error))?)
     } else {
@@ -53,22 +59,4 @@ async fn replica(shard: &Shard, digest: bool) -> Result<ReplicaState, EngineErro
         applied_index: applied,
         digest,
     })
-}
-
-/// Hashes all keys and values with their lengths.
-fn hash(view: &View) -> Result<String, meson_consensus::ReadError> {
-    let mut hasher = Sha256::new();
-    for record in view.iter(b"", None) {
-        let (key, value) = record?;
-        for part in [key, value] {
-            hasher.update((part.len() as u64).to_be_bytes());
-            hasher.update(part);
-        }
-    }
-    Ok(hasher
-        .finalize()
-        .iter()
-        .fold(String::from("sha256:"), |text, byte| {
-            text + &format!("{byte:02x}")
-        }))
 }

@@ -105,22 +105,41 @@ impl Engine {
         residency::check(&self.node, &definition, &run)
     }
 
-    /// Returns a warning if all regions have the bundle of a confined workflow.
-    pub(super) async fn unconfined_bundle(
+    /// Keeps the bundle of a deployment in the shards, so that backups have it. Returns a warning if all regions have
+    /// that of a confined workflow.
+    pub(super) async fn keep_deployed_bundle(
         &self,
         definition: &Definition,
         owner: &Owner,
         bundle: &str,
     ) -> Result<Option<String>, EngineError> {
-        let place = self.upload_place(owner, &definition.region, &definition.residency);
-        let Some(place) = place.ok().filter(|it| !it.residency.is_anywhere()) else {
+        let (node, mut definition) = (&self.node, definition.clone());
+        residency::confine(node, &mut definition, owner)?;
+        let regions = &definition.residency;
+        if regions.is_anywhere() || node.options().is_one_machine {
+            Box::pin(bundles::keep(node, bundle, None, &Residency::default())).await?;
             return Ok(None);
-        };
-        Ok(bundles::is_in_shard(&self.node, bundle).await?.then(|| {
+        }
+        let mut run = None;
+        if node.has_seen_version(ClusterVersion::REGIONAL_DATA).await {
+            let id = ids::generate_id(
+                node,
+                &definition.name,
+                &definition.region,
+                definition.replication,
+            )?;
+            residency::admit(node, &definition, &id).await?;
+            run = Some(id);
+        }
+        Box::pin(bundles::keep(node, bundle, run.as_ref(), regions)).await?;
+        // If the runs are in the first group, that group is confined.
+        let is_first =
+            run.is_some_and(|it| node.topology().widest().group_with(&ShardKey::run(&it)) == 0);
+        let is_spread = !is_first && bundles::is_shared(node, bundle).await?;
+        Ok(is_spread.then(|| {
             format!(
-                "the workflow is confined to {}, but all regions have its files from an upload without this residency; \
-                 those copies stay, and changed files are confined; with a client of release 0.4, first set `owner` in the workflow",
-                place.residency
+                "the workflow is confined to {regions}, but all regions have its files from an upload without this residency; \
+                 those copies stay, and changed files are confined; with a client of release 0.4, first set `owner` in the workflow"
             )
         }))
     }
@@ -160,7 +179,9 @@ impl Engine {
             .node
             .stores()
             .iter()
-            .filter(|it| residency.allows(&it.region));
+            .filter(|it| !it.is_closed() && residency.allows(&it.region));
+        let stores = self.node.options().stores.as_ref();
+        let region = stores.map_or(region, |it| it.open_for(region).region.as_str());
         let store = allowed.min_by_key(|it| (!it.is_up(), it.region != region));
         let region = store.map(|it| &it.region).or(residency.first());
         self.node

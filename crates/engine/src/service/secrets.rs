@@ -10,7 +10,9 @@ use meson_protocol::task::TaskSecrets;
 use meson_protocol::token::Secret;
 
 use super::Engine;
-use crate::catalog::secrets::{ListSecrets, PutSecret, ReadSealed, RemoveSecret, SecretEntry};
+use crate::catalog::secrets::{
+    ListSecrets, PutSecret, ReadSealed, RemoveSecret, SecretEntry, describe,
+};
 use crate::foundation::error::{EngineError, check_name, similar};
 use crate::foundation::layout::ShardKey;
 use crate::routing::ShardCall;
@@ -54,7 +56,7 @@ impl Engine {
             },
             sealed: sealed.into(),
         };
-        self.node.call(&ShardKey::cluster(), call).await
+        self.node.call_and_publish(&ShardKey::cluster(), call).await
     }
 
     /// Lists all secrets by name, without their values.
@@ -87,7 +89,7 @@ impl Engine {
         }
         let name = name.to_owned();
         let call = RemoveSecret { name };
-        self.node.call(&ShardKey::cluster(), call).await
+        self.node.call_and_publish(&ShardKey::cluster(), call).await
     }
 
     /// Returns the values of the secrets that an attempt uses. `None`: the attempt is not active. The
@@ -103,7 +105,8 @@ impl Engine {
         };
         let names = variables.values().cloned().collect();
         let call = ReadSealed { owner, names };
-        let sealed = self.node.call(&ShardKey::cluster(), call).await?;
+        let what = describe(&call.names);
+        let sealed = self.node.read(&ShardKey::cluster(), call, &what).await?;
         let key = self.sealing_key();
         let mut bytes = 0;
         let mut values = BTreeMap::new();

@@ -5,9 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meson_consensus::{Members, NodeId};
-use meson_protocol::api::{ClusterShape, Group, ReshapeOptions, ShapePlan, ShapeView};
+use meson_core::version::ClusterVersion;
+use meson_protocol::api::{ClusterShape, Group, ReshapeOptions, ShapePlan, ShapePool, ShapeView};
 
 use super::Engine;
+use crate::cluster::shape::must_move;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::foundation::topology::Topology;
@@ -16,6 +18,8 @@ use crate::routing::ShardCall;
 
 const POLL: Duration = Duration::from_millis(200);
 const ASK_WITHIN: Duration = Duration::from_secs(3);
+/// Workflows that are read at a time.
+const PAGE: usize = 100;
 
 impl Engine {
     /// Returns the nodes and groups of the cluster, and the progress of a change.
@@ -24,7 +28,14 @@ impl Engine {
     /// The shard of the cluster is unavailable.
     pub async fn shape(&self) -> Result<ShapeView, EngineError> {
         let (topology, members) = self.present_shape().await?;
+        let has_places = self
+            .node
+            .require(ClusterVersion::SHAPED_POOLS)
+            .await
+            .is_ok();
+        let places = topology.present_places().with(&self.node.configured());
         Ok(ShapeView {
+            places: has_places.then_some(places.open),
             members: to_shape(members),
             groups: topology.layout.groups().to_vec(),
             change: topology.change.map(|it| it.progress),
@@ -55,6 +66,18 @@ impl Engine {
         shape: ClusterShape,
         options: ReshapeOptions,
     ) -> Result<ShapePlan, EngineError> {
+        Box::pin(self.begin_change(shape, options, false)).await
+    }
+
+    async fn begin_change(
+        &self,
+        shape: ClusterShape,
+        options: ReshapeOptions,
+        keeps_places: bool,
+    ) -> Result<ShapePlan, EngineError> {
+        if shape.places.is_some() {
+            self.node.require(ClusterVersion::SHAPED_POOLS).await?;
+        }
         let ReshapeOptions { dry_run, unconfine } = options;
         let (key, regions) = (
             ShardKey::cluster(),
@@ -64,18 +87,59 @@ impl Engine {
             shape: shape.clone(),
             dry_run,
             unconfine,
+            keeps_places,
         };
         // The planner is quick, and the comparison of stores is not.
         let mut plan = self.node.call(&key, call(true)).await?;
-        let warnings = match regions.is_empty() || self.node.topology().change.is_some() {
-            true => Vec::new(),
-            false => self.check_retirement(&regions, unconfine).await?,
+        let is_changing = self.is_changing_shape();
+        let warnings = match &plan.places {
+            _ if is_changing => Vec::new(),
+            Some(open) => self.check_closing(open, &regions, unconfine).await?,
+            None if regions.is_empty() => Vec::new(),
+            None => self.check_retirement(&regions, unconfine).await?,
+        };
+        let stranded = match &plan.places {
+            Some(open) => Box::pin(self.stranded_workflows(&open.pools)).await?,
+            None => Vec::new(),
         };
         if !dry_run {
             plan = self.node.call(&key, call(false)).await?;
         }
         plan.warnings.extend(warnings);
+        plan.must_move = stranded;
         Ok(plan)
+    }
+
+    /// Returns the registered workflows that must move if only these pools are open. Reads none if no pool is closed.
+    async fn stranded_workflows(&self, open: &[ShapePool]) -> Result<Vec<String>, EngineError> {
+        let known = self.node.topology().places.with(&self.node.configured());
+        let mut names = Vec::new();
+        if known.closed.pools.is_empty() && known.open.pools.iter().all(|it| open.contains(it)) {
+            return Ok(names);
+        }
+        let mut after: Option<String> = None;
+        loop {
+            let page = self.workflows(after.as_deref(), PAGE).await?;
+            for workflow in page.items {
+                match self.version(&workflow.name, None).await {
+                    Ok(version) if must_move(&version.definition, open) => {
+                        names.push(workflow.name)
+                    }
+                    Err(error) if error.code() != "workflow_not_found" => return Err(error),
+                    _ => {}
+                }
+            }
+            after = page.next;
+            if after.is_none() {
+                return Ok(names);
+            }
+        }
+    }
+
+    /// Returns whether this node knows of a change in progress.
+    #[must_use]
+    pub fn is_changing_shape(&self) -> bool {
+        self.node.topology().change.is_some()
     }
 
     /// Ends the change that is in progress, if there is one. Its finished moves stay.
@@ -104,11 +168,13 @@ impl Engine {
                 .retain(|it| members.contains_key(&NodeId::new(*it)));
         }
         let members = to_shape(members);
-        let Some(id) = self
-            .reshape(ClusterShape { members, groups }, ReshapeOptions::default())
-            .await?
-            .change
-        else {
+        let shape = ClusterShape {
+            members,
+            groups,
+            places: None,
+        };
+        let plan = Box::pin(self.begin_change(shape, ReshapeOptions::default(), true)).await?;
+        let Some(id) = plan.change else {
             return Ok(());
         };
         loop {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use meson_artifacts::{OnlyCopies, Store};
 use meson_core::ids::{RunId, TaskId};
-use meson_protocol::api::StoreView;
+use meson_protocol::api::{ShapePlaces, StoreView};
 
 use super::Engine;
 use crate::admission::residency::members;
@@ -42,7 +42,8 @@ impl Engine {
             .call(&ShardKey::run(run), ReadLaunches { run: run.clone() })
             .await?;
         let problem = |(task, pool): (TaskId, String)| {
-            let store = Some(stores.of(&self.node.region_of(&pool))).filter(|it| !it.is_up())?;
+            let store =
+                Some(stores.open_for(&self.node.region_of(&pool))).filter(|it| !it.is_up())?;
             Some((
                 task,
                 format!("the store [{}] does not respond", store.section()),
@@ -51,27 +52,63 @@ impl Engine {
         Ok(launches.into_iter().filter_map(problem).collect())
     }
 
+    /// Returns the regions of the members that are not among these.
+    fn regions_besides(&self, left: &BTreeSet<&str>) -> BTreeSet<String> {
+        let mut leaving =
+            BTreeSet::from_iter(members(&self.node).into_values().map(|it| it.region));
+        leaving.retain(|it| !left.contains(it.as_str()) && !it.is_empty() && it != "local");
+        leaving
+    }
+
     /// Fails if only these regions would be left, and the store of another one has the only copy of a file. Returns warnings.
     pub(super) async fn check_retirement(
         &self,
         left: &BTreeSet<&str>,
         unconfine: bool,
     ) -> Result<Vec<String>, EngineError> {
-        let mut leaving =
-            BTreeSet::from_iter(members(&self.node).into_values().map(|it| it.region));
-        leaving.retain(|it| !left.contains(it.as_str()) && !it.is_empty() && it != "local");
+        let leaving = self.regions_besides(left);
+        self.check_stores(&leaving, &leaving, unconfine, false)
+            .await
+    }
+
+    /// Fails if a change cannot copy the stores that it closes. Returns warnings. Empty `left`: all members stay.
+    pub(super) async fn check_closing(
+        &self,
+        open: &ShapePlaces,
+        left: &BTreeSet<&str>,
+        unconfine: bool,
+    ) -> Result<Vec<String>, EngineError> {
+        let mut closing =
+            BTreeSet::from_iter(self.node.stores().iter().map(|it| it.region.clone()));
+        closing.retain(|it| !open.stores.contains(it));
+        let leaving = match left.is_empty() {
+            true => BTreeSet::new(),
+            false => self.regions_besides(left),
+        };
+        self.check_stores(&closing, &leaving, unconfine, true).await
+    }
+
+    /// Compares the stores of the regions `closing` with the other open ones. `leaving` are the regions that lose all members.
+    async fn check_stores(
+        &self,
+        closing: &BTreeSet<String>,
+        leaving: &BTreeSet<String>,
+        unconfine: bool,
+        will_copy: bool,
+    ) -> Result<Vec<String>, EngineError> {
         let (retired, others): (Vec<_>, Vec<_>) = self
             .node
             .stores()
             .iter()
-            .partition(|it| leaving.contains(&it.region));
+            .filter(|it| !it.is_closed())
+            .partition(|it| closing.contains(&it.region));
         let mut warnings = Vec::new();
         for region in leaving
             .iter()
             .filter(|_| others.iter().any(|it| it.region.is_empty()))
         {
             warnings.push(format!(
-                "if the default store is in region {region}, copy it before you give that region up"
+                "if the default store is in region {region}, retire it before you give that region up: apply a file whose [store] repeats another store"
             ));
         }
         for store in retired {
@@ -82,13 +119,18 @@ impl Engine {
                     format!("[{section}] has {confined} objects that are confined to regions without another store"),
                     "keep the region, or add `--unconfine` to `mesonctl cluster apply`, which leaves them there".to_owned(),
                 ),
-                Ok(OnlyCopies { free: 0, confined }) => {
-                    warnings.push(format!("{confined} confined objects stay in [{section}]"));
+                Ok(OnlyCopies { free, confined }) if will_copy || free == 0 => {
+                    if free > 0 {
+                        warnings.push(format!("[{section}] has the only copy of {free} objects; keep it until the change has ended"));
+                    }
+                    if confined > 0 {
+                        warnings.push(format!("{confined} confined objects stay in [{section}]"));
+                    }
                     continue;
                 }
                 Ok(OnlyCopies { free, .. }) => (
                     format!("[{section}] has the only copy of {free} objects"),
-                    format!("stop using the pools of {region}, and run `mesond copy-store --config FILE --from {region} --to REGION`"),
+                    format!("retire the region with `mesonctl cluster apply`; below cluster version 5, stop using the pools of {region}, and run `mesond copy-store --config FILE --from {region} --to REGION`"),
                 ),
                 Err(error) => (
                     format!("[{section}] may have the only copy of a file, and {error}"),

@@ -1,6 +1,7 @@
-//! Estimates when a run and its attempts will end, from the durations of earlier ones.
+//! Estimates when a run and its attempts will end, from the durations of earlier ones in its group of shards.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,9 +14,10 @@ use meson_protocol::api::RunDetail;
 use tokio::time::{Instant, timeout};
 
 use super::Engine;
-use super::lists::Coverage;
+use super::run_filter::RunFilter;
 use crate::catalog::profiles;
 use crate::foundation::error::EngineError;
+use crate::foundation::layout::ShardKey;
 
 /// Number of successful runs for an estimate.
 const RUNS: usize = 10;
@@ -27,9 +29,9 @@ const WAIT: Duration = Duration::from_millis(500);
 /// Number of workflows with known durations.
 const MAX_WORKFLOWS: usize = 1_000;
 
-/// Durations by owner and workflow. Cheap to clone.
+/// Durations by owner, workflow and the first shard of the group. Cheap to clone.
 #[derive(Clone, Default)]
-pub(super) struct KnownDurations(Arc<DashMap<(Owner, String), Read>>);
+pub(super) struct KnownDurations(Arc<DashMap<(Owner, String, u16), Read>>);
 
 /// When durations were read.
 type Read = (Instant, Arc<Durations>);
@@ -48,8 +50,16 @@ impl Engine {
         if detail.run.state != RunState::Running.name() {
             return;
         }
+        let Ok(run) = detail.run.id.parse() else {
+            return;
+        };
+        let group = self
+            .node
+            .topology()
+            .layout
+            .shards_near(&ShardKey::run(&run));
         let known = self
-            .durations(&detail.run.owner, &detail.run.workflow)
+            .durations(&detail.run.owner, &detail.run.workflow, group)
             .await;
         let now = self.node.now();
         let seconds = |durations: &Histogram, started: &str| {
@@ -74,13 +84,17 @@ impl Engine {
         }
     }
 
-    async fn durations(&self, owner: &Owner, workflow: &str) -> Arc<Durations> {
-        let (known, key) = (&self.durations.0, (owner.clone(), workflow.to_owned()));
+    async fn durations(&self, owner: &Owner, workflow: &str, group: Range<u16>) -> Arc<Durations> {
+        let (known, key) = (
+            &self.durations.0,
+            (owner.clone(), workflow.to_owned(), group.start),
+        );
         let fresh = known.get(&key).filter(|it| it.0.elapsed() < FRESH);
         if let Some(found) = fresh {
             return Arc::clone(&found.1);
         }
-        let found = match timeout(WAIT, Box::pin(self.read_durations(owner, workflow))).await {
+        let found = match timeout(WAIT, Box::pin(self.read_durations(owner, workflow, group))).await
+        {
             Ok(Ok(durations)) => Arc::new(durations),
             Ok(Err(error)) => {
                 tracing::debug!(workflow, %error, "cannot read the durations of earlier runs");
@@ -99,19 +113,21 @@ impl Engine {
         &self,
         owner: &Owner,
         workflow: &str,
+        group: Range<u16>,
     ) -> Result<Durations, EngineError> {
-        let state = Some(RunState::Succeeded.name());
-        let (runs, steps) = tokio::try_join!(
-            self.runs(None, RUNS, Some(workflow), state, Coverage::Whole),
-            async {
-                profiles::read(&self.node, workflow, Some(owner))
-                    .await
-                    .map(|(found, _)| found)
-            },
+        let mut shards = self.node.shards().to_vec();
+        shards.retain(|it| group.contains(&it.id().get()));
+        let filter = RunFilter {
+            workflow: Some(workflow.to_owned()),
+            state: Some(RunState::Succeeded.name().to_owned()),
+            condition: None,
+        };
+        let (runs, (steps, _)) = tokio::try_join!(
+            self.runs_in(&shards, filter, RUNS),
+            profiles::read(&self.node, &shards, workflow, Some(owner)),
         )?;
         let mut durations = Durations::default();
         for run in runs
-            .items
             .iter()
             .filter(|run| run.retries == 0 && run.owner == *owner)
         {

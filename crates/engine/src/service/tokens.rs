@@ -73,7 +73,7 @@ impl Engine {
             identity: None,
             reads: Vec::new(),
         };
-        self.call_cluster(PutToken(Box::new(record))).await
+        self.change_tokens(PutToken(Box::new(record))).await
     }
 
     /// Lists the tokens by name, except those from sign-ons.
@@ -103,21 +103,21 @@ impl Engine {
                 identity: None,
                 reads: Vec::new(),
             };
-            return self.call_cluster(PutToken(Box::new(record))).await;
+            return self.change_tokens(PutToken(Box::new(record))).await;
         }
         let name = name.to_owned();
         let call = FindToken { name: name.clone() };
         if self.call_cluster(call).await?.is_none() {
             return Err(EngineError::TokenNotFound { name });
         }
-        self.call_cluster(RemoveToken { name }).await
+        self.change_tokens(RemoveToken { name }).await
     }
 
     /// Checks a token on this node's replica. `None`: the token is not valid here, but it may have
     /// been created a moment ago; use [`check_token`](Self::check_token).
     ///
     /// # Errors
-    /// The token was created offline, and has expired or was revoked.
+    /// The token was created offline, and has expired or was revoked. Or the replica lags, and its leader does not answer.
     pub async fn check_token_here(
         &self,
         token: &NamedToken,
@@ -133,8 +133,15 @@ impl Engine {
                 _ => Ok(Some(offline_record(token.name(), expires_at))),
             };
         }
-        let known = known.unwrap_or_default();
-        Ok(known.and_then(|known| check(token, known, now).ok()))
+        let valid = |known: Option<TokenRecord>| check(token, known?, now).ok();
+        let known = valid(known.unwrap_or_default());
+        if known.is_none() || !self.node.reads_replicas().await {
+            return Ok(known);
+        }
+        // A replica that lags may have missed the revocation.
+        let (key, name) = (ShardKey::cluster(), token.name().to_owned());
+        let confirmed = self.node.read(&key, FindToken { name }, "the token");
+        Ok(valid(confirmed.await.map_err(TokenError::Unavailable)?))
     }
 
     /// Checks a token on the leader of its shard.
@@ -169,6 +176,10 @@ impl Engine {
     /// Calls the leader of the shard with the tokens.
     async fn call_cluster<C: ShardCall>(&self, call: C) -> Result<C::Reply, EngineError> {
         self.node.call(&ShardKey::cluster(), call).await
+    }
+
+    async fn change_tokens<C: ShardCall>(&self, call: C) -> Result<C::Reply, EngineError> {
+        self.node.call_and_publish(&ShardKey::cluster(), call).await
     }
 
     async fn read_local_token(&self, name: &str) -> Result<Option<TokenRecord>, EngineError> {

@@ -21,7 +21,8 @@ use super::lists::Coverage;
 use super::runs::{Submitter, check_tags};
 use crate::actors::submit;
 use crate::admission::{Submission, accept};
-use crate::catalog::{bundles, secrets};
+use crate::catalog::copies::{before_response, files_in_json};
+use crate::catalog::secrets;
 use crate::foundation::error::{EngineError, similar};
 use crate::foundation::layout::ShardKey;
 use crate::jobs::automation::workflows::{ChangeWorkflow, Deploy, RemoveWorkflow, read_version};
@@ -67,7 +68,6 @@ impl Engine {
         secrets::check(&self.node, definition, &owner.clone().unwrap_or_default()).await?;
         self.check_residency(definition, &owner.clone().unwrap_or_default())
             .await?;
-        bundles::check(&self.node, bundle.as_deref()).await?;
         let triggers = &definition.automation.triggers;
         let mut warnings = self.check_triggers(&workflow, triggers).await?;
         warnings.extend(
@@ -77,8 +77,12 @@ impl Engine {
         warnings.extend(homed);
         if let Some(bundle) = &bundle {
             let owner = owner.clone().unwrap_or_default();
-            warnings.extend(self.unconfined_bundle(definition, &owner, bundle).await?);
+            warnings.extend(
+                self.keep_deployed_bundle(definition, &owner, bundle)
+                    .await?,
+            );
         }
+        before_response(&self.node, files_in_json(&bytes), bundle.as_deref()).await;
         let call = Deploy {
             definition: String::from_utf8(bytes.into()).map_err(crate::machine::codec)?,
             bundle,
@@ -86,7 +90,10 @@ impl Engine {
             author: submitter.token.unwrap_or_default(),
             note,
         };
-        let deployed = self.node.call(&ShardKey::workflow(&workflow), call).await?;
+        let deployed = self
+            .node
+            .call_and_publish(&ShardKey::workflow(&workflow), call)
+            .await?;
         Ok(WorkflowDeployed {
             workflow,
             version: deployed.number,
@@ -263,10 +270,38 @@ impl Engine {
     /// # Errors
     /// The workflow is not registered, or a shard is unavailable.
     pub async fn workflow(&self, workflow: &str) -> Result<WorkflowView, EngineError> {
-        let mut found = [self.registered(workflow).await?];
+        let (key, name) = (ShardKey::workflow(workflow), workflow.to_owned());
+        let shard = self.node.shard_at(&key);
+        let mut found = [
+            match shard.is_some_and(|it| self.node.leaders().is_lost(&it)) {
+                true => self.registered(workflow).await?,
+                false => {
+                    self.node
+                        .call(&key, ShowWorkflow { workflow: name })
+                        .await?
+                }
+            },
+        ];
         self.add_recent_runs(&mut found).await?;
         let [found] = found;
         Ok(found)
+    }
+
+    /// Returns a registered workflow without its runs, as this region knows it. Its pause, schedule, backfills and problem may lag.
+    ///
+    /// # Errors
+    /// The region does not know the workflow, or the shard is unavailable.
+    pub async fn workflow_here(&self, workflow: &str) -> Result<WorkflowView, EngineError> {
+        let call = ShowWorkflow {
+            workflow: workflow.to_owned(),
+        };
+        if let Some(shard) = self.node.shard_at(&ShardKey::workflow(workflow)) {
+            let may_lag = self.node.leaders().is_lost(&shard);
+            if let Some(reply) = Box::pin(self.node.ask_region(&shard, &call, may_lag)).await {
+                return reply;
+            }
+        }
+        self.registered(workflow).await
     }
 
     /// Returns a registered workflow without its runs.
@@ -274,7 +309,19 @@ impl Engine {
         let call = ShowWorkflow {
             workflow: workflow.to_owned(),
         };
-        self.node.call(&ShardKey::workflow(workflow), call).await
+        self.read_workflow(workflow, call).await
+    }
+
+    async fn read_workflow<C: ShardCall>(
+        &self,
+        workflow: &str,
+        call: C,
+    ) -> Result<C::Reply, EngineError> {
+        let (key, what) = (
+            ShardKey::workflow(workflow),
+            format!("this deployment of {workflow}"),
+        );
+        Box::pin(self.node.read(&key, call, &what)).await
     }
 
     /// Returns the shards whose runs are missing.
@@ -315,7 +362,7 @@ impl Engine {
         let call = ListVersions {
             workflow: workflow.to_owned(),
         };
-        self.node.call(&ShardKey::workflow(workflow), call).await
+        self.read_workflow(workflow, call).await
     }
 
     /// Returns a version with its definition. `None`: the current version.
@@ -331,7 +378,7 @@ impl Engine {
             workflow: workflow.to_owned(),
             version,
         };
-        let Json(detail) = self.node.call(&ShardKey::workflow(workflow), call).await?;
+        let Json(detail) = self.read_workflow(workflow, call).await?;
         Ok(detail)
     }
 
@@ -412,7 +459,9 @@ impl Engine {
         let call = RemoveWorkflow {
             workflow: workflow.to_owned(),
         };
-        self.node.call(&ShardKey::workflow(workflow), call).await
+        self.node
+            .call_and_publish(&ShardKey::workflow(workflow), call)
+            .await
     }
 
     /// Stops a workflow from starting runs by itself. `by` is the name of the caller's token.
@@ -612,6 +661,15 @@ pub(super) fn workflow_view(stored: Stored<WorkflowEntry>) -> WorkflowView {
     }
 }
 
+/// Returns the view of a workflow. If one of its runs waits for room, that is its problem.
+fn view_with_refusal(leader: &Leader, stored: Stored<WorkflowEntry>) -> WorkflowView {
+    let mut view = workflow_view(stored);
+    if let Some(reason) = leader.node.refusals().of(leader.shard.id(), &view.name) {
+        view.problem = Some(format!("a run waits for room: {reason}"));
+    }
+    view
+}
+
 fn version_view(version: VersionEntry) -> VersionView {
     VersionView {
         version: version.number,
@@ -637,7 +695,8 @@ impl ShardCall for ListWorkflows {
     async fn serve(self, leader: Leader) -> Result<Vec<WorkflowView>, EngineError> {
         let reader = leader.read().await?;
         let page = reader.entries("", self.after.as_deref(), self.limit)?;
-        Ok(page.into_iter().map(workflow_view).collect())
+        let view = |it| view_with_refusal(&leader, it);
+        Ok(page.into_iter().map(view).collect())
     }
 }
 
@@ -653,7 +712,7 @@ impl ShardCall for ShowWorkflow {
     async fn serve(self, leader: Leader) -> Result<WorkflowView, EngineError> {
         let found = leader.read().await?.entry(&self.workflow)?;
         found
-            .map(workflow_view)
+            .map(|it| view_with_refusal(&leader, it))
             .ok_or(EngineError::WorkflowNotFound {
                 workflow: self.workflow,
             })

@@ -9,6 +9,7 @@ mod gates;
 mod history;
 mod limits;
 mod notifications;
+mod overload;
 mod pausing;
 mod pipeline;
 mod regions;

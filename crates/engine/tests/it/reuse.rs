@@ -5,10 +5,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use meson_core::definition::{Cache, Definition, Param, ParamType, Step};
+use bytes::Bytes;
+use meson_artifacts::{Digest, StoreConfig, Stores};
+use meson_core::definition::{Cache, Definition, Param, ParamType, Replication, Step};
 use meson_core::expression::Template;
 use meson_core::units::Timestamp;
 use meson_core::version::ClusterVersion;
+use meson_engine::{Group, Layout, Topology};
 use meson_protocol::api::SubmitRun;
 use serde_json::json;
 
@@ -146,6 +149,94 @@ async fn results_belong_to_their_owner_and_workflow() {
         .unwrap()
         .remove(0);
     assert_eq!(artifact.task, "b-3.train.1");
+    world.close().await;
+}
+
+#[actix::test]
+async fn regional_groups_inherit_results_and_keep_their_own() {
+    let dir = tempfile::tempdir().unwrap();
+    let world = World::open_with(dir.path(), &cluster(), 3, |options| {
+        let groups = [
+            Replication::Global,
+            Replication::Regional,
+            Replication::Regional,
+        ];
+        let groups = groups.map(|it| Group::new("", it, 1)).to_vec();
+        options.topology = Some(Topology::of(Layout::new(groups).unwrap()));
+    })
+    .await;
+    let mut step = producer("train", "model", "one");
+    step.outputs.push("run".to_owned());
+    let definition = workflow("w", step);
+    // The last character selects the group.
+    for (id, force, from, listed) in [
+        ("a-0", false, "a-0", "a-0"),
+        ("b-1", false, "a-0", "a-0"),
+        ("c-1", true, "c-1", "c-1"),
+        ("d-1", false, "c-1", "c-1"),
+        ("e-2", false, "a-0", "c-1"),
+    ] {
+        let request = SubmitRun {
+            force,
+            ..request(id, &definition)
+        };
+        assert_eq!(first_step(&world, request).await.2, from, "{id}");
+        let artifacts = world.engine.artifacts_with("model", "one").await.unwrap();
+        assert_eq!(artifacts[0].task, format!("{listed}.train.1"), "{id}");
+    }
+    until("an empty outbox", async || {
+        keys(&world, &["entry/new-artifact/"]).await.is_empty()
+    })
+    .await;
+    assert_eq!(keys(&world, &["entry/result/"]).await.len(), 3);
+    assert_eq!(keys(&world, &["news/"]).await.len(), 2);
+    world.close().await;
+}
+
+#[actix::test]
+async fn result_counts_only_while_its_files_can_be_read() {
+    const MODEL: &[u8] = b"a model";
+    let [dir, near, far] = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    let [default, eu] =
+        [&near, &far].map(|it| StoreConfig::new(format!("file://{}", it.path().display())));
+    let stores = Stores::open(&default, &BTreeMap::from([("eu".to_owned(), eu)]), "").unwrap();
+    let mut blob = artifact_ref("model", 7);
+    blob.digest = Digest::of(MODEL).to_string();
+    let cluster = Cluster::new(Duration::ZERO, move |task, payload| {
+        let mut outputs = BTreeMap::from([("run".to_owned(), json!(task.run))]);
+        for artifact in &payload.spec.produces {
+            outputs.insert(artifact.name.clone(), blob.to_value());
+        }
+        Fate::Succeed(outputs)
+    });
+    let world = World::open_with(dir.path(), &cluster, 1, |it| {
+        it.stores = Some(stores.clone())
+    })
+    .await;
+    let with_file = workflow("w", producer("train", "model", "one"));
+    let plain = workflow("p", cached("fit"));
+    let reuse = async |id: &str| first_step(&world, request(id, &with_file)).await.1;
+    let unreadable = "not reused: its files cannot be read";
+    let eu = stores.of("eu");
+
+    reuse("w-1").await;
+    assert_eq!(
+        reuse("w-2").await,
+        format!("{unreadable}: no store has them")
+    );
+    eu.set_up(false);
+    eu.blobs.put_bytes(Bytes::from_static(MODEL)).await.unwrap();
+    assert!(reuse("w-3").await.starts_with(unreadable));
+    eu.set_up(true);
+    assert_eq!(reuse("w-4").await, "reused from run w-3");
+    // That hit has copied the file to the store of the step.
+    eu.set_up(false);
+    assert_eq!(reuse("w-5").await, "reused from run w-3");
+
+    stores.of("").set_up(false);
+    for (id, state) in [("p-1", "succeeded"), ("p-2", "memoized")] {
+        assert_eq!(first_step(&world, request(id, &plain)).await.0, state);
+    }
     world.close().await;
 }
 

@@ -230,6 +230,39 @@ async fn run_with_more_attempts_than_actors_ends() {
 }
 
 #[actix::test]
+async fn large_loop_waits_without_starting_all_iterations() {
+    let dir = tempfile::tempdir().unwrap();
+    let has_place = |task: &TaskId| task.step != "big";
+    let cluster = Cluster::with_room(has_place, Duration::ZERO, |_, _| Fate::Hang);
+    let world = World::open_with(dir.path(), &cluster, 1, |options| {
+        let limits = &mut options.limits.backlog;
+        (limits.ordinary, limits.requests, limits.starts) = (10, 2, 4);
+    })
+    .await;
+    let run = world
+        .submit_flow("w-1", for_each(100, None, task("big")))
+        .await;
+    until("a requested step", async || {
+        world.engine.explain(&run, "big", None).await.unwrap().state == "requested"
+    })
+    .await;
+    for iteration in ["3", "99"] {
+        let found = world.engine.explain(&run, "big", Some(iteration)).await;
+        let found = found.unwrap();
+        assert!(found.summary.contains("behind other"), "{}", found.summary);
+        let counts = found.iterations.unwrap();
+        assert_eq!((counts.begun, counts.waiting), (4, 100));
+    }
+    world
+        .submit_flow("w-2", for_each(20, None, task("small")))
+        .await;
+    launches(&cluster, 20).await;
+    world.engine.cancel(&run, "").await.unwrap();
+    assert_eq!(world.ended(&run).await.state, "cancelled");
+    world.close().await;
+}
+
+#[actix::test]
 async fn retry_repeats_only_the_failed_steps() {
     let dir = tempfile::tempdir().unwrap();
     let broken = Arc::new(AtomicBool::new(true));

@@ -98,11 +98,17 @@ def store_regional_runs(release: Release) -> None:
 
 
 def change_shape(release: Release) -> None:
-    """Applies `CHANGED_GROUPS`. The nodes open the new shard when they restart."""
+    """Applies `CHANGED_GROUPS`. Nodes of release 0.4 open the new shard only when they restart."""
     file = release.folder / "node.toml"
     before, after = (groups.format(witness=len(REGIONS)) for groups in (GROUPS, CHANGED_GROUPS))
     file.write_text(file.read_text().replace(before, after))
     release.mesonctl("cluster", "apply", file.name, "--no-wait")
-    wait_until("the change needs a restart", lambda: "restart" in release.mesonctl("cluster", "status"))
+
+    def is_settled() -> bool:
+        return "restart" in release.mesonctl("cluster", "status") or "in progress" not in release.mesonctl(
+            "cluster", "shape"
+        )
+
+    wait_until("the change needs a restart, or has ended", is_settled)
     release.restart_coordinators()
     release.mesonctl("cluster", "apply", file.name)

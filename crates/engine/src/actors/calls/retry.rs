@@ -31,6 +31,7 @@ impl ShardCall<ActorLeader> for RetryIterations {
             condition,
             after,
         } = self;
+        leader.admit_retry(&run, Some(after)).await?;
         // The time limit of the call ends this loop.
         loop {
             let reader = leader.read().await?;

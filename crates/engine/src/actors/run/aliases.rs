@@ -15,8 +15,11 @@ use serde_json::{Value, json};
 
 use super::RunActor;
 use super::inbox::PendingInput;
+use crate::actors::messages::DescribeAttempt;
 use crate::catalog::aliases::{MoveAlias, Version, history};
 use crate::catalog::artifacts::{ListArtifacts, PutArtifact};
+use crate::catalog::copies;
+use crate::catalog::outbox;
 use crate::foundation::error::{EngineError, ErrorKind};
 use crate::foundation::layout::ShardKey;
 use crate::machine::ArtifactEntry;
@@ -46,9 +49,32 @@ impl RunActor {
         };
         // The move of an alias is news also in the run of a file.
         let depth = source.depth.or(Some(0));
+        let (run, asked) = (ctx.address(), instance.clone());
+        let leader = self.seed.leader();
         let work = async move {
             let spec = details.spec?;
+            if matches!(builtin, Builtin::Promote(_)) {
+                outbox::flush(&leader, &spec.task.run).await;
+            }
             loop {
+                if matches!(builtin, Builtin::Promote(_)) {
+                    Box::pin(copies::before_commit(
+                        &node,
+                        copies::files_in(&spec.inputs),
+                        None,
+                    ))
+                    .await;
+                    // The copy can take minutes. A step that was cancelled meanwhile must not move the alias.
+                    let now = run.send(DescribeAttempt {
+                        instance: asked.clone(),
+                        attempt,
+                    });
+                    if !matches!(now.await, Ok(Some(it)) if !it.kill && it.entered_at == details.entered_at)
+                    {
+                        // Its attempt has ended, and a result could be taken for that of a retry.
+                        std::future::pending::<()>().await;
+                    }
+                }
                 let done = match &builtin {
                     Builtin::Promote(alias) => {
                         promote(&node, alias, &source, depth, &spec, details.entered_at).await

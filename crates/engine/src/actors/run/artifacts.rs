@@ -1,31 +1,33 @@
 //! Registers the artifacts and results of a run's steps, and searches for earlier ones.
 //!
-//! Both are in other shards than the run. They are stored before the success of the step is proposed, so
-//! they exist when the success is visible. Storing them twice has no effect.
+//! Both are stored before the success of the step is proposed, so they exist when the success is visible.
+//! The artifacts of a regional run may then still be in its [`outbox`]. Storing them twice has no effect.
 
-use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use actix::prelude::*;
-use futures::future::try_join_all;
+use futures::future::join_all;
 use meson_backoff::Backoff;
 use meson_core::expression::ArtifactRef;
 use meson_core::ids::Instance;
-use meson_core::owner::Owner;
 use meson_core::run::{Input, Outcome, ResolvedArtifact, ResultKey, Reuse};
-use serde_json::Value;
 use tracing::warn;
 
 use super::RunActor;
 use super::inbox::PendingInput;
-use crate::catalog::artifacts::{FindArtifact, PutArtifact};
+use crate::catalog::artifacts::PutArtifact;
 use crate::catalog::copies::files_in;
-use crate::catalog::results::{self, FindResult, PutResult, StepResult};
+use crate::catalog::groups::stands_alone;
+use crate::catalog::outbox;
+use crate::catalog::results::{FindResult, Outputs, PutResult, Recipient, Results, StepResult};
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::ArtifactEntry;
-use crate::routing::{Node, ShardCall};
+use crate::routing::{Leader, ShardCall};
 
+/// Earlier results whose files one run checks at a time.
+pub(super) const CHECKS: usize = 32;
 /// Pause before a call to the registry is repeated. It doubles each time.
 const FIRST_RETRY: Duration = Duration::from_millis(50);
 const MAX_RETRY: Duration = Duration::from_secs(5);
@@ -33,21 +35,32 @@ const MAX_RETRY: Duration = Duration::from_secs(5);
 /// What a successful attempt leaves for later runs.
 pub(super) struct NewResults {
     artifacts: Vec<ArtifactEntry>,
-    shard: ShardKey,
     /// `None`: later runs must not reuse it.
     result: Option<PutResult>,
 }
 
 impl RunActor {
-    /// Returns the shard and the key of a result. Confined results stay in the group of their run. Only runs with the same
-    /// residency reuse them.
-    fn result_place(&self, mut key: ResultKey) -> (ShardKey, ResultKey) {
-        let residency = &self.run.definition().residency;
-        if residency.is_anywhere() {
-            return (ShardKey::result(&key.series), key);
+    fn results(&self) -> Results {
+        Results {
+            leader: self.seed.leader(),
+            run: self.seed.run.clone(),
+            owner: self.run.header().owner.clone(),
+            residency: self.run.definition().residency.clone(),
         }
-        key.series = format!("{}@{residency}", key.series);
-        (ShardKey::result(&key.series).near(&self.seed.run), key)
+    }
+
+    pub(super) fn recipient(&self, instance: &Instance) -> Option<Recipient> {
+        let (definition, owner) = (self.run.definition(), &self.run.header().owner);
+        let step = definition.step(instance.node)?;
+        let route = self
+            .seed
+            .node
+            .route(&self.seed.run, &step.pool, &step.regions);
+        Some(Recipient {
+            owners: [owner.clone(), step.owner_or(owner).clone()],
+            residency: definition.residency.clone(),
+            regions: route.pools().iter().map(|it| it.region.clone()).collect(),
+        })
     }
 
     /// Returns what to store before this input is decided. `None`: nothing. Removes [`ResultKey::INCOMPLETE`].
@@ -67,7 +80,6 @@ impl RunActor {
         if !spec.outputs.iter().all(|name| outputs.contains_key(name)) {
             return None;
         }
-        let (shard, key) = self.result_place(key);
         let is_shared = self.run.definition().residency.is_anywhere();
         let (task, now) = (spec.task, self.seed.node.now());
         let artifacts: Option<Vec<ArtifactEntry>> = spec
@@ -98,9 +110,9 @@ impl RunActor {
             .collect();
         Some(NewResults {
             artifacts: artifacts?,
-            shard,
             result: is_reusable.then(|| PutResult {
                 series: key.series,
+                is_copy: false,
                 result: StepResult {
                     task,
                     outputs: outputs.clone(),
@@ -120,17 +132,12 @@ impl RunActor {
         input: PendingInput,
         ctx: &mut Context<Self>,
     ) {
-        let (node, shard) = (self.seed.node.clone(), self.seed.shard.clone());
+        let results = self.results();
         let registered = async move {
-            for entry in new.artifacts {
-                let key = ShardKey::artifact(&entry.name, &entry.id);
-                let call = PutArtifact(Box::new(entry));
-                retry(PutArtifact::ACTION, || node.call(&key, call.clone())).await;
-            }
-            if let Some(result) = new.result
-                && results::are_supported(&shard).await
-            {
-                retry(PutResult::ACTION, || node.call(&new.shard, result.clone())).await;
+            join_all(new.artifacts.iter().map(|it| register(&results.leader, it))).await;
+            // A run that reuses the result registers no artifacts, so they come first.
+            if let Some(result) = new.result {
+                retry(PutResult::ACTION, || results.put(result.clone())).await;
             }
         };
         ctx.spawn(registered.into_actor(self).map(move |(), actor, ctx| {
@@ -147,32 +154,34 @@ impl RunActor {
         artifacts: Vec<ResolvedArtifact>,
         ctx: &mut Context<Self>,
     ) {
-        let (node, shard) = (self.seed.node.clone(), self.seed.shard.clone());
-        let (force, owner) = (self.run.header().force, self.run.header().owner.clone());
-        let (place, copier) = (key.map(|it| self.result_place(*it)), self.copier());
+        let (results, copier, checks) = (self.results(), self.copier(), Arc::clone(&self.checks));
+        let (force, recipient) = (self.run.header().force, self.recipient(&instance));
         let found = async move {
-            let Some(place) = place.filter(|_| !force) else {
+            let (Some(key), Some(recipient), false) = (key, recipient, force) else {
                 return (None, None);
             };
-            let found = find(
-                &node,
-                results::are_supported(&shard).await,
-                place,
-                (&owner, &artifacts),
-            )
+            let found = retry(FindResult::ACTION, || {
+                Box::pin(results.find(&key, &artifacts))
+            })
             .await;
-            // A regional run may have stored the result.
-            if let (Some(outputs), Some(copier)) = (&found.0, copier)
-                && let Err(error) = copier.copy(&files_in(outputs)).await
-            {
-                return (
-                    None,
-                    Some(Reuse::Not(format!(
-                        "its files are not in two regions: {error}"
-                    ))),
-                );
+            let files = found.outputs.as_ref().map(files_in).unwrap_or_default();
+            if !files.is_empty() {
+                let miss = |why: String| (None, found.reuse.as_ref().map(|_| Reuse::Not(why)));
+                let _permit = checks.acquire().await;
+                if let Err(cause) = recipient.receive(&results.leader.node, &files).await {
+                    return miss(format!("its files cannot be read: {cause}"));
+                }
+                // A regional run may have stored the result.
+                if let Some(copier) = copier
+                    && let Err(error) = copier.copy(&files).await
+                {
+                    return miss(format!("its files are not in two regions: {error}"));
+                }
             }
-            found
+            if let Some(copy) = found.copy {
+                retry(PutResult::ACTION, || results.put(copy.clone())).await;
+            }
+            (found.outputs, found.reuse)
         };
         ctx.spawn(found.into_actor(self).map(move |found, actor, ctx| {
             let (found, reuse) = found;
@@ -190,67 +199,14 @@ impl RunActor {
     }
 }
 
-type Outputs = BTreeMap<String, Value>;
-
-/// Searches for the outputs of an earlier result. In cluster version 1, only artifacts are reused, by all workflows.
-/// Such artifacts remain usable after an upgrade.
-async fn find(
-    node: &Node,
-    has_results: bool,
-    (shard, key): (ShardKey, ResultKey),
-    artifacts: (&Owner, &[ResolvedArtifact]),
-) -> (Option<Outputs>, Option<Reuse>) {
-    let by_id = key.parts.is_empty();
-    let mut reuse = None;
-    if has_results {
-        let found = retry(FindResult::ACTION, || {
-            node.call(&shard, FindResult(key.clone()))
-        });
-        let found = found.await;
-        if found.outputs.is_some() || !by_id {
-            return (found.outputs, Some(found.reuse));
-        }
-        reuse = Some(found.reuse);
-    } else if !by_id {
-        return (None, None);
+/// Completes when an artifact is in the registry, or in the outbox of its run's shard.
+async fn register(leader: &Leader, entry: &ArtifactEntry) {
+    if stands_alone(&leader.node, &leader.shard).await {
+        return retry(PutArtifact::ACTION, || outbox::add(leader, entry.clone())).await;
     }
-    let old = retry(FindArtifact::ACTION, || {
-        find_outputs(node, artifacts, has_results)
-    });
-    match old.await {
-        Some((outputs, run)) => (Some(outputs), reuse.map(|_| Reuse::From(run))),
-        None => (None, reuse),
-    }
-}
-
-/// Returns the outputs of the step that produced these artifacts, and its run. `None`: an artifact is missing.
-/// If several attempts produced them, returns the outputs of the newest attempt, with the blob of
-/// each artifact. With `only_old`, artifacts that were stored in a later cluster version than 1 count as missing.
-async fn find_outputs(
-    node: &Node,
-    (owner, artifacts): (&Owner, &[ResolvedArtifact]),
-    only_old: bool,
-) -> Result<Option<(Outputs, String)>, EngineError> {
-    let entries = artifacts.iter().map(|artifact| async move {
-        let key = ShardKey::artifact(&artifact.name, &artifact.id);
-        let (name, id) = (artifact.name.clone(), artifact.id.clone());
-        let owner = Some(owner.clone());
-        node.call(&key, FindArtifact { name, id, owner }).await
-    });
-    let entries: Option<Vec<_>> = try_join_all(entries).await?.into_iter().collect();
-    let usable = |entry: &ArtifactEntry| !only_old || !entry.announced;
-    let Some(mut entries) = entries.filter(|entries| entries.iter().all(usable)) else {
-        return Ok(None);
-    };
-    entries.sort_by(|a, b| a.recency().cmp(&b.recency()));
-    let Some(newest) = entries.last() else {
-        return Ok(None);
-    };
-    let mut outputs = newest.outputs.clone();
-    for entry in &entries {
-        outputs.insert(entry.name.clone(), entry.blob.to_value());
-    }
-    Ok(Some((outputs, newest.run.to_string())))
+    let key = ShardKey::artifact(&entry.name, &entry.id);
+    let call = PutArtifact(Box::new(entry.clone()));
+    retry(PutArtifact::ACTION, || leader.node.call(&key, call.clone())).await;
 }
 
 /// Repeats a call until it succeeds.

@@ -15,6 +15,7 @@ use super::RunActor;
 use super::inbox::{PendingInput, Reply};
 use crate::actors::messages::ReportError;
 use crate::actors::stuck;
+use crate::catalog::outbox;
 use crate::foundation::error::{EngineError, ErrorKind};
 use crate::machine::{self, Command, Response};
 
@@ -164,7 +165,11 @@ impl RunActor {
         let is_retry = |event: &RunEvent| matches!(event, RunEvent::Retried { .. });
         let retried = batch.events.iter().any(is_retry);
         let watched = retried.then(|| self.run.watch(seed.leader()));
+        let is_end = self.run.has_ended();
         let committed = async move {
+            if is_end {
+                Box::pin(outbox::offer(&seed.leader(), &seed.run)).await;
+            }
             if let Some(watched) = watched {
                 watched.await?;
             }
@@ -194,7 +199,7 @@ impl RunActor {
         node.run_changed(self.seed.shard.id(), &self.seed.run);
         reply_all(batch.replies, Ok(()));
         self.update_slot(ctx);
-        let effects = self.run.effects(&batch.events);
+        let effects = self.run.effects(&batch.events, self.seed.node.now());
         self.apply_effects(effects, batch.first_end, ctx);
         self.process_inbox(ctx);
     }

@@ -87,6 +87,7 @@ impl RunActor {
                 }
             }
         }
+        self.count_backlogs(ctx);
         self.arm_timer(ctx);
     }
 
@@ -139,6 +140,7 @@ impl RunActor {
                 .live(instance, task.attempt)
                 .map(|it| it.entered_at),
             node: node.clone(),
+            _load: Arc::new(node.load().count(&self.run.header().owner)),
             parent: Arc::new(ctx.address()),
             task,
             term: self.seed.term,

@@ -12,12 +12,13 @@ use meson_core::automation::{self, notifications};
 use meson_core::definition::{Builtin, Definition, StepKind};
 use meson_core::expression::EvalError;
 use meson_core::ids::{Attempt, Instance, RunId, TaskId};
+use meson_core::run::backlog::Backlogs;
 use meson_core::run::record::{StepPhase, StepRecord, Work};
 use meson_core::run::takeover::{self, Earlier, Found, Takeover};
 use meson_core::run::{
     Allocation, AttemptPlacement, Effect, Failure, FailureClass, Family, Gate, Input, LaunchSpec,
     MemoryRecords, Outcome, Plan, Record, Records, Rejected, ResultKey, Reuse, RunEvent, RunHeader,
-    RunState, Scan, StepState, allocation, apply, continues_since, decide, effects, gate,
+    RunState, Scan, StepState, allocation, apply, continues_since, decide_at_pace, effects, gate,
     launch_spec, recover, result_key, status, step_record,
 };
 use meson_core::units::Timestamp;
@@ -33,6 +34,7 @@ pub(super) struct LoadedRun {
     header: RunHeader,
     plan: Arc<Plan>,
     records: MemoryRecords,
+    backlogs: Backlogs,
     next_seq: u64,
     /// That of the shard when the run was loaded. A node that has just started knows no other.
     version: Option<ClusterVersion>,
@@ -95,6 +97,7 @@ impl LoadedRun {
             header,
             plan,
             records,
+            backlogs: Backlogs::new(node.limits().backlog, node.limits().run_attempts),
             next_seq,
         })
     }
@@ -128,7 +131,8 @@ impl LoadedRun {
         now: Timestamp,
         version: Option<ClusterVersion>,
     ) -> Result<Vec<RunEvent>, Rejected> {
-        let mut events = decide(&self.plan, &self.records, input, now)?;
+        let pace = self.backlogs.pace();
+        let mut events = decide_at_pace(&self.plan, &self.records, input, now, pace)?;
         for event in &mut events {
             event.fit_to(version.max(self.version));
             apply(&mut self.records, event);
@@ -147,13 +151,28 @@ impl LoadedRun {
         self.next_seq += events;
     }
 
-    pub(super) fn effects(&self, events: &[RunEvent]) -> Vec<Effect> {
-        effects(&self.plan, &self.records, events)
+    pub(super) fn effects(&mut self, events: &[RunEvent], now: Timestamp) -> Vec<Effect> {
+        let all = effects(&self.plan, &self.records, events);
+        self.backlogs
+            .filter(&self.plan, &self.records, events, all, now)
     }
 
     /// Returns the effects that a new actor has to carry out again.
-    pub(super) fn recover(&self) -> Vec<Effect> {
-        recover(&self.plan, &self.records)
+    pub(super) fn recover(&mut self, now: Timestamp) -> Vec<Effect> {
+        let all = recover(&self.plan, &self.records);
+        self.backlogs
+            .filter(&self.plan, &self.records, &[], all, now)
+    }
+
+    pub(super) fn backlogs(&self) -> &Backlogs {
+        &self.backlogs
+    }
+
+    /// See [`Backlogs::take_unreported`].
+    pub(super) fn take_unreported(&mut self) -> Vec<TaskId> {
+        let found = self.backlogs.take_unreported();
+        let task = |it: &Instance| Some(self.attempt(it, self.step_record(it)?.attempt)?.0);
+        found.iter().filter_map(task).collect()
     }
 
     pub(super) fn has_ended(&self) -> bool {
@@ -366,6 +385,7 @@ impl LoadedRun {
                 && step.failure.is_none()
                 && step.training.is_none()
                 && self.generation() == 0,
+            backlog: self.backlogs.behind(instance),
             kill: step.kill.is_some(),
         })
     }

@@ -10,7 +10,8 @@
 //! * [`inbox`]: inputs that wait for a decision, with the senders that wait for the commit.
 //! * [`commit`]: the loop above.
 //! * [`effects`]: starts and stops attempts, sets timers, looks up artifacts.
-//! * [`artifacts`]: registers the artifacts of a step before its success is proposed.
+//! * [`backlog`]: counts the iterations that wait without an actor.
+//! * [`artifacts`]: stores the artifacts and the result of a step before its success is proposed.
 //! * [`copies`]: before that, copies the files of a global run to a second region.
 //! * [`select`]: repeats the iterations for which a condition is true.
 //! * [`takeover`]: gets results and checkpoints from the run that this one continues.
@@ -23,6 +24,7 @@
 
 mod aliases;
 mod artifacts;
+mod backlog;
 mod commit;
 mod copies;
 mod effects;
@@ -51,6 +53,7 @@ use self::inbox::{Inbox, PendingInput};
 use self::loaded::LoadedRun;
 use self::timers::Timers;
 use super::ActorNode;
+use super::load::Counted;
 use super::messages::{
     AttemptDetails, DescribeAttempt, GetSteps, ParentRun, Reply, Report, ReportError, RunCreated,
     RunMailbox, StopAttempt,
@@ -89,6 +92,7 @@ impl RunSeed {
             node: Node::clone(&self.node),
             shard: self.shard.clone(),
             term: self.term,
+            replica: None,
         }
     }
 
@@ -145,6 +149,7 @@ pub(super) struct LoseProposal;
 pub(super) struct RunActor {
     seed: RunSeed,
     run: LoadedRun,
+    _load: Counted,
     /// Supervises the actors of attempts.
     steps: Supervisor,
     inbox: Inbox,
@@ -154,6 +159,8 @@ pub(super) struct RunActor {
     awaits_placement: bool,
     timers: Timers,
     source: takeover::Source,
+    /// Limits how many earlier results have their files checked at the same time.
+    checks: Arc<Semaphore>,
     /// Set while the run has ended and the actor waits for its last attempts or for a message.
     ended_since: Option<Instant>,
     /// Attempts that are being stopped. A restarted step actor has to know this.
@@ -162,6 +169,10 @@ pub(super) struct RunActor {
     waiting: VecDeque<(Instance, Attempt)>,
     /// Loops can start more iterations, and do so when no attempt waits for its actor.
     has_more: bool,
+    /// The part of the metric for waiting steps that this actor has added.
+    counted_backlog: i64,
+    /// A timer will report changed backlogs to their brokers.
+    recounts: bool,
     /// `None`: the run needs no slot, or has ended.
     slot: Option<Hold>,
 }
@@ -205,6 +216,7 @@ async fn build(seed: RunSeed, scope: Scope) -> Result<RunActor, BoxError> {
         .shutdown_within(Duration::from_secs(5));
     seed.node.metrics().active_runs.inc();
     Ok(RunActor {
+        _load: seed.node.load().count(&run.header().owner),
         steps: scope.supervisor(options),
         run,
         seed,
@@ -212,11 +224,14 @@ async fn build(seed: RunSeed, scope: Scope) -> Result<RunActor, BoxError> {
         committing: false,
         awaits_placement: false,
         source: takeover::Source::Loading(Vec::new()),
+        checks: Arc::new(Semaphore::new(artifacts::CHECKS)),
         timers: Timers::default(),
         ended_since: None,
         killing: BTreeSet::new(),
         waiting: VecDeque::new(),
         has_more: false,
+        counted_backlog: 0,
+        recounts: false,
         slot: None,
     })
 }
@@ -232,7 +247,7 @@ impl Actor for RunActor {
             return;
         }
         self.update_slot(ctx);
-        let effects = self.run.recover();
+        let effects = self.run.recover(self.seed.node.now());
         self.apply_effects(effects, None, ctx);
         self.process_inbox(ctx);
     }
@@ -242,7 +257,9 @@ impl Drop for RunActor {
     // In `drop`, because it also runs after a panic.
     fn drop(&mut self) {
         self.seed.node.approvals().remove(&self.seed.run);
-        self.seed.node.metrics().active_runs.dec();
+        let metrics = self.seed.node.metrics();
+        metrics.active_runs.dec();
+        metrics.waiting_steps.dec_by(self.counted_backlog);
     }
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use actix::prelude::*;
 use meson_core::definition::StepKind;
 use meson_core::ids::{Instance, RunId};
+use meson_core::residency::Residency;
 use meson_core::run::takeover::{Found, Takeover};
 use meson_core::run::{Input, Reuse, Taken};
 use tokio::sync::Semaphore;
@@ -13,6 +14,7 @@ use tracing::warn;
 
 use super::RunActor;
 use crate::catalog::copies::{Copier, files_in};
+use crate::catalog::results::Recipient;
 use crate::foundation::error::EngineError;
 use crate::routing::Node;
 use crate::runs::earlier::curves::Curves;
@@ -34,6 +36,7 @@ pub(super) enum Source {
 pub(super) struct Transfer {
     node: Node,
     run: RunId,
+    residency: Residency,
     keep_checkpoints: bool,
     copier: Option<Copier>,
     curves: Curves,
@@ -82,10 +85,11 @@ impl RunActor {
                 }),
                 _ => None,
             });
-        let at = instance.clone();
+        let (at, recipient) = (instance.clone(), self.recipient(&instance));
         let taken = async move {
             let _slot = transfer.slots.acquire().await;
-            let taken = patiently(|| transfer.bring(&found, &at, called.clone())).await;
+            let taken =
+                patiently(|| transfer.bring(&found, &at, called.clone(), recipient.as_ref())).await;
             taken.unwrap_or_else(|error| Taken::not(error.to_string()))
         };
         ctx.spawn(
@@ -135,6 +139,7 @@ impl RunActor {
                         node,
                         run,
                         keep_checkpoints,
+                        residency: actor.run.definition().residency.clone(),
                         copier: actor.copier(),
                         curves,
                         slots: Semaphore::new(PARALLEL),
@@ -158,6 +163,7 @@ impl Transfer {
         found: &Found,
         to: &Instance,
         called: Option<OpenEarlier>,
+        recipient: Option<&Recipient>,
     ) -> Result<Taken, EngineError> {
         let taken = found.taken.clone();
         if let Some(open) = called {
@@ -173,8 +179,13 @@ impl Transfer {
                 found.task.run
             )));
         }
+        let mut files = taken.outputs.as_ref().map(files_in).unwrap_or_default();
+        if let Some(recipient) = recipient.filter(|_| !files.is_empty())
+            && let Err(cause) = recipient.receive(&self.node, &files).await
+        {
+            return Ok(Taken::not(format!("its files cannot be read: {cause}")));
+        }
         if let Some(copier) = &self.copier {
-            let mut files = taken.outputs.as_ref().map(files_in).unwrap_or_default();
             let folders = taken.training.iter().flat_map(|it| &it.folders);
             files
                 .extend(folders.filter_map(|it| it.digest.parse::<meson_artifacts::Digest>().ok()));
@@ -185,7 +196,13 @@ impl Transfer {
             }
         }
         self.curves
-            .copy(&found.task, &self.run, to.path.to_string())
+            .copy(
+                &found.task,
+                &self.run,
+                to.path.to_string(),
+                self.node.stores(),
+                &self.residency,
+            )
             .await
             .map_err(unavailable)?;
         Ok(taken)

@@ -12,7 +12,7 @@ use meson_broker::messages::Signal;
 use meson_consensus::Term;
 use meson_core::ids::{Instance, TaskId};
 use meson_core::residency::Residency;
-use meson_core::run::{Allocation, AttemptPlacement, Input, TaskPlacement};
+use meson_core::run::{Allocation, AttemptPlacement, Failure, FailureClass, Input, TaskPlacement};
 use meson_core::units::Timestamp;
 use meson_core::version::ClusterVersion;
 use meson_protocol::heartbeat::{Heartbeat, Instruction, TaskStacks};
@@ -22,6 +22,7 @@ use super::events::{Action, Event};
 use super::heartbeats::Heartbeats;
 use super::state::StepState;
 use crate::actors::ActorNode;
+use crate::actors::load::Counted;
 use crate::actors::messages::{AttemptDetails, DescribeAttempt, ParentRun, Reply, ReportError};
 use crate::actors::progress::Progress;
 use crate::catalog::limits::{Claim, Hold};
@@ -35,6 +36,7 @@ pub(in crate::actors) struct StepSeed {
     /// When the run has reached the step. `None`: the attempt is not live, or the cluster lacks version 4.
     pub(in crate::actors) entered_at: Option<Timestamp>,
     pub(in crate::actors) node: ActorNode,
+    pub(in crate::actors) _load: Arc<Counted>,
     pub(in crate::actors) parent: Arc<dyn ParentRun>,
     pub(in crate::actors) task: TaskId,
     pub(in crate::actors) instance: Instance,
@@ -99,8 +101,10 @@ pub(in crate::actors) struct StepActor {
     /// The broker of the current pool.
     pub(super) broker: Option<BrokerLink>,
     /// Number of brokers lost in this pool.
-    pub(super) broker_losses: u32,
+    broker_losses: u32,
     broker_stream: Option<SpawnHandle>,
+    /// Waits until the current pool is closed.
+    closure: Option<SpawnHandle>,
     watches_outages: bool,
     launch_timer: Option<SpawnHandle>,
     kill_timer: Option<SpawnHandle>,
@@ -182,6 +186,7 @@ async fn build(
         broker: None,
         broker_losses: 0,
         broker_stream: None,
+        closure: None,
         watches_outages: false,
         launch_timer: None,
         kill_timer: None,
@@ -382,6 +387,42 @@ impl StepActor {
         cancel(&mut self.broker_stream, ctx);
         let brokers = self.seed.node.brokers().watch(self.route.pool());
         self.broker_stream = Some(ctx.add_stream(WatchStream::new(brokers)));
+        cancel(&mut self.closure, ctx);
+        let (cluster, pool) = (
+            self.seed.node.cluster().clone(),
+            self.route.pool().to_owned(),
+        );
+        let closes = cluster.pool_closes(pool).into_actor(self);
+        self.closure = Some(ctx.spawn(closes.map(|(), actor, ctx| {
+            actor.closure = None;
+            actor.leave_closed_pool(ctx);
+        })));
+    }
+
+    /// Moves a waiting attempt out of a closed pool, or ends it if it can use no other pool. Returns whether it leaves.
+    fn leave_closed_pool(&mut self, ctx: &mut Context<Self>) -> bool {
+        let (node, pool) = (&self.seed.node, self.state.pool());
+        let waits = self.state.needs_enqueue() && !self.state.is_unwanted();
+        if !(waits && node.is_pool_closed(&node.topology(), pool)) {
+            return false;
+        }
+        let reason = format!("pool {pool} is retired");
+        match node.reroute(&self.seed.task.run, &self.route) {
+            Ok(route) => {
+                let to = route.pool().to_owned();
+                self.route = route;
+                self.on(Event::PoolUnreachable { to, reason }, ctx);
+            }
+            Err(problem) => {
+                self.give_up(
+                    Failure::new(FailureClass::Step, problem).retryable(false),
+                    ctx,
+                );
+                // The broker may have the attempt in its queue.
+                self.kill(0, None);
+            }
+        }
+        true
     }
 
     /// Returns whether the attempt reacts to an outage of its pool.
@@ -454,11 +495,15 @@ impl StepActor {
     pub(super) fn carry_out(&mut self, action: Action, ctx: &mut Context<Self>) {
         let timing = *self.seed.node.timing();
         match action {
-            Action::Enqueue => self.enqueue(ctx),
+            Action::Enqueue => {
+                if !self.leave_closed_pool(ctx) {
+                    self.enqueue(false, ctx);
+                }
+            }
             Action::Adopt { rank, agent } => self.adopt(rank, agent, ctx),
             Action::Confirm { agents } => self.confirm(agents, ctx),
-            Action::Kill { rank, agent } => self.kill(rank, agent, ctx),
-            Action::Acknowledge { rank, agent, uuid } => self.acknowledge(rank, agent, uuid, ctx),
+            Action::Kill { rank, agent } => self.kill(rank, agent),
+            Action::Acknowledge { rank, agent, uuid } => self.acknowledge(rank, agent, uuid),
             Action::Report(input) => self.report(input, ctx),
             Action::Move { pool } => {
                 self.route.set_pool(&pool);
@@ -506,7 +551,7 @@ impl StepActor {
 
     /// Uses the broker after a pause, which grows with the number of lost brokers. So if a broker
     /// keeps restarting, it does not receive the requests of all step actors each time.
-    pub(super) fn use_broker_later(&mut self, ctx: &mut Context<Self>) {
+    fn use_broker_later(&mut self, ctx: &mut Context<Self>) {
         cancel(&mut self.broker_timer, ctx);
         let first = self.seed.node.timing().broker_retry;
         let pause = Backoff::new(first, first * 32).delay_after(self.broker_losses);

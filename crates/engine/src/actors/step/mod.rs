@@ -38,5 +38,6 @@ pub(super) use self::actor::{
 };
 pub(super) use self::child_run::{ChildRunActor, child_run};
 pub use self::events::{Action, Event};
+pub(super) use self::requests::Recount;
 pub(super) use self::signal::{SignalActor, wait_for_signal};
 pub use self::state::StepState;

@@ -14,28 +14,34 @@ use meson_core::version::ClusterVersion;
 use meson_protocol::task::{StoreLocation, TaskPayload, WorkerTerms};
 
 use super::actor::StepActor;
-use super::events::Event;
 use crate::actors::messages::AttemptDetails;
 use crate::runs::trace_ids::traceparent;
 
+/// Makes a waiting attempt report the backlog of its step to the broker.
+#[derive(Debug, Clone, Copy, Message)]
+#[rtype(result = "()")]
+pub(in crate::actors) struct Recount;
+
+impl Handler<Recount> for StepActor {
+    type Result = ();
+
+    fn handle(&mut self, _: Recount, ctx: &mut Self::Context) {
+        if self.state.needs_enqueue() && !self.state.is_unwanted() {
+            self.enqueue(true, ctx);
+        }
+    }
+}
+
 impl StepActor {
     /// Sends a message to the broker. Without a broker nothing is sent, because the next broker
-    /// gets all requests again. A broker with a full mailbox counts as lost for a while.
-    fn send<M>(
-        &mut self,
-        recipient: impl FnOnce(&BrokerLink) -> &Recipient<M>,
-        message: M,
-        ctx: &mut Context<Self>,
-    ) where
+    /// gets all requests again. The mailbox takes every message: each attempt has only a few on their way.
+    fn send<M>(&self, recipient: impl FnOnce(&BrokerLink) -> &Recipient<M>, message: M)
+    where
         M: Message + Send + 'static,
         M::Result: Send,
     {
-        let broker = self.broker.as_ref();
-        let sent = broker.map(|broker| recipient(broker).try_send(message));
-        if matches!(sent, Some(Err(SendError::Full(_)))) {
-            self.on(Event::BrokerLost, ctx);
-            self.broker_losses += 1;
-            self.use_broker_later(ctx);
+        if let Some(broker) = &self.broker {
+            recipient(broker).do_send(message);
         }
     }
 
@@ -47,35 +53,29 @@ impl StepActor {
             term: self.seed.term.get(),
             observer: ctx.address().recipient(),
         };
-        self.send(|broker| &broker.adopt, adopt, ctx);
+        self.send(|broker| &broker.adopt, adopt);
     }
 
-    pub(super) fn kill(&mut self, rank: u32, agent: Option<Seat>, ctx: &mut Context<Self>) {
+    pub(super) fn kill(&mut self, rank: u32, agent: Option<Seat>) {
         let task = self.state.task().member(rank);
-        self.send(|broker| &broker.kill, Kill { task, agent }, ctx);
+        self.send(|broker| &broker.kill, Kill { task, agent });
     }
 
-    pub(super) fn acknowledge(
-        &mut self,
-        rank: u32,
-        agent: Seat,
-        uuid: Vec<u8>,
-        ctx: &mut Context<Self>,
-    ) {
+    pub(super) fn acknowledge(&mut self, rank: u32, agent: Seat, uuid: Vec<u8>) {
         let task = self.state.task().member(rank);
         let acknowledge = Acknowledge { task, agent, uuid };
-        self.send(|broker| &broker.acknowledge, acknowledge, ctx);
+        self.send(|broker| &broker.acknowledge, acknowledge);
     }
 
-    /// Requests resources for the attempt.
-    pub(super) fn enqueue(&mut self, ctx: &mut Context<Self>) {
-        self.with_details(ctx, |actor, details, ctx| {
+    /// Requests resources for the attempt. See [`Enqueue::is_recount`].
+    pub(super) fn enqueue(&mut self, is_recount: bool, ctx: &mut Context<Self>) {
+        self.with_details(ctx, move |actor, details, ctx| {
             let spec = match details.spec {
                 Ok(spec) => *spec,
                 Err(failure) => return actor.give_up(failure, ctx),
             };
             // The state may have changed since the details were requested.
-            if !actor.state.needs_enqueue() {
+            if !actor.state.needs_enqueue() || (is_recount && details.backlog.is_none()) {
                 return;
             }
             // A broker of release 0.1 needs the payload here, and not in the confirmation.
@@ -103,11 +103,13 @@ impl StepActor {
                 },
                 deadline: spec.deadline,
                 owner: spec.owner.to_string(),
+                backlog: details.backlog,
+                is_recount,
                 payload,
                 term: actor.seed.term.get(),
                 observer: ctx.address().recipient(),
             };
-            actor.send(|broker| &broker.enqueue, request, ctx);
+            actor.send(|broker| &broker.enqueue, request);
             if let Some(since) = actor.since.take() {
                 let overhead = since.elapsed().as_secs_f64();
                 let metrics = actor.seed.node.metrics();
@@ -135,7 +137,7 @@ impl StepActor {
                         agents,
                         payload,
                     };
-                    actor.send(|broker| &broker.confirm, confirm, ctx);
+                    actor.send(|broker| &broker.confirm, confirm);
                 }
                 Err(failure) => actor.give_up(failure, ctx),
             }
@@ -161,7 +163,7 @@ impl StepActor {
     }
 
     /// Ends the attempt, because its launch data cannot be created.
-    fn give_up(&mut self, failure: Failure, ctx: &mut Context<Self>) {
+    pub(super) fn give_up(&mut self, failure: Failure, ctx: &mut Context<Self>) {
         let ended = Input::Ended {
             instance: self.seed.instance.clone(),
             attempt: self.seed.task.attempt,

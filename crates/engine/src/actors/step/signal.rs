@@ -120,6 +120,8 @@ async fn wait(seed: StepSeed, mut signal: AwaitedSignal, restarted: bool) {
             }
             match signal.accept(sent.number, &sent.by, &sent.values) {
                 Ok(Some(outputs)) => {
+                    // The sender may still wait for replicas, and this signal must not count for a run that a later step starts.
+                    seed.node.publish(&key).await;
                     return report_end(&seed, Outcome::Succeeded { outputs }).await;
                 }
                 Ok(None) => {}

@@ -2,8 +2,11 @@
 //!
 //! A result is stored under its [`ResultKey`]. The shard of a series keeps its results side by side, so
 //! that a search without success can say what has changed. [`expiry`] deletes unused results.
+//! [`search`] selects the shards for a run, and [`files`] checks the files of a hit.
 
 mod expiry;
+mod files;
+mod search;
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -18,14 +21,18 @@ use serde_json::Value;
 
 use self::expiry::Edit;
 pub(crate) use self::expiry::delete_unused;
+pub(crate) use self::files::Recipient;
+pub(crate) use self::search::Results;
 use crate::foundation::error::EngineError;
-use crate::machine::{Entry, RESULTS, Stored, allows};
+use crate::machine::{Entry, RESULTS, Reader, Stored, allows};
 use crate::routing::{Leader, ShardCall, shard_call};
 
 /// Results per series. A new one replaces the one that was not used for the longest time.
 const PER_SERIES: usize = 50;
 /// The time of the last use is stored once in this time.
 const RENEW_AFTER: Duration = Duration::from_secs(86_400);
+
+pub(crate) type Outputs = BTreeMap<String, Value>;
 
 /// The outputs of a step. The name of the entry is the series and the digest of the key.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -53,6 +60,9 @@ shard_call! {
         /// The series of the key. The parts are in the result.
         pub(crate) series: String,
         pub(crate) result: StepResult,
+        /// Whether it comes from another group. Then an existing result stays.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        pub(crate) is_copy: bool,
     };
 }
 
@@ -60,7 +70,11 @@ impl ShardCall for PutResult {
     const ACTION: &'static str = "store the result of a step";
 
     async fn serve(self, leader: Leader) -> Result<(), EngineError> {
-        let Self { series, result } = self;
+        let Self {
+            series,
+            result,
+            is_copy,
+        } = self;
         let key = ResultKey {
             series,
             parts: result.parts.clone(),
@@ -72,6 +86,9 @@ impl ShardCall for PutResult {
             let known = reader.entries::<StepResult>(&series, None, PER_SERIES)?;
             let mut edit = Edit::new(&leader, reader).await?;
             let same = known.iter().find(|known| known.name == name);
+            if is_copy && same.is_some() {
+                return Ok(());
+            }
             edit.put(&name, same, &result)?;
             let is_full = same.is_none() && known.len() == PER_SERIES;
             let oldest = known.iter().min_by_key(|known| known.value.used_at);
@@ -96,41 +113,81 @@ pub(crate) struct FoundResult {
     #[serde(with = "meson_core::json")]
     pub(crate) outputs: Option<BTreeMap<String, Value>>,
     pub(crate) reuse: Reuse,
+    /// The attempt that produced the outputs.
+    #[serde(default)]
+    task: Option<TaskId>,
+    /// After a miss, the number of results in the series.
+    #[serde(default)]
+    others: usize,
 }
 
-impl ShardCall for FindResult {
-    const ACTION: &'static str = "search for the result of a step";
-
-    async fn serve(self, leader: Leader) -> Result<FoundResult, EngineError> {
-        let Self(key) = self;
-        let reader = leader.read().await?;
-        if let Some(found) = reader.entry::<StepResult>(&entry_name(&key))? {
-            drop(reader);
-            let (outputs, run) = (found.value.outputs.clone(), found.value.task.run.clone());
-            renew(&leader, found).await?;
-            return Ok(FoundResult {
-                outputs: Some(outputs),
-                reuse: Reuse::From(run.to_string()),
-            });
+impl FoundResult {
+    fn hit(result: StepResult) -> Self {
+        Self {
+            outputs: Some(result.outputs),
+            reuse: Reuse::From(result.task.run.to_string()),
+            task: Some(result.task),
+            others: 0,
         }
+    }
+
+    fn miss(key: &ResultKey, reader: &Reader) -> Result<Self, EngineError> {
         let others = reader.entries::<StepResult>(&format!("{}/", key.series), None, PER_SERIES)?;
         // The most similar result tells most about the cause.
         let closest = others.iter().map(|other| &other.value).min_by_key(|other| {
             let changes = key.changes(&other.parts).len();
             (changes, Reverse(other.used_at))
         });
-        Ok(FoundResult {
+        Ok(Self {
             outputs: None,
+            task: None,
+            others: others.len(),
             reuse: match closest {
                 Some(other) => Reuse::changed(key.changes(&other.parts)),
                 None => Reuse::Not("there is no earlier result".to_owned()),
             },
         })
     }
+
+    /// Returns whether earlier groups do not count. A full series may have dropped a result that had replaced theirs.
+    fn is_final(&self) -> bool {
+        self.outputs.is_some() || self.others >= PER_SERIES
+    }
+}
+
+impl ShardCall for FindResult {
+    const ACTION: &'static str = "search for the result of a step";
+
+    async fn serve(self, leader: Leader) -> Result<FoundResult, EngineError> {
+        let reader = leader.read().await?;
+        let Some(found) = reader.entry::<StepResult>(&entry_name(&self.0))? else {
+            return FoundResult::miss(&self.0, &reader);
+        };
+        drop(reader);
+        renew(&leader, &found).await?;
+        Ok(FoundResult::hit(found.value))
+    }
+}
+
+shard_call! {
+    /// Searches without storing the use, so a replica can serve it. Needs cluster version 5.
+    struct PeekResult(ResultKey) -> FoundResult as FoundResult;
+}
+
+impl ShardCall for PeekResult {
+    const ACTION: &'static str = "search for the result of a step";
+
+    async fn serve(self, leader: Leader) -> Result<FoundResult, EngineError> {
+        let reader = leader.read().await?;
+        match reader.entry::<StepResult>(&entry_name(&self.0))? {
+            Some(found) => Ok(FoundResult::hit(found.value)),
+            None => FoundResult::miss(&self.0, &reader),
+        }
+    }
 }
 
 /// Stores that a result was used, so that it is kept.
-async fn renew(leader: &Leader, found: Stored<StepResult>) -> Result<(), EngineError> {
+async fn renew(leader: &Leader, found: &Stored<StepResult>) -> Result<(), EngineError> {
     let now = leader.node.now();
     if now.since(found.value.used_at) >= RENEW_AFTER {
         let renewed = StepResult {
@@ -138,7 +195,7 @@ async fn renew(leader: &Leader, found: Stored<StepResult>) -> Result<(), EngineE
             ..found.value.clone()
         };
         let mut edit = Edit::new(leader, leader.read().await?).await?;
-        edit.put(&found.name, Some(&found), &renewed)?;
+        edit.put(&found.name, Some(found), &renewed)?;
         // After a conflict, another call has stored the same.
         edit.commit().await?;
     }
@@ -146,6 +203,6 @@ async fn renew(leader: &Leader, found: Stored<StepResult>) -> Result<(), EngineE
 }
 
 /// Returns whether all coordinators can store results. `shard` is the shard of the run.
-pub(crate) async fn are_supported(shard: &Shard) -> bool {
+async fn are_supported(shard: &Shard) -> bool {
     allows(shard, ClusterVersion::STORED_RESULTS).await
 }

@@ -7,11 +7,14 @@
 //! ```
 //!
 //! * [`check`]: refuses a shape that the cluster cannot have, and warns about a weak one.
-//! * [`replicas`]: selects the voters and the leader of each shard.
+//! * [`replicas`]: selects the voters and the leader of each shard. [`repairs`]: the replicas of a node that has lost its data.
 //! * [`mod@moves`]: lists what is left to do. [`residency`]: finds confined data that would leave its regions.
+//! * [`places`]: opens and closes pools and stores.
 
 mod check;
 mod moves;
+mod places;
+mod repairs;
 mod replicas;
 mod residency;
 #[cfg(test)]
@@ -27,6 +30,7 @@ use serde::{Deserialize, Serialize};
 pub use self::check::{check_groups, check_members};
 pub(crate) use self::check::{lacking, warnings};
 pub(crate) use self::moves::{Move, moves};
+pub(crate) use self::places::{PlacePlanner, must_move, targets};
 pub(crate) use self::replicas::is_eligible;
 pub(crate) use self::residency::outsider;
 use crate::foundation::layout::{Group, Layout, ShardKey};
@@ -61,7 +65,12 @@ impl Present<'_> {
                 .iter()
                 .filter(|(node, _)| it.voters.contains(node))
         });
-        voters
+        // A node may vote in no shard for a moment of its repair.
+        let repairs = self.topology.repairs.iter();
+        let repairs = repairs.filter(|(node, _)| self.topology.is_repairing(**node));
+        repairs
+            .map(|(node, it)| (node, &it.member))
+            .chain(voters)
             .map(|(node, member)| (*node, member.clone()))
             .collect()
     }
@@ -96,6 +105,7 @@ impl Present<'_> {
             layout,
             voters,
             is_creating: false,
+            places: None,
             progress: ShapeProgress {
                 id: self.topology.revision + 1,
                 ..ShapeProgress::default()
@@ -138,6 +148,7 @@ impl Topology {
             revision: self.revision + 1,
             layout: self.layout.next(groups.to_vec(), taken_at, || 0)?,
             confined: self.confined.clone(),
+            places: Box::new(self.places.restored()),
             ..configured.clone()
         })
     }
@@ -149,8 +160,20 @@ impl Topology {
         // Only a change with `unconfine` releases a group.
         let mut confined = self.confined.clone();
         confined.release(&layout, &change.members);
+        let mut repairs = self.repairs.clone();
+        for (node, repair) in &mut repairs {
+            repair
+                .left
+                .retain(|it| change.members_of(*it).contains_key(node));
+        }
+        let places = change
+            .places
+            .as_ref()
+            .map_or(&*self.places, |it| &it.wanted);
         Self {
+            places: Box::new(places.clone()),
             confined,
+            repairs,
             revision: self.revision,
             layout,
             leaders: change.leaders.clone(),

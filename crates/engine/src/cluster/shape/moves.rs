@@ -7,6 +7,7 @@ use meson_consensus::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::Present;
+use crate::foundation::places::PlaceMove;
 use crate::foundation::topology::Change;
 
 /// A move in a shard with a leader is safe to repeat.
@@ -31,6 +32,7 @@ pub(crate) enum Move {
     Create(Range<u16>),
     /// Lets new runs and brokers use the wanted groups.
     Switch,
+    Place(PlaceMove),
 }
 
 fn named(shards: &Range<u16>) -> String {
@@ -53,13 +55,10 @@ impl fmt::Display for Move {
             Self::Remove { shard, node } => {
                 write!(f, "shard {shard}: remove the replica on node {node}")
             }
-            Self::Open(new) => write!(
-                f,
-                "wait until each node has opened {}, which needs its restart",
-                named(new)
-            ),
+            Self::Open(new) => write!(f, "open {} on each node", named(new)),
             Self::Create(new) => write!(f, "create {}", named(new)),
             Self::Switch => f.write_str("use the new shape"),
+            Self::Place(step) => write!(f, "{step}"),
         }
     }
 }
@@ -96,7 +95,10 @@ pub(crate) fn moves(
             middle.extend(gains.into_iter().chain(losses));
         }
     }
-    let mut all = [first, middle, last].concat();
+    // The attempts in a region may need its coordinators, so these leave later.
+    let places = change.places.iter().flat_map(|it| &it.left);
+    let places = Vec::from_iter(places.cloned().map(Move::Place));
+    let mut all = [places, first, middle, last].concat();
     let topology = present.topology;
     let new = topology.layout.shards()..change.layout.shards();
     if !new.is_empty() {

@@ -103,7 +103,7 @@ impl Model {
                     replicas.voters.remove(&node);
                     replicas.members.remove(&node);
                 }
-                Move::Open(_) => {}
+                Move::Open(_) | Move::Place(_) => {}
                 Move::Create(new) => self
                     .shards
                     .extend(new.map(|it| replicas(change.members_of(it)))),
@@ -367,4 +367,36 @@ fn weak_shapes_get_warnings() {
         "group 2 has fewer than three replicas, so the loss of one node stops it",
     ];
     assert_eq!(warnings(&change), expected);
+}
+
+#[test]
+fn repair_needs_only_the_shards_that_the_node_may_have() {
+    let members = nodes((1..=6).map(|id| (id, if id < 4 { "eu" } else { "us" }, id)));
+    let groups = [
+        Group::new("", Global, 1),
+        Group::new("eu", Regional, 1),
+        Group::new("us", Regional, 1),
+    ];
+    let (mut model, node) = (Model::found(&members, &groups), NodeId::new(1));
+    let without = |lost| {
+        let shards = model.shards.iter().enumerate();
+        let shards = Vec::from_iter(shards.map(|(at, it)| (at != lost).then(|| it.clone())));
+        model
+            .topology
+            .plan_repair(node, &shards, Default::default(), Timestamp(1))
+    };
+    assert_eq!(
+        without(1).unwrap_err(),
+        "shard 1 has no majority without it"
+    );
+    let repair = without(2).unwrap();
+    model.topology.repairs.insert(node, repair);
+    assert_eq!(model.topology.due_repairs(|_| true), [(node, 0), (node, 1)]);
+    assert_eq!(model.topology.due_repairs(|_| false), []);
+
+    // Its removal ends the repair.
+    let mut others = members.clone();
+    others.remove(&node);
+    model.apply(&others, &groups);
+    assert!(!model.topology.is_repairing(node));
 }

@@ -22,12 +22,14 @@ use tracing::warn;
 use super::agenda::Agenda;
 use super::store::Snapshot;
 use crate::actors::{ActorLeader, ActorNode};
-use crate::foundation::error::EngineError;
+use crate::foundation::error::{EngineError, Overload};
 use crate::machine::{Change, Reader, version_of};
 use crate::routing::inbox::{Caller, Request};
 
 /// Pause after an error.
 const RETRY: Duration = Duration::from_secs(1);
+/// Time between two warnings about refused runs.
+const WARN_EVERY: meson_core::units::Duration = meson_core::units::Duration::from_secs(60);
 /// Longest sleep. The clock may run up to 10 % faster or slower than tokio's time.
 const MAX_SLEEP: Duration = Duration::from_secs(60);
 /// Inputs from each source that wait for a batch. So no source delays the others for long.
@@ -51,6 +53,7 @@ enum Origin {
 pub(super) async fn run(node: ActorNode, shard: Shard, ask: Ask) {
     let lead = |leader: ActorLeader| async move {
         let mut inbox = leader.node.inboxes().receive(leader.shard.id()).await;
+        leader.node.refusals().clear(leader.shard.id());
         let Err(error) = Driver::new(&leader, ask).lead(&mut inbox).await;
         warn!(shard = %leader.shard.id(), %error, "cannot run schedules, triggers and limits, trying again");
         // The failed command may still be committed. After a later one, its result is known.
@@ -74,6 +77,8 @@ struct Driver<'l> {
     agenda: Agenda,
     /// The number of shards whose news the triggers follow.
     shards: u16,
+    /// When a refusal was last logged.
+    warned_at: Option<Timestamp>,
     questions: JoinSet<(Subject, Result<Answer, EngineError>)>,
 }
 
@@ -93,6 +98,7 @@ impl<'l> Driver<'l> {
             ready: VecDeque::new(),
             agenda: Agenda::default(),
             shards: leader.node.topology().layout.founding_shards(),
+            warned_at: None,
             questions: JoinSet::new(),
         }
     }
@@ -254,6 +260,13 @@ impl<'l> Driver<'l> {
         Ok(())
     }
 
+    fn note_refusal(&self, subject: &Subject, reason: Option<String>) {
+        if subject.kind == Kind::Outbox {
+            let refusals = self.leader.node.refusals();
+            refusals.set(self.leader.shard.id(), &subject.name, reason);
+        }
+    }
+
     fn carry_out(&mut self, origin: Origin, mut decision: Result<Decision, EngineError>) {
         for (subject, at) in decision.iter_mut().flat_map(|it| it.timers.drain(..)) {
             self.agenda.set(subject, at);
@@ -271,12 +284,24 @@ impl<'l> Driver<'l> {
                 let answer = (self.ask)(self.leader.clone(), subject.clone(), question);
                 self.questions.spawn(async move { (subject, answer.await) });
             }
-            (Origin::Subject(subject), Ok(_)) => self.agenda.release(subject),
+            (Origin::Subject(subject), Ok(_)) => {
+                self.note_refusal(&subject, None);
+                self.agenda.release(subject);
+            }
             (Origin::Subject(subject), Err(error)) => {
-                warn!(kind = ?subject.kind, entry = subject.name, %error, "automation failed, trying again");
-                let pause = meson_core::units::Duration::from_secs(RETRY.as_secs());
-                self.agenda
-                    .set(subject.clone(), self.leader.node.now().after(pause));
+                self.note_refusal(&subject, error.overload().map(|_| error.to_string()));
+                let now = self.leader.node.now();
+                if error.overload().is_none() {
+                    warn!(kind = ?subject.kind, entry = subject.name, %error, "automation failed, trying again");
+                } else if self.warned_at.is_none_or(|at| now.since(at) >= WARN_EVERY) {
+                    self.warned_at = Some(now);
+                    warn!(entry = subject.name, %error, "runs of schedules and triggers wait for room");
+                }
+                let seconds = error
+                    .overload()
+                    .map_or(RETRY.as_secs(), Overload::retry_after);
+                let pause = meson_core::units::Duration::from_secs(seconds);
+                self.agenda.set(subject.clone(), now.after(pause));
                 self.agenda.release(subject);
             }
         }

@@ -21,6 +21,7 @@ mod store;
 mod triggers;
 pub(crate) mod workflows;
 
+use meson_consensus::Shard;
 use meson_core::automation::{Answer, Question, Subject};
 
 use crate::actors::{ActorLeader, ActorNode};
@@ -30,12 +31,16 @@ use crate::foundation::supervision::{AtLimit, Jobs};
 /// Starts the drivers. They run until the engine shuts down.
 pub(crate) fn start(jobs: &Jobs, node: &ActorNode) {
     for shard in node.consensus().shards() {
-        let name = format!("run schedules, triggers and limits ({})", shard.id());
-        let input = (node.clone(), shard.clone());
-        jobs.start(&name, AtLimit::Rest, input, |(node, shard)| {
-            driver::run(node, shard, answer)
-        });
+        start_for(jobs, node, shard);
     }
+}
+
+pub(crate) fn start_for(jobs: &Jobs, node: &ActorNode, shard: &Shard) {
+    let name = format!("run schedules, triggers and limits ({})", shard.id());
+    let input = (node.clone(), shard.clone());
+    jobs.start(&name, AtLimit::Rest, input, |(node, shard)| {
+        driver::run(node, shard, answer)
+    });
 }
 
 fn answer(leader: ActorLeader, subject: Subject, question: Question) -> driver::Answering {

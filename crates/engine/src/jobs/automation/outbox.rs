@@ -1,6 +1,6 @@
 //! Starts the runs of an entry in the outbox.
 
-use futures::future::try_join_all;
+use futures::future::join_all;
 use meson_core::automation::outbox::{Occasion, Start, Starts};
 use meson_core::owner::Owner;
 use tracing::warn;
@@ -32,7 +32,9 @@ pub(super) async fn start(
         )));
     };
     let start = |run| start_one(&leader.node, &workflow, owner, run);
-    let problems = try_join_all(runs.iter().map(start)).await?;
+    // The refusal of one run must not interrupt the commits of the others.
+    let results = join_all(runs.iter().map(start)).await;
+    let problems = results.into_iter().collect::<Result<Vec<_>, _>>()?;
     let problem = problems.into_iter().flatten().next();
     Ok(problem.inspect(|error| warn!(workflow = name, error, "cannot start a run")))
 }
@@ -68,6 +70,7 @@ async fn start_one(
                     _ => {}
                 }
             }
+            submission.is_replacement = replaces.is_some();
             submission.scheduled_at = Some(*time);
             workflow.run_id(*time).await?
         }

@@ -36,6 +36,7 @@ impl ShardCall for Deploy {
     const BULK: bool = true;
 
     async fn serve(self, leader: Leader) -> Result<DeployedVersion, EngineError> {
+        leader.require_space(Self::ACTION)?;
         let definition: Definition = serde_json::from_str(&self.definition).map_err(codec)?;
         let positions = match definition.automation.triggers.is_empty() {
             true => Positions::new(),

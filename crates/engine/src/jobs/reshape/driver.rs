@@ -6,8 +6,8 @@ use std::time::Duration;
 use meson_consensus::ShardId;
 use meson_protocol::api::ShapeProgress;
 
-use super::Committed;
 use super::members::{self, CATCH_UP_TIMEOUT, CarryOut, ReadReplicas};
+use super::{Committed, repairs, retirement};
 use crate::cluster::shape::{Move, Present, moves};
 use crate::foundation::error::{EngineError, listed};
 use crate::foundation::topology::{Change, Topology};
@@ -16,7 +16,7 @@ use crate::routing::{Leader, Node};
 /// Pause before a move is repeated.
 const RETRY: Duration = Duration::from_millis(500);
 
-/// Does the work of one change, or waits for one. The caller repeats this.
+/// Does the work of the repairs or of one change, or waits for some. The caller repeats this.
 pub(super) async fn lead(leader: Leader) {
     let node = &leader.node;
     let committed = match Committed::read(&leader).await {
@@ -27,15 +27,29 @@ pub(super) async fn lead(leader: Leader) {
         }
     };
     let before = committed.topology.clone();
-    let Some(change) = before.change.clone() else {
-        return node.topology_changes(&before, |it| it.revision).await;
+    if !repairs::due(node, &before).is_empty() {
+        if let Err(error) = repairs::rebuild_all(committed).await {
+            tracing::info!(%error, "cannot rebuild a replica yet");
+        }
+        return tokio::time::sleep(RETRY).await;
+    }
+    let Some(mut change) = before.change.clone() else {
+        return tokio::select! {
+            biased;
+            () = node.topology_changes(&before, |it| it.revision) => {}
+            () = repairs::become_due(node) => {}
+        };
     };
+    if !change.is_creating {
+        before.set_folders(&mut change.members);
+    }
     // A copy to a new replica can take hours, and must not delay the change after a cancelled one.
     let id = |it: &Topology| it.change.as_ref().map(|it| it.progress.id);
     let driven = tokio::select! {
         biased;
         driven = drive(committed, change) => driven,
         () = node.topology_changes(&before, id) => Ok(()),
+        () = repairs::become_due(node) => Ok(()),
     };
     if let Err(error) = driven {
         tracing::debug!(%error, "cannot continue the change of the shape, trying again");
@@ -78,6 +92,10 @@ async fn drive(mut committed: Committed<'_>, mut change: Change) -> Result<(), E
             tokio::time::sleep(RETRY).await;
             return Ok(());
         }
+        if let (Move::Place(done), Some(places)) = (step, &mut change.places) {
+            places.left.retain(|it| it != done);
+            places.known_at.get_or_insert(node.now());
+        }
     }
     let next = committed.topology.after(&change, node.now());
     committed.replace(next).await?;
@@ -113,7 +131,7 @@ async fn carry_out(node: &Node, change: &Change, step: &Move) -> Result<(), Stri
         let shard = node.consensus().shard(ShardId::new(number));
         shard.ok_or_else(|| {
             format!(
-                "node {} has not opened shard {number}; restart it",
+                "node {} has not opened shard {number} yet",
                 node.consensus().node_id()
             )
         })
@@ -153,6 +171,18 @@ async fn carry_out(node: &Node, change: &Change, step: &Move) -> Result<(), Stri
             Ok(())
         }
         Move::Switch => Ok(()),
+        Move::Place(step) => match &change.places {
+            Some(places) => {
+                Box::pin(retirement::carry_out(
+                    node,
+                    change.progress.id,
+                    places,
+                    step,
+                ))
+                .await
+            }
+            None => Ok(()),
+        },
     }
 }
 
@@ -165,7 +195,7 @@ fn have_opened(node: &Node, change: &Change, new: &Range<u16>) -> Result<(), Str
     match late.is_empty() {
         true => Ok(()),
         false => Err(format!(
-            "restart these nodes, one after the other: {}",
+            "nodes {} have not opened them yet; start those that are down, and restart those with release 0.4",
             listed(late)
         )),
     }

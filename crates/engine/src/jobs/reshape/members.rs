@@ -71,9 +71,25 @@ impl ShardCall for CarryOut {
                 prepare_removal(&leader, node).await?;
                 leader.shard.remove(node).await
             }
-            Move::Open(_) | Move::Create(_) | Move::Switch => Ok(()),
+            Move::Open(_) | Move::Create(_) | Move::Switch | Move::Place(_) => Ok(()),
         };
         membership_result(changed, Self::ACTION)
+    }
+}
+
+shard_call! {
+    pub(crate) struct AddVoter {
+        pub(crate) node: NodeId,
+        pub(crate) member: Member,
+    };
+}
+
+impl ShardCall for AddVoter {
+    const ACTION: &'static str = "add the node";
+
+    async fn serve(self, leader: Leader) -> Result<(), EngineError> {
+        let added = leader.shard.add_voter(self.node, self.member).await;
+        membership_result(added, Self::ACTION)
     }
 }
 

@@ -6,11 +6,11 @@ use meson_protocol::api::{ClusterShape, ShapeMember, ShapePlan};
 
 use super::{Committed, members};
 use crate::cluster::monitor;
-use crate::cluster::shape::{Present, check_members, moves, warnings};
+use crate::cluster::shape::{PlacePlanner, Present, check_members, moves, warnings};
 use crate::foundation::error::EngineError;
 use crate::foundation::topology::{Change, Topology};
-use crate::machine::require;
-use crate::routing::{Leader, ShardCall, shard_call};
+use crate::machine::{allows, require};
+use crate::routing::{Leader, Node, ShardCall, shard_call};
 
 /// Returns the error for a request that must wait for a change.
 pub(crate) fn in_progress(action: &'static str, change: &Change) -> EngineError {
@@ -30,6 +30,7 @@ fn from_shape(listed: ShapeMember) -> (NodeId, Member) {
         http: listed.http,
         region: listed.region,
         zone: listed.zone,
+        ..Member::default()
     };
     (NodeId::new(listed.id), member)
 }
@@ -42,6 +43,7 @@ pub(crate) fn to_shape(members: Members) -> Vec<ShapeMember> {
             http,
             region,
             zone,
+            ..
         },
     ): (NodeId, Member)| ShapeMember {
         id: node.get(),
@@ -53,12 +55,34 @@ pub(crate) fn to_shape(members: Members) -> Vec<ShapeMember> {
     members.into_iter().map(listed).collect()
 }
 
+fn place_planner(node: &Node, present: &Members, change: &Change) -> PlacePlanner {
+    let configured = |id: &NodeId| Some((*id, *node.reported_state(*id)?.places?));
+    // A coordinator that was founded alone has its region only in its configuration.
+    let region = |id: &NodeId| match present.get(id)? {
+        member if member.addr.is_empty() => Some(node.reported_state(*id)?.region),
+        member => Some(member.region.clone()),
+    };
+    PlacePlanner {
+        file: node.configured(),
+        nodes: present.keys().filter_map(configured).collect(),
+        staying: change
+            .members
+            .values()
+            .map(|it| it.region.clone())
+            .collect(),
+        leaving: change.leaving.iter().filter_map(region).collect(),
+    }
+}
+
 shard_call! {
     /// Plans a change, and begins it. A repetition returns the moves that are left.
     pub(crate) struct Reshape {
         pub(crate) shape: ClusterShape,
         pub(crate) dry_run: bool,
         pub(crate) unconfine: bool,
+        /// Whether the pools and stores stay as they are, even if the last member of their region leaves.
+        #[serde(default)]
+        pub(crate) keeps_places: bool,
     } -> ShapePlan;
 }
 
@@ -79,18 +103,25 @@ impl ShardCall for Reshape {
         let ClusterShape {
             members,
             mut groups,
+            places: stated,
         } = self.shape;
-        let members = match &topology.change {
+        let mut members = match &topology.change {
             Some(change) if members.is_empty() => change.members.clone(),
             // The only node of a cluster may have no address.
             _ if members.is_empty() || members == to_shape(present.members()) => present.members(),
             _ => check_members(members.into_iter().map(from_shape))?,
         };
+        topology.set_folders(&mut members);
         if groups.is_empty() {
             groups = topology.widest().groups().to_vec();
         }
         let mut change = match &topology.change {
-            Some(same) if same.members == members && same.layout.groups() == groups => same.clone(),
+            Some(same)
+                if to_shape(same.members.clone()) == to_shape(members.clone())
+                    && same.layout.groups() == groups =>
+            {
+                same.clone()
+            }
             Some(other) => return Err(in_progress(Self::ACTION, other)),
             None => {
                 let up = monitor::reachable_nodes(node).await;
@@ -107,19 +138,43 @@ impl ShardCall for Reshape {
                 remedy,
             });
         }
+        let (mut notes, mut recorded) = (warnings(&change), topology.places.clone());
+        let has_places = !self.keeps_places && !node.options().is_drill;
+        if has_places && allows(&leader.shard, ClusterVersion::SHAPED_POOLS).await {
+            let planner = place_planner(node, &present.members(), &change);
+            let (mut places, more) =
+                planner.plan(topology.present_places(), &stated.unwrap_or_default())?;
+            notes.extend(more);
+            if topology.change.is_none() {
+                // A cancelled change returns to these.
+                *recorded = topology.places.with(&planner.file);
+                places.unconfine = self.unconfine;
+                change.places = Some(Box::new(places));
+            } else if change.places.is_some() && !places.left.is_empty() {
+                return Err(in_progress(Self::ACTION, &change));
+            }
+        }
         let left = moves(present, &change, |it| node.is_up(it));
         let plan = ShapePlan {
             change: (!self.dry_run && !left.is_empty()).then_some(change.progress.id),
             moves: left.iter().map(ToString::to_string).collect(),
-            warnings: warnings(&change),
+            warnings: notes,
+            places: change.places.as_ref().map(|it| it.wanted.open.clone()),
+            must_move: Vec::new(),
         };
-        if plan.change.is_some() && topology.change.is_none() {
+        if self.dry_run || topology.change.is_some() {
+            return Ok(plan);
+        }
+        let mut next = topology.clone();
+        if plan.change.is_some() {
             change.progress.moves = left.len();
             change.progress.current.clone_from(&plan.moves[0]);
-            let next = Topology {
-                change: Some(change),
-                ..topology.clone()
-            };
+            (next.change, next.places) = (Some(change), recorded);
+        } else if let Some(places) = change.places {
+            // The nodes use them already, so this needs no move.
+            *next.places = places.wanted;
+        }
+        if next != *topology {
             committed.replace(next).await?;
         }
         Ok(plan)
@@ -149,7 +204,7 @@ impl ShardCall for ReadShape {
 }
 
 shard_call! {
-    /// Ends a change. Its finished moves stay.
+    /// Ends a change. Its finished moves stay. Pools and stores open again, unless their retirement is complete.
     pub(crate) struct CancelReshape {};
 }
 
@@ -171,6 +226,10 @@ impl ShardCall for CancelReshape {
                 let members = leader.shard.members();
                 next.removed
                     .extend(change.leaving.iter().filter(|it| !members.contains_key(it)));
+                if let Some(places) = change.places.filter(|it| it.left.is_empty()) {
+                    *next.places = places.wanted;
+                }
+                next.confine_repairs();
                 committed.replace(next).await.map(drop)
             }
         }

@@ -76,16 +76,17 @@ async fn run(node: Node) {
     let mut interval = tokio::time::interval(retention.every);
     interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut search_at = None;
-    let shards = node.consensus().shards().to_vec();
-    let mut sweeps = vec![LastSweep::default(); shards.len()];
+    let mut sweeps = Vec::new();
     loop {
         let is_interval = tokio::select! {
             _ = interval.tick() => true,
             () = node.retention_work().notified() => false,
         };
-        if let Some(problem) = is_interval.then(|| node.disk().problem()).flatten() {
+        if let Some(problem) = is_interval.then(|| node.disk_problem()).flatten() {
             tracing::warn!("{problem}");
         }
+        let shards = node.consensus().shards();
+        sweeps.resize(shards.len(), LastSweep::default());
         let mut deletions = Vec::new();
         for (shard, last) in shards.iter().zip(&mut sweeps) {
             deletions.push(delete(node.clone(), shard.clone(), is_interval, last));

@@ -11,14 +11,17 @@
 //! a bundle removes its mark. A blob that is uploaded again counts as new.
 //!
 //! Each list in the store refers to its pieces. An upload skips a piece only if it has no mark, so the piece stays for the
-//! whole idle time. The list of this upload exists long before.
+//! whole idle time. The list of this upload exists long before. The upload of a project reads no marks, so each deletion
+//! is also announced in the stores, and reads the lists again.
 
+use std::collections::BTreeSet;
 use std::collections::btree_map::{BTreeMap, Entry};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
+use futures::future::join_all;
 use futures::{StreamExt, TryStreamExt};
-use meson_artifacts::{Digest, Store, Stores};
+use meson_artifacts::{Digest, Store, Stores, while_announced};
 use meson_consensus::{Shard, ShardId};
 use meson_core::units::{self, Timestamp};
 
@@ -38,6 +41,10 @@ const SEARCH: &str = "search for unused data";
 const IN_USE: usize = 1_000_000;
 /// Digests or artifacts per command or call.
 const BATCH: usize = 500;
+/// Blobs per announcement of a deletion. An upload that needs one of them waits for all.
+const ANNOUNCED: usize = 5_000;
+/// Blobs that are deleted at a time.
+const PARALLEL: usize = 16;
 /// Largest assumed difference between the clocks of the object store and of the cluster.
 const CLOCKS_APART: Duration = Duration::from_secs(3_600);
 /// Bytes of state that one call searches for digests.
@@ -352,11 +359,12 @@ impl Found {
         for held in &self.held {
             marks.remove(held);
         }
-        let (mut deleted, mut bytes) = (0_u64, 0);
+        let mut expired = BTreeMap::<Digest, Expired>::new();
         let mut listed =
             futures::stream::iter(Vec::from_iter(own.iter().map(|it| it.blobs.list("")))).flatten();
         while let Some(blob) = listed.try_next().await.map_err(failed)? {
-            if !self.in_use.covers(&blob.digest) {
+            // A second copy must not restore a mark that a new run has removed.
+            if !self.in_use.covers(&blob.digest) || expired.contains_key(&blob.digest) {
                 continue;
             }
             let name = blob.digest.to_string();
@@ -372,18 +380,31 @@ impl Found {
                     let unchanged_since =
                         time(since).checked_sub(CLOCKS_APART.min(keep.to_std() / 2));
                     let unchanged_since = unchanged_since.unwrap_or(SystemTime::UNIX_EPOCH);
-                    let old = stores.delete_unchanged(own, &blob.digest, unchanged_since);
-                    if old.await.map_err(failed)? {
-                        (deleted, bytes) = (deleted + 1, bytes + blob.bytes);
-                    }
-                    // If the blob was uploaded again and so not deleted, the next search marks it
-                    // again.
-                    changes.deleted.push(Deletion::Idle { digest: name });
+                    expired.insert(
+                        blob.digest,
+                        Expired {
+                            digest: blob.digest,
+                            bytes: blob.bytes,
+                            home,
+                            unchanged_since,
+                        },
+                    );
                 }
                 _ => {}
             }
             changes.send_if_full().await?;
         }
+        let expired = Vec::from_iter(expired.into_values());
+        for batch in expired.chunks(ANNOUNCED) {
+            let digests = BTreeSet::from_iter(batch.iter().map(|it| it.digest));
+            let work = Box::pin(delete_unlisted(node, stores, own, batch));
+            Box::pin(while_announced(own, &digests, work))
+                .await
+                .map_err(failed)?
+                .map_err(failed)?;
+        }
+        // If a blob was uploaded again and so not deleted, the next search marks it again.
+        marks.extend(expired.iter().map(|it| ((it.home, it.digest), self.now)));
         for ((shard, digest), _) in marks {
             if let Some(changes) = changes.get_mut(&shard) {
                 changes.deleted.push(Deletion::Idle {
@@ -395,12 +416,53 @@ impl Found {
         for changes in changes.values_mut() {
             changes.send().await?;
         }
-        if deleted > 0 {
-            node.metrics().blobs_deleted.inc_by(deleted);
-            tracing::info!(blobs = deleted, bytes, "unused blobs deleted");
-        }
         Ok(())
     }
+}
+
+/// A blob that was idle for long enough.
+struct Expired {
+    digest: Digest,
+    bytes: u64,
+    /// The shard with its mark.
+    home: ShardId,
+    unchanged_since: SystemTime,
+}
+
+/// Deletes these blobs, unless a new list or a new upload needs them.
+async fn delete_unlisted(
+    node: &Node,
+    stores: &Stores,
+    own: &[Store],
+    blobs: &[Expired],
+) -> Result<(), meson_artifacts::Error> {
+    let mut unlisted = BTreeMap::from_iter(blobs.iter().map(|it| (it.digest, it)));
+    for store in node.stores() {
+        let mut lists = store.blobs.listed_pieces();
+        while let Some(pieces) = lists.try_next().await? {
+            for piece in pieces {
+                unlisted.remove(&piece);
+            }
+        }
+    }
+    let (unlisted, mut deleted, mut bytes) = (Vec::from_iter(unlisted.into_values()), 0_u64, 0_u64);
+    for batch in unlisted.chunks(PARALLEL) {
+        let deletions = Vec::from_iter(
+            batch
+                .iter()
+                .map(|it| stores.delete_unchanged(own, &it.digest, it.unchanged_since)),
+        );
+        for (is_deleted, blob) in join_all(deletions).await.into_iter().zip(batch) {
+            if is_deleted? {
+                (deleted, bytes) = (deleted + 1, bytes + blob.bytes);
+            }
+        }
+    }
+    if deleted > 0 {
+        node.metrics().blobs_deleted.inc_by(deleted);
+        tracing::info!(blobs = deleted, bytes, "unused blobs deleted");
+    }
+    Ok(())
 }
 
 pub(super) fn failed(error: meson_artifacts::Error) -> EngineError {

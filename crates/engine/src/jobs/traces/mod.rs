@@ -44,10 +44,13 @@ const MAX_RUNS: usize = 5_000;
 
 /// Starts the followers of all shards. They run until the engine shuts down.
 pub(crate) fn start(jobs: &Jobs, node: &Node, untraced: &Untraced) {
-    let Some(traces) = &node.options().traces else {
-        return;
-    };
     for shard in node.consensus().shards() {
+        start_for(jobs, node, untraced, shard);
+    }
+}
+
+pub(crate) fn start_for(jobs: &Jobs, node: &Node, untraced: &Untraced, shard: &Shard) {
+    if let Some(traces) = &node.options().traces {
         let name = format!("trace runs ({})", shard.id());
         let (node, shard) = (node.clone(), shard.clone());
         let input = (node, shard, traces.clone(), untraced.clone());

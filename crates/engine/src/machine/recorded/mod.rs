@@ -52,7 +52,7 @@ pub(crate) fn unpack(archive: &Path) -> tempfile::TempDir {
 
 fn options() -> Options {
     Options {
-        // So the directory contains a snapshot, a truncated log, and entries after the snapshot.
+        // So the directory contains a truncated log, and entries after the last snapshot.
         snapshots: SnapshotPolicy {
             every_entries: 5,
             keep_entries: 0,

@@ -235,6 +235,7 @@ fn change_of_shape() -> Command {
         voters: vec![BTreeSet::from([new])],
         leaders: BTreeMap::from([(0, new)]),
         is_creating: true,
+        places: None,
         progress: ShapeProgress {
             id: 5,
             done: 1,

@@ -1,12 +1,13 @@
 //! Copies the metrics of a step to the run that takes it over, so that they outlive the earlier run.
 //!
 //! All earlier attempts together become attempt 0, which readers join with the later ones as usual. The copy is in a store of
-//! the original, so it stays in its regions. A repeated copy writes the same bytes.
+//! the original. If that is closed, it is in an open one within its regions. A repeated copy writes the same bytes.
 
 use std::collections::BTreeMap;
 
 use meson_artifacts::{Error, LogKey, Store, Stores};
 use meson_core::ids::{RunId, TaskId};
+use meson_core::residency::Residency;
 use meson_protocol::curves::{METRICS, Summary, parse_line};
 
 const CHUNK_BYTES: usize = 1 << 20;
@@ -30,6 +31,8 @@ impl Curves {
         from: &TaskId,
         run: &RunId,
         iteration: String,
+        stores: &[Store],
+        residency: &Residency,
     ) -> Result<(), Error> {
         let name = [
             from.run.to_string(),
@@ -40,6 +43,15 @@ impl Curves {
         let Some((last, store)) = attempts.last() else {
             return Ok(());
         };
+        let is_allowed = |it: &&Store| !it.is_closed() && residency.allows(&it.region);
+        let store = match store.is_closed() {
+            true => stores.iter().find(is_allowed).unwrap_or(store),
+            false => store,
+        };
+        // The run may have no attempt that writes this mark to that store.
+        if !store.region.is_empty() {
+            store.logs().confine(run.as_str(), residency).await?;
+        }
         let target = LogKey {
             run: run.to_string(),
             iteration,

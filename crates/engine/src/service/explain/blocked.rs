@@ -34,14 +34,16 @@ pub(super) fn why_not_started(
             max_parallel,
         } => {
             let total = progress.total.unwrap_or(0);
-            match max_parallel {
-                Some(limit) => format!(
+            let has_slot = max_parallel.is_none_or(|limit| progress.running < limit);
+            match (behind_requests(plan, records, instance.node), max_parallel) {
+                (Some(behind), _) if has_slot => behind,
+                (_, Some(limit)) => format!(
                     "waiting for a free slot: {} of {total} iterations are done, {} are running, \
                      max_parallel is {limit}",
                     progress.succeeded + progress.failed,
                     progress.running
                 ),
-                None => format!(
+                (_, None) => format!(
                     "about to start: {} of {total} iterations have started",
                     progress.next
                 ),
@@ -54,6 +56,17 @@ pub(super) fn why_not_started(
         }
     };
     (reason.state(), text)
+}
+
+/// Explains an iteration without a request. `None`: no iteration of its step has one.
+pub(super) fn behind_requests(plan: &Plan, records: &dyn Records, node: NodeId) -> Option<String> {
+    let step = plan.step(node).filter(|it| it.kind.has_task())?;
+    (summary(records, node).count(StepState::Requested) > 0).then(|| {
+        format!(
+            "waiting for resources behind other iterations; explain {} without an iteration to see why",
+            step.name
+        )
+    })
 }
 
 /// Names the unfinished steps below these nodes.

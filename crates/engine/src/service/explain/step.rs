@@ -3,6 +3,7 @@
 
 use meson_core::definition::{Step, StepKind};
 use meson_core::ids::{Instance, IterPath, NodeId, TaskId};
+use meson_core::run::backlog::unstarted;
 use meson_core::run::record::{StepPhase, StepRecord, StepSummary};
 use meson_core::run::view::{PauseView, is_beyond};
 use meson_core::run::{
@@ -12,7 +13,7 @@ use meson_core::run::{
 use meson_protocol::api::IterationCounts;
 use serde::{Deserialize, Serialize};
 
-use super::blocked::{ended, why_not_started};
+use super::blocked::{behind_requests, ended, why_not_started};
 use super::limits::{claim_of_queued, claims_of, may_wait};
 use crate::catalog::limits::Claim;
 use crate::foundation::error::EngineError;
@@ -119,7 +120,7 @@ pub(crate) fn step_status(
         step: step.name.clone(),
         iteration: (depth > 0).then(|| instance.path.to_string()),
         state: StepState::Waiting,
-        iterations: (depth > 0).then(|| counts(records, node)),
+        iterations: (depth > 0).then(|| counts(plan, records, node)),
         summary: String::new(),
         queued: None,
         claims: Vec::new(),
@@ -138,6 +139,12 @@ pub(crate) fn step_status(
         Some(Ok(gate)) => gates::describe(&gate, &header.id, &step.name, &instance.path),
         _ => describe(&record, &step.kind),
     };
+    if is_waiting
+        && record.state == StepState::Ready
+        && let Some(behind) = behind_requests(plan, records, node)
+    {
+        text = behind;
+    }
     if let Some(end) = end_of_wait(&record, step, header) {
         text = format!("{text}; {end}");
     }
@@ -257,17 +264,18 @@ fn failed_iterations(summary: &StepSummary) -> Option<String> {
     (failed > 0).then(|| format!("{failed} of {started} started iterations failed"))
 }
 
-fn counts(records: &dyn Records, node: NodeId) -> IterationCounts {
+fn counts(plan: &Plan, records: &dyn Records, node: NodeId) -> IterationCounts {
     let summary = summary(records, node);
     let count = |states: &[StepState]| states.iter().map(|state| summary.count(*state)).sum();
     IterationCounts {
         begun: summary.counts.iter().sum(),
-        waiting: count(&[
-            StepState::Waiting,
-            StepState::Activated,
-            StepState::Ready,
-            StepState::Requested,
-        ]),
+        waiting: unstarted(plan, records, node)
+            + count(&[
+                StepState::Waiting,
+                StepState::Activated,
+                StepState::Ready,
+                StepState::Requested,
+            ]),
         running: count(&[
             StepState::Launching,
             StepState::Running,
@@ -382,6 +390,9 @@ fn describe(record: &StepRecord, kind: &StepKind) -> String {
     match record.state {
         StepState::Ready if record.phase == StepPhase::LookUp => {
             "searching for an earlier result".to_owned()
+        }
+        StepState::Waiting | StepState::Activated | StepState::Ready if record.phase == StepPhase::Attempt && matches!(kind, StepKind::Builtin(_)) => {
+            "waiting for its alias, which needs a leader in the first group of shards; a promotion also copies its file".to_owned()
         }
         StepState::Waiting | StepState::Activated | StepState::Ready => {
             "about to request resources".to_owned()

@@ -2,10 +2,10 @@
 //!
 //! There is one long poll for each shard, and only while a client needs it.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use dashmap::DashMap;
 use meson_consensus::{Shard, ShardId};
 use meson_core::automation::workflows::WorkflowEntry;
 use meson_protocol::api::{RunSummary, WorkflowView};
@@ -141,18 +141,23 @@ struct Source {
 
 /// The newest page of each shard. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Feed(Arc<BTreeMap<ShardId, Arc<Source>>>);
+pub(crate) struct Feed(Arc<DashMap<ShardId, Arc<Source>>>);
 
 impl Feed {
     pub(crate) fn start(jobs: &Jobs, node: &Node) -> Self {
-        let sources = node.consensus().shards().iter().map(|shard| {
-            let name = format!("stream events ({})", shard.id());
-            let source = Arc::new(Source::default());
-            let input = (node.clone(), shard.clone(), Arc::clone(&source));
-            jobs.start(&name, AtLimit::Rest, input, follow_on_demand);
-            (shard.id(), source)
-        });
-        Self(Arc::new(sources.collect()))
+        let feed = Self(Arc::default());
+        for shard in node.consensus().shards() {
+            feed.add(jobs, node, shard);
+        }
+        feed
+    }
+
+    pub(crate) fn add(&self, jobs: &Jobs, node: &Node, shard: &Shard) {
+        let name = format!("stream events ({})", shard.id());
+        let source = Arc::new(Source::default());
+        let input = (node.clone(), shard.clone(), Arc::clone(&source));
+        jobs.start(&name, AtLimit::Rest, input, follow_on_demand);
+        self.0.insert(shard.id(), source);
     }
 
     /// Returns the pages of a shard, beginning with the current one. The shard is followed until they are dropped.

@@ -10,8 +10,8 @@ use crate::actors::step::phase::{AfterCommit, LaunchNews, Phase, TaskEnd, TaskSt
 use crate::actors::step::result;
 
 /// After this many launch timeouts in a row without news from the agent, the task counts as lost.
-/// The agent never received it.
-pub(in super::super) const MAX_STAGED: u32 = 10;
+/// The agent never received it. A Mesos broker gives up its own launches earlier, and blames the agent.
+pub(in super::super) const MAX_STAGED: u32 = 13;
 
 impl StepState {
     pub(super) fn update(&mut self, update: Update, actions: &mut Vec<Action>) {
