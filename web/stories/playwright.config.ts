@@ -22,6 +22,12 @@ function chooseFiles(): string {
   return process.env.MESON_SPEED ? "speed.ts" : "*.story.ts";
 }
 
+/** Stories prefer the build without windows, which needs less processor time. */
+function findBrowser(): string | undefined {
+  const headless = chooseFiles().endsWith(".story.ts") ? findOnPath("chromium-headless-shell") : undefined;
+  return headless ?? findOnPath("chromium");
+}
+
 export default defineConfig({
   testMatch: chooseFiles(),
   outputDir: "../test-results",
@@ -35,6 +41,6 @@ export default defineConfig({
     viewport: { width: 1440, height: 900 },
     locale: "en-US",
     ignoreHTTPSErrors: true,
-    launchOptions: { executablePath: process.env.CHROMIUM ?? findOnPath("chromium") },
+    launchOptions: { executablePath: process.env.CHROMIUM ?? findBrowser() },
   },
 });

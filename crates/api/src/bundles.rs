@@ -3,21 +3,24 @@
 //! A bundle has no owner. So if any owner is hidden from a caller, the digest is not enough to read or use a bundle. The
 //! caller must have uploaded it, or must be able to read a registered workflow that has it. To read it, a run is enough.
 
-use actix_web::HttpResponse;
 use actix_web::error::PayloadError;
 use actix_web::http::StatusCode;
 use actix_web::web::{Data, Path, Payload, Query};
+use actix_web::{HttpRequest, HttpResponse};
 use bytes::Bytes;
 use meson_artifacts::Digest;
+use meson_artifacts::project::Index;
 use meson_core::ids::RunId;
+use meson_engine::EngineError;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use crate::access::{Access, Caller, Sight};
+use crate::access::{Access, Caller, Sight, TASK_HEADER};
 use crate::destination::Destination;
 use crate::error::Refusal;
 use crate::limits::{self, MAX_BUNDLE_BYTES};
 use crate::options::ApiOptions;
+use crate::projects;
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -39,16 +42,17 @@ pub(crate) async fn put(
 ) -> Result<HttpResponse, Refusal> {
     let bytes = read(body, MAX_BUNDLE_BYTES, "a bundle").await?;
     let (owner, place) = destination.resolve(&state, &caller, &sight).await?;
+    let index = projects::index_in(&bytes)?;
+    if let Some(index) = &index {
+        verify(&bytes, &digest)?;
+        projects::put(&state, &place, &owner, &bytes, index).await?;
+    }
     if place.residency.is_anywhere() {
-        state.engine.put_bundle(&digest, bytes).await?;
-    } else if Digest::of(&bytes).to_string() == *digest {
+        destination.put_bundle(&state, &digest, bytes).await?;
+    } else if index.is_none() {
+        verify(&bytes, &digest)?;
         let stored = place.files(&state, &owner).await?.put_bytes(bytes).await;
         stored.map_err(|error| Refusal::store("store a bundle", &error))?;
-    } else {
-        return Err(Refusal::bad_request(
-            format!("the bundle does not have the digest {digest}"),
-            "send it again",
-        ));
     }
     if let Some(receipt) = receipt(&caller, &sight, &digest) {
         let stored = place.store.blobs.put_bytes(receipt).await;
@@ -57,6 +61,33 @@ pub(crate) async fn put(
     Ok(HttpResponse::NoContent().finish())
 }
 
+fn verify(bundle: &[u8], digest: &str) -> Result<(), Refusal> {
+    match Digest::of(bundle).to_string() == digest {
+        true => Ok(()),
+        false => Err(Refusal::bad_request(
+            format!("the bundle does not have the digest {digest}"),
+            "send it again",
+        )),
+    }
+}
+
+/// Returns the chunks of an index that need an upload.
+pub(crate) async fn missing(
+    state: Data<ApiOptions>,
+    caller: Caller,
+    sight: Sight,
+    digest: Path<String>,
+    destination: Query<Destination>,
+    body: Payload,
+) -> Result<HttpResponse, Refusal> {
+    let bytes = read(body, MAX_BUNDLE_BYTES, "a bundle").await?;
+    let (owner, place) = destination.resolve(&state, &caller, &sight).await?;
+    verify(&bytes, &digest)?;
+    let index = projects::index_in(&bytes)?.unwrap_or_default();
+    Ok(HttpResponse::Ok().json(projects::missing(&state, &place, &owner, &index).await?))
+}
+
+/// Sends a bundle. A user gets the files of a large project, so no client has to read an index.
 pub(crate) async fn get(
     state: Data<ApiOptions>,
     access: Data<Access>,
@@ -64,12 +95,24 @@ pub(crate) async fn get(
     sight: Sight,
     digest: Path<String>,
     query: Query<BundleQuery>,
+    request: HttpRequest,
 ) -> Result<HttpResponse, Refusal> {
     caller.check_bundle(&digest)?;
     if !is_of_run(&sight, &digest, query.run.as_deref()).await? {
-        check(&state, &caller, &sight, &digest, query.workflow.as_deref()).await?;
+        check_access(&state, &caller, &sight, &digest, query.workflow.as_deref()).await?;
     }
-    access.bodies.respond(state.engine.bundle(&digest)).await
+    let mut of_project = None;
+    let load = async {
+        let bundle = state.engine.bundle(&digest).await;
+        bundle.inspect(|it| of_project = Index::begins(it).then(|| it.clone()))
+    };
+    let response = access.bodies.respond(Box::pin(load)).await?;
+    if let Some(bundle) = of_project.filter(|_| !request.headers().contains_key(TASK_HEADER))
+        && let Some(index) = projects::index_in(&bundle)?
+    {
+        return projects::to_user(&state, &bundle, &index).await;
+    }
+    Ok(response)
 }
 
 /// Returns the content of a blob that records an upload by a token with these owners. Callers cannot compute it, and the
@@ -83,8 +126,25 @@ fn receipt(caller: &Caller, sight: &Sight, digest: &str) -> Option<Bytes> {
     }
 }
 
-/// Refuses a caller that has only the digest of a bundle, if any owner is hidden from it.
+/// Refuses a bundle for a run or a deployment if the caller may not use it, or if its chunks are gone.
 pub(crate) async fn check(
+    state: &ApiOptions,
+    caller: &Caller,
+    sight: &Sight,
+    digest: &str,
+    workflow: Option<&str>,
+) -> Result<(), Refusal> {
+    check_access(state, caller, sight, digest, workflow).await?;
+    match Box::pin(state.engine.bundle(digest)).await {
+        Ok(bundle) if Index::begins(&bundle) => projects::find(state, &bundle).await.map(drop),
+        // The engine reports a missing bundle after the mistakes in the definition.
+        Ok(_) | Err(EngineError::BundleNotFound { .. }) => Ok(()),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Refuses a caller that has only the digest of a bundle, if any owner is hidden from it.
+async fn check_access(
     state: &ApiOptions,
     caller: &Caller,
     sight: &Sight,

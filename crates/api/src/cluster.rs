@@ -24,7 +24,7 @@ pub(crate) async fn show(state: Data<ApiOptions>) -> HttpResponse {
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct ReplicasQuery {
-    /// Whether to hash all records of all shards, to compare replicas.
+    /// Whether to hash the records of each replica on this coordinator, at full speed. `POST /v1/cluster/verify` compares replicas.
     #[serde(default)]
     digest: bool,
 }
@@ -34,6 +34,10 @@ pub(crate) async fn replicas(
     query: Query<ReplicasQuery>,
 ) -> Result<HttpResponse, Refusal> {
     Ok(HttpResponse::Ok().json(state.engine.replicas(query.digest).await?))
+}
+
+pub(crate) async fn verify(state: Data<ApiOptions>) -> HttpResponse {
+    HttpResponse::Ok().json(state.engine.verify().await)
 }
 
 pub(crate) async fn shape(state: Data<ApiOptions>) -> Result<HttpResponse, Refusal> {
@@ -101,6 +105,7 @@ pub(crate) async fn join(
         http,
         region,
         zone,
+        ..Member::default()
     };
     let node = NodeId::new(node.into_inner());
     state.engine.join(node, member).await?;
@@ -138,10 +143,21 @@ fn not_ready() -> Refusal {
     )
 }
 
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct ReadyQuery {
+    /// Also return 200 while the coordinator can serve only the regional runs of its region.
+    #[serde(default)]
+    local: bool,
+}
+
 /// Returns the same status as [`health`], without the problems: they name other nodes, and this route needs
 /// no token.
-pub(crate) async fn ready(state: Data<ApiOptions>) -> Result<HttpResponse, Refusal> {
-    if !state.engine.health().ready {
+pub(crate) async fn ready(
+    state: Data<ApiOptions>,
+    query: Query<ReadyQuery>,
+) -> Result<HttpResponse, Refusal> {
+    if !(state.engine.health().ready || (query.local && state.engine.serves_its_region())) {
         return Err(not_ready());
     }
     Ok(HttpResponse::Ok().finish())

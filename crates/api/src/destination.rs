@@ -1,6 +1,8 @@
 //! Selects the owner and the place of each file and bundle that a user sends.
 
+use bytes::Bytes;
 use meson_artifacts::BlobStore;
+use meson_core::definition::Replication;
 use meson_core::owner::Owner;
 use meson_core::residency::Residency;
 use serde::Deserialize;
@@ -27,9 +29,32 @@ pub(crate) struct Destination {
     /// The owners of steps and called workflows, separated by commas. Their regions apply too.
     #[serde(default)]
     step_owners: String,
+    /// The replication of the run. With `region`, it selects the shards for a bundle.
+    #[serde(default)]
+    #[param(inline)]
+    replication: Replication,
 }
 
 impl Destination {
+    /// Stores a bundle that is not confined, in the shards for its deployment or its run.
+    pub(crate) async fn put_bundle(
+        &self,
+        state: &ApiOptions,
+        digest: &str,
+        bytes: Bytes,
+    ) -> Result<(), Refusal> {
+        let engine = &state.engine;
+        match self.workflow {
+            Some(_) => engine.put_bundle(digest, bytes).await?,
+            None => {
+                engine
+                    .put_bundle_for_run(digest, bytes, &self.region, self.replication)
+                    .await?
+            }
+        }
+        Ok(())
+    }
+
     pub(crate) async fn area(
         &self,
         state: &ApiOptions,

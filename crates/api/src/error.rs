@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use actix_web::http::{StatusCode, header};
 use actix_web::{HttpResponse, ResponseError};
-use meson_engine::error::{EngineError, ErrorKind};
+use meson_engine::error::{EngineError, ErrorKind, Overload};
 use meson_protocol::api::{ErrorBody, ErrorDetail, HealthView, JobView};
 
 /// The server cannot start.
@@ -40,6 +40,8 @@ impl ApiError {
 pub(crate) struct Refusal {
     status: StatusCode,
     detail: Box<ErrorDetail>,
+    /// Seconds for the header `Retry-After`.
+    retry_after: Option<u64>,
 }
 
 impl Refusal {
@@ -58,6 +60,7 @@ impl Refusal {
         Self {
             status,
             detail: Box::new(detail),
+            retry_after: None,
         }
     }
 
@@ -120,6 +123,9 @@ impl ResponseError for Refusal {
         if self.status == StatusCode::UNAUTHORIZED {
             response.insert_header((header::WWW_AUTHENTICATE, "Bearer"));
         }
+        if let Some(seconds) = self.retry_after {
+            response.insert_header((header::RETRY_AFTER, seconds.to_string()));
+        }
         response.json(ErrorBody {
             error: (*self.detail).clone(),
         })
@@ -128,21 +134,57 @@ impl ResponseError for Refusal {
 
 impl From<EngineError> for Refusal {
     fn from(error: EngineError) -> Self {
+        let overload = error.overload();
         let status = match error.kind() {
             ErrorKind::NotFound => StatusCode::NOT_FOUND,
             ErrorKind::BadInput => StatusCode::BAD_REQUEST,
             ErrorKind::Conflict => StatusCode::CONFLICT,
             ErrorKind::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
-            ErrorKind::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
+            ErrorKind::Unavailable => match overload {
+                Some(Overload::Load) => StatusCode::TOO_MANY_REQUESTS,
+                Some(Overload::Disk) => StatusCode::INSUFFICIENT_STORAGE,
+                None => StatusCode::SERVICE_UNAVAILABLE,
+            },
             ErrorKind::Timeout => StatusCode::GATEWAY_TIMEOUT,
             ErrorKind::Internal => StatusCode::INTERNAL_SERVER_ERROR,
         };
-        if status.is_server_error() {
+        if status.is_server_error() && overload.is_none() {
             tracing::warn!(%error, "request failed");
         }
         Self {
             status,
             detail: Box::new(error.detail()),
+            retry_after: overload.map(Overload::retry_after),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn overload_of_any_coordinator_has_retry_after() {
+        for (cause, status, seconds) in [(Overload::Load, 429, "5"), (Overload::Disk, 507, "30")] {
+            let here = EngineError::Overloaded {
+                action: "create the run",
+                cause,
+                reason: String::new(),
+            };
+            let there = EngineError::Remote {
+                kind: here.kind(),
+                detail: here.detail(),
+            };
+            for error in [here, there] {
+                // Release 0.4 knows this kind, and tries again.
+                assert_eq!(error.kind(), ErrorKind::Unavailable);
+                let response = Refusal::from(error).error_response();
+                assert_eq!(response.status().as_u16(), status);
+                assert_eq!(
+                    response.headers().get(header::RETRY_AFTER).unwrap(),
+                    seconds
+                );
+            }
         }
     }
 }

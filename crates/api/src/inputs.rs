@@ -3,11 +3,13 @@
 //!
 //! A step could read such credentials from an executor on its machine, and then read or change every artifact.
 
+use std::sync::Arc;
+
 use actix_web::http::StatusCode;
 use actix_web::http::header::LOCATION;
 use actix_web::web::{Data, Path, Query};
 use actix_web::{HttpRequest, HttpResponse};
-use meson_artifacts::{Found, Piece};
+use meson_artifacts::{Digest, Found, Piece, PieceList};
 use meson_protocol::task::InputPieces;
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -17,19 +19,20 @@ use crate::content::{partial, requested_range, send, unreadable};
 use crate::error::Refusal;
 use crate::logs::task_id;
 use crate::options::ApiOptions;
+use crate::projects;
 use crate::uploads::{Detours, digest, local_file, owner_of};
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct GrantQuery {
-    /// Proves that the artifact is an input of the attempt.
+    /// Proves that the artifact is an input of the attempt. For a chunk of its project: the digest of its bundle.
     grant: String,
 }
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct InputQuery {
-    /// Proves that the artifact is an input of the attempt.
+    /// Proves that the artifact is an input of the attempt. For a chunk of its project: the digest of its bundle.
     grant: String,
     /// Whether a redirect to the store is possible.
     #[serde(default = "yes")]
@@ -52,6 +55,10 @@ async fn locate(
 ) -> Result<Found, Refusal> {
     let task = task_id(&path.0)?;
     let digest = digest(&path.1)?;
+    if let Ok(bundle) = grant.parse::<Digest>() {
+        caller.check_bundle(grant)?;
+        return projects::chunk(state, place, &owner_of(caller), bundle, digest).await;
+    }
     if !state.engine.verify_input(&task, &digest.to_string(), grant) {
         return Err(Refusal::new(
             StatusCode::FORBIDDEN,
@@ -154,7 +161,15 @@ pub(crate) async fn check(
     path: Path<(String, String)>,
     query: Query<GrantQuery>,
 ) -> Result<HttpResponse, Refusal> {
-    let found = locate(&state, (caller, &place), &sight, &path, &query.grant).await?;
+    let mut found = locate(&state, (caller, &place), &sight, &path, &query.grant).await?;
+    if query.grant.parse::<Digest>().is_ok() {
+        // An upload skips a stored chunk, so a damaged one must be moved away like a piece.
+        let (digest, bytes) = (found.blob.digest, found.blob.bytes);
+        found.blob.list = Some(Arc::new(PieceList {
+            content: vec![Piece { digest, bytes }],
+            files: Vec::new(),
+        }));
+    }
     found
         .blob
         .check()

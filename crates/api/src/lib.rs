@@ -43,6 +43,7 @@ mod options;
 mod owners;
 mod pause;
 mod pools;
+mod projects;
 #[cfg(test)]
 #[path = "../../../docs/reference/generate.rs"]
 mod reference;

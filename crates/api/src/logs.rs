@@ -114,11 +114,14 @@ pub(crate) async fn chunk(
     from: u64,
     limit: usize,
 ) -> Result<LogChunk, Refusal> {
+    let home = state
+        .stores
+        .of(&state.engine.home_of_run(&run_id(&key.run)?));
     let found = searched(
         state,
         key,
         "read a log",
-        state.stores.read_log(key, from, limit).await,
+        state.stores.read_log_at(home, key, from, limit).await,
     )
     .await?;
     Ok(found.unwrap_or(LogChunk {
@@ -164,7 +167,13 @@ pub(crate) async fn list_of_task(
     task: Path<String>,
 ) -> Result<HttpResponse, Refusal> {
     let (key, task) = (key(&task, "stdout")?, task_id(&task)?);
-    let logs = state.stores.logs_of_task(&key).await;
+    let stores = &state.stores;
+    let logs = if stores.are_several() && state.engine.is_writing_logs(&task).await {
+        let home = stores.of(&state.engine.home_of_run(&task.run));
+        stores.logs_of_live_task(home, &key).await
+    } else {
+        stores.logs_of_task(&key).await
+    };
     let lost = state
         .engine
         .attempts_without_store(&task.run)

@@ -59,8 +59,24 @@ pub(crate) async fn list(Sight { engine, .. }: Sight, query: Query<PageQuery>) -
     Ok(HttpResponse::Ok().json(page))
 }
 
-pub(crate) async fn show(sight: Sight, workflow: Path<String>) -> Response {
-    Ok(HttpResponse::Ok().json(sight.engine.workflow(&workflow).await?))
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct ShowQuery {
+    /// Shows the workflow as this region knows it, without its runs. Its pause, schedule, backfills and problem may lag.
+    #[serde(default)]
+    local: bool,
+}
+
+pub(crate) async fn show(
+    sight: Sight,
+    workflow: Path<String>,
+    query: Query<ShowQuery>,
+) -> Response {
+    let view = match query.local {
+        true => sight.engine.workflow_here(&workflow).await?,
+        false => sight.engine.workflow(&workflow).await?,
+    };
+    Ok(HttpResponse::Ok().json(view))
 }
 
 pub(crate) async fn delete(

@@ -52,7 +52,7 @@ use crate::limits::Bodies;
 use crate::options::{AccessOptions, ApiOptions};
 
 /// Header with the task id, for requests of attempts to routes without a task in their path.
-const TASK_HEADER: &str = "X-Meson-Task";
+pub(crate) const TASK_HEADER: &str = "X-Meson-Task";
 /// Maximum number of simultaneous requests to other coordinators about unknown tokens. It protects the shard
 /// with the tokens from requests with random tokens.
 const MAX_LOOKUPS: usize = 8;

@@ -57,18 +57,36 @@ impl Place {
         }
     }
 
+    /// Refuses data for a store without its content. The return of its mount would hide that data.
+    fn check_mounted(&self) -> Result<(), Refusal> {
+        if !self.store.is_emptied() {
+            return Ok(());
+        }
+        Err(Refusal::new(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "store_unavailable",
+            format!(
+                "cannot write to [{}]: it has lost its file cluster.json",
+                self.store.section()
+            ),
+            "mount or restore the store",
+        ))
+    }
+
     /// Returns the area for new files of an owner.
     pub(crate) async fn files(
         &self,
         state: &ApiOptions,
         owner: &Owner,
     ) -> Result<BlobStore, Refusal> {
+        self.check_mounted()?;
         let key = state.engine.area_of(owner).await?;
         Ok(self.store.blobs.in_area(&Area::name(&key, &self.residency)))
     }
 
     /// Returns the store for new logs, reports and summaries of a run.
     pub(crate) async fn logs(&self, run: &str) -> Result<LogStore, Refusal> {
+        self.check_mounted()?;
         let logs = self.store.logs();
         let confined = logs.confine(run, &self.residency).await;
         confined

@@ -40,7 +40,7 @@ const DESCRIPTION: &str = "Every coordinator answers every request. All errors h
     `ErrorBody`. The name of a permission in `security` is the least role that a token needs.";
 
 /// Statuses other than those of successful responses. Errors have the body [`ErrorBody`].
-const STATUSES: [(u16, &str); 15] = [
+const STATUSES: [(u16, &str); 17] = [
     (307, "The content is at the URL in the header `Location`."),
     (400, "The request is invalid."),
     (401, "The token is missing, unknown, expired or revoked."),
@@ -53,9 +53,11 @@ const STATUSES: [(u16, &str); 15] = [
     (415, "The request body is not JSON."),
     (416, "The content is smaller than the requested range."),
     (422, "The content does not have the digest in the path."),
+    (429, "The load is too high. Try again after `Retry-After`."),
     (500, "Meson has a defect. Report it."),
     (503, "Try again, or use another coordinator."),
     (504, "The time limit is exceeded. Use another coordinator."),
+    (507, "Disks are nearly full. Try again after `Retry-After`."),
 ];
 
 /// Schemas of named types.

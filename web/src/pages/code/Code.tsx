@@ -1,7 +1,6 @@
 import type { ReactNode } from "react";
 import { useQuery } from "@tanstack/react-query";
 import { Link, useParams } from "wouter";
-import { errorOf, client } from "../../api/client";
 import { useRun } from "../../api/run";
 import type { RunDetail } from "../../api/schema";
 import { Card } from "../../parts/Card";
@@ -9,7 +8,7 @@ import { Page } from "../../parts/Page";
 import { Problem } from "../../parts/Problem";
 import { formatShort } from "../../parts/Time";
 import { formatBytes } from "../../parts/amounts";
-import { unpack } from "../../parts/diff/tar";
+import { readBundle } from "../../parts/diff/bundle";
 import { useUrlValue } from "../../parts/url";
 import { stepNamed } from "../step/place";
 import "./code.css";
@@ -20,13 +19,7 @@ const MAX_BYTES = 500_000;
 
 /** Returns the files of a run by their paths. */
 async function readFiles({ workflow, bundle: digest }: RunDetail) {
-  if (!digest) return new Map<string, Uint8Array>();
-  const { data, error } = await client.GET("/v1/bundles/{digest}", {
-    params: { path: { digest }, query: { workflow } },
-    parseAs: "blob",
-  });
-  if (!data) throw errorOf(error);
-  return unpack(data);
+  return digest ? readBundle(digest, workflow) : new Map<string, Uint8Array>();
 }
 
 /** The files and the definition that a run was started with. */

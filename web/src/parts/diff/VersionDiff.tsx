@@ -3,7 +3,7 @@ import { client } from "../../api/client";
 import { Problem } from "../Problem";
 import { formatPlural } from "../amounts";
 import { type Change, Diff } from "./Diff";
-import { unpack } from "./tar";
+import { readBundle } from "./bundle";
 
 interface Props {
   workflow: string;
@@ -38,12 +38,7 @@ async function readTexts(workflow: string, version: number): Promise<Map<string,
   if (error) throw error;
   const texts = new Map([["definition", JSON.stringify(data.definition, null, 2)]]);
   if (!data.bundle) return texts;
-  const bundle = await client.GET("/v1/bundles/{digest}", {
-    params: { path: { digest: data.bundle }, query: { workflow } },
-    parseAs: "blob",
-  });
-  if (bundle.error) throw bundle.error;
-  for (const [name, bytes] of await unpack(bundle.data as Blob)) texts.set(name, textOf(bytes));
+  for (const [name, bytes] of await readBundle(data.bundle, workflow)) texts.set(name, textOf(bytes));
   return texts;
 }
 

@@ -1,0 +1,22 @@
+import { client, errorOf } from "../../api/client";
+import { formatBytes } from "../amounts";
+import { unpack } from "./tar";
+
+/** All files are in the memory of the page. */
+const MAX_BYTES = 256 * 2 ** 20;
+
+/** Returns the files of a workflow by their paths. Refuses a large project before its download. */
+export async function readBundle(digest: string, workflow: string): Promise<Map<string, Uint8Array>> {
+  const { error, response } = await client.GET("/v1/bundles/{digest}", {
+    params: { path: { digest }, query: { workflow } },
+    parseAs: "stream",
+  });
+  if (error) throw errorOf(error);
+  const bytes = Number(response.headers.get("content-length"));
+  if (bytes > MAX_BYTES) {
+    await response.body?.cancel();
+    const message = `cannot show the files: they have ${formatBytes(bytes)}, and the limit is ${formatBytes(MAX_BYTES)}`;
+    throw errorOf({ error: { code: "too_large", message, remedy: `download the tar file from ${response.url}` } });
+  }
+  return unpack(await response.blob());
+}
