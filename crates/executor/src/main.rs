@@ -184,10 +184,12 @@ impl Job {
             };
             let context = Arc::new(context(settings)?);
             let _ = context.host.set(self.host);
-            match self.in_pod {
-                true => pod::run(task, context).await,
-                false => slurm::run(task, self.folder, context).await,
-            }
+            let state = match self.in_pod {
+                true => pod::run(task, Arc::clone(&context)).await,
+                false => slurm::run(task, self.folder, Arc::clone(&context)).await,
+            };
+            context.retention.delete_projects().await;
+            state
         });
         runtime.shutdown_timeout(Duration::from_millis(200));
         if self.scratch.is_some()
@@ -220,13 +222,14 @@ fn create_private(folder: &Path) -> std::io::Result<()> {
 }
 
 async fn serve(settings: Settings) -> anyhow::Result<EndReason> {
-    let context = context(settings)?;
+    let context = Arc::new(context(settings)?);
     let cleanup = tokio::spawn({
         let settings = context.settings.clone();
         async move { docker::cleanup::remove_predecessors(&settings).await }
     });
-    let reason = mesos::run(Arc::new(context)).await;
+    let reason = mesos::run(Arc::clone(&context)).await;
     cleanup.abort();
+    context.retention.delete_projects().await;
     reason
 }
 

@@ -87,7 +87,7 @@ impl Job {
 
     pub(super) fn kill(&self, reason: &str) {
         tracing::info!("killing the attempt: {reason}");
-        self.tasks.stop(&self.id, DEFAULT_GRACE);
+        self.tasks.stop(&self.id, DEFAULT_GRACE.into());
     }
 
     /// Cleans up after the end of the task. Returns the description of its last attempt.

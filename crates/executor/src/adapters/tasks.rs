@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use meson_protocol::task::TaskPayload;
 use tokio::sync::{mpsc, watch};
@@ -10,7 +9,7 @@ use tokio::task::JoinSet;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::attempt::outcome::Outcome;
-use crate::attempt::runner::{EventSender, StopSignal, TaskEvent};
+use crate::attempt::runner::{EventSender, Stop, StopSignal, TaskEvent};
 use crate::task::Context;
 use crate::worker;
 
@@ -23,7 +22,7 @@ pub(crate) enum Output {
 }
 
 struct Running {
-    stop: watch::Sender<Option<Duration>>,
+    stop: watch::Sender<Option<Stop>>,
     future: tokio::task::Id,
 }
 
@@ -69,10 +68,12 @@ impl Tasks {
         self.running.insert(task, Running { stop, future });
     }
 
-    /// `grace` is the time between SIGTERM and SIGKILL.
-    pub(crate) fn stop(&self, task: &str, grace: Duration) {
+    /// Stops a task. The limit of an earlier request still holds.
+    pub(crate) fn stop(&self, task: &str, mut stop: Stop) {
         if let Some(running) = self.running.get(task) {
-            running.stop.send_replace(Some(grace));
+            let earlier = running.stop.borrow().and_then(|it| it.limit);
+            stop.limit = earlier.into_iter().chain(stop.limit).min();
+            running.stop.send_replace(Some(stop));
         }
     }
 

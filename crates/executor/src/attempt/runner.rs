@@ -134,16 +134,35 @@ fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+/// A request to stop a task.
+#[derive(Debug, Clone, Copy)]
+pub struct Stop {
+    /// The time between SIGTERM and SIGKILL.
+    pub grace: Duration,
+    /// The latest time for SIGKILL. It limits the notice and `grace` together.
+    pub limit: Option<Instant>,
+}
+
+impl From<Duration> for Stop {
+    fn from(grace: Duration) -> Self {
+        Self { grace, limit: None }
+    }
+}
+
 /// Receives the requests to stop a task.
 #[derive(Debug)]
-pub struct StopSignal(watch::Receiver<Option<Duration>>);
+pub struct StopSignal(watch::Receiver<Option<Stop>>);
 
 impl StopSignal {
-    /// Creates a signal and its sender. The sender sets the grace period: the time between SIGTERM and SIGKILL.
-    /// It can set a shorter one later.
-    pub fn new() -> (watch::Sender<Option<Duration>>, Self) {
+    /// Creates a signal and its sender. A later request can shorten the times of an earlier one.
+    pub fn new() -> (watch::Sender<Option<Stop>>, Self) {
         let (sender, receiver) = watch::channel(None);
         (sender, Self(receiver))
+    }
+
+    /// Returns the limit of the latest request.
+    pub fn limit(&self) -> Option<Instant> {
+        self.0.borrow().and_then(|stop| stop.limit)
     }
 
     /// Waits for the next request, and returns its grace period.
@@ -153,8 +172,9 @@ impl StopSignal {
                 // The sender is gone, so there will be no request.
                 return std::future::pending().await;
             }
-            if let Some(grace) = *self.0.borrow_and_update() {
-                return grace;
+            if let Some(Stop { grace, limit }) = *self.0.borrow_and_update() {
+                let left = limit.map(|at| at.saturating_duration_since(Instant::now()));
+                return left.map_or(grace, |left| left.min(grace));
             }
         }
     }

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use meson_protocol::api::ErrorBody;
 use meson_protocol::task::TaskPayload;
 use meson_protocol::token::Secret;
 use reqwest::redirect::Policy;
@@ -207,6 +208,8 @@ impl Coordinators {
         let count = urls.len();
         let first = shared.current.load(Ordering::Relaxed);
         let mut failure = "the task has no coordinators".to_owned();
+        // A coordinator that responds knows the cause, such as a lost store. One that is down must not hide it.
+        let mut explanation = None;
         for index in (0..count).map(|i| (first + i) % count) {
             let Some(url) = urls.get(index) else {
                 continue;
@@ -220,11 +223,18 @@ impl Coordinators {
                     shared.current.store(index, Ordering::Relaxed);
                     return Ok(response);
                 }
-                Ok(response) => failure = format!("{url} returned {}", response.status()),
+                Ok(response) => {
+                    failure = format!("{url} returned {}", response.status());
+                    if explanation.is_none() {
+                        explanation = message_in(response)
+                            .await
+                            .map(|it| format!("{failure}: {it}"));
+                    }
+                }
                 Err(error) => failure = format!("{url}: {}", root_cause(&error)),
             }
         }
-        Err(failure)
+        Err(explanation.unwrap_or(failure))
     }
 
     /// Downloads a bundle. The caller must verify its digest.
@@ -318,6 +328,17 @@ pub(crate) async fn body(mut response: Response, max_bytes: usize) -> Result<Byt
     Ok(bytes.freeze())
 }
 
+/// Returns the message of a coordinator's error. `None`: the response has none, like that of a proxy.
+async fn message_in(response: Response) -> Option<String> {
+    let bytes = body(response, 64 << 10).await.ok()?;
+    let mut message = serde_json::from_slice::<ErrorBody>(&bytes)
+        .ok()?
+        .error
+        .message;
+    crate::failure::truncate(&mut message, 500);
+    Some(message)
+}
+
 /// Returns the beginning of an error message in a response.
 pub(crate) async fn short_body(response: Response) -> String {
     let mut text = match body(response, 64 << 10).await {
@@ -339,7 +360,48 @@ pub fn root_cause(error: &dyn std::error::Error) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::io::{BufRead, BufReader, Write};
+
     use super::*;
+
+    /// Returns the URL of a server that reads one request, sends this text, and closes the connection.
+    fn server(response: &'static str) -> String {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        std::thread::spawn(move || {
+            let (mut stream, _) = listener.accept().unwrap();
+            assert!(
+                BufReader::new(&stream)
+                    .lines()
+                    .any(|it| it.unwrap().is_empty())
+            );
+            stream.write_all(response.as_bytes()).unwrap();
+        });
+        url
+    }
+
+    #[tokio::test]
+    async fn dead_coordinator_does_not_hide_an_explanation() {
+        let live = concat!(
+            "HTTP/1.1 503 Service Unavailable\r\n\r\n",
+            r#"{"error": {"code": "unavailable", "message": "[store.eu] is down"}}"#
+        );
+        let client = Clients::new().unwrap().system;
+        let coordinators = Coordinators(Arc::new(Shared {
+            client: client.clone(),
+            store: client,
+            store_failures: AtomicUsize::new(0),
+            parallel: 1,
+            meter: Meter::default(),
+            urls: Mutex::new(base_urls(&["", live, ""].map(server))),
+            current: AtomicUsize::new(0),
+            task: "task".to_owned(),
+            token: serde_json::from_str(r#""token""#).unwrap(),
+        }));
+        let response = coordinators.request(REQUEST_TIMEOUT, |client, url| client.get(url));
+        let error = response.await.unwrap_err();
+        assert!(error.ends_with("[store.eu] is down"), "{error}");
+    }
 
     #[test]
     fn an_authority_without_a_certificate_is_refused() {

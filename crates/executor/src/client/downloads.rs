@@ -35,6 +35,8 @@ pub struct Inputs<'a> {
     coordinators: &'a Coordinators,
     /// The permissions from the task description, by digest.
     grants: &'a BTreeMap<String, Secret>,
+    /// The permission for all chunks of a project: the digest of its bundle.
+    bundle: Option<Secret>,
     scope: String,
     /// Whether the store is a folder on this machine.
     is_beside_store: bool,
@@ -60,8 +62,17 @@ impl<'a> Inputs<'a> {
         Self {
             coordinators,
             grants: &payload.grants,
+            bundle: None,
             scope: scope(payload),
             is_beside_store,
+        }
+    }
+
+    /// Provides the chunks of the attempt's project.
+    pub fn of_project(coordinators: &'a Coordinators, payload: &'a TaskPayload) -> Self {
+        Self {
+            bundle: payload.bundle.clone().map(Secret::from),
+            ..Self::new(coordinators, payload, false)
         }
     }
 
@@ -71,7 +82,7 @@ impl<'a> Inputs<'a> {
             coordinators: self.coordinators.clone(),
             digest: blob.digest,
             bytes: blob.bytes,
-            grant: grant.cloned().unwrap_or_default(),
+            grant: self.bundle.as_ref().or(grant).cloned().unwrap_or_default(),
         }
     }
 

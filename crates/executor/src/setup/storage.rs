@@ -22,6 +22,8 @@ use crate::setup::models::ModelCaches;
 const KEPT_BUNDLES: usize = 100;
 /// The default size of the cache, unless that is more than a quarter of its disk.
 const DEFAULT_CACHE_BYTES: u64 = 20 << 30;
+/// The largest cache for the parts of large projects.
+const PARTS_BYTES: u64 = 2 << 30;
 /// A smaller file is copied as fast as it is shared.
 pub(crate) const SHARED_FROM_BYTES: u64 = 1 << 20;
 
@@ -29,6 +31,8 @@ pub(crate) const SHARED_FROM_BYTES: u64 = 1 << 20;
 #[derive(Debug)]
 pub struct Storage {
     pub(crate) cache: Arc<Cache>,
+    /// The parts of large projects. They are many, and must not push inputs out of their cache.
+    pub(crate) parts: Arc<Cache>,
     /// Whether later attempts use the cache.
     is_reused: AtomicBool,
     /// Whether the store is a folder on this machine, as with `mesond dev`.
@@ -65,6 +69,7 @@ impl Storage {
         delete_old_bundles(&folder.join("bundles"));
         Ok(Self {
             cache: Cache::open(&folder.join("inputs"), user, limit)?,
+            parts: Cache::open(&folder.join("parts"), user, PARTS_BYTES.min(limit / 4))?,
             is_reused: is_reused.into(),
             is_beside_store: settings.shells.is_some() && !settings.is_job,
             models: ModelCaches::new(&folder, settings),
@@ -83,21 +88,16 @@ impl Storage {
         self.is_reused.load(Ordering::Relaxed) && self.cache.fits(bytes)
     }
 
-    /// Unpacks a bundle to the empty folder `into`.
+    /// Returns a verified bundle.
     ///
     /// # Errors
     /// No coordinator sends the bundle, or it is damaged.
-    pub async fn unpack_bundle(
+    pub async fn bundle(
         &self,
         digest: &str,
         coordinators: &Coordinators,
-        into: &Path,
-    ) -> Result<(), TaskFailure> {
-        let failed = |error: String| {
-            TaskFailure::infrastructure(format!(
-                "cannot unpack the workflow's files (bundle {digest}): {error}"
-            ))
-        };
+    ) -> Result<bytes::Bytes, TaskFailure> {
+        let failed = |error: String| failure(digest, &error);
         let expected: Digest = digest
             .parse()
             .map_err(|error| failed(format!("{error}")).retryable(false))?;
@@ -125,11 +125,25 @@ impl Storage {
             }
         };
         drop(lock);
-        let into = into.to_owned();
-        blocking(move || bundle::unpack_in_place(&bytes, &into))
-            .await?
-            .map_err(|error| failed(error.to_string()).retryable(error.is_retryable()))
+        Ok(bytes)
     }
+}
+
+fn failure(bundle: &str, cause: &str) -> TaskFailure {
+    TaskFailure::infrastructure(format!(
+        "cannot unpack the workflow's files (bundle {bundle}): {cause}"
+    ))
+}
+
+pub(crate) fn not_unpacked(bundle: &str, error: &Error) -> TaskFailure {
+    let cause = match error {
+        Error::Mismatch { .. } | Error::NotFound { .. } => {
+            "a chunk is missing or damaged in the store; submit or deploy the workflow again"
+                .to_owned()
+        }
+        _ => error.to_string(),
+    };
+    failure(bundle, &cause).retryable(error.is_retryable())
 }
 
 #[expect(

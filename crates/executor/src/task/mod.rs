@@ -24,6 +24,7 @@ pub mod outputs;
 mod parts;
 pub mod prepare;
 mod program;
+mod project;
 mod reason;
 mod results;
 mod retention;
@@ -183,6 +184,9 @@ pub async fn run(
         Some(stays) => stays,
         None => succeeded && retention.recycle(&payload, &files).await.is_some(),
     };
+    if let Some(bytes) = files.project_bytes().filter(|_| !succeeded && !is_reused) {
+        retention.limit_failed(own_layout.work(), bytes).await;
+    }
     let left = (!is_reused).then_some(own_layout);
     retention
         .task_ended(&payload, left, logs_folder, succeeded)

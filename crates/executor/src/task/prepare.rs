@@ -7,11 +7,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use meson_artifacts::bundle;
+use meson_artifacts::project::Index;
 use meson_core::definition::IN_IMAGE;
 use nix::unistd::Uid;
 
 use super::inputs::{Provided, folders, provide};
-use super::{Attempt, checkpoints};
+use super::{Attempt, checkpoints, project};
 use crate::attempt::layout::{EXCEPTION, Layout, SOCKET};
 use crate::attempt::render::{as_file, with_paths};
 use crate::environment::{input_file, long_values, values_file};
@@ -20,7 +22,7 @@ use crate::runtimes::docker::ContainerUser;
 use crate::runtimes::reuse::Python;
 use crate::setup::python::IMPORT_PATH;
 use crate::setup::secrets::Secrets;
-use crate::setup::storage::blocking;
+use crate::setup::storage::{blocking, not_unpacked};
 
 pub(super) fn no_folder(folder: &Path, error: &io::Error) -> TaskFailure {
     TaskFailure::infrastructure(format!(
@@ -108,10 +110,15 @@ pub(super) async fn download(
     }
     if !attempt.files.has_bundle() {
         if let Some(digest) = &payload.bundle {
-            context
-                .storage
-                .unpack_bundle(digest, coordinators, &layout.work())
-                .await?;
+            let bytes = context.storage.bundle(digest, coordinators).await?;
+            let failed = |error: meson_artifacts::Error| not_unpacked(digest, &error);
+            let (index, work) = (Index::decode(&bytes).map_err(failed)?, layout.work());
+            match index {
+                Some(index) => Box::pin(project::unpack(attempt, digest, index)).await?,
+                None => blocking(move || bundle::unpack_in_place(&bytes, &work))
+                    .await?
+                    .map_err(failed)?,
+            }
         }
         if let Some(files) = &spec.files {
             let is_function =

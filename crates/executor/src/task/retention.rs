@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use meson_artifacts::project::{Index, Part};
 use meson_artifacts::remove_folder;
 use meson_core::run::LaunchKind;
 use meson_protocol::task::TaskPayload;
@@ -16,6 +17,7 @@ use meson_protocol::task::TaskPayload;
 use crate::attempt::layout::Layout;
 use crate::runtimes::reuse::Python;
 use crate::runtimes::reuse::files::{Files, Keeps};
+use crate::runtimes::reuse::tree::Tree;
 use crate::setup::storage::{SHARED_FROM_BYTES, blocking};
 
 /// The folders of this number of ended tasks are kept, so that users can inspect them.
@@ -24,13 +26,19 @@ const KEPT_TASKS: usize = 200;
 const KEPT_INPUT_BYTES: u64 = 64 << 20;
 /// The number of folders that wait for a task.
 const SPARE_FOLDERS: usize = 32;
+/// The size of all unpacked large projects that wait for a task. Those of failed tasks can have the same size.
+const SPARE_PROJECT_BYTES: u64 = 4 << 30;
 
 #[derive(Debug, Default)]
 pub struct Retention {
     /// The folders of ended tasks that still exist, oldest first.
     ended: Mutex<VecDeque<Vec<PathBuf>>>,
+    /// The working directories of failed tasks with large projects, and the sizes of these. Oldest first.
+    failed: Mutex<VecDeque<(PathBuf, u64)>>,
     /// Oldest first.
     spare: Mutex<VecDeque<(Content, Files)>>,
+    /// Unpacked large projects with the keys of their owners and their folders, oldest first.
+    projects: Mutex<VecDeque<(String, PathBuf, Tree)>>,
     /// Names the next spare folder.
     count: AtomicU64,
 }
@@ -57,6 +65,11 @@ impl Content {
             code: format!("{code:?}"),
         })
     }
+}
+
+/// Returns whether a task can pass on its unpacked project. A container changes the permissions, and a cached step gets only some files.
+pub(super) fn keeps_project(payload: &TaskPayload) -> bool {
+    payload.spec.files.is_none() && !matches!(payload.spec.kind, LaunchKind::Docker { .. })
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -88,13 +101,76 @@ impl Retention {
         reused.unwrap_or_else(|| Files::new(root.to_owned(), Keeps::Folders))
     }
 
+    /// Removes the spare project of this owner that has most of these parts, and returns it with its folder.
+    pub(super) fn take_project(
+        &self,
+        payload: &TaskPayload,
+        index: &Index,
+    ) -> Option<(PathBuf, Tree)> {
+        let keys = Vec::from_iter(index.parts.iter().map(Part::key));
+        let (owner, mut projects) = (payload.spec.owner.key(), lock(&self.projects));
+        let own = projects.iter().enumerate().filter(|(_, it)| it.0 == owner);
+        let best = own.map(|(at, it)| (it.2.shares(&keys), at)).max();
+        let (_, folder, tree) = projects.remove(best.filter(|it| it.0 > 0)?.1)?;
+        Some((folder, tree))
+    }
+
+    /// Moves a large project out of the folder of a task, without all that the task has written.
+    async fn keep_project(&self, payload: &TaskPayload, files: &Files) -> Option<()> {
+        let (mut tree, folder) = (files.take_project()?, self.spare_path(files));
+        let (work, target) = (files.layout.work(), folder.clone());
+        let moved = move || {
+            tree.clean(&work).ok()?;
+            std::fs::rename(work, target).ok().map(|()| tree)
+        };
+        let tree = blocking(moved).await.ok()??;
+        let mut surplus = Vec::new();
+        {
+            let mut projects = lock(&self.projects);
+            projects.push_back((payload.spec.owner.key(), folder, tree));
+            while projects.len() > SPARE_FOLDERS
+                || projects.iter().map(|it| it.2.bytes).sum::<u64>() > SPARE_PROJECT_BYTES
+            {
+                surplus.extend(projects.pop_front().map(|it| it.1));
+            }
+        }
+        if !surplus.is_empty() {
+            delete(surplus).await;
+        }
+        Some(())
+    }
+
+    /// Deletes the unpacked projects that wait for a task. The sandbox outlives this executor, and no other one uses them.
+    pub async fn delete_projects(&self) {
+        let projects = std::mem::take(&mut *lock(&self.projects));
+        delete(projects.into_iter().map(|it| it.1).collect()).await;
+    }
+
+    /// Notes the large project that a failed task leaves for inspection, and deletes the oldest ones.
+    pub(super) async fn limit_failed(&self, work: PathBuf, bytes: u64) {
+        let mut surplus = Vec::new();
+        {
+            let mut failed = lock(&self.failed);
+            failed.push_back((work, bytes));
+            while failed.len() > KEPT_TASKS
+                || failed.iter().map(|it| it.1).sum::<u64>() > SPARE_PROJECT_BYTES
+            {
+                surplus.extend(failed.pop_front().map(|it| it.0));
+            }
+        }
+        delete(surplus).await;
+    }
+
+    fn spare_path(&self, files: &Files) -> PathBuf {
+        let name = format!(".spare-{}", self.count.fetch_add(1, Ordering::Relaxed));
+        files.layout.root().with_file_name(name)
+    }
+
     /// Takes back the folder of a task that has succeeded. `None`: it stays in its place.
     pub(super) async fn recycle(&self, payload: &TaskPayload, files: &Files) -> Option<()> {
+        self.keep_project(payload, files).await;
         let content = Content::of(payload).filter(|_| files.is_reusable())?;
-        let name = format!(".spare-{}", self.count.fetch_add(1, Ordering::Relaxed));
-        let mut spare = files
-            .move_to(files.layout.root().with_file_name(name), files.keeps)
-            .ok()?;
+        let mut spare = files.move_to(self.spare_path(files), files.keeps).ok()?;
         if !files.is_untouched() || input_bytes(payload) >= SHARED_FROM_BYTES {
             let reset = blocking(move || (spare.reset(&BTreeSet::new()), spare));
             spare = match reset.await.ok()? {

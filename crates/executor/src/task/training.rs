@@ -26,13 +26,15 @@ use crate::attempt::changes::CREATED;
 use crate::attempt::folder::Folder;
 use crate::attempt::layout::{NOTICE_FOLLOWS, SAVE};
 use crate::attempt::masking::Masker;
-use crate::attempt::runner::{DEFAULT_GRACE, StopSignal};
+use crate::attempt::runner::{DEFAULT_GRACE, Stop, StopSignal};
 use crate::failure::TaskFailure;
 use crate::setup::storage::{blocking, now};
 use crate::telemetry::metrics::{Metrics, SavedCurves};
 
 /// The time that a step gets for its last checkpoint.
 const NOTICE_TIME: Duration = Duration::from_secs(30);
+/// The part of a limited stop that the notice may take. The rest is between SIGTERM and SIGKILL.
+const NOTICE_SHARE: f64 = 0.8;
 /// A step gets a notice unless a coordinator answers within this time that the run does not want it.
 const ASK_WITHIN: Duration = Duration::from_secs(2);
 /// Before the first metric, the pause between two reads is this part of the step's time. Most steps have none.
@@ -73,7 +75,7 @@ pub(super) struct Training<'a> {
     /// Held while scores are on their way, so that the end of the step does not lose them.
     reporting: Mutex<()>,
     /// Stops the process.
-    stop: watch::Sender<Option<Duration>>,
+    stop: watch::Sender<Option<Stop>>,
     has_ended: CancellationToken,
     pub(super) has_checkpoint: AtomicBool,
     has_notice: AtomicBool,
@@ -178,7 +180,7 @@ impl<'a> Training<'a> {
 
     async fn stop_if_hung(&self) -> Infallible {
         self.watchdog.watch(&self.folder).await;
-        self.stop.send_replace(Some(DEFAULT_GRACE));
+        self.stop.send_replace(Some(DEFAULT_GRACE.into()));
         std::future::pending().await
     }
 
@@ -188,7 +190,7 @@ impl<'a> Training<'a> {
             stop.requested().await;
         }
         if self.may_save() {
-            sleep(NOTICE_TIME).await;
+            sleep(notice_time(stop.limit())).await;
         }
     }
 
@@ -244,7 +246,7 @@ impl<'a> Training<'a> {
                         "the search has stopped this trial; it continues if later trials are worse"
                     }
                 });
-            self.stop.send_replace(Some(PAUSE_GRACE));
+            self.stop.send_replace(Some(PAUSE_GRACE.into()));
         }
     }
 
@@ -255,19 +257,22 @@ impl<'a> Training<'a> {
             never = self.stop_before_end_of_job() => match never {},
         };
         self.is_stopped.store(true, Ordering::Relaxed);
-        let deadline = Instant::now()
-            + if self.give_notice().await {
-                NOTICE_TIME
-            } else {
-                Duration::ZERO
-            };
-        tokio::select! {
-            () = sleep_until(deadline) => {}
-            () = self.has_saved_after_notice.cancelled() => {}
-            () = self.has_ended.cancelled() => {}
+        let mut deadline = Instant::now();
+        if self.give_notice(stop.limit()).await {
+            deadline = Instant::now() + notice_time(stop.limit());
         }
         loop {
-            self.stop.send_replace(Some(grace));
+            tokio::select! {
+                () = sleep_until(deadline) => break,
+                () = self.has_saved_after_notice.cancelled() => break,
+                () = self.has_ended.cancelled() => break,
+                again = stop.requested() => grace = grace.min(again),
+            }
+            deadline = deadline.min(Instant::now() + notice_time(stop.limit()));
+        }
+        loop {
+            let limit = stop.limit();
+            self.stop.send_replace(Some(Stop { grace, limit }));
             tokio::select! {
                 again = stop.requested() => grace = again,
                 () = self.has_ended.cancelled() => break,
@@ -279,9 +284,9 @@ impl<'a> Training<'a> {
     /// Stops the step at its first checkpoint after Slurm's warning. Without one, it may use all of its time.
     async fn stop_before_end_of_job(&self) -> Infallible {
         self.attempt.context.ends_soon.cancelled().await;
-        if !self.has_ended.is_cancelled() && self.give_notice().await {
+        if !self.has_ended.is_cancelled() && self.give_notice(None).await {
             self.has_saved_after_notice.cancelled().await;
-            self.stop.send_replace(Some(DEFAULT_GRACE));
+            self.stop.send_replace(Some(DEFAULT_GRACE.into()));
         }
         std::future::pending().await
     }
@@ -297,12 +302,12 @@ impl<'a> Training<'a> {
     }
 
     /// Creates `$MESON_NOTICE` if the step will continue later, and may have something to save.
-    async fn give_notice(&self) -> bool {
+    async fn give_notice(&self, limit: Option<Instant>) -> bool {
         if !self.may_save() {
             return false;
         }
         let state = timeout(
-            ASK_WITHIN,
+            ASK_WITHIN.min(notice_time(limit) / 4),
             tell(self.attempt.coordinators, &SaveTraining::default()),
         )
         .await;
@@ -311,7 +316,7 @@ impl<'a> Training<'a> {
         if is_given {
             let note = format!(
                 "the step must stop, and has {} seconds to save a checkpoint",
-                NOTICE_TIME.as_secs()
+                notice_time(limit).as_secs()
             );
             self.attempt.logs.stderr.note(&note);
         }
@@ -482,4 +487,10 @@ impl<'a> Training<'a> {
             self.update_metrics().await;
         }
     }
+}
+
+/// Returns the time for the last checkpoint of a step that must have ended at `limit`.
+fn notice_time(limit: Option<Instant>) -> Duration {
+    let left = limit.map(|at| at.saturating_duration_since(Instant::now()));
+    left.map_or(NOTICE_TIME, |it| it.mul_f64(NOTICE_SHARE).min(NOTICE_TIME))
 }

@@ -139,7 +139,10 @@ impl Workdir {
             files => files?,
         };
         if !settings.keep.is_empty() {
-            files = blocking(move || written::backdate(files, &work)).await?;
+            // The files of a large project are backdated already, and another change would discard them.
+            if !attempt.files.has_project() {
+                files = blocking(move || written::backdate(files, &work)).await?;
+            }
             // Earlier attempts have written the restored files, so they count as new.
             let name = settings.checkpoint.unwrap_or_else(|| CHECKPOINT.into());
             roots.push((name, layout.checkpoint()));

@@ -19,7 +19,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
 use crate::attempt::outcome::Outcome;
-use crate::attempt::runner::{EventSender, StopSignal, TaskEvent};
+use crate::attempt::runner::{EventSender, Stop, StopSignal, TaskEvent};
 use crate::client::coordinators::Coordinators;
 use crate::task::{self, Context};
 use crate::worker::broker::{Broker, SharedWindow};
@@ -195,7 +195,7 @@ async fn attempt(
         let event = tokio::select! {
             event = received.recv() => event.map(|(_, event)| event),
             grace = stop.requested() => {
-                stop_attempt.send_replace(Some(grace));
+                stop_attempt.send_replace(Some(Stop { grace, limit: stop.limit() }));
                 continue;
             }
         };

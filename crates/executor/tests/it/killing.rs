@@ -55,6 +55,25 @@ async fn a_step_that_ignores_sigterm_gets_sigkill_later() {
 }
 
 #[tokio::test]
+async fn a_kill_policy_also_limits_the_notice() {
+    // A coordinator that does not answer leads to a notice.
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let agent = Agent::start().await;
+    let script = r#"trap '' TERM; echo $$ > pid; until test -e "$MESON_NOTICE"; do sleep 0.1; done; echo $$ > seen; sleep 100"#;
+    let mut payload = shell("r-1.a.1", script);
+    payload.spec.preemptible = true;
+    payload.coordinators = vec![format!("http://{}", silent.local_addr().unwrap())];
+    let task = agent.launch(&payload);
+    pid_in(&agent.sandbox.join("tasks/r-1.a.1/work/pid")).await;
+    let asked = tokio::time::Instant::now();
+    agent.kill(&task, Duration::from_secs(600));
+    pid_in(&agent.sandbox.join("tasks/r-1.a.1/work/seen")).await;
+    drop(silent);
+    agent.stop(&task, Duration::from_millis(300)).await;
+    assert!(asked.elapsed() < Duration::from_secs(30));
+}
+
+#[tokio::test]
 async fn a_second_kill_can_shorten_the_grace_period() {
     let agent = Agent::start().await;
     let task = agent.launch(&shell(

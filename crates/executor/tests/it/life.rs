@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use meson_core::run::{FailureClass, LaunchKind};
 use meson_core::units::Duration as CoreDuration;
-use meson_mesos::executor::Event;
+use meson_mesos::executor::{Event, Message};
 use meson_mesos::types::TaskState;
-use meson_protocol::task::{ExecutorMessage, MAX_OUTPUT_BYTES};
+use meson_protocol::task::{EXIT_WHEN_IDLE, ExecutorMessage, MAX_OUTPUT_BYTES};
 use serde_json::json;
 
 use crate::agent::Agent;
@@ -233,6 +233,16 @@ async fn an_executor_subscribes_within_a_minute() {
 async fn an_idle_executor_exits() {
     let mut agent = Agent::with(&[("MESON_EXECUTOR_IDLE_SECS", "1")]).await;
     agent.succeed(&shell("r-1.a.1", "sleep 1.5")).await;
+    assert_eq!(agent.exited().await, Some(0));
+}
+
+#[tokio::test]
+async fn a_dismissed_executor_finishes_its_task_and_exits() {
+    let mut agent = Agent::with(&[("MESON_EXECUTOR_IDLE_SECS", "3600")]).await;
+    let task = agent.launch(&shell("r-1.a.1", "sleep 1.5"));
+    let data = EXIT_WHEN_IDLE.into();
+    agent.send(Event::Message(Message { data }));
+    assert_eq!(agent.end(&task).await.state, TaskState::Finished);
     assert_eq!(agent.exited().await, Some(0));
 }
 

@@ -44,7 +44,15 @@ fn application(task: &str, file: &std::path::Path) -> TaskPayload {
         main_class: None,
         version: Some("3.5".to_owned()),
         master: None,
-        conf: [("spark.sql.shuffle.partitions".to_owned(), text("2"))].into(),
+        conf: [
+            ("spark.sql.shuffle.partitions".to_owned(), text("2")),
+            // The application is too short to gain from the optimizations of the JVM.
+            (
+                "spark.driver.extraJavaOptions".to_owned(),
+                text("-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"),
+            ),
+        ]
+        .into(),
     };
     payload.spec.resources = Resources {
         cpus: MilliCpus(1000),

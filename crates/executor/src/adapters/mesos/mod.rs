@@ -14,7 +14,7 @@ use futures::future::BoxFuture;
 use meson_mesos::client::executor::{ExecutorClient, ExecutorError, ExecutorEvents};
 use meson_mesos::executor::{Call, Event, Message, Subscribed, Update};
 use meson_mesos::types::{CapabilityType, Data, TaskId};
-use meson_protocol::task::ExecutorMessage;
+use meson_protocol::task::{EXIT_WHEN_IDLE, ExecutorMessage};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
@@ -22,7 +22,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 use self::machine::{Action, Input, Machine, SHORT};
 use super::wire::Stamp;
 use crate::adapters::tasks::{Output, Tasks};
-use crate::attempt::runner::{TaskEvent, wait_until};
+use crate::attempt::runner::{Stop, TaskEvent, wait_until};
 use crate::client::retry::Retry;
 use crate::task::Context;
 use crate::telemetry::logs::FINISH_WITHIN;
@@ -41,11 +41,13 @@ const LAPTOP_GRACE: Duration = Duration::from_secs(3);
 const MARGIN: Duration = Duration::from_millis(300);
 /// The longest pause before a status update is sent again.
 const UPDATE_PAUSE: Duration = Duration::from_secs(1);
+/// The idle time after [`EXIT_WHEN_IDLE`]. The successor of the last task may be on its way, and would fail with the executor.
+const SHORT_IDLE: Duration = Duration::from_secs(1);
 
 /// Why the executor exits.
 #[derive(Debug)]
 pub enum EndReason {
-    /// It had no tasks for [`Settings::idle`](crate::settings::Settings::idle).
+    /// It had no tasks for [`Settings::idle`](crate::settings::Settings::idle), or the broker needs its resources.
     Idle,
     /// The agent or a signal requested it.
     Requested,
@@ -77,6 +79,8 @@ struct Executor {
     heartbeats: u64,
     /// When the last task ended.
     idle_since: Instant,
+    /// How long the executor stays without tasks.
+    idle: Duration,
     /// When the agent kills the executor. Set by a shutdown.
     deadline: Option<Instant>,
 }
@@ -94,6 +98,7 @@ pub async fn run(context: Arc<Context>) -> anyhow::Result<EndReason> {
         tasks: Tasks::new(context.clone()),
         machine: Machine::default(),
         launched: VecDeque::new(),
+        idle: context.settings.idle,
         context,
         outbox: VecDeque::new(),
         sending: None,
@@ -176,14 +181,14 @@ impl Executor {
             }
             return None;
         }
-        let idle = self.idle_since.elapsed() >= self.context.settings.idle;
+        let idle = self.idle_since.elapsed() >= self.idle;
         let logs_sent = self.context.log_uploads.is_empty();
         (no_tasks && updates_sent && idle && logs_sent).then_some(EndReason::Idle)
     }
 
     /// Returns when to check whether an executor without tasks can exit.
     fn next_idle_check(&self) -> Instant {
-        let idle_until = self.idle_since + self.context.settings.idle;
+        let idle_until = self.idle_since + self.idle;
         idle_until.max(Instant::now() + Duration::from_millis(50))
     }
 
@@ -191,10 +196,18 @@ impl Executor {
         for action in self.machine.decide(input, &mut Stamp::now) {
             match action {
                 Action::Run { task, payload } => {
+                    self.idle = self.context.settings.idle;
                     self.tasks.start(payload);
                     self.launched.push_back((Instant::now() + SHORT, task));
                 }
-                Action::Stop { task, grace } => self.tasks.stop(&task.value, grace),
+                Action::Stop {
+                    task,
+                    grace,
+                    is_limit,
+                } => {
+                    let limit = is_limit.then(|| Instant::now() + grace);
+                    self.tasks.stop(&task.value, Stop { grace, limit });
+                }
                 Action::Send(update) => self.outbox.push_back(*update),
             }
         }
@@ -230,6 +243,9 @@ impl Executor {
             Event::Shutdown => {
                 tracing::info!("the agent requested a shutdown");
                 self.shut_down();
+            }
+            Event::Message(message) if message.data.0 == EXIT_WHEN_IDLE => {
+                self.idle = self.idle.min(SHORT_IDLE);
             }
             Event::Heartbeat => {}
             other => tracing::debug!(event = other.type_name(), "ignored an event of the agent"),

@@ -13,6 +13,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::SystemTime;
 
 use super::listing::{Listing, Version, remove};
+use super::tree::Tree;
 use crate::attempt::folder::Folder;
 use crate::attempt::layout::{Layout, STACKS};
 
@@ -49,6 +50,10 @@ struct State {
     access: Option<Access>,
     /// The unpacked bundle: `work`, and then `others` if it exists.
     bundle: Vec<Listing>,
+    /// `work` has this large project, which leaves the folder after the attempt.
+    project: Option<Tree>,
+    /// The size of the large project in `work`, also of one that stays there.
+    project_bytes: Option<u64>,
     /// The copies of inputs, by their folders.
     inputs: BTreeMap<PathBuf, Listing>,
     /// By the path from the root. Empty: there is no seal.
@@ -172,6 +177,9 @@ impl Files {
         if !bundle.all(|(listing, folder)| state.is_like_new(&folder) && listing.restore(&folder)) {
             state.bundle.clear();
         }
+        if state.bundle.is_empty() {
+            state.project_bytes = None;
+        }
         state
             .inputs
             .retain(|folder, listing| inputs.contains(folder) && listing.restore(folder));
@@ -250,6 +258,32 @@ impl Files {
                 .to_owned();
         }
         Ok(seal)
+    }
+
+    /// Notes the large project in `work`. With `leaves`, [`Self::take_project`] returns it.
+    pub fn set_project(&self, tree: Tree, leaves: bool) {
+        let mut state = self.state();
+        state.project_bytes = Some(tree.bytes);
+        if leaves {
+            state.bundle = vec![tree.listing.clone()];
+            state.project = Some(tree);
+        }
+    }
+
+    pub fn project_bytes(&self) -> Option<u64> {
+        self.state().project_bytes
+    }
+
+    pub fn has_project(&self) -> bool {
+        self.state().project.is_some()
+    }
+
+    /// Forgets the content of `work` if it is a large project. The caller may then move it away.
+    pub fn take_project(&self) -> Option<Tree> {
+        let mut state = self.state();
+        let tree = state.project.take()?;
+        (state.bundle, state.seal) = Default::default();
+        Some(tree)
     }
 
     pub fn has_bundle(&self) -> bool {

@@ -45,6 +45,11 @@ impl Version {
         })
     }
 
+    /// Returns whether both are folders with the same permissions.
+    pub(super) fn is_same_folder(&self, other: &Self) -> bool {
+        self.is_folder && self.access == other.access
+    }
+
     /// The clock of files is coarse. A change in the next millisecond must lead to another time.
     pub(super) fn backdated(path: &Path) -> io::Result<Self> {
         let meta = fs::symlink_metadata(path)?;
@@ -57,7 +62,7 @@ impl Version {
 }
 
 /// By the path from the listed folder.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Listing(pub(super) BTreeMap<PathBuf, Version>);
 
 impl Listing {
@@ -86,13 +91,35 @@ impl Listing {
             .is_ok_and(|count| count == self.0.len())
     }
 
+    /// Does the same, deletes empty folders too, and forgets all that is gone.
+    pub(super) fn prune(&mut self, folder: &Path) -> io::Result<bool> {
+        let is_complete = self.count_unchanged(folder, Path::new(""))? == self.0.len();
+        if !is_complete {
+            self.0
+                .retain(|name, _| Version::at(&folder.join(name)).is_ok());
+        }
+        // The content of a folder follows it in the listing.
+        let (mut empty, mut next) = (Vec::new(), Path::new(""));
+        for (name, version) in self.0.iter().rev() {
+            match version.is_folder && !next.starts_with(name) {
+                true => empty.push(name.clone()),
+                false => next = name.as_path(),
+            }
+        }
+        for name in empty {
+            fs::remove_dir(folder.join(&name))?;
+            self.0.remove(&name);
+        }
+        Ok(is_complete)
+    }
+
     fn count_unchanged(&self, folder: &Path, at: &Path) -> io::Result<usize> {
         let mut count = 0;
         for entry in fs::read_dir(folder)? {
             let entry = entry?;
             let (path, name) = (entry.path(), at.join(entry.file_name()));
             match (self.0.get(&name), Version::at(&path)?) {
-                (Some(known), found) if found.is_folder && found.access == known.access => {
+                (Some(known), found) if found.is_same_folder(known) => {
                     count += 1 + self.count_unchanged(&path, &name)?;
                 }
                 (Some(known), found) if found == *known => count += 1,

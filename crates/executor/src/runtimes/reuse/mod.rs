@@ -3,6 +3,7 @@
 //! * [`template`]: a process that has imported libraries, and forks a process for each attempt.
 //! * [`warm`]: a process that runs the attempts of a step with `warm = True` itself.
 //! * `files`: the folder of such a process, or of one task after the other. A `listing` finds its changes.
+//! * `tree`: the unpacked files of a large project, which outlast an edit.
 //! * `idle`: these processes between two attempts. [`channel`]: their sockets and pipes.
 //!
 //! A [`Key`] has everything that two attempts must have in common to share a process, starting with their owner.
@@ -12,6 +13,7 @@ pub mod files;
 mod idle;
 mod listing;
 pub mod template;
+pub mod tree;
 pub mod warm;
 
 use std::collections::BTreeMap;

@@ -71,6 +71,8 @@ pub enum Action {
         task: TaskId,
         /// The time between SIGTERM and SIGKILL.
         grace: Duration,
+        /// Whether `grace` comes from a kill policy, as in a drain. It then includes the notice.
+        is_limit: bool,
     },
     /// Send a status update to the agent.
     Send(Box<Update>),
@@ -190,7 +192,7 @@ impl Machine {
             .kill_policy
             .or(task.info.kill_policy)
             .and_then(|policy| policy.grace_period)
-            .map_or(DEFAULT_GRACE, |grace| grace.to_duration());
+            .map(|grace| grace.to_duration());
         let first = std::mem::replace(&mut task.phase, Phase::Killing) != Phase::Killing;
         let mut actions = Vec::new();
         if first && self.killing_state {
@@ -201,7 +203,8 @@ impl Machine {
         }
         actions.push(Action::Stop {
             task: kill.task_id,
-            grace,
+            grace: grace.unwrap_or(DEFAULT_GRACE),
+            is_limit: grace.is_some(),
         });
         actions
     }
@@ -280,6 +283,7 @@ impl Machine {
                 actions.push(Action::Stop {
                     task: id.clone(),
                     grace,
+                    is_limit: false,
                 });
             }
         }

@@ -160,7 +160,8 @@ fn task_killing_is_sent_once_if_the_framework_accepts_it() {
             first.last(),
             Some(&Action::Stop {
                 task: A.into(),
-                grace: DEFAULT_GRACE
+                grace: DEFAULT_GRACE,
+                is_limit: false
             })
         );
         assert_eq!(states(&machine.decide(kill(A), &mut stamp)), []);
@@ -203,7 +204,8 @@ fn the_kill_request_overrides_the_policy_of_the_task() {
             actions,
             [Action::Stop {
                 task: A.into(),
-                grace: Duration::from_secs(expected)
+                grace: Duration::from_secs(expected),
+                is_limit: true
             }]
         );
     }
@@ -243,7 +245,8 @@ fn a_task_launched_during_a_shutdown_fails() {
         actions,
         [Action::Stop {
             task: A.into(),
-            grace
+            grace,
+            is_limit: false
         }]
     );
     assert_eq!(
