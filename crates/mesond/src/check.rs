@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use meson_artifacts::{BlobStore, Store, Stores};
+use meson_engine::files::FileError;
 use meson_protocol::token::ClusterSecret;
 use nix::unistd::{AccessFlags, access};
 
@@ -22,7 +23,7 @@ pub(crate) async fn run(
     node: Option<u64>,
     trial: Option<Duration>,
 ) -> anyhow::Result<()> {
-    let config = Config::read(path, node)?;
+    let mut config = Config::read(path, node)?;
     let mut problems = 0;
     let mut report = |part: &str, found: Vec<String>| {
         if found.is_empty() {
@@ -35,15 +36,22 @@ pub(crate) async fn run(
     };
     let one =
         |outcome: anyhow::Result<()>| Vec::from_iter(outcome.err().map(|it| format!("{it:#}")));
+    let (groups, stored) = match topology::check(&config) {
+        Err(error) if error.is::<FileError>() => (Ok(()), Err(error)),
+        checked => (checked, Ok(())),
+    };
     report(
         "configuration",
         [
             one(config.access().map(drop).map_err(Into::into)),
-            one(topology::check(&config)),
+            one(groups),
         ]
         .concat(),
     );
-    report("data folder", one(data_folder(&config.node.data)));
+    report(
+        "data folder",
+        [one(data_folder(&config.node.data)), one(stored)].concat(),
+    );
     report(
         "secret and certificates",
         certificates(&config).unwrap_or_else(|error| one(Err(error))),
@@ -65,6 +73,11 @@ pub(crate) async fn run(
                     Vec::from_iter(store_problem(&config, &stores, store).await),
                 );
             }
+            let missing = topology::missing_places(&config, &stores);
+            if !missing.is_empty() {
+                report("shape", missing);
+            }
+            skip_unreachable_pools(&mut config);
             match pools::brokers(&config, &stores).await {
                 Err(error) => report("pools", vec![error.to_string()]),
                 Ok(brokers) => {
@@ -86,6 +99,19 @@ pub(crate) async fn run(
         1 => Err(ConfigError::Argument("the check found a problem".to_owned()).into()),
         _ => Err(ConfigError::Argument(format!("the check found {problems} problems")).into()),
     }
+}
+
+/// Removes the pools of other regions for which this node has no credentials, and prints a line for each.
+fn skip_unreachable_pools(config: &mut Config) {
+    let own = config.node.region.as_str();
+    config.pools.retain(|pool| {
+        let (name, region) = (pool.name(), pool.region());
+        let is_skipped = !region.is_empty() && region != own && pool.lacks_kubeconfig();
+        if is_skipped {
+            println!("skipped  pool {name}: its kubeconfig is not here; check it in {region}");
+        }
+        !is_skipped
+    });
 }
 
 async fn store_problem(config: &Config, stores: &Stores, store: &Store) -> Option<String> {
@@ -145,7 +171,7 @@ fn data_folder(data: &Path) -> anyhow::Result<()> {
         "cannot write to {}; correct `data` in [node], or give this user the folder",
         existing.display()
     );
-    Ok(())
+    Ok(meson_consensus::check_directory(&data.join("shards"))?)
 }
 
 /// Returns warnings about certificates that expire soon.

@@ -37,6 +37,14 @@ pub(crate) struct Claim {
 
 impl Claim {
     pub(crate) fn new(config: &Config, stores: Stores) -> anyhow::Result<Self> {
+        Self::with_notes(config, stores, Notes::read(&config.node.data)?)
+    }
+
+    pub(crate) fn with_notes(
+        config: &Config,
+        stores: Stores,
+        notes: Notes,
+    ) -> anyhow::Result<Self> {
         let mut own = Marker {
             name: config.node.cluster.clone(),
             ..Marker::default()
@@ -48,7 +56,7 @@ impl Claim {
         let data = config.node.data.clone();
         Ok(Self {
             stores,
-            notes: Notes::read(&data)?,
+            notes,
             node: config.node.id,
             data,
             own,
@@ -63,20 +71,19 @@ impl Claim {
         }
     }
 
-    /// Returns the marker for this cluster with these members. It keeps the retired nodes of `last`.
+    /// Returns the marker for this cluster with these members. It keeps the retired nodes and the origin of `last`.
     pub(crate) fn marker(
         &self,
         store: &Store,
         nodes: BTreeMap<u64, String>,
         last: Option<&Marker>,
     ) -> Marker {
-        let retired = last
-            .filter(|it| self.matches(it))
-            .into_iter()
-            .flat_map(|it| &it.retired);
+        let last = last.filter(|it| self.matches(it));
+        let retired = last.into_iter().flat_map(|it| &it.retired);
         Marker {
             id: self.notes.id.clone().unwrap_or_default(),
             retired: retired.chain(&self.notes.lost).copied().collect(),
+            origin: last.and_then(|it| it.origin.clone()),
             nodes,
             store: store.blobs.url().to_owned(),
             ..self.own.clone()
@@ -111,8 +118,8 @@ impl Claim {
     }
 
     /// Fails if this node was replaced. Succeeds if no store answers.
-    pub(crate) async fn check_start(&self) -> Result<(), ConfigError> {
-        if self.has_data()
+    pub(crate) async fn check_start(&self, joins: bool) -> Result<(), ConfigError> {
+        if (joins || self.has_data())
             && let Some(problem) = self
                 .markers()
                 .await
@@ -133,9 +140,25 @@ impl Claim {
         let is_listed = |node: &u64| members.contains_key(&NodeId::new(*node));
         self.markers().await.iter().any(|marker| {
             self.matches(marker)
-                && !marker.nodes.contains_key(&self.node)
+                && !(marker.nodes.contains_key(&self.node) && marker.nodes.keys().all(is_listed))
                 && marker.nodes.keys().any(is_listed)
         })
+    }
+
+    /// Returns the nodes that the cluster of this node has replaced, according to the stores that answer soon.
+    pub(crate) async fn retired_nodes(&self) -> Vec<u64> {
+        let mut markers = self.markers().await;
+        markers.retain(|it| {
+            !self.notes.is_drill && self.matches(it) && !it.retired.contains(&self.node)
+        });
+        markers.into_iter().flat_map(|it| it.retired).collect()
+    }
+
+    pub(crate) async fn names_other_nodes(&self) -> bool {
+        let markers = self.markers().await;
+        markers
+            .iter()
+            .any(|it| self.matches(it) && it.nodes.len() > 1)
     }
 
     /// Returns why this node should not use the store. A node without data begins a new cluster, unless it `joins`.
@@ -145,7 +168,7 @@ impl Claim {
         joins: bool,
     ) -> anyhow::Result<Option<String>> {
         Ok(match store.blobs.marker().await? {
-            Some(marker) if !self.matches(&marker) => Some(foreign(&marker)),
+            Some(marker) if !self.matches(&marker) => Some(self.foreign(&marker)),
             Some(marker) if !joins && !self.has_data() => Some(format!(
                 "it belongs to the existing cluster {:?}, and this node has no data; give a new cluster its own `url` in [store], or restore a backup first",
                 marker.name
@@ -153,6 +176,20 @@ impl Claim {
             Some(marker) => self.retirement(&marker),
             None => self.has_marked(store).then(|| EMPTIED.to_owned()),
         })
+    }
+
+    /// Explains a marker that does not match.
+    pub(crate) fn foreign(&self, marker: &Marker) -> String {
+        if marker.name == self.own.name {
+            return format!(
+                "it belongs to a cluster that is also named {:?}, so this node may have started without its data; stop it, and mount or restore its data folder; a separate cluster needs another `url` in [store]; only if the files in the store may be deleted, run `mesond take-store`",
+                marker.name
+            );
+        }
+        format!(
+            "it belongs to another cluster, named {:?}; use another `url` in [store], or run `mesond take-store` if that cluster no longer uses it; if this node belonged to that cluster, stop it instead, and mount or restore its data folder",
+            marker.name
+        )
     }
 
     fn has_marked(&self, store: &Store) -> bool {
@@ -196,11 +233,14 @@ impl Claim {
                 }
                 let name = store.name();
                 let problem = match marker {
+                    None if store.is_closed() && !engine.is_changing_shape() => Some(format!(
+                        "the {name} is retired and empty; remove its section, and restart this node"
+                    )),
                     None => Some(format!("the {name} may be empty: {EMPTIED}")),
                     Some(marker) if self.matches(&marker) => None,
                     Some(marker) => Some(format!(
                         "nothing is deleted in the {name}: {}",
-                        foreign(&marker)
+                        self.foreign(&marker)
                     )),
                 };
                 if let (None, Some(problem)) =
@@ -257,13 +297,6 @@ impl Claim {
         }
         Ok(Some(stored))
     }
-}
-
-pub(crate) fn foreign(marker: &Marker) -> String {
-    format!(
-        "it belongs to another cluster, named {:?}; use another `url` in [store], or run `mesond take-store` if that cluster no longer uses it",
-        marker.name
-    )
 }
 
 /// Runs `mesond take-store`.

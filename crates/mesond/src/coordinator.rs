@@ -10,6 +10,7 @@ use meson_api::{Api, ApiOptions, Starting};
 use meson_consensus::{ConsensusNode, NodeId};
 use meson_engine::machine::ShardMachine;
 use meson_engine::options::{DRILL, EngineOptions};
+use meson_engine::standby::{REPLACED, is_replaced};
 use meson_engine::{AtLimit, Engine, bootstrap, cluster_clock};
 use tokio::sync::{Mutex, watch};
 
@@ -18,9 +19,11 @@ use crate::claim::Claim;
 use crate::cluster::{ClusterNode, wait_for_node_id_conflict};
 use crate::config::{Config, ConfigError};
 use crate::convert;
+use crate::folder::{DataFolder, Exchanged};
 use crate::interface;
 use crate::notifier::Targets;
 use crate::pools;
+use crate::standby::{self, Unusable};
 use crate::store;
 use crate::system;
 use crate::topology;
@@ -45,21 +48,56 @@ pub(crate) struct Coordinator {
 /// Runs `mesond start` until the process receives SIGINT or SIGTERM.
 pub(crate) async fn run(path: PathBuf, node: Option<u64>) -> anyhow::Result<()> {
     system::raise_open_files();
-    let coordinator = Coordinator::start(Config::read(&path, node)?).await?;
-    let signal = system::stop_signal()?;
+    let config = Config::read(&path, node)?;
+    if let Some((reason, judged)) = Unusable::inherited() {
+        return Box::pin(standby::run(config, reason, judged)).await;
+    }
+    // A node without its secret creates no folder.
+    config.secret_file()?;
+    let folder = DataFolder::open(&config.node.data)?;
+    let served = serve(config.clone(), &folder).await;
+    let judged = folder.stamp();
+    match served.as_ref().err().and_then(Unusable::of) {
+        Some(reason) if standby::has_peers(&config).await => {
+            standby::restart(Some((&reason, judged)))
+        }
+        Some(reason) => Err(reason.into()),
+        None => served,
+    }
+}
+
+async fn serve(config: Config, folder: &DataFolder) -> anyhow::Result<()> {
+    let mut signal = Box::pin(system::stop_signal()?);
+    let mut starting = Box::pin(folder.guard(None, Coordinator::start(config)));
+    let started = tokio::select! {
+        started = &mut starting => started.unwrap_or_else(|it| Err(it.into())),
+        // A start can wait without end, and the first process of a container has no default action for signals.
+        () = &mut signal => std::process::exit(0),
+    };
+    let coordinator = match started {
+        Err(error) if error.is::<Exchanged>() => return standby::start_over(signal).await,
+        started => started?,
+    };
     println!("ready {}", coordinator.url());
     let failed = tokio::select! {
         reason = coordinator.failed() => Some(reason),
-        () = signal => None,
+        () = &mut signal => None,
     };
     let is_retired = coordinator.retired.borrow().is_some();
+    let unusable = coordinator
+        .consensus
+        .status()
+        .failure
+        .and_then(Unusable::after);
     let watchdog = Watchdog::start();
     coordinator.stop(&watchdog).await;
     watchdog.watch_exit();
-    match failed {
-        Some(reason) if is_retired => Err(ConfigError::Argument(reason).into()),
-        Some(reason) => anyhow::bail!("the coordinator failed: {reason}; restart it"),
-        None => Ok(()),
+    match (failed, unusable) {
+        (None, _) => Ok(()),
+        (Some(reason), _) if is_retired => Err(ConfigError::Argument(reason).into()),
+        (_, Some(_)) if standby::has_arrived(&mut signal).await => Ok(()),
+        (_, Some(unusable)) => Err(unusable.into()),
+        (Some(reason), _) => anyhow::bail!("the coordinator failed: {reason}; restart it"),
     }
 }
 
@@ -76,10 +114,12 @@ impl Coordinator {
         let mut https = certificates.https()?;
         let stores = config.open_stores()?;
         let claim = Claim::new(&config, stores.clone())?;
-        claim.check_start().await?;
         if let Some(cluster) = config.cluster.as_mut().filter(|it| !it.join) {
             cluster.join = claim.is_added_to(&cluster.members()).await;
         }
+        claim
+            .check_start(config.cluster.as_ref().is_some_and(|it| it.join))
+            .await?;
         let is_drill = claim.notes.is_drill;
 
         let listen: std::net::SocketAddr = config
@@ -115,6 +155,9 @@ impl Coordinator {
         .concat();
         options.data = Some(data.clone());
         options.retention = config.retention.kept();
+        if let Ok(Some(every)) = config.verification.every() {
+            options.timing.verify_every = every;
+        }
         let prices = config
             .pools
             .iter()
@@ -123,6 +166,7 @@ impl Coordinator {
         options.region.clone_from(&config.node.region);
         options.timing.pool_failover = config.failover.after();
         options.limits.run_attempts = config.runs.attempts;
+        options.limits.max_load = config.runs.max_load;
         // The address to listen on can be 0.0.0.0.
         let member = config.cluster.as_ref();
         let member = member.and_then(|cluster| cluster.own(config.node.id));
@@ -141,6 +185,9 @@ impl Coordinator {
         }
         options.configured_groups = config.stated_groups();
         let (mut topology, single) = topology::of_node(&config)?;
+        if let Some(cluster) = &mut config.cluster {
+            cluster.join |= topology.is_repairing(single.node_id);
+        }
         convert::if_needed(&config, single.clone()).await?;
         let member = match (&config.cluster, certificates.identity()) {
             (Some(cluster), Some(identity)) => Some(ClusterNode::join_mesh(
@@ -149,6 +196,7 @@ impl Coordinator {
                 identity,
                 cluster.members(),
                 claim.notes.lost.clone(),
+                None,
             )?),
             _ => None,
         };
@@ -159,13 +207,21 @@ impl Coordinator {
                 let raft;
                 (topology, raft) = member.prepare(&config, cluster, &starting).await?;
                 let own = NodeId::new(config.node.id);
-                let clock = cluster_clock(system::now, own, &raft.members, &*options.peers).await;
+                let (clock, is_replaced) = tokio::join!(
+                    cluster_clock(system::now, own, &raft.members, &*options.peers),
+                    is_replaced(own, &topology, &*options.peers)
+                );
+                if is_replaced {
+                    return Err(Unusable::Damaged(REPLACED.to_owned()).into());
+                }
                 options.clock = Arc::new(clock);
                 raft
             }
             _ => single,
         };
         raft.snapshots = config.snapshots.policy();
+        let reserve = config.node.disk_reserve_mb;
+        raft.limits.disk_reserve_bytes = reserve.map(|mib| mib.saturating_mul(1 << 20));
         let consensus = ConsensusNode::open(data.join("shards"), raft, machine)
             .await
             .with_context(|| format!("cannot open {}", data.display()))?;
@@ -196,7 +252,6 @@ impl Coordinator {
         if let Some(member) = &member {
             member.serve(&consensus, &engine, data);
         }
-        starting.stop().await;
         let mesh = member.as_ref().map(ClusterNode::mesh);
         let input = (Arc::new(Mutex::new(certificates)), mesh, metrics.clone());
         jobs.start(
@@ -208,6 +263,14 @@ impl Coordinator {
                 certificates.lock().await.maintain(mesh, metrics).await;
             },
         );
+        // Incomplete replicas would give wrong answers, for example about tokens.
+        let (mut storage, mut crashes) = (consensus.failures(), engine.failures());
+        tokio::select! {
+            () = engine.repaired(|it| starting.set_reason(it)) => {}
+            _ = storage.wait_for(Option::is_some) => {}
+            _ = crashes.wait_for(Option::is_some) => {}
+        }
+        starting.stop().await;
         let api = Api::start_with(
             listener,
             https,
@@ -326,6 +389,8 @@ mod tests {
             // True for all metrics that have no value in a new coordinator.
             let kind = if name.ends_with("_seconds") {
                 "histogram"
+            } else if name.ends_with("_set_aside") {
+                "gauge"
             } else {
                 "counter"
             };

@@ -25,7 +25,7 @@ use tokio::sync::watch;
 use crate::config::{
     AnyPool, CircuitBreaker, Config, ConfigError, Executor, Failover, Http, MasterNames,
     MemoryMode, Node, Pacing, Packing, Pool, PoolEncoding, Retention, Runs, Snapshots,
-    StoreSections, Tls, Traces, worker_life_s,
+    StoreSections, Tls, Traces, Verification, worker_life_s,
 };
 use crate::coordinator::Coordinator;
 use crate::watchdog::Watchdog;
@@ -335,6 +335,7 @@ fn config(options: &Options, data: &Path, pool: AnyPool) -> Config {
             region: "local".to_owned(),
             zone: String::new(),
             data: data.join("coordinator"),
+            disk_reserve_mb: None,
             secret: Some(data.join("secret")),
             shards: Some(4),
         },
@@ -351,13 +352,17 @@ fn config(options: &Options, data: &Path, pool: AnyPool) -> Config {
         cluster: None,
         snapshots: Snapshots::default(),
         retention: Retention::default(),
+        verification: Verification::default(),
         store: StoreSections {
             default: StoreConfig::new(format!("file://{}", data.join("store").display())),
             ..StoreSections::default()
         },
         pools: vec![pool],
         // One machine runs few steps at a time. A large run must not delay the others.
-        runs: Runs { attempts: 200 },
+        runs: Runs {
+            attempts: 200,
+            ..Runs::default()
+        },
         failover: Failover::default(),
         notify: None,
         sign_on: [].into(),

@@ -8,6 +8,7 @@ use meson_protocol::secret::SecretError;
 
 use crate::config::ConfigError;
 use crate::convert::NeedsRestore;
+use crate::standby::Unusable;
 
 /// A restart may help.
 pub(crate) const FAILED: u8 = 1;
@@ -28,6 +29,7 @@ fn is_misconfigured(error: &anyhow::Error) -> bool {
     error.is::<ConfigError>()
         || error.is::<SecretError>()
         || error.is::<NeedsRestore>()
+|| Unusable::of(error).is_some()
         // After a boot, the clock may be wrong for a moment.
         || matches!(error.downcast_ref(), Some(cert) if !matches!(cert, CertError::NotValidYet { .. }))
         || matches!(

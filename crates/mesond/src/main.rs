@@ -14,7 +14,7 @@
 //!   renewal. [`pools`]: creates the brokers. [`notifier`]: sends notifications. [`traces`]: sends traces.
 //!   [`store`]: checks the object store. [`interface`]: files of the web interface.
 //! * [`watchdog`]: ends the process if its shutdown takes too long. [`exit`]: exit codes.
-//! * [`config`]: the configuration file.
+//! * [`config`]: the configuration file. [`folder`]: notices that the data folder was exchanged.
 //! * [`system`]: clock, threads and random seed, which the libraries receive as arguments.
 
 mod agent;
@@ -31,6 +31,7 @@ mod coordinator;
 mod copy_store;
 mod dev;
 mod exit;
+mod folder;
 mod interface;
 mod login_node;
 mod notes;
@@ -41,6 +42,7 @@ mod recover;
 #[path = "../../../docs/reference/generate.rs"]
 mod reference;
 mod restore;
+mod standby;
 mod store;
 #[cfg(test)]
 mod supervision_tests;

@@ -68,6 +68,7 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
         .collect::<Result<_, _>>()?;
     let mut members: Members = members.into_iter().flatten().collect();
     members.retain(|node, _| !topology.removed().contains(node));
+    topology.set_folders(&mut members);
     let mut notes = Notes::read(data)?;
     for node in options.lost.iter().copied().map(NodeId::new) {
         if node == own || !(members.contains_key(&node) || notes.lost.contains(&node.get())) {
@@ -82,7 +83,9 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
     let survey = survey(&config, Survey::new(own, logs), &members, &lost).await?;
     let mut plan: BTreeMap<Remedy, Vec<ShardId>> = BTreeMap::new();
     for shard in shards {
-        plan.entry(survey.remedy(shard, &lost))
+        let mut without = lost.clone();
+        without.extend(topology.awaiting_repair(shard).filter(|it| *it != own));
+        plan.entry(survey.remedy(shard, &without))
             .or_default()
             .push(shard);
     }
@@ -158,8 +161,14 @@ async fn survey(
     ) else {
         return Err(refused("the configuration has no [cluster]"));
     };
-    let member =
-        ClusterNode::join_mesh(config, cluster, identity, members.clone(), BTreeSet::new())?;
+    let member = ClusterNode::join_mesh(
+        config,
+        cluster,
+        identity,
+        members.clone(),
+        BTreeSet::new(),
+        None,
+    )?;
     let (link, began) = (member.link(), Instant::now());
     let mut silent: Vec<_> = members
         .keys()

@@ -8,7 +8,7 @@ use anyhow::{Context, bail, ensure};
 use clap::Args;
 use meson_consensus::{ConsensusNode, OfflineReplicas, Options as Raft, ShardId};
 use meson_core::version::ClusterVersion;
-use meson_engine::bootstrap::{new_incarnation, write_restored_record};
+use meson_engine::bootstrap::{new_incarnation, write_filled_record};
 use meson_engine::error::listed;
 use meson_engine::{ShardMachine, StoredState, Topology};
 use meson_protocol::backup::{FORMAT, MANIFEST, Manifest, Part, digests, file};
@@ -30,7 +30,7 @@ pub(crate) struct Options {
     /// Only try the backup. The cluster starts no steps, schedules or notifications, and the store stays with its owner.
     #[arg(long)]
     drill: bool,
-    /// Take over the store, even if the address of an old node accepts connections, or the store has another address for a new one.
+    /// Take over the store, even if the address of an old node accepts connections, or the store has another address or backup for a new one.
     #[arg(long, conflicts_with = "drill")]
     force: bool,
     /// Restore confined runs even onto nodes outside of their regions.
@@ -132,7 +132,7 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
     std::fs::rename(&unfinished, &shards)
         .with_context(|| format!("cannot create {}", shards.display()))?;
     if config.cluster.is_some() {
-        write_restored_record(data, raft.incarnation)?;
+        write_filled_record(data, raft.incarnation)?;
     }
     for gap in manifest.gaps() {
         eprintln!("warning: {gap}");

@@ -39,7 +39,11 @@ pub(crate) fn start(engine: &Engine, stores: &[Store], all: &[Problems]) {
 
 async fn check((store, found, all, metrics): (Store, Problems, Vec<Problems>, Metrics)) {
     loop {
-        let problem = problem(&store.blobs).await;
+        // A check would succeed in a new folder, which is in the way of the real one.
+        let problem = match store.is_emptied() {
+            true => Some("it has lost its content".to_owned()),
+            false => problem(&store.blobs).await,
+        };
         store.set_up(problem.is_none());
         let pause = match &problem {
             None => CHECK_EVERY,

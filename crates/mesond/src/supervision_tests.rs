@@ -20,10 +20,10 @@ const CONFIG: &str = r#"
     pool = [{ user = "meson", masters = ["http://MASTER"], executor.command = "/usr/bin/meson-executor" }]
     cluster = { listen = "127.0.0.1:0", certificates = "coordinators", member = [{ id = 1, addr = "127.0.0.1:9" }] }
 "#;
-const JOBS: &str = "monitor the cluster; erase replicas; change the shape of the cluster; merge logs; \
-    mark incomplete logs; delete old data; free replaced checkpoints; follow signals (0); \
-    trace runs (0); run schedules, triggers and limits (0); stream events (0); \
-    check the store; claim stores; send traces; record first data; follow members; renew certificates; \
+const JOBS: &str = "monitor the cluster; erase replicas; grant repairs; change the shape of the cluster; merge logs; \
+    mark incomplete logs; delete old data; free replaced checkpoints; close former ids; follow signals (0); \
+    register artifacts; trace runs (0); run schedules, triggers and limits (0); stream events (0); verify data; \
+    open new groups; check the store; claim stores; send traces; record first data; follow members; renew certificates; \
     write the audit log";
 
 async fn until(is_reached: impl Fn() -> bool) {
@@ -66,7 +66,15 @@ async fn crash_jobs() -> Result<()> {
     crash_until(|it| it.state == JobState::Restarting || it.restarts > 0).await;
     metrics.store_up.set(0);
     metrics.certificates.clear();
-    until(|| all(|it| it.restarts > 0) && engine.health().problems.is_empty()).await;
+    // The test has no influence on the disk of its machine.
+    let is_well = || {
+        engine
+            .health()
+            .problems
+            .iter()
+            .all(|it| it.contains("is nearly full"))
+    };
+    until(|| all(|it| it.restarts > 0) && is_well()).await;
     until(|| metrics.store_up.get() == 1 && metrics.text().contains("{certificate=")).await;
     until(|| dir.join("store/cluster.json").exists()).await;
     // This run needs the jobs for automation, signals, the stream, traces and the audit log.
@@ -94,7 +102,7 @@ async fn crash_jobs() -> Result<()> {
     let health: HealthView = client.get(url("health")).send().await?.json().await?;
     let names = Vec::from_iter(health.jobs.iter().map(|it| it.name.as_str()));
     assert_eq!((health.ready, names.join("; ").as_str()), (false, JOBS));
-    assert_eq!(metrics.jobs_failed.get(), 18);
+    assert_eq!(metrics.jobs_failed.get(), 23);
     for name in names {
         assert!(health.problems.iter().any(|it| it.contains(name)), "{name}");
         let line = format!("meson_job_crashes_total{{name={name:?}}} 6");

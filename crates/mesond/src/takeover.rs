@@ -12,7 +12,7 @@ use meson_engine::{Layout, ShardKey, StoredState};
 use meson_protocol::backup::Manifest;
 use tokio::net::TcpStream;
 
-use crate::claim::{Claim, foreign};
+use crate::claim::Claim;
 use crate::config::{Config, ConfigError};
 use crate::notes::Notes;
 use crate::system;
@@ -78,7 +78,7 @@ async fn take_over(
         eprintln!(
             "warning: the {} was not taken over: {}",
             store.name(),
-            foreign(last)
+            claim.foreign(last)
         );
         return Ok(());
     }
@@ -102,6 +102,18 @@ async fn take_over(
     if let Some((node, url)) = last.nodes.iter().find(is_reused).filter(|_| !force) {
         return Err(ConfigError::Argument(format!(
             "node {node} was a member of the old cluster, at {url}; use node numbers that it never had; if an earlier restore has written that address, use --force"
+        )).into());
+    }
+    next.origin = Some(manifest.taken_at.clone());
+    let has_restored_peers = next.nodes.len() > 1 && last.nodes.keys().eq(next.nodes.keys());
+    if let Some(origin) = &last.origin
+        && has_restored_peers
+        && last.origin != next.origin
+        && !force
+    {
+        return Err(ConfigError::Argument(format!(
+            "a node of this cluster was restored from the backup of {origin}, but this backup is of {}; restore the same backup on each node; to begin again with this one, delete the data folders of all new nodes, and use --force",
+            manifest.taken_at
         )).into());
     }
     // The old cluster does not use a copy of its store.

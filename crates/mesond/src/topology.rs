@@ -3,8 +3,10 @@
 use std::collections::BTreeSet;
 
 use anyhow::Context;
+use meson_artifacts::Stores;
 use meson_consensus::{ClusterId, ConsensusNode, NodeId, Options, ShardId};
 use meson_engine::{ShardKey, Topology};
+use meson_protocol::api::ShapePool;
 
 use crate::config::{Config, ConfigError};
 
@@ -50,6 +52,19 @@ pub(crate) fn check(config: &Config) -> anyhow::Result<()> {
         "the first group has the data that all nodes need, but some have no replica of it; set its `replication` to \"global\""
     );
     Ok(())
+}
+
+/// Returns a problem for each open pool and store of the shape that the configuration lacks.
+pub(crate) fn missing_places(config: &Config, stores: &Stores) -> Vec<String> {
+    // `check` reports a topology that cannot be read.
+    let Ok(Some(topology)) = stored(config) else {
+        return Vec::new();
+    };
+    let pools = config.pools.iter().map(|it| ShapePool {
+        name: it.name().to_owned(),
+        region: it.region().to_owned(),
+    });
+    topology.missing_places(pools.collect(), stores)
 }
 
 /// Returns the topology of a stopped node, and the options that open its shards. Adds new shards to its data folder.

@@ -1,5 +1,6 @@
 //! Sends messages of consensus and engine to other coordinators, over one mesh.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
@@ -30,11 +31,13 @@ const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(600);
 /// Implements the network traits of consensus and engine.
 pub(crate) struct Link {
     mesh: Mesh,
+    /// Nodes that were given up. They are left out of the links, so that no topology comes from them.
+    lost: BTreeSet<u64>,
 }
 
 impl Link {
-    pub(super) fn new(mesh: Mesh) -> Self {
-        Self { mesh }
+    pub(super) fn new(mesh: Mesh, lost: BTreeSet<u64>) -> Self {
+        Self { mesh, lost }
     }
 
     async fn call(
@@ -184,6 +187,7 @@ impl Coordinators for Link {
         let peers = self.mesh.peers();
         peers
             .into_iter()
+            .filter(|peer| !self.lost.contains(&peer.id.get()))
             .map(|peer| PeerLink {
                 node: NodeId::new(peer.id.get()),
                 round_trip: peer.rtt,

@@ -11,7 +11,7 @@
 //!   bootstrap ──┘                                      └──► bootstrap
 //! ```
 //!
-//! Imports: `config`, `system`, `topology` and the libraries.
+//! Imports: `config`, `folder`, `system`, `topology` and the libraries.
 
 mod link;
 mod router;
@@ -28,12 +28,14 @@ use meson_certs::{Identity, PeerId};
 use meson_consensus::{ConsensusNode, Members, NodeId, Options};
 use meson_engine::bootstrap::{self, Newcomer};
 use meson_engine::error::EngineError;
+use meson_engine::standby::Outage;
 use meson_engine::{AtLimit, Engine, Topology};
 use meson_transport::{Mesh, MeshOptions};
 
 use self::link::Link;
 use self::router::Router;
 use crate::config::{Cluster, Config};
+use crate::folder::DataFolder;
 use crate::{system, topology};
 
 /// Maximum size of a message: a bundle of 16 MiB, and its envelope.
@@ -61,6 +63,7 @@ impl ClusterNode {
         identity: Identity,
         mut founders: Members,
         lost: BTreeSet<u64>,
+        outage: Option<&Outage>,
     ) -> anyhow::Result<Self> {
         let listen: SocketAddr = cluster
             .listen
@@ -68,7 +71,7 @@ impl ClusterNode {
             .context("invalid address in cluster.listen")?;
         founders.retain(|node, _| !lost.contains(&node.get()));
         let has_data = !ConsensusNode::is_new(config.node.data.join("shards"));
-        let router = Arc::new(Router::new(has_data));
+        let router = Arc::new(Router::new(has_data, outage.cloned(), lost.clone()));
         let routes = cluster.routes().into_iter();
         let mut options = MeshOptions::new(
             identity,
@@ -87,7 +90,7 @@ impl ClusterNode {
             .collect();
         let mesh = Mesh::start(options).context("cannot listen for other coordinators")?;
         Ok(Self {
-            link: Arc::new(Link::new(mesh.clone())),
+            link: Arc::new(Link::new(mesh.clone(), lost.clone())),
             mesh,
             router,
             founders,
@@ -112,15 +115,19 @@ impl ClusterNode {
         starting: &Starting,
     ) -> anyhow::Result<(Topology, Options)> {
         let own = NodeId::new(config.node.id);
+        let folder = DataFolder::open(&config.node.data)?;
+        let pinned = folder.pinned();
         let newcomer = Newcomer {
             node: own,
             data: &config.node.data,
+            pinned: &pinned,
             members: &self.founders,
             joins: cluster.join,
             peers: &*self.link,
         };
         let report = |reason: String| starting.set_reason(reason);
-        let (start_mode, incarnation) = newcomer.decide(report).await?;
+        let decided = folder.guard(Some(folder.stamp()), newcomer.decide(report));
+        let (start_mode, incarnation) = decided.await??;
         starting.set_reason("it is opening its data");
         // A new member has just received the topology.
         let (topology, options) = topology::of_node(config)?;
@@ -184,7 +191,10 @@ async fn follow_members(
     let mut members = consensus.members();
     loop {
         let mut known = members.borrow_and_update().clone();
-        if known.contains_key(&consensus.node_id()) {
+        if known
+            .get(&consensus.node_id())
+            .is_some_and(|it| it.folder == consensus.folder())
+        {
             mesh.close_membership();
         } else {
             for (node, member) in &configured {

@@ -1,5 +1,6 @@
 //! Passes requests of other coordinators to consensus, engine or bootstrap.
 
+use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
@@ -8,6 +9,7 @@ use meson_certs::PeerId;
 use meson_consensus::{ConsensusNode, NodeId, PeerRequest, ShardId, Urgency};
 use meson_engine::Engine;
 use meson_engine::bootstrap::History;
+use meson_engine::standby::Outage;
 use meson_transport::{FrameReceiver, FrameSender, Handler, Refusal, Service};
 
 use super::link::{BOOTSTRAP, ENGINE, RAFT, stream};
@@ -16,13 +18,18 @@ use super::link::{BOOTSTRAP, ENGINE, RAFT, stream};
 pub(super) struct Router {
     /// Whether the node had data when the process started.
     has_data: bool,
+    outage: Option<Outage>,
+    /// Nodes that were given up. During a repair, the mesh accepts their connections.
+    lost: BTreeSet<u64>,
     parts: Mutex<Option<(ConsensusNode, Engine)>>,
 }
 
 impl Router {
-    pub(super) fn new(has_data: bool) -> Self {
+    pub(super) fn new(has_data: bool, outage: Option<Outage>, lost: BTreeSet<u64>) -> Self {
         Self {
             has_data,
+            outage,
+            lost,
             parts: Mutex::default(),
         }
     }
@@ -47,6 +54,15 @@ impl Router {
         })
     }
 
+    fn admit(&self, from: PeerId) -> Result<(), Refusal> {
+        match self.lost.contains(&from.get()) {
+            true => Err(Refusal {
+                reason: format!("a restore or a recovery has replaced node {from}; stop it"),
+            }),
+            false => Ok(()),
+        }
+    }
+
     fn history(&self) -> History {
         let parts = self.lock();
         let consensus = parts.as_ref().map(|(consensus, _)| consensus);
@@ -62,6 +78,7 @@ impl Handler for Router {
         body: Bytes,
     ) -> BoxFuture<'_, Result<Bytes, Refusal>> {
         Box::pin(async move {
+            self.admit(from)?;
             match service {
                 RAFT => {
                     let (consensus, _) = self.parts()?;
@@ -77,7 +94,10 @@ impl Handler for Router {
                     let (_, engine) = self.parts()?;
                     Ok(engine.answer(NodeId::new(from.get()), body).await)
                 }
-                BOOTSTRAP => Ok(self.history().encode()),
+                BOOTSTRAP => Ok(self
+                    .outage
+                    .as_ref()
+                    .map_or_else(|| self.history().encode(), Outage::encode)),
                 Service(other) => Err(unknown(other)),
             }
         })
@@ -92,7 +112,7 @@ impl Handler for Router {
         answers: FrameSender,
     ) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            let Ok((consensus, engine)) = self.parts() else {
+            let Ok((consensus, engine)) = self.admit(from).and_then(|()| self.parts()) else {
                 return;
             };
             let from = NodeId::new(from.get());
@@ -127,5 +147,22 @@ fn unknown(service: u8) -> Refusal {
         reason: format!(
             "unknown service {service}; check that both coordinators have the same release"
         ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+
+    #[test]
+    fn lost_node_gets_no_request_for_a_repair() {
+        let outage = Outage::new("empty".to_owned(), true);
+        let router = Router::new(false, Some(outage), BTreeSet::from([2]));
+        for (node, is_answered) in [(2, false), (4, true)] {
+            let answer = router.call(PeerId::new(node), BOOTSTRAP, Bytes::new());
+            assert_eq!(answer.now_or_never().unwrap().is_ok(), is_answered);
+        }
     }
 }

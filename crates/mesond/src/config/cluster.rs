@@ -26,6 +26,9 @@ pub(crate) struct Cluster {
     /// no effect on a node with data.
     #[serde(default)]
     pub(crate) join: bool,
+    /// `false`: a node whose data is lost, damaged or old stays out of service, instead of copying the data of the others.
+    #[serde(default = "on")]
+    pub(crate) repair: bool,
     #[serde(default)]
     pub(crate) timing: RaftTiming,
     /// Addresses at which this node reaches others, if they differ from `addr`, for example behind a NAT. The
@@ -39,6 +42,10 @@ pub(crate) struct Cluster {
     /// The first members of the cluster. Must be the same on all of them. A node that joins needs none.
     #[serde(default, rename = "member")]
     pub(crate) members: Vec<MemberEntry>,
+}
+
+fn on() -> bool {
+    true
 }
 
 #[derive(Debug, Clone, Deserialize)]
@@ -212,6 +219,7 @@ impl Cluster {
                 http: entry.http.clone(),
                 region: entry.region.clone(),
                 zone: entry.zone.clone(),
+                ..Member::default()
             };
             (NodeId::new(entry.id), member)
         })

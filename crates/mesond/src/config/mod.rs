@@ -34,6 +34,7 @@ mod syntax;
 mod tests;
 mod traces;
 mod users;
+mod verification;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -63,6 +64,7 @@ pub(crate) use self::snapshots::Snapshots;
 pub(crate) use self::stores::StoreSections;
 pub(crate) use self::traces::{Collector, Traces};
 pub(crate) use self::users::container_variables;
+pub(crate) use self::verification::Verification;
 
 /// Number of shards of a cluster without groups.
 const SHARDS: u16 = 8;
@@ -110,6 +112,8 @@ pub(crate) struct Config {
     pub(crate) snapshots: Snapshots,
     #[serde(default)]
     pub(crate) retention: Retention,
+    #[serde(default)]
+    pub(crate) verification: Verification,
     #[cfg_attr(test, schemars(with = "reference::Store"))]
     pub(crate) store: StoreSections,
     /// The reference has a section for each kind of pool.
@@ -163,6 +167,9 @@ pub(crate) struct Node {
     pub(crate) zone: String,
     /// Folder for the data of the coordinator.
     pub(crate) data: PathBuf,
+    /// Free space that new runs must leave on the disk with the data folder, in MiB. Default: 512, or a quarter of a
+    /// smaller disk, plus room for a copy of the database.
+    pub(crate) disk_reserve_mb: Option<u64>,
     /// File with the cluster's secret, which is the same on all coordinators and has at least 16 bytes. Without
     /// `[cluster]`, the coordinator creates it. Default: `secret` in the data folder.
     pub(crate) secret: Option<PathBuf>,
@@ -286,6 +293,7 @@ impl Config {
         self.layout().map_err(|problem| ("node.shards", problem))?;
         self.snapshots.check()?;
         self.retention.check()?;
+        self.verification.every()?;
         self.runs.check()?;
         self.failover.check()?;
         self.traces.collector()?;

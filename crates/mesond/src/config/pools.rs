@@ -37,6 +37,15 @@ impl AnyPool {
         }
     }
 
+    /// Returns whether it names a kubeconfig that this machine does not have.
+    pub(crate) fn lacks_kubeconfig(&self) -> bool {
+        match self {
+            Self::Mesos(_) | Self::Slurm(_) => false,
+            #[cfg(feature = "kubernetes")]
+            Self::Kubernetes(pool) => pool.kubeconfig.as_ref().is_some_and(|it| !it.exists()),
+        }
+    }
+
     pub(crate) fn prices(&self) -> Option<PoolPrices> {
         match self {
             Self::Mesos(pool) => pool.prices,

@@ -3,19 +3,17 @@
 use meson_consensus::SnapshotPolicy;
 use serde::Deserialize;
 
-/// When the Raft log of a shard is shortened: the coordinator writes a snapshot of the shard's state and
-/// deletes the log entries before it. A coordinator that was down for longer than the log reaches back
-/// receives the snapshot. If the last snapshot is larger than `every_mb`, the next one is written when the log
-/// has reached its size.
+/// When the Raft log of a shard is shortened. A coordinator that was down for longer than the log reaches back
+/// receives a snapshot of the shard's state.
 #[derive(Debug, Clone, Copy, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct Snapshots {
-    /// Write a snapshot after this number of log entries.
+    /// Shorten the log after this number of log entries.
     every_entries: u64,
-    /// Write a snapshot after this amount of log, in MiB, if that comes first.
+    /// Shorten the log after this amount of log, in MiB, if that comes first.
     every_mb: u64,
-    /// Number of log entries to keep before the snapshot, for coordinators that are a little behind.
+    /// Number of log entries to keep, for coordinators that are a little behind.
     keep_entries: u64,
 }
 

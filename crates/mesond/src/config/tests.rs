@@ -60,6 +60,7 @@ fn errors_name_the_key() {
             "retention.runs",
         ),
         ("[http]", "[runs]\nattempts = 0\n[http]", "runs.attempts"),
+        ("[http]", "[runs]\nmax_load = 0\n[http]", "runs.max_load"),
         ("[http]", "[http]\nrun_page = \"/runs\"", "http.run_page"),
         ("[http]", "[notify.ml]\n[http]", "target \"ml\" needs"),
         (
