@@ -7,13 +7,13 @@ use reqwest::StatusCode;
 
 #[derive(Debug, Clone)]
 pub(crate) enum Failure {
-    /// The run ended without success. Exit code 1.
+    /// The run ended without success, or a verification found damage. Exit code 1.
     RunFailed(String),
     /// Exit code 2.
     Input(String),
     /// Mistakes in a workflow, already rendered with the lines that they are in. Exit code 2.
     Diagnostics(String),
-    /// The cluster cannot be reached, or did not answer in time. Exit code 3.
+    /// The cluster cannot be reached, did not answer in time, is overloaded, or lacks disk space. Exit code 3.
     Unreachable(String),
 }
 
@@ -45,11 +45,22 @@ impl Failure {
             message.push_str("\nhelp: ");
             message.push_str(&detail.remedy);
         }
-        if status.is_server_error() {
+        if status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS {
             Self::Unreachable(message)
         } else {
             Self::Input(message)
         }
+    }
+
+    /// Adds a line to the message.
+    pub(crate) fn and(mut self, line: &str) -> Self {
+        let (Self::RunFailed(text)
+        | Self::Input(text)
+        | Self::Diagnostics(text)
+        | Self::Unreachable(text)) = &mut self;
+        text.push('\n');
+        text.push_str(line);
+        self
     }
 
     /// Returns the error, without a suggestion.

@@ -28,7 +28,7 @@ use std::time::Duration;
 use clap::{CommandFactory, Parser, Subcommand};
 use meson_protocol::api::{RunDetail, Verdict};
 
-use crate::api::client::Client;
+use crate::api::client::{Client, SharedContact};
 use crate::api::paths::run_path;
 use crate::commands::access::{contexts, local, login, target, tokens};
 use crate::commands::admin::{backup, certs, chaos, cluster, limits, owners, pool, secrets};
@@ -42,7 +42,7 @@ use crate::output::show;
 
 /// Submit machine-learning workflows to a Meson cluster, follow them, and manage the cluster.
 ///
-/// Exit codes: 0 success, 1 the run failed, 2 wrong input, 3 the cluster cannot be reached.
+/// Exit codes: 0 success, 1 the run failed, 2 wrong input, 3 the cluster cannot be reached, is overloaded, or lacks disk space.
 #[derive(Parser)]
 #[command(name = "mesonctl", version, max_term_width = 100)]
 struct Cli {
@@ -230,7 +230,8 @@ async fn run(mut cli: Cli) -> Result<(), Failure> {
     let contexts = contexts::file(get);
     let target = || target::find(&cli.connection, get, &contexts);
     let timeout = Duration::from_secs(cli.timeout);
-    let client = || Client::new(&target()?, timeout);
+    let contact = SharedContact::default();
+    let client = || Client::new(&target()?, timeout).map(|it| it.sharing(&contact));
     let json = cli.json;
     if let Some(run) = named_run(&mut cli.command) {
         *run = run_names::resolve(&client()?, run).await?;

@@ -46,3 +46,6 @@ def test_error_names_the_remedy_if_no_coordinator_answers(mesonctl: str, monkeyp
         MesonError, match=r"cannot reach a coordinator \(http://127.0.0.1:1: .*refused\); start one with"
     ):
         flows.in_order.submit()
+    known = client.Client()
+    known._note_answer("http://127.0.0.1:1")
+    assert "has answered before" in str(known._unreachable({"http://127.0.0.1:1": ConnectionRefusedError()}))

@@ -1,6 +1,7 @@
 """Generated values, project layouts and flows give equal results with `local()` and on a coordinator.
 
-The examples are the same in each run. MESON_EXAMPLES=20 tries 20 times as many.
+The examples are the same in each run. MESON_EXAMPLES=20 tries 20 times as many. Without this variable, only the
+layouts have cold starts.
 """
 
 import os
@@ -34,7 +35,7 @@ def address(cluster, monkeypatch):
     monkeypatch.setenv("MESON_URL", cluster.url)
 
 
-@pytest.fixture(params=["cold", "forked", "warm"])
+@pytest.fixture(params=["cold", "forked", "warm"] if "MESON_EXAMPLES" in os.environ else ["forked", "warm"])
 def start(request, monkeypatch):
     """Gives all functions of the submitted workflows this option."""
     post = Client.post

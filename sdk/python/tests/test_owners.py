@@ -155,12 +155,13 @@ def test_files_for_a_step_of_a_confined_owner_stay(project, cluster, become, com
     assert is_confined(cluster, rows)
 
 
-def test_deployment_warns_if_all_regions_have_its_files(project, become):
-    for owner, warns in [("ads", False), ("clinic", True)]:
+def test_no_warning_if_all_nodes_are_in_the_residency(project, become):
+    for owner in ["ads", "clinic"]:
         step = "command(name = 'a', run = 'true', files = ['rows'])"
         project.write({"w.star": f"workflow(name = '{owner}', flow = {step})", "rows": "spread"})
         become(owner)
-        assert ("all regions have its files" in project.start("mesonctl", "deploy", "w.star").stderr) == warns
+        deployed = project.start("mesonctl", "deploy", "w.star")
+        assert deployed.returncode == 0 and "all regions have its files" not in deployed.stderr
 
 
 def test_single_step_keeps_the_residency_of_its_inputs(project, become):

@@ -97,6 +97,17 @@ def test_failed_command_continues_in_its_own_folder(project):
     assert fetch(project, id) == {"out/model": "epoch;epoch;"}
 
 
+@pytest.mark.parametrize("search", [[], ["--search=lr=1", "--minimize=loss"]])
+def test_command_can_allow_several_regions(project, search):
+    project.write({"train.py": TRIAL})
+    options = ['--option=region=["us","eu"]', "--option=replication=global", *search]
+    id, _ = run(project, *options, "--", "python3", "train.py", "--start=1")
+    code = f"import json, meson.client; print(json.dumps(meson.client.Client().get('/v1/runs/{id}/definition')))"
+    definition = project.run("python3", "-c", code)
+    assert json.loads(definition)["region"] == "us"
+    assert '"regions": ["us", "eu"]' in definition
+
+
 def test_command_searches_dotted_flags(project):
     project.write({"train.py": TRIAL})
     space = ["--search=optimizer.lr=2,1.0", "--search=+tag=1.10", "--flag-format={name}={value}", "--minimize=loss"]

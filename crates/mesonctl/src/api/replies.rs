@@ -1,6 +1,8 @@
 //! Combines the replies of several coordinators into one error message, if no coordinator could answer a
 //! request.
 
+use std::time::Duration;
+
 use meson_protocol::api::ErrorDetail;
 use reqwest::StatusCode;
 
@@ -16,6 +18,8 @@ pub(crate) enum Reply {
     NotMeson(String),
     /// No connection or no response, for this reason.
     NoResponse(String),
+    /// It is slow or frozen: the client has waited for this time.
+    Silent(Duration),
 }
 
 impl Reply {
@@ -23,7 +27,7 @@ impl Reply {
     /// later timeout.
     pub(crate) fn or_later(self, later: Self) -> Self {
         match (&self, &later) {
-            (Self::Unavailable(..), Self::NoResponse(_)) => self,
+            (Self::Unavailable(..), Self::NoResponse(_) | Self::Silent(_)) => self,
             _ => later,
         }
     }
@@ -37,6 +41,7 @@ impl Reply {
             Self::Unavailable(_, detail) => detail.message.clone(),
             Self::NotMeson(status) => format!("not a Meson coordinator (response: {status})"),
             Self::NoResponse(reason) => reason.clone(),
+            Self::Silent(time) => format!("no response in {:.1} s", time.as_secs_f64()),
         }
     }
 }
@@ -61,6 +66,12 @@ pub(crate) fn failure(replies: &[(&str, Reply)]) -> Failure {
         }
         None if replies.iter().all(|(_, reply)| reply.is_not_meson()) => {
             Failure::unreachable(format!("{}; check --url or MESON_URL", lines.join("; ")))
+        }
+        None if replies.iter().any(|it| matches!(it.1, Reply::Silent(_))) => {
+            Failure::unreachable(format!(
+                "no coordinator has answered in time ({}); check --url or MESON_URL, or use a longer --timeout",
+                lines.join("; ")
+            ))
         }
         None => Failure::unreachable(format!(
             "cannot reach a coordinator ({}); {}",

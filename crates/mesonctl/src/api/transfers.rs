@@ -8,14 +8,16 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::{StreamExt, TryStreamExt};
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use meson_artifacts::{BlobRef, BlobSink, Digest, Error, Links, PIECE_BYTES, PendingUpload};
-use meson_core::definition::{Definition, StepKind};
+use meson_core::definition::{Definition, Replication, StepKind};
 use meson_core::owner::Owner;
 use meson_core::residency::Residency;
 use meson_protocol::task::UploadPlace;
 use reqwest::header::RANGE;
 use reqwest::{Body, Method, StatusCode};
+use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use crate::api::client::Client;
@@ -64,13 +66,32 @@ async fn send(
         bar: Mutex::new(ProgressBar::hidden()),
     };
     let sent = meson_artifacts::send(&sink, path, Links::FollowOutside).await;
-    sent.map_err(|error| {
-        let of_request =
-            std::error::Error::source(&error).and_then(|it| it.downcast_ref::<Failure>());
-        of_request
-            .cloned()
-            .unwrap_or_else(|| Failure::input(error.to_string()))
-    })
+    sent.map_err(not_sent)
+}
+
+fn not_sent(error: Error) -> Failure {
+    let of_request = std::error::Error::source(&error).and_then(|it| it.downcast_ref::<Failure>());
+    of_request
+        .cloned()
+        .unwrap_or_else(|| Failure::input(error.to_string()))
+}
+
+/// Stores the chunks of a project, which have `bytes` bytes together.
+pub(crate) async fn upload_chunks(
+    client: &Client,
+    mut chunks: mpsc::Receiver<(Digest, Bytes)>,
+    bytes: u64,
+    place: &[(&'static str, String)],
+) -> Result<(), Failure> {
+    let sink = Files {
+        client: &client.for_uploads()?,
+        place: place.to_vec(),
+        bar: Mutex::new(progress("uploading", bytes)),
+    };
+    let chunks = futures::stream::poll_fn(move |cx| chunks.poll_recv(cx)).map(Ok::<_, Error>);
+    let sent =
+        chunks.try_for_each_concurrent(sink.parallel(), |(digest, chunk)| sink.put(digest, chunk));
+    sent.await.map_err(not_sent)
 }
 
 /// Stores a file or folder whose digest is in a request already.
@@ -97,6 +118,9 @@ pub(crate) fn place_of(definition: &Definition) -> Vec<(&'static str, String)> {
             Vec::from_iter(step_owners(definition)).join(","),
         ),
     ];
+    if definition.replication == Replication::Global {
+        place.push(("replication", "global".to_owned()));
+    }
     place.retain(|(_, value)| !value.is_empty());
     place
 }
@@ -288,7 +312,7 @@ async fn append(
         };
         if bar.position() == start || response.status() != StatusCode::PARTIAL_CONTENT {
             return Err(Failure::unreachable(format!(
-                "cannot download the artifact: {problem}; repeat the command to continue"
+                "cannot download the artifact: {problem}; repeat the command to continue; if that fails too, check the store"
             )));
         }
     }

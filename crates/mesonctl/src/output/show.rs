@@ -272,10 +272,18 @@ pub(crate) fn cluster(cluster: &ClusterView) -> String {
             shard.commit_index.to_string(),
         ]);
     }
+    let repairs = cluster.nodes.iter().filter_map(|node| {
+        let repair = node.last_repair.as_ref()?;
+        Some(format!(
+            "\nnode {}: last repair at {}: {}",
+            node.id, repair.at, repair.reason
+        ))
+    });
     let problems: String = cluster
         .nodes
         .iter()
         .filter_map(|node| Some(format!("\nnode {}: {}", node.id, node.problem.as_ref()?)))
+        .chain(repairs)
         .collect();
     let store = |it: &StoreView| {
         format!(
@@ -374,6 +382,7 @@ mod tests {
             clock_ahead_ms: None,
             rtt_ms: None,
             problem: None,
+            last_repair: None,
         };
         let shard = |(id, (leader, replicas)): (u16, &(Option<u64>, &[u64]))| ShardView {
             id,

@@ -9,33 +9,35 @@ from __future__ import annotations
 import json
 import os
 import re
+import socket
 import ssl
 import sys
 import time
 from http.client import HTTPException
-from urllib.error import HTTPError
+from urllib.error import HTTPError, URLError
 from urllib.parse import quote, urlencode
 from urllib.request import HTTPSHandler, Request, build_opener
 
 from . import MesonError
-from ._client import listener
+from ._client import listener, patience
 from ._client.members import HEADER, Members
+from ._client.patience import InDoubtError, OutageError, OutageTimeoutError
 from ._client.proxy import RemoteProxyHandler
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Callable, Iterator, Mapping
     from http.client import HTTPResponse
-    from typing import Any, BinaryIO
+    from typing import Any, BinaryIO, TypeVar
+
+    T = TypeVar("T")
 
 _LOCAL = "http://127.0.0.1:7070"
-# Seconds until a coordinator must respond.
-_TIMEOUT = 30
-# Rounds over all coordinators, and the pause between them. A leader election can take that long.
-_ROUNDS = 4
-_PAUSE = 0.25
 # The coordinator cannot answer now, but another one may.
 _TEMPORARY = (502, 503, 504)
+# The cluster has too much work or too little space.
+_BUSY = (429, 507)
+_IN_DOUBT = "the request may still take effect; check that before you repeat it"
 
 
 class ApiError(MesonError):
@@ -46,6 +48,8 @@ class ApiError(MesonError):
         self.status = status
         # A stable name for programs.
         self.code = code
+        # The seconds in the header `Retry-After`, or 0.
+        self.retry_after = 0
 
 
 class Client:
@@ -59,6 +63,10 @@ class Client:
         self._is_default: bool = self._is_default and not own
         # If the user has named no cluster, any user of this machine could listen at the URL.
         self._checks_listener = not (own or self._members or os.environ.get("MESON_URL"))
+        # Before the first answer, the URLs may be wrong, so no call waits.
+        self._has_answered = False
+        # When a coordinator last failed, after the first answer.
+        self._missed_at = float("-inf")
 
     def _connect(self, context: str | None, urls: list[str], ca: str | None, token: str | None) -> None:
         self._urls = [url.strip().rstrip("/") for url in urls]
@@ -88,7 +96,7 @@ class Client:
         return self._json(self.open("GET", path, query))
 
     def post(self, path: str, body: object) -> Any:
-        """Sends a request that can be repeated without harm."""
+        """Sends JSON. `patience.kind_of` decides whether the request may be sent several times."""
         return self._json(self.open("POST", path, body=json.dumps(body).encode()))
 
     def put(self, path: str, body: object) -> Any:
@@ -115,57 +123,169 @@ class Client:
         """Returns the address of a run in the web interface."""
         return f"{self._urls[0]}/runs/{run}"
 
+    def patiently(self, read: Callable[[], T], continues: str, end: float | None = None, outage: float = 0) -> T:
+        """Repeats `read` during an outage.
+
+        Args:
+            continues: The message about the work that continues if the client gives up.
+            end: The time limit of the caller, as a value of `time.monotonic`.
+            outage: Seconds, instead of the usual limit.
+        """
+        start, is_first, outage = time.monotonic(), True, outage or patience.OUTAGE
+        while True:
+            try:
+                return read()
+            except (ApiError, OutageError) as error:
+                if not self._has_answered:
+                    raise
+                if isinstance(error, ApiError) and not (error.status in _BUSY or _is_local_fault(error)):
+                    raise (_with_line(error, continues) if error.status >= 500 else error) from None
+                now, pause = time.monotonic(), patience.with_jitter(getattr(error, "retry_after", 0) or patience.PAUSE)
+                if end is not None and now >= end:
+                    raise OutageTimeoutError(f"{error}\n{continues}") from None
+                if now - start + pause > outage:
+                    raise OutageError(f"{error}\n{continues}") from None
+                if is_first:
+                    _print_wait(outage if end is None else min(outage, end - start), error, continues.splitlines()[0])
+            is_first = False
+            time.sleep(pause if end is None else min(pause, end - now))
+
+    def wait_for_late_logs(self) -> None:
+        """Pauses after an outage, because the end of a task can arrive before its last lines."""
+        time.sleep(max(0, self._missed_at + patience.LATE_LOGS - time.monotonic()))
+
+    def read(self, response: HTTPResponse, size: int | None = None) -> bytes:
+        """Returns the body, or its next `size` bytes. If it is cut, the next request goes to another coordinator."""
+        try:
+            data = response.read(size)
+            if size and not data and response.length:
+                raise ConnectionError("the connection was closed")
+            return data
+        except (OSError, HTTPException) as error:
+            self._urls = self._urls[1:] + self._urls[:1]
+            raise OutageError(f"cannot read the response of a coordinator: {error}; try again") from None
+
     def _json(self, response: HTTPResponse) -> Any:
         with response:
-            text = response.read()
+            text = self.read(response)
         return json.loads(text) if text else None
 
     def open(
         self, method: str, path: str, query: Mapping[str, object] | None = None, body: bytes | BinaryIO | None = None
     ) -> HTTPResponse:
-        """Sends a request, and returns the response.
+        """Sends a request, and returns the response. Waits for each `Retry-After` that ends within the time limit.
 
         Raises:
             ApiError: The cluster refuses the request.
             MesonError: No coordinator answers.
         """
         path = f"{path}?{urlencode(query)}" if query else path
-        kind = "application/octet-stream" if path.startswith(("/v1/bundles/", "/v1/files/")) else "application/json"
-        headers = {**self._headers, "Content-Type": kind}
+        end, is_first = time.monotonic() + patience.TIMEOUT, True
+        in_doubt: set[str] = set()
+        while True:
+            try:
+                return self._send_to_any(method, path, body, in_doubt)
+            except (ApiError, OutageError) as error:
+                pause, left = getattr(error, "retry_after", 0), end - time.monotonic()
+                if not 0 < pause <= left:
+                    is_temporary = not isinstance(error, ApiError) or error.status in _TEMPORARY + _BUSY
+                    raise (_with_line(error, _IN_DOUBT) if in_doubt and is_temporary else error) from None
+                if is_first:
+                    _print_wait(patience.TIMEOUT, error)
+            is_first = False
+            time.sleep(min(patience.with_jitter(pause), left))
+
+    def _send_to_any(self, method: str, path: str, body: bytes | BinaryIO | None, in_doubt: set[str]) -> HTTPResponse:
+        """Tries each coordinator in turn. Adds those to `in_doubt` at which a write has an unknown result."""
+        kind, end = patience.kind_of(method, path), time.monotonic() + patience.TIMEOUT
+        content = "application/octet-stream" if kind == "upload" else "application/json"
+        headers = {**self._headers, "Content-Type": content}
+        refusals: dict[str, ApiError] = {}
         failures: dict[str, Exception] = {}
-        for round in range(_ROUNDS):
-            time.sleep(_PAUSE if round else 0)
+        for round in range(patience.ROUNDS):
+            time.sleep(patience.PAUSE * round)
             for url in list(self._urls):
                 if body is not None and not isinstance(body, bytes):
                     headers["Content-Length"] = str(body.seek(0, os.SEEK_END))
                     body.seek(0)
                 try:
-                    if self._checks_listener:
-                        listener.check(url)
-                    response: HTTPResponse = self._opener.open(
-                        Request(url + path, body, headers, method=method), timeout=_TIMEOUT
-                    )
+                    request = Request(url + path, body, headers, method=method)
+                    response = self._send_to(url, request, kind, patience.PROBE * 2**round)
                     if self._members:
                         self._members.learn(response.headers.get(HEADER))
                         self._urls = self._members.urls()
-                    # The next request goes to the same coordinator.
-                    self._urls = sorted(self._urls, key=lambda known: known != url)
+                    self._note_answer(url)
                     return response
                 except HTTPError as error:
-                    failures[url] = _api_error(error)
+                    failures[url] = refusals[url] = _api_error(error)
                     if error.code == 401 and self._may_use_context and _contexts().get("current"):
                         self._may_use_context = False
                         self._connect(*_target())
-                        return self.open(method, path, None, body)
-                    if error.code not in _TEMPORARY:
-                        raise failures[url] from None
+                        return self._send_to_any(method, path, body, in_doubt)
+                    if error.code in _TEMPORARY + _BUSY:
+                        refusals[url].retry_after = patience.retry_after(error.headers.get("Retry-After", ""))
+                    if not _is_local_fault(refusals[url]):
+                        self._note_answer(url)
+                        raise refusals[url] from None
+                    is_unknown = error.code in (502, 504)
                 except (OSError, HTTPException) as error:
-                    failures[url] = error
-        for failure in failures.values():
-            if isinstance(failure, ApiError):
-                raise failure
+                    # urllib wraps the errors that occur before the whole request is sent.
+                    failures[url], is_unknown = error, not isinstance(error, URLError)
+                if self._has_answered:
+                    self._missed_at = time.monotonic()
+                self._has_answered |= url in refusals and refusals[url].code != "not_meson"
+                if is_unknown and kind not in ("read", "upload"):
+                    in_doubt.add(url)
+                    if not patience.may_repeat(kind, is_pending=_is_timeout(failures[url])):
+                        if failures[url] is refusals.get(url):
+                            refusals[url].retry_after = 0
+                            raise refusals[url]
+                        raise InDoubtError(f"cannot get the response of {url}: {failures[url]}\n{_IN_DOUBT}")
+            is_foreign = all(isinstance(it, ApiError) and it.status not in _TEMPORARY for it in failures.values())
+            is_late = kind != "upload" and time.monotonic() > end
+            if is_foreign or is_late or any(it.retry_after for it in refusals.values()):
+                break
+        if refusals:
+            raise max(refusals.values(), key=lambda it: (it.retry_after, it.code != "not_meson"))
+        raise self._unreachable(failures)
+
+    def _note_answer(self, url: str) -> None:
+        self._has_answered = True
+        # The next request goes to the same coordinator.
+        self._urls = sorted(self._urls, key=lambda known: known != url)
+
+    def _send_to(self, url: str, request: Request, kind: patience.Kind, probe: float) -> HTTPResponse:
+        """Sends a request to one coordinator. If there are others, it must answer `/livez` within `probe` seconds."""
+
+        def send() -> HTTPResponse:
+            response: HTTPResponse = self._opener.open(request, timeout=patience.TIMEOUT)
+            return response
+
+        def check() -> None:
+            try:
+                self._opener.open(f"{url}/livez", timeout=probe).close()
+            except (OSError, HTTPException) as error:
+                if _is_timeout(error):
+                    raise socket.timeout("timed out") from None
+
+        has_others = len(self._urls) > 1
+        try:
+            if self._checks_listener:
+                listener.check(url)
+            if has_others and not patience.may_repeat(kind, is_pending=True):
+                check()
+        except OSError as error:
+            raise URLError(error) from None
+        # An upload can fill the network, and so delay the probe.
+        return patience.watched(send, check, probe) if has_others and kind in ("read", "keyed") else send()
+
+    def _unreachable(self, failures: dict[str, Exception]) -> OutageError:
         reasons = "; ".join(f"{url}: {getattr(failure, 'reason', failure)}" for url, failure in failures.items())
-        if _mesonctl():
+        if any(map(_is_timeout, failures.values())):
+            return OutageError(f"no coordinator has answered in time ({reasons}); check MESON_URL, or try again")
+        if self._has_answered:
+            remedy = "the cluster has answered before, so check its coordinators and your network"
+        elif _mesonctl():
             remedy = "start one with `mesonctl local start`, or set MESON_URL to the address of your cluster"
         elif self._is_default:
             remedy = (
@@ -174,7 +294,27 @@ class Client:
             )
         else:
             remedy = "check your network, and the address in MESON_URL or in the saved context"
-        raise MesonError(f"cannot reach a coordinator ({reasons}); {remedy}")
+        return OutageError(f"cannot reach a coordinator ({reasons}); {remedy}")
+
+
+def _is_local_fault(error: ApiError) -> bool:
+    """Returns whether another address may have a better answer."""
+    return error.status in _TEMPORARY or error.code == "not_meson"
+
+
+def _is_timeout(error: Exception) -> bool:
+    # Before Python 3.10, these are different classes.
+    return isinstance(getattr(error, "reason", error), (socket.timeout, TimeoutError))
+
+
+def _with_line(error: ApiError | OutageError, line: str) -> MesonError:
+    text = f"{error}\n{line}"
+    return ApiError(error.status, error.code, text) if isinstance(error, ApiError) else OutageError(text)
+
+
+def _print_wait(seconds: float, error: Exception, *more: str) -> None:
+    reason = str(error).partition("\nhelp: ")[0]
+    print(f"waiting up to {seconds:.0f} s: {reason}", *more, sep="\n", file=sys.stderr, flush=True)
 
 
 def _mesonctl() -> str | None:
@@ -192,7 +332,7 @@ def _api_error(error: HTTPError) -> ApiError:
         problems = "".join(f"\n  - {problem}" for problem in detail.get("problems", []))
         remedy = f"\nhelp: {detail['remedy']}" if detail.get("remedy") else ""
         return ApiError(error.code, detail["code"], f"{detail['message']}{problems}{remedy}")
-    except (ValueError, KeyError, TypeError):
+    except (ValueError, KeyError, TypeError, OSError, HTTPException):
         address = error.url.split("/v1/")[0]
         return ApiError(error.code, "not_meson", f"{address} is not a Meson coordinator: {error}; check MESON_URL")
 

@@ -83,7 +83,7 @@ def _download(client: Client, stored: dict[str, Any]) -> str:
     part = f"{target}.part"
     hasher = hashlib.sha256()
     with client.open("GET", path("files", digest)) as response, open(part, "wb") as file:
-        while block := response.read(1 << 20):
+        while block := client.read(response, 1 << 20):
             hasher.update(block)
             file.write(block)
     if f"sha256:{hasher.hexdigest()}" != digest:

@@ -100,7 +100,7 @@ def _content(argument: str, file: str, bundle: Bundle) -> str:
     """Returns everything that decides which packages are installed, apart from local ones."""
 
     def read(path: str, what: str) -> str:
-        return environment.decode(bundle.files[_add(bundle, path, what)][1])
+        return environment.decode(bundle.files[_add(bundle, path, what)].content)
 
     content = read(file, file)
     if argument == "lock":

@@ -8,7 +8,7 @@ import time
 from . import MesonError
 from ._client import reasons, takeover
 from ._client.run_names import resolve
-from .client import ApiError, Client, path
+from .client import Client, path
 from .results import StepResult
 
 TYPE_CHECKING = False
@@ -21,8 +21,6 @@ if TYPE_CHECKING:
 
 # Seconds until the display is updated, also without a new event.
 _UPDATE = 1
-# Seconds for which `wait` tolerates that no coordinator answers.
-_OUTAGE = 300
 
 
 class RunFailed(MesonError):
@@ -55,6 +53,9 @@ class Run:
         from ._client.progress import of_result
 
         self._wait(None, of_result(self._client, self.url))
+        return self._client.patiently(self._returned, f'run {self.id} has succeeded; read meson.Run("{self.id}").result')
+
+    def _returned(self) -> Any:
         steps = [node["kind"].get("step", {}) for node in self._client.get(path("runs", self.id, "definition"))["nodes"]]
         last = [step["name"] for step in steps if step.get("flavour") in ("return", "dynamic")]
         return self[last[0]].result if last else None
@@ -78,20 +79,27 @@ class Run:
         try:
             return self._poll(timeout, show)
         except KeyboardInterrupt:
-            run = f'meson.Run("{self.id}")'
-            print(
-                f"\nrun {self.id} continues\n  wait again: {run}.result\n  cancel it:  {run}.cancel()",
-                f"  or:         mesonctl cancel {self.id}",
-                sep="\n",
-                file=sys.stderr,
-            )
+            print(f"\n{self._continues()}", file=sys.stderr)
             # Without the frames of the HTTP client.
             raise KeyboardInterrupt from None
+
+    def _continues(self) -> str:
+        run = f'meson.Run("{self.id}")'
+        return (
+            f"run {self.id} continues\n  wait again: {run}.result\n  cancel it:  {run}.cancel()\n"
+            f"  or:         mesonctl cancel {self.id}"
+        )
 
     def _poll(self, timeout: float | None, show: Callable[[dict[str, Any]], None]) -> Run:
         start = time.monotonic()
         end = None if timeout is None else start + timeout
-        seen, events, view, answered = 0, [], self._view(), time.monotonic()
+
+        def get(*parts: str, **query: object) -> Any:
+            address = path("runs", self.id, *parts)
+            return self._client.patiently(lambda: self._client.get(address, query), self._continues(), end)
+
+        events: list[dict[str, Any]] = []
+        seen, view = 0, get()
         while True:
             show(view)
             if view["finished_at"] or view["state"] == "stuck":
@@ -101,19 +109,11 @@ class Run:
                 raise TimeoutError(
                     f"run {self.id} has not ended after {timeout} seconds; it continues, so you can wait again"
                 )
-            try:
-                # Many events can follow each other. The pause delays the end by at most a twentieth.
-                time.sleep(min(0.2, len(events) / 100, (time.monotonic() - start) / 20, left))
-                query = {"after": seen, "limit": 100, "wait": _UPDATE}
-                events = self._client.get(path("runs", self.id, "events"), query)
-                seen = events[-1]["seq"] if events else seen
-                view, answered = self._view(), time.monotonic()
-            except MesonError as error:
-                if isinstance(error, ApiError) and error.status < 502:
-                    raise
-                time.sleep(0.2)
-                if time.monotonic() - answered > _OUTAGE:
-                    raise MesonError(f"{error}; the run is kept, and meson.Run({self.id!r}) finds it") from None
+            # Many events can follow each other. The pause delays the end by at most a twentieth.
+            time.sleep(min(0.2, len(events) / 100, (time.monotonic() - start) / 20, left))
+            events = get("events", after=seen, limit=100, wait=_UPDATE)
+            seen = events[-1]["seq"] if events else seen
+            view = get()
         takeover.show(view)
         if view["state"] != "succeeded":
             remedy = f'\nto continue with corrected code: .with_options(from_run="{self.id}").submit(...)'

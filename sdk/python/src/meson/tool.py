@@ -34,9 +34,7 @@ def main(folder: str) -> None:
             answer, bundle = _command(request["script"], folder)
         else:
             answer, bundle = _python_file(request, folder) if "file" in request else _language_file(request)
-        answer.update(files=sorted(bundle.files), bundle=os.path.join(folder, "bundle"))
-        with open(answer["bundle"], "wb") as packed:
-            packed.write(bundle.pack()[1])
+        answer.update(files=sorted(bundle.files), bundle=_content(bundle, folder))
         name, text = "answer", json.dumps(answer)
     except MesonError as error:
         name, text = "error", str(error)
@@ -44,6 +42,25 @@ def main(folder: str) -> None:
         name, text = "error", _traceback(error, request.get("file", "the workflow"))
     with open(os.path.join(folder, name), "w", encoding="utf-8", errors="backslashreplace") as file:
         file.write(text)
+
+
+def _content(bundle: Bundle, folder: str) -> dict[str, Any]:
+    """Packs a small bundle. Lists the files of a large one, so that `mesonctl` reads only those that it sends."""
+
+    def saved(name: str, content: bytes) -> str:
+        with open(os.path.join(folder, name), "wb") as file:
+            file.write(content)
+        return file.name
+
+    if not bundle.is_large:
+        return {"packed": saved("bundle", bundle.pack()[1])}
+    bundle.memo.save()
+    files = []
+    for path, it in sorted(bundle.files.items()):
+        source = saved(it.digest, it.source) if isinstance(it.source, bytes) else it.source
+        digest = f"sha256:{it.digest}"
+        files.append({"path": path, "source": source, "mode": it.mode, "bytes": it.size, "digest": digest})
+    return {"large": files}
 
 
 def _traceback(error: Exception, file: str) -> str:

@@ -9,7 +9,7 @@ use meson_protocol::api::{
 use serde_json::Value;
 
 use crate::api::client::Client;
-use crate::commands::admin::{pool, shape};
+use crate::commands::admin::{pool, shape, verify};
 use crate::failure::Failure;
 use crate::output::{show, terminal};
 
@@ -24,6 +24,10 @@ const DRAIN_POLLS: u32 = 100;
 pub(crate) enum ClusterCommand {
     /// Show coordinators, shards and pools.
     Status,
+    /// Check the files of all coordinators, and compare the replicas of all shards. --timeout does not limit that.
+    ///
+    /// Exit codes: 0 all data is intact, 1 data is damaged, 3 some data was not checked.
+    Verify,
     /// Print the nodes and the groups of shards, in the form that `apply` reads.
     Shape,
     /// Give the cluster the nodes and the groups of shards in a file, while it works. The change continues without this command.
@@ -111,6 +115,7 @@ pub(crate) async fn run(
                 )
             });
         }
+        ClusterCommand::Verify => return verify::run(client, json).await,
         ClusterCommand::Shape => return shape::print(client, json).await,
         ClusterCommand::Apply {
             file,
@@ -209,6 +214,7 @@ fn remarks(cluster: &ClusterView) -> String {
 }
 
 async fn wait_until_drained(client: &Client, node: u64) -> Result<(), Failure> {
+    let client = client.patient(format!("the drain of node {node} continues"));
     for _ in 0..DRAIN_POLLS {
         let cluster: ClusterView = client.get("/v1/cluster", &[]).await?;
         if cluster

@@ -9,3 +9,4 @@ pub(crate) mod owners;
 pub(crate) mod pool;
 pub(crate) mod secrets;
 pub(crate) mod shape;
+mod verify;

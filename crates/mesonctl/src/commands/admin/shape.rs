@@ -1,14 +1,16 @@
-//! `mesonctl cluster shape` and `apply`: print the nodes and groups of the cluster, and change them.
+//! `mesonctl cluster shape` and `apply`: print the nodes, groups, pools and stores of the cluster, and change them.
 
 use std::path::Path;
 use std::time::Duration;
 
+use meson_artifacts::StoreConfig;
 use meson_core::definition::Replication;
 use meson_protocol::api::{
-    ClusterShape, Group, ReshapeOptions, ShapeMember, ShapePlan, ShapeProgress, ShapeView,
+    ClusterShape, Group, ReshapeOptions, ShapeMember, ShapePlaces, ShapePlan, ShapePool,
+    ShapeProgress, ShapeView,
 };
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use crate::api::client::Client;
 use crate::failure::Failure;
@@ -16,10 +18,8 @@ use crate::output::show;
 
 const PATH: &str = "/v1/cluster/shape";
 const POLL: Duration = Duration::from_millis(250);
-/// The command stops following a change if no coordinator answers for this time. A restart is shorter.
-const GIVE_UP_AFTER: Duration = Duration::from_secs(120);
-
-const NO_ANSWER: &str = "no answer; if this node has left the cluster, repeat the command with the URL of a node that stays";
+const CONTINUES: &str =
+    "the change continues; to follow it, repeat this command with the URL of a node that stays";
 
 /// The part of a configuration of `mesond` that describes the shape.
 #[derive(Serialize, Deserialize)]
@@ -28,6 +28,10 @@ struct File {
     node: Node,
     #[serde(default)]
     cluster: Cluster,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pool: Vec<ShapePool>,
+    #[serde(default, skip_serializing_if = "toml::Table::is_empty")]
+    store: toml::Table,
 }
 
 #[derive(Default, Deserialize)]
@@ -46,10 +50,61 @@ struct Cluster {
 }
 
 /// The other keys of `[cluster]`. Any further one may be a misspelled table of groups or members.
-const OTHER_KEYS: [&str; 5] = ["certificates", "join", "listen", "routes", "timing"];
+const OTHER_KEYS: [&str; 6] = [
+    "certificates",
+    "join",
+    "listen",
+    "repair",
+    "routes",
+    "timing",
+];
+
+/// In a printed shape, this key of `[store]` replaces the addresses. It has the region of the default store.
+const DEFAULT_STORE: &str = "default";
+
+/// Returns the regions of the stores in `[store]`, with the default first.
+fn regions_of_stores(store: toml::Table) -> Result<Vec<String>, String> {
+    if store.is_empty() {
+        return Ok(Vec::new());
+    }
+    let (regional, own): (toml::Table, toml::Table) = store
+        .into_iter()
+        .partition(|(key, it)| key != "options" && it.is_table());
+    // The error of the parser could show a credential.
+    let config = |section: toml::Value| section.try_into::<StoreConfig>().ok();
+    let default = match own.get(DEFAULT_STORE).and_then(toml::Value::as_str) {
+        Some(region) => region.to_owned(),
+        None => {
+            let own = config(own.clone().into()).ok_or("[store] is invalid; give it a `url`, or name the region of the default store in `default`")?;
+            let mut all = regional.clone().into_iter();
+            let same = all.find(|(_, it)| config(it.clone()).is_some_and(|it| it.is_same(&own)));
+            same.map(|(region, _)| region).unwrap_or_default()
+        }
+    };
+    let mut regions = Vec::from_iter(regional.keys().filter(|it| **it != default).cloned());
+    regions.insert(0, default);
+    Ok(regions)
+}
+
+/// Returns the `[store]` of a printed shape.
+fn store_sections(regions: &[String]) -> toml::Table {
+    let mut store = toml::Table::new();
+    if let Some(default) = regions.first() {
+        store.insert(DEFAULT_STORE.to_owned(), default.clone().into());
+    }
+    for region in regions.iter().filter(|it| !it.is_empty()) {
+        store.insert(region.clone(), toml::Table::new().into());
+    }
+    store
+}
 
 fn parse(text: &str) -> Result<ClusterShape, String> {
-    let File { node, cluster } = toml::from_str(text).map_err(|error| error.to_string())?;
+    let File {
+        node,
+        cluster,
+        pool,
+        store,
+    } = toml::from_str(text).map_err(|error| error.to_string())?;
     if let Some(key) = cluster
         .others
         .keys()
@@ -70,12 +125,16 @@ fn parse(text: &str) -> Result<ClusterShape, String> {
                     .to_owned(),
             ),
         };
-    if groups.is_empty() && cluster.member.is_empty() {
+    if groups.is_empty() && cluster.member.is_empty() && pool.is_empty() && store.is_empty() {
         return Err("it has no [[cluster.group]] and no [[cluster.member]]; begin with the output of `mesonctl cluster shape`".to_owned());
     }
     Ok(ClusterShape {
         members: cluster.member,
         groups,
+        places: Some(ShapePlaces {
+            pools: pool,
+            stores: regions_of_stores(store)?,
+        }),
     })
 }
 
@@ -90,8 +149,14 @@ pub(crate) async fn print(client: &Client, json: bool) -> Result<(), Failure> {
             member: members.cloned().collect(),
             ..Cluster::default()
         };
-        let node = Node::default();
-        let text = toml::to_string(&File { node, cluster }).unwrap_or_default();
+        let places = view.places.clone().unwrap_or_default();
+        let file = File {
+            node: Node::default(),
+            cluster,
+            store: store_sections(&places.stores),
+            pool: places.pools,
+        };
+        let text = toml::to_string(&file).unwrap_or_default();
         let change = view
             .change
             .iter()
@@ -114,8 +179,13 @@ pub(crate) async fn apply(
 ) -> Result<(), Failure> {
     let text = std::fs::read_to_string(file).map_err(|error| error.to_string());
     let shape = text.and_then(|text| parse(&text));
-    let shape = shape
+    let mut shape = shape
         .map_err(|problem| Failure::input(format!("cannot use {}: {problem}", file.display())))?;
+    let present: ShapeView = client.get(PATH, &[]).await?;
+    if present.places.is_none() {
+        eprintln!("note: the cluster version is below 5, so pools and stores stay as they are");
+        shape.places = None;
+    }
     let plan: ShapePlan = client
         .put_json(
             &format!("{PATH}?dry_run={dry_run}&unconfine={unconfine}"),
@@ -127,6 +197,12 @@ pub(crate) async fn apply(
     }
     for warning in &plan.warnings {
         eprintln!("warning: {warning}");
+    }
+    if !plan.must_move.is_empty() {
+        eprintln!(
+            "warning: these workflows must move: {}; deploy them again with the `region` or `pool` of an open pool",
+            plan.must_move.join(", ")
+        );
     }
     if let Some(change) = plan.change.filter(|_| waits) {
         follow(client, change).await?;
@@ -156,36 +232,23 @@ fn progress(view: ShapeView, id: u64) -> Result<Option<ShapeProgress>, Failure> 
 
 /// Prints the progress of a change until it ends.
 async fn follow(client: &Client, id: u64) -> Result<(), Failure> {
-    let (mut last, mut answered) = (ShapeProgress::default(), Instant::now());
+    let client = client.patient(CONTINUES.to_owned());
+    let mut last = ShapeProgress::default();
     loop {
-        match client.get::<ShapeView>(PATH, &[]).await {
-            Ok(view) => {
-                let Some(change) = progress(view, id)? else {
-                    return Ok(());
-                };
-                if change.current != last.current {
-                    eprintln!("{}", step(&change));
-                }
-                if let Some(problem) = change
-                    .problem
-                    .as_ref()
-                    .filter(|_| change.problem != last.problem)
-                {
-                    eprintln!("  waiting: {problem}");
-                }
-                (last, answered) = (change, Instant::now());
-            }
-            Err(Failure::Unreachable(reason)) if answered.elapsed() > GIVE_UP_AFTER => {
-                return Err(Failure::unreachable(format!(
-                    "{reason}\nhelp: the change goes on; to follow it, repeat this command with the URL of a node that stays"
-                )));
-            }
-            Err(Failure::Unreachable(_)) if last.problem.as_deref() != Some(NO_ANSWER) => {
-                eprintln!("  waiting: {}", last.problem.insert(NO_ANSWER.to_owned()));
-            }
-            Err(Failure::Unreachable(_)) => {}
-            Err(other) => return Err(other),
+        let Some(change) = progress(client.get(PATH, &[]).await?, id)? else {
+            return Ok(());
+        };
+        if change.current != last.current {
+            eprintln!("{}", step(&change));
         }
+        if let Some(problem) = change
+            .problem
+            .as_ref()
+            .filter(|_| change.problem != last.problem)
+        {
+            eprintln!("  waiting: {problem}");
+        }
+        last = change;
         sleep(POLL).await;
     }
 }
@@ -201,6 +264,7 @@ mod tests {
             groups: Vec::new(),
             change: None,
             finished,
+            places: None,
         };
         let succeeds = [3, 5, 8].map(|it| progress(view(it), 5).is_ok());
         assert_eq!(succeeds, [false, true, false]);
@@ -226,9 +290,23 @@ mod tests {
     }
 
     #[test]
+    fn default_store_is_first_in_files_and_printed_shapes() {
+        for (url, expected) in [("b", vec!["us", "eu"]), ("c", vec!["", "eu", "us"])] {
+            let text = format!("[store]\nurl = '{url}'\neu.url = 'a'\nus.url = 'b'");
+            let stores = parse(&text).unwrap().places.unwrap().stores;
+            assert_eq!(stores, expected);
+            assert_eq!(
+                regions_of_stores(store_sections(&stores)).unwrap(),
+                expected
+            );
+        }
+    }
+
+    #[test]
     fn misspelled_keys_are_refused() {
         let group = "[[cluster.group]]\nreplication = 'global'\nshards = 2\n";
         let member = "[[cluster.member]]\nid = 1\naddr = 'a:1'\n";
+        parse(&format!("[cluster]\nrepair = false\n{member}")).unwrap();
         for (text, reason) in [
             (format!("{group}replica = 3"), "unknown field `replica`"),
             (group.replace("cluster.", ""), "it has no [[cluster.group]]"),

@@ -200,9 +200,18 @@ fn step(explanation: &Explanation) -> String {
 }
 
 fn iterations(counts: &IterationCounts) -> String {
+    // `waiting` includes the iterations that the loop has not started.
+    let not_started = (counts.waiting + counts.running + counts.ended).saturating_sub(counts.begun);
+    let rest = match not_started {
+        0 => String::new(),
+        count => format!("; {count} not started"),
+    };
     format!(
-        "  iterations: {} started, {} waiting, {} running, {} finished\n",
-        counts.begun, counts.waiting, counts.running, counts.ended
+        "  iterations: {} started, {} waiting, {} running, {} finished{rest}\n",
+        counts.begun,
+        counts.waiting.saturating_sub(not_started),
+        counts.running,
+        counts.ended
     )
 }
 
@@ -403,6 +412,20 @@ mod tests {
         changes.changes.clear();
         assert!(
             changed(&changes).ends_with("no earlier run of this workflow on record succeeded\n")
+        );
+    }
+
+    #[test]
+    fn iterations_that_have_not_started_are_counted_apart() {
+        let counts = IterationCounts {
+            begun: 256,
+            waiting: 2_990,
+            running: 4,
+            ended: 6,
+        };
+        assert_eq!(
+            iterations(&counts),
+            "  iterations: 256 started, 246 waiting, 4 running, 6 finished; 2744 not started\n"
         );
     }
 

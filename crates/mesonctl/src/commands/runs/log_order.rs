@@ -1,13 +1,16 @@
 //! Prints the streams of one task in the order in which its executor has received them.
 
 use std::io::Write;
+use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
-use futures::StreamExt;
+use bytes::Bytes;
 use meson_protocol::logs::{ORDER, Turn};
 
 use crate::api::client::Client;
 use crate::failure::Failure;
+
+/// A part of a log may take this long while data arrives.
+const READ_WITHIN: Duration = Duration::from_secs(3_600);
 
 /// The place up to which a stream is printed.
 #[derive(Default)]
@@ -57,19 +60,12 @@ pub(crate) async fn read(
     offset: u64,
 ) -> Result<(Bytes, u64), Failure> {
     let (headers, body) = client
-        .bytes(path, &[("offset", offset.to_string())])
+        .get_whole(path, &[("offset", offset.to_string())], READ_WITHIN)
         .await?;
-    let (mut body, mut all) = (std::pin::pin!(body), BytesMut::new());
-    while let Some(bytes) = body.next().await {
-        let bytes = bytes.map_err(|error| {
-            Failure::unreachable(format!("cannot read the log: {error}; try again"))
-        })?;
-        all.extend_from_slice(&bytes);
-    }
     let next = headers
         .get("meson-next-offset")
         .and_then(|it| it.to_str().ok()?.parse().ok());
-    Ok((all.freeze(), next.unwrap_or(offset)))
+    Ok((body, next.unwrap_or(offset)))
 }
 
 /// What is printed of one task. Arrays have stdout and then stderr.

@@ -101,6 +101,7 @@ pub(crate) async fn print(
 
 /// Prints the logs until the run ends. Also explains why steps wait, and names the run after Ctrl-C.
 pub(crate) async fn follow(client: &Client, run: &str, filter: &LogFilter) -> Result<(), Failure> {
+    let client = &client.waiting_for(run);
     Box::pin(print_with(
         client,
         run,
@@ -145,6 +146,9 @@ async fn print_with(
             named
                 .filter_map(show::called_run)
                 .for_each(|it| eprintln!("{it}"));
+        }
+        if follow && !show::is_active(&detail.run.state) {
+            client.wait_for_late_logs().await;
         }
         let logs: Vec<LogView> = client.get(&format!("{run_path}/logs"), &[]).await?;
         let chosen = filter.select(logs);

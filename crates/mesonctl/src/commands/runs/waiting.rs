@@ -8,6 +8,7 @@ use meson_protocol::api::{RunDetail, RunExplanation};
 use tokio::time::Instant;
 
 use crate::api::client::Client;
+use crate::api::patience::run_continues;
 
 /// A step is explained after waiting this long, and again at this interval.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -33,9 +34,7 @@ impl Waiting {
         tokio::spawn(async move {
             if tokio::signal::ctrl_c().await.is_ok() {
                 if let Some(run) = awaited.upgrade() {
-                    eprintln!(
-                        "\nrun {run} continues\n  follow it: mesonctl status --watch {run}\n  cancel it: mesonctl cancel {run}"
-                    );
+                    eprintln!("\n{}", run_continues(&run));
                 }
                 // The task of a later wait prints first.
                 tokio::task::yield_now().await;

@@ -32,6 +32,8 @@ pub(crate) async fn follow(
     verbose: bool,
 ) -> Result<RunDetail, Failure> {
     let path = run_path(run)?;
+    // The prints of steps are optional, so a failed object store must not delay the end.
+    let patient = client.waiting_for(run);
     let screen = Screen::new(json);
     // The client allows each coordinator at least this part of its time limit.
     let wait = POLL_SECONDS.min(client.timeout().as_secs() / 4);
@@ -39,8 +41,9 @@ pub(crate) async fn follow(
     let (mut waiting, mut activity) = (Waiting::new(run), Activity::default());
     let start = Instant::now();
     loop {
-        let detail: RunDetail = client.get(&path, &[]).await?;
+        let detail: RunDetail = patient.get(&path, &[]).await?;
         if let Screen::Bars { .. } = screen {
+            client.wait_for_late_logs().await;
             screen.print(&activity.read(client, &detail).await);
         }
         screen.draw(&detail, &activity);
@@ -58,7 +61,7 @@ pub(crate) async fn follow(
             ("limit", "1000".to_owned()),
             ("wait", wait.to_string()),
         ];
-        let events: Vec<EventView> = client.get(&format!("{path}/events"), &query).await?;
+        let events: Vec<EventView> = patient.get(&format!("{path}/events"), &query).await?;
         after = events.last().map_or(after, |event| event.seq);
     }
 }

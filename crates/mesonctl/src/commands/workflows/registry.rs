@@ -169,7 +169,11 @@ pub(crate) async fn definition(
     version: Option<u32>,
 ) -> Result<Definition, Failure> {
     let path = workflow_path(name)?;
-    let current: WorkflowView = client.get(&path, &[]).await?;
+    let current: WorkflowView = match client.get(&path, &[("local", "true".to_owned())]).await {
+        // A region that is cut off does not know new workflows.
+        Err(Failure::Input(_)) => client.get(&path, &[]).await?,
+        found => found?,
+    };
     let path = format!("{path}/versions/{}", version.unwrap_or(current.version));
     let detail: VersionDetail = client.get(&path, &[]).await?;
     Ok(Definition {
@@ -362,8 +366,11 @@ impl Texts {
         if let Some(digest) = &version.version.bundle {
             let workflow = segment(&version.definition.name)?;
             let path = format!("/v1/bundles/{digest}?workflow={workflow}");
-            let bytes = client.read(&path).await?;
-            bundle::unpack(&bytes, files.path()).map_err(|error| failed(error.to_string()))?;
+            let folder = tempfile::tempdir().map_err(|error| failed(error.to_string()))?;
+            let packed = folder.path().join("bundle");
+            crate::api::transfers::download(client, &path, &[], &packed).await?;
+            bundle::unpack_file(&packed, files.path())
+                .map_err(|error| failed(error.to_string()))?;
         }
         let definition = serde_json::to_string_pretty(&version.definition);
         Ok(Self {

@@ -45,7 +45,8 @@ async fn is_registered(client: &Client, word: &str) -> Result<bool, Failure> {
     let Ok(path) = workflow_path(word) else {
         return Ok(false);
     };
-    match client.get::<serde_json::Value>(&path, &[]).await {
+    let local = [("local", "true".to_owned())];
+    match client.get::<serde_json::Value>(&path, &local).await {
         Err(Failure::Input(_)) => Ok(false),
         answer => answer.map(|_| true),
     }
@@ -112,7 +113,7 @@ async fn follow(client: &Client, id: &str) -> Result<(), Failure> {
     }
     let RunDetail {
         run, taken_over, ..
-    } = client.get(&run_path(id)?, &[]).await?;
+    } = client.waiting_for(id).get(&run_path(id)?, &[]).await?;
     print_new(taken_over, &mut shown);
     if run.state != "succeeded" {
         let cause = run.error.as_deref().filter(|it| !it.is_empty());

@@ -72,6 +72,7 @@ pub(crate) async fn run(client: &Client, args: StepArgs, json: bool) -> Result<(
     compiled.definition = alone::alone(&compiled.definition, &step, &values).map_err(refuse)?;
     let accepted = workflow::send(client, compiled, arguments, &SubmitOptions::default()).await?;
     let id = accepted.id.as_str();
+    let patient = client.waiting_for(id);
     let detail = if json {
         watch::follow(client, id, true, false).await?
     } else {
@@ -81,9 +82,9 @@ pub(crate) async fn run(client: &Client, args: StepArgs, json: bool) -> Result<(
             ..LogFilter::default()
         };
         logs::follow(client, id, &filter).await?;
-        client.get(&run_path(id)?, &[]).await?
+        patient.get(&run_path(id)?, &[]).await?
     };
-    let (outputs, error) = result(client, &detail, &step).await?;
+    let (outputs, error) = result(&patient, &detail, &step).await?;
     if !json {
         for (name, value) in outputs {
             println!("{name} = {}", crate::output::values::text(&value, true));

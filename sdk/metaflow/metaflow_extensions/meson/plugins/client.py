@@ -5,16 +5,16 @@ import io
 import json
 import time
 import uuid
-from http.client import HTTPException
 
 from .shared import MesonError as MesonException
+from .shared._client.patience import OutageError
 from .shared.client import ApiError, Client
 
 # Seconds in which a request is repeated. An election of a leader takes about as long.
 PATIENCE = 3.75
 
 
-class MesonUnreachable(MesonException):
+class MesonUnreachable(OutageError):
     """No coordinator has answered."""
 
 
@@ -48,9 +48,10 @@ class MesonClient(Client):
         return digest
 
     def read_log(self, task, stream, offset):
-        """Returns the part of a log from `offset` on."""
+        """Returns the part of a log from `offset` on, and the next offset."""
         path = "/v1/tasks/%s/logs/%s?offset=%d" % (task, stream, offset)
-        return self.open("GET", path).read()
+        response = self.open("GET", path)
+        return response.read(), int(response.headers["Meson-Next-Offset"])
 
     def open(self, method, path, query=None, body=None):
         """Returns the whole response, so that a coordinator that fails within it counts as unreachable."""
@@ -58,14 +59,19 @@ class MesonClient(Client):
         while True:
             try:
                 with super().open(method, path, query, body) as response:
-                    return io.BytesIO(response.read())
-            except (OSError, HTTPException) as error:
-                reason = "cannot read the response of a coordinator: %s; try again" % error
-                time.sleep(0.25)
-            except MesonException as error:
-                if isinstance(error, ApiError) and error.status not in (502, 503, 504):
+                    whole = io.BytesIO(self.read(response))
+                    whole.headers = response.headers
+                    return whole
+            except (ApiError, OutageError) as error:
+                if isinstance(error, ApiError) and (error.retry_after or error.status not in (502, 503, 504)):
                     raise
                 # Flows of Metaflow do not have this function.
                 reason = str(error).replace(", or run the workflow here with local()", "")
             if time.monotonic() > until:
                 raise MesonUnreachable(reason)
+            time.sleep(0.25)
+
+
+def continues(run):
+    """Returns the message of a client that stops waiting for a run."""
+    return "run %s continues\n  follow it: mesonctl status --watch %s" % (run, run)

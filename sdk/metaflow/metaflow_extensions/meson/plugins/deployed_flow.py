@@ -14,7 +14,7 @@ from metaflow.exception import MetaflowException
 from metaflow.runner.deployer import DeployedFlow, Deployer, TriggeredRun, generate_fake_flow_file_contents
 from metaflow.runner.utils import get_lower_level_group, handle_timeout, temporary_fifo
 
-from .client import MesonClient
+from .client import MesonClient, continues
 
 # The names that Metaflow uses for the states of runs.
 STATES = {
@@ -55,10 +55,13 @@ class MesonTriggeredRun(TriggeredRun):
         timeout : int, optional, default None
             Raise a `TimeoutError` after this number of seconds.
         """
-        start = time.time()
-        while self.is_running:
-            if timeout is not None and time.time() - start > timeout:
-                raise TimeoutError("run %s has not ended after %d seconds" % (self.run_id, timeout))
+        client, end = MesonClient(), None if timeout is None else time.monotonic() + timeout
+        while True:
+            view = client.patiently(lambda: client.get("/v1/runs/" + self.run_id), continues(self.run_id), end)
+            if STATES.get(view["state"]) not in ("PENDING", "RUNNING"):
+                return
+            if end is not None and time.monotonic() > end:
+                raise TimeoutError("run %s has not ended after %d seconds; it continues" % (self.run_id, timeout))
             time.sleep(check_interval)
 
     def terminate(self) -> bool:

@@ -10,7 +10,7 @@ from metaflow.exception import METAFLOW_EXIT_DISALLOW_RETRY
 from metaflow.metadata_provider.util import sync_local_metadata_from_datastore
 from metaflow.metaflow_config import DATASTORE_LOCAL_DIR
 
-from .client import MesonClient, MesonException, MesonUnreachable
+from .client import MesonClient, MesonException, continues
 from .definition import LAUNCHER, datastore_root, environment, python, step_definition, words, workflow_name
 
 # Seconds between two looks at a task.
@@ -90,22 +90,23 @@ def step(ctx, step_name, bundle, **options):
 def follow(client, run):
     """Prints the logs of a run until it ends. Returns the run."""
     read = {}
-    answered = time.monotonic()
-    while True:
-        try:
-            view = client.get("/v1/runs/" + run)
-            for log in client.get("/v1/runs/%s/logs" % run):
-                key = (log["task"], log["stream"])
-                text = client.read_log(*key, read.get(key, 0)) if log["bytes"] > read.get(key, 0) else b""
-                read[key] = read.get(key, 0) + len(text)
+
+    def look():
+        view = client.get("/v1/runs/" + run)
+        if view["state"] in ENDED:
+            client.wait_for_late_logs()
+        for log in client.get("/v1/runs/%s/logs" % run):
+            key, before = (log["task"], log["stream"]), -1
+            while before < read.setdefault(key, 0) < log["bytes"]:
+                before = read[key]
+                text, read[key] = client.read_log(*key, before)
                 target = getattr(sys, log["stream"]).buffer
                 target.write(text)
                 target.flush()
-            if view["state"] in ENDED:
-                return view
-            answered = time.monotonic()
-        except MesonUnreachable:
-            # The step continues without the coordinators.
-            if time.monotonic() - answered > LONGEST_OUTAGE:
-                raise
+        return view
+
+    while True:
+        view = client.patiently(look, continues(run), outage=LONGEST_OUTAGE)
+        if view["state"] in ENDED:
+            return view
         time.sleep(INTERVAL)

@@ -39,6 +39,8 @@ class Activity:
         has_ended = self._follow(view, [attempt for attempt, it in live.items() if it["state"] == "running"])
         if not has_ended and self._read_at is not None and time.monotonic() - self._read_at < _INTERVAL:
             return []
+        if any(attempt not in live for attempt in self._followed):
+            self._client.wait_for_late_logs()
         lines = []
         for attempt, task in list(self._followed.items()):
             # The run does not depend on this display.

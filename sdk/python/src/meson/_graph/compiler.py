@@ -11,7 +11,7 @@ from functools import cache, partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from .. import MesonError, flow, lowering, packages
-from .._client import features
+from .._client import features, sending
 from .._client.shell import Shell
 from .._runtime.functions import is_step, unwrapped
 from .._shipping import installed, left_behind, local_packages, missing, seeds, syntax, targets, worktree
@@ -25,7 +25,7 @@ from .._values.uploads import Uploads
 from ..bundle import SAME_PACKAGES, Bundle
 from ..call import module_name
 from ..cells import Cells
-from ..client import Client, path
+from ..client import Client
 from ..flow import Call, Recorded
 from ..options import IN_IMAGE, names_packages
 from ..pickles import NOTEBOOK, main_name
@@ -57,7 +57,6 @@ class Compiled(NamedTuple):
 
     def upload(self, client: Client, request: dict[str, Any], deploys: bool = False) -> Shell:
         """Uploads the files of a request, and adds its bundle."""
-        digest, content = self.bundle.pack()
         cluster = client.get("/v1/cluster")
         files, text = self.uploads.used_by(request), json.dumps(request)
         if features.lacks(cluster, features.UPLOADS) and (
@@ -110,13 +109,13 @@ class Compiled(NamedTuple):
         steps = list(steps_of(self.definition))
         inner = [step["kind"]["workflow"]["definition"] for step in steps if "workflow" in step["kind"]]
         place["step_owners"] = ",".join(sorted({it["owner"] for it in [*steps, *inner] if it.get("owner")}))
+        place["replication"] = "global" if self.definition.get("replication") == "global" else ""
         place["workflow"] = self.definition["name"] if deploys else ""
         place = {name: value for name, value in place.items() if value}
         for file_digest, file in files.items():
             client.put_file(file_digest, file, **place)
         if self.bundle.files:
-            client.open("PUT", path("bundles", digest), place, content).close()
-            request["bundle"] = digest
+            request["bundle"] = sending.upload(client, self.bundle, place)
         shell = Shell(cluster.get("shells"))
         if not shell.is_shared:
             missing.warn(self.bare)

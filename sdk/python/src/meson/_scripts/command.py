@@ -35,6 +35,9 @@ def compile(request: dict[str, Any]) -> Compiled:
     if space and ("minimize" in search) == ("maximize" in search):
         raise MesonError("--search needs one metric that the command logs; add either --minimize or --maximize")
     of_workflow = {name: options.pop(name) for name in _OF_WORKFLOW if name in options}
+    # Only a step can allow several regions. The first one is the home of the run.
+    if isinstance(regions := of_workflow.get("region"), list) and regions:
+        options["region"], of_workflow["region"] = regions, regions[0]
 
     def command() -> None:
         script = Script(request["command"], **options)

@@ -71,15 +71,19 @@ def describe(
 
 def _unparsed(project: Project, without: set[str], salt: str) -> dict[str, str]:
     """Returns the key for listed Python files, which may import any module. Their analysis would take too long."""
-    files = {path: file[1] for path, file in project.bundle.files.items() if path not in without}
-    quoted = {it.decode() for path, text in files.items() if path.endswith(".py") for it in _VARIABLE.findall(text)}
+    files = [path for path in project.bundle.files if path not in without]
+    quoted = {it for path in files if path.endswith(".py") for it in project.bundle.fact(path, "env", _variables)}
     key = {f"${it}": variables_digest(it, set(), salt) for it in quoted if it in os.environ}
     return {**key, **{path: project.bundle.digest(path) for path in files}}
 
 
+def _variables(source: bytes) -> list[str]:
+    return [it.decode() for it in _VARIABLE.findall(source)]
+
+
 def _shell_variables(project: Project, step: Step, salt: str) -> dict[str, str]:
     """Returns the key for the variables of this terminal that a command or a shell script names."""
-    texts = [file[1] for path, file in project.bundle.files.items() if path.endswith((".sh", ".bash"))]
+    texts = [file.content for path, file in project.bundle.files.items() if path.endswith((".sh", ".bash"))]
     names = {
         it.decode() for text in [json.dumps(step["kind"]).encode(), *texts] for it in _SHELL_VARIABLE.findall(text)
     }

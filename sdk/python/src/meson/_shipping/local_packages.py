@@ -50,7 +50,7 @@ def _files(kind: str, source: str, bundle: Bundle) -> set[str]:
 
 
 def _in_lock(source: str, bundle: Bundle) -> list[str]:
-    locked = environment.LOCKED.findall(environment.decode(bundle.files[source][1]).replace("\r", ""))
+    locked = environment.LOCKED.findall(environment.decode(bundle.files[source].content).replace("\r", ""))
     # The project itself is not installed.
     return [environment.beside(source, place) for *_, place in locked if "://" not in place and place != "."]
 
@@ -59,7 +59,7 @@ def _in_requirements(source: str, bundle: Bundle) -> list[str]:
     """Returns paths that begin in the root, as they do for pip in the folder of the workflow."""
     paths, files = [], [source]
     for file in files:
-        text = environment.decode(bundle.files[bundle.add(file, f"a file that {source} includes")[0]][1])
+        text = environment.decode(bundle.files[bundle.add(file, f"a file that {source} includes")[0]].content)
         files += [other for other in environment.included(file, text) if other not in files]
         folders = [it for it in environment.options(text, "--find-links", "-f") if "://" not in it]
         paths += [*folders, *(environment.beside(file, folder) for folder in folders)]

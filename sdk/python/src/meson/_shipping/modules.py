@@ -45,8 +45,11 @@ class Module:
 
     @cached_property
     def statements(self) -> list[syntax.Statement]:
+        return self.parse(self.source)
+
+    def parse(self, source: bytes) -> list[syntax.Statement]:
         package = self.name if self.folders else self.name.rpartition(".")[0]
-        body = syntax.parse(self.source) if self.file.lower().endswith(".py") else None
+        body = syntax.parse(source) if self.file.lower().endswith(".py") else None
         return syntax.statements(body or [], package, self.is_script)
 
     @cached_property
@@ -58,7 +61,7 @@ class Module:
                 found.setdefault(name, []).append(statement)
         return found
 
-    @property
+    @cached_property
     def import_folder(self) -> str:
         """The folder of the search path in which Python finds it. Empty: its file has another name than the module."""
         stem = os.path.join(os.path.dirname(self.file), os.path.basename(self.file).partition(".")[0])
@@ -107,7 +110,7 @@ class Finder:
             return None
         module = Module(name, file and os.path.abspath(file), [os.path.abspath(it) for it in folders])
         folder = module.import_folder if file else os.path.dirname(module.folders[0])
-        if parent is None and is_library_folder(folder) and folder not in self._first:
+        if parent is None and folder not in self._first and is_library_folder(folder):
             return module if name in _from_folders(folder) else None
         return None if parent is None and _is_in_python(file) else module
 
@@ -143,10 +146,10 @@ class Finder:
                     yield module
                     yield from self.below(f"{module.name}.", module.folders)
 
-    def computed(self, module: Module, statement: syntax.Statement) -> list[Module]:
-        """Returns the modules that a statement may import with a name that it computes."""
+    def computed(self, module: Module, starts: list[str]) -> list[Module]:
+        """Returns the modules that may be imported by computed names with these beginnings."""
         found: list[Module] = []
-        for name in statement.computed_imports:
+        for name in starts:
             start = self.find(name)
             if start is not None:
                 found += [start, *self.below(f"{name}.", start.folders)]
@@ -164,11 +167,17 @@ class Finder:
                 yield modules[-1], rest
 
 
+def dotted_names(text: str) -> str:
+    """Shortens a text to the words that `Finder.named` looks at."""
+    return " ".join(dict.fromkeys(_DOTTED.findall(text)))
+
+
 def _in_folders(name: str, folders: list[str]) -> tuple[str, list[str]]:
     """Finds a submodule in the order of https://peps.python.org/pep-0420/#specification."""
     paths = [os.path.join(folder, name) for folder in folders]
     for path in paths:
-        for stem, inside in [(os.path.join(path, "__init__"), [path]), (path, [])]:
+        package = [(os.path.join(path, "__init__"), [path])] if os.path.isdir(path) else []
+        for stem, inside in [*package, (path, [])]:
             for ending in [*EXTENSION_SUFFIXES, ".py"]:
                 if os.path.isfile(stem + ending):
                     return stem + ending, inside

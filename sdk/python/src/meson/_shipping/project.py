@@ -28,6 +28,7 @@ _IMPORT_PATH = ".meson-path"
 _OUTSIDE = ".meson-modules"
 # Files in which a project may name its code, like `_target_: models.Net`.
 _CONFIGURATIONS = (".yaml", ".yml", ".toml", ".json", ".cfg", ".gin")
+_MAX_TEXT_BYTES = 1 << 18
 # An input that marks a step in the catalog of a dynamic workflow: it has a key, but no `cache=True`.
 UNCACHED = "meson_uncached"
 
@@ -69,6 +70,7 @@ class Project:
         self.copied: set[str] = set()
         self._own_imports = Finder([], is_live)
         self._reads = cache(Reads)
+        self._is_library_folder = cache(modules.is_library_folder)
         # For each step, by its id: the code in values from the user or the cache, and whether it may get an alias.
         # A change of any other earlier step repeats it anyway.
         self._received: dict[int, tuple[set[tuple[Module, str]], bool]] = {}
@@ -91,7 +93,7 @@ class Project:
 
     def imports(self) -> set[str]:
         """Returns the modules that the code in the bundle may import."""
-        return {it.loads for module, _ in self._modules.values() for line in module.statements for it in line.imports}
+        return {it for path, (module, _) in self._modules.items() for it in self._needs(module, path)["loads"]}
 
     def sends(self, name: str) -> bool:
         """Returns whether the bundle has a module."""
@@ -132,16 +134,30 @@ class Project:
         if module is top and module.folders:
             self._add_package(module, path)
             needed += finder.below(f"{module.name}.", module.folders)
-        for statement in module.statements:
-            needed += [found for imported in statement.imports for found in finder.around(imported.loads)]
-            needed += finder.computed(module, statement)
-            needed += [found for text in statement.texts for found, _ in finder.named(text)]
+        needs = self._needs(module, path)
+        needed += [found for name in needs["loads"] for found in finder.around(name)]
+        needed += finder.computed(module, needs["computed"])
+        needed += [found for text in needs["texts"] for found, _ in finder.named(text)]
         return needed
+
+    def _needs(self, module: Module, path: str) -> dict[str, list[str]]:
+        """Returns the names by which a module in the bundle refers to others. An unchanged one is not parsed again."""
+
+        def find(source: bytes) -> dict[str, list[str]]:
+            # The result is kept under the digest of this content.
+            lines = module.statements if source == module.source else module.parse(source)
+            return {
+                "loads": [it.loads for line in lines for it in line.imports],
+                "computed": [it for line in lines for it in line.computed_imports],
+                "texts": [modules.dotted_names(" ".join(it for line in lines for it in line.texts))],
+            }
+
+        return self.bundle.fact(path, f"{path} {module.name} {module.is_script}", find)
 
     def _inside(self, module: Module) -> str | None:
         """Returns the folder of the bundle in which Python finds a module. `None`: it comes from outside."""
         folder = module.import_folder
-        is_installed = folder != self.bundle.root and modules.is_library_folder(folder)
+        is_installed = folder != self.bundle.root and self._is_library_folder(folder)
         return self.bundle.path_of(folder) if folder and not is_installed else None
 
     def _travels(self, top: Module) -> bool:
@@ -157,11 +173,12 @@ class Project:
             folder, file = _OUTSIDE, module.name.replace(".", "/")
             file += "/__init__.py" if module.folders else "." + os.path.basename(module.file).partition(".")[2]
         else:
-            file = os.path.relpath(module.file, module.import_folder).replace(os.sep, "/")
+            file = module.file[len(module.import_folder) :].lstrip(os.sep).replace(os.sep, "/")
         path = file if folder == "." else f"{folder}/{file}"
         if path in self.copied:
             # Only a folder that Python searches here, as for an editable install. Any other could hide modules.
-            if (found := self._own_imports.find(module.name)) and found.file == module.file:
+            found = None if folder in self._import_path else self._own_imports.find(module.name)
+            if found and found.file == module.file:
                 self._import_path[folder] = None
             return path
         if folder == ".":
@@ -202,8 +219,11 @@ class Project:
             if path.endswith(".py") and (path in listed or not self._is_live):
                 self.add_file(path)
         for path in sorted(listed):
-            for module, _ in self.finder().named(self._text(path)):
-                self.add_module(module, self.finder())
+            file = self.bundle.files.get(path) if path.endswith(_CONFIGURATIONS) else None
+            if file and file.size < _MAX_TEXT_BYTES:
+                names = self.bundle.fact(path, "names", lambda it: modules.dotted_names(_decoded(it)))
+                for module, _ in self.finder().named(names):
+                    self.add_module(module, self.finder())
         if self._import_path:
             lines = "".join(f"{folder}\n" for folder in self._import_path)
             self.bundle.put(_IMPORT_PATH, lines.encode(), "the search path")
@@ -276,8 +296,8 @@ class Project:
         return (file, name) if file in self.bundle.files else None
 
     def _text(self, path: str, endings: tuple[str, ...] = _CONFIGURATIONS) -> str:
-        content = self.bundle.files[path][1] if path.endswith(endings) and path in self.bundle.files else b""
-        return content.decode(errors="replace") if len(content) < 1 << 18 else ""
+        file = self.bundle.files.get(path) if path.endswith(endings) else None
+        return _decoded(file.content) if file and file.size < _MAX_TEXT_BYTES else ""
 
     def _reach(self, step: dict[str, Any], call: tuple[str, str] | None, listed: set[str]) -> Reach:
         command = json.dumps(step["kind"], ensure_ascii=False) if "workflow" not in _kind(step) else ""
@@ -340,6 +360,10 @@ def _literals(workflow: Definition) -> list[tuple[str, str]]:
     loops = [it for node in workflow["nodes"] for it in node["kind"].get("for_each", {}).get("over", ())]
     defaults = [(it["name"], it.get("default")) for it in workflow.get("params", ())]
     return [(name, json.dumps(value)) for name, value in [*defaults, *loops]]
+
+
+def _decoded(content: bytes) -> str:
+    return content.decode(errors="replace")
 
 
 def _digest(value: object) -> str:

@@ -136,7 +136,7 @@ class Reach:
             for imported in statement.imports:
                 if imported.binds == names[0]:
                     self._use_import(imported, names[1:], is_called)
-        for found in self._finder.computed(module, statement):
+        for found in self._finder.computed(module, statement.computed_imports):
             self._use(found, (), False)
         for text in statement.texts:
             for found, names in self._finder.named(text):

@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import os
+import stat
 import warnings
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
 from .. import MesonError
-from ..bundle import _MAX_FILES, _MAX_UNPACKED_BYTES, Bundle
+from ..bundle import _MAX_FILES, Bundle
 from .ignored import Rules
 
 _REMEDY = "add it to .gitignore; if the script reads it, name it in `data` (mesonctl run --data PATH)"
+
+# A file, its path in the bundle, and its status.
+_Found = tuple[str, str, os.stat_result]
 
 
 class Worktree(str):
@@ -23,37 +27,30 @@ class Worktree(str):
 
 def add(bundle: Bundle, without: Sequence[str]) -> list[str]:
     """Adds the project to a bundle, and returns the paths. Refuses a large one before it reads a file."""
-    paths, total = [], 0
-    sizes: Counter[str] = Counter()
-    for path in _files(Rules(bundle.root), bundle.root, "", tuple(f"{it}/" for it in without), ()):
+    found = []
+    for file, path, status in _files(Rules(bundle.root), bundle.root, "", tuple(f"{it}/" for it in without), ()):
         if path != path.encode(errors="replace").decode():
             raise MesonError(f"cannot send {path!r}: its name is not UTF-8; rename it, or add it to .gitignore")
-        paths.append(path)
-        size = os.path.getsize(os.path.join(bundle.root, path))
-        sizes[path.partition("/")[0]] += size
-        total += size
-        if len(paths) > _MAX_FILES:
-            name = Counter(it.partition("/")[0] for it in paths).most_common(1)[0][0]
+        found.append((file, path, status))
+        if len(found) > _MAX_FILES:
+            name = Counter(it[1].partition("/")[0] for it in found).most_common(1)[0][0]
             raise MesonError(f"cannot send {bundle.root}: it has over {_MAX_FILES:,} files, most in {name}; {_REMEDY}")
-    if total > _MAX_UNPACKED_BYTES:
-        name, size = sizes.most_common(1)[0]
-        raise MesonError(
-            f"cannot send {bundle.root}: the limit is 16 MB compressed, and {name} has {size >> 20:,} MB; {_REMEDY}"
-        )
     bundle.remedy = _REMEDY
-    for path in paths:
-        bundle.add_as(os.path.join(bundle.root, path), path, "the project")
-    return paths
+    return bundle.add_all(sorted(found, key=lambda it: it[1]), f"the project {bundle.root}")
 
 
-def _files(rules: Rules, folder: str, prefix: str, without: tuple[str, ...], around: tuple[str, ...]) -> Iterator[str]:
+def _files(
+    rules: Rules, folder: str, prefix: str, without: tuple[str, ...], around: tuple[str, ...]
+) -> Iterator[_Found]:
     """Follows submodules and links. `around` has the real paths of the folders that have led here."""
     folder = os.path.realpath(folder)
     around = (*around, os.path.join(folder, ""))
     names = rules.names(folder)
     without += tuple(prefix + it.removesuffix("pyvenv.cfg") for it in names if it.endswith("/pyvenv.cfg"))
     names = [it for it in names if not f"{prefix}{it}/".startswith(without) and "__pycache__" not in it.split("/")]
-    places = {name: os.path.normpath(os.path.join(folder, name)) for name in names}
+    plain = _plain_files(around[-1], names)
+    yield from ((around[-1] + name, prefix + name, status) for name, status in plain.items())
+    places = {name: os.path.normpath(os.path.join(folder, name)) for name in names if name not in plain}
     targets = {name: os.path.realpath(it) for name, it in places.items() if os.path.exists(it)}
     targets = {name: it for name, it in targets.items() if not _is_circle_or_environment(it, around)}
     ignored = rules.ignored([it for name, it in targets.items() if it != places[name]])
@@ -68,7 +65,23 @@ def _files(rules: Rules, folder: str, prefix: str, without: tuple[str, ...], aro
             message = f"{path} is not sent, because it may have passwords; use secrets, or name it in `data`"
             warnings.warn(message, stacklevel=1)
         elif os.path.isfile(real):
-            yield path
+            yield real, path, os.stat(real)
+
+
+def _plain_files(start: str, names: list[str]) -> dict[str, os.stat_result]:
+    """Returns the files that need no further check, with one system call for each. No link leads to them."""
+    folders = {it.rpartition("/")[0] for it in names}
+    direct = {it for it in folders if os.path.realpath(start + it) == os.path.normpath(start + it)}
+    found = {}
+    for name in names:
+        folder, _, last = name.rpartition("/")
+        try:
+            status = os.lstat(start + name)
+        except OSError:
+            continue
+        if folder in direct and last != ".env" and stat.S_ISREG(status.st_mode):
+            found[name] = status
+    return found
 
 
 def _is_circle_or_environment(real: str, around: tuple[str, ...]) -> bool:

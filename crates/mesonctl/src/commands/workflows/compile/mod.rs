@@ -2,14 +2,15 @@
 
 pub(crate) mod arguments;
 pub(crate) mod code;
+mod project;
 pub(crate) mod python;
 
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 
-use meson_artifacts::Digest;
 use meson_artifacts::bundle::{self, Packing};
+use meson_artifacts::project::{Project, is_large};
 use meson_core::definition::{Definition, Step, StepKind};
 use meson_core::run::RunCode;
 use meson_core::version::ClusterVersion;
@@ -19,7 +20,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::api::client::Client;
-use crate::commands::workflows::compile::python::Answer;
+use crate::commands::workflows::compile::python::{Answer, Content};
 use crate::commands::workflows::profile;
 use crate::failure::Failure;
 
@@ -47,9 +48,9 @@ pub(crate) struct Uploaded {
 /// Where the files of a workflow are.
 enum Source {
     Folder(PathBuf),
-    /// Python has packed them.
+    /// Python has packed or listed them.
     Packed {
-        bundle: PathBuf,
+        bundle: Content,
         uploads: Vec<PathBuf>,
         code: RunCode,
         _folder: TempDir,
@@ -246,41 +247,49 @@ impl Workflow {
                 ));
             }
         }
-        let failed =
-            |error: String| Failure::input(format!("cannot pack the workflow's files: {error}"));
-        let bytes = match &self.source {
-            Source::Packed {
-                bundle, uploads, ..
-            } => {
-                for file in uploads {
-                    let content = arguments::read(file).await?;
-                    crate::api::transfers::upload_known(client, &content, place).await?;
-                }
-                std::fs::read(bundle).map_err(|error| failed(error.to_string()))?
+        if let Source::Packed { uploads, .. } = &self.source {
+            for file in uploads {
+                let content = arguments::read(file).await?;
+                crate::api::transfers::upload_known(client, &content, place).await?;
             }
-            Source::Folder(folder) => {
-                let packed = bundle::pack(folder, &self.files, Packing::Gzip);
-                packed
-                    .map_err(|error| failed(error.to_string()))?
-                    .1
-                    .to_vec()
-            }
-        };
-        let code = match &self.source {
+        }
+        let mut code = match &self.source {
             Source::Packed { code, .. } => code.clone(),
-            Source::Folder(_) if self.files.is_empty() => RunCode::new(),
-            Source::Folder(_) => {
-                let files = bundle::digests(&bytes).map_err(|error| failed(error.to_string()))?;
-                crate::commands::workflows::compile::code::describe(&self.definition, &files)
-            }
+            Source::Folder(_) => RunCode::new(),
         };
         if self.files.is_empty() {
             return Ok(Uploaded { bundle: None, code });
         }
-        let digest = Digest::of(&bytes).to_string();
-        client
-            .put(&format!("/v1/bundles/{digest}"), place, bytes)
-            .await?;
+        let name = &self.definition.name;
+        let digest = match &self.source {
+            Source::Packed {
+                bundle: Content::Packed(file),
+                ..
+            } => {
+                let bytes = std::fs::read(file).map_err(project::not_packed)?;
+                project::put_bundle(client, bytes.into(), place).await?
+            }
+            Source::Packed {
+                bundle: Content::Large(files),
+                ..
+            } => project::upload(client, files, project::memo(name), place).await?,
+            Source::Folder(folder) if is_large(folder, &self.files) => {
+                let mut memo = project::memo(name);
+                let files =
+                    Project::read(folder, &self.files, &mut memo).map_err(project::not_packed)?;
+                let digests =
+                    BTreeMap::from_iter(files.0.iter().map(|it| (it.path.clone(), it.digest)));
+                code = code::describe(&self.definition, &digests);
+                project::upload(client, &files, memo, place).await?
+            }
+            Source::Folder(folder) => {
+                let (_, bytes) = bundle::pack(folder, &self.files, Packing::Gzip)
+                    .map_err(project::not_packed)?;
+                let digests = bundle::digests(&bytes).map_err(project::not_packed)?;
+                code = code::describe(&self.definition, &digests);
+                project::put_bundle(client, bytes, place).await?
+            }
+        };
         let bundle = Some(digest);
         Ok(Uploaded { bundle, code })
     }

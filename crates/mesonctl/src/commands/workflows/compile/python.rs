@@ -9,6 +9,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use meson_artifacts::project::Project;
 use meson_core::definition::Definition;
 use serde::Deserialize;
 use serde_json::Value;
@@ -23,14 +24,21 @@ const TOO_OLD: i32 = 3;
 const START: &str = "import sys; sys.version_info >= (3, 9) or sys.exit(3); sys.path[0] = sys.argv[1]; \
                      from meson.tool import main; main(sys.argv[2])";
 
+#[derive(Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Content {
+    /// The file with a small bundle.
+    Packed(PathBuf),
+    Large(Project),
+}
+
 /// A workflow as `meson.tool` returns it.
 #[derive(Deserialize)]
 pub(crate) struct Answer {
     pub(crate) definition: Definition,
     /// The paths in the bundle.
     pub(crate) files: Vec<PathBuf>,
-    /// The packed bundle.
-    pub(crate) bundle: PathBuf,
+    pub(crate) bundle: Content,
     /// Values for parameters that the command line does not set.
     #[serde(default)]
     pub(crate) params: BTreeMap<String, Value>,

@@ -1,27 +1,39 @@
 //! Client of the HTTP API. Any coordinator can answer, so a request is sent to the next one if one fails.
 //! The time limit covers all attempts of a request together.
 
-use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicUsize, Ordering};
+mod send;
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures::Stream;
-use meson_protocol::api::{ErrorBody, MissingShard, Page};
+use meson_protocol::api::{MissingShard, Page};
 use reqwest::header::HeaderMap;
-use reqwest::{Method, RequestBuilder, Response, StatusCode};
+use reqwest::{Method, RequestBuilder, Response};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
+use self::send::{Failed, IN_DOUBT, TimedResponse, send_once};
 use crate::api::connection::{self, Target, reason};
 use crate::api::members::Members;
-use crate::api::replies::{self, Reply};
+use crate::api::patience::{self, LATE_LOGS, OUTAGE, PAUSE};
 use crate::failure::Failure;
 
-/// Rounds over all coordinators, and the pause between them. A leader election can take that long.
-const ROUNDS: u32 = 4;
-const PAUSE: Duration = Duration::from_millis(250);
+/// What the requests of one command have found out about the coordinators.
+#[derive(Default)]
+pub(crate) struct Contact {
+    /// Index of the coordinator that answered last, modulo the number of URLs.
+    current: usize,
+    /// Before the first answer, the URLs may be wrong, so the command does not wait.
+    has_answered: bool,
+    /// When a coordinator last failed, after the first answer.
+    missed_at: Option<Instant>,
+}
 
+pub(crate) type SharedContact = Arc<Mutex<Contact>>;
+
+#[derive(Clone)]
 pub(crate) struct Client {
     http: reqwest::Client,
     target: Target,
@@ -31,8 +43,9 @@ pub(crate) struct Client {
     timeout: Duration,
     /// Whether the first coordinator may use the whole time limit, instead of half of it.
     is_slow_request: bool,
-    /// Index of the coordinator that answered last, modulo the number of URLs.
-    current: AtomicUsize,
+    contact: SharedContact,
+    /// The message about the work that continues if the client gives up. `None`: reads do not outlast an outage.
+    continues: Option<String>,
 }
 
 impl Client {
@@ -61,8 +74,40 @@ impl Client {
             urls,
             timeout,
             is_slow_request: false,
-            current: AtomicUsize::new(0),
+            contact: SharedContact::default(),
+            continues: None,
         })
+    }
+
+    /// Joins the other clients of a command, so that only one of them loses time at a frozen coordinator.
+    pub(crate) fn sharing(mut self, contact: &SharedContact) -> Self {
+        self.contact = Arc::clone(contact);
+        self
+    }
+
+    fn contact(&self) -> MutexGuard<'_, Contact> {
+        self.contact.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns a client whose reads outlast an outage. If it gives up, its error ends with `continues`.
+    pub(crate) fn patient(&self, continues: String) -> Self {
+        Self {
+            continues: Some(continues),
+            ..self.clone()
+        }
+    }
+
+    /// Returns a patient client for a command that waits for a run.
+    pub(crate) fn waiting_for(&self, run: &str) -> Self {
+        self.patient(patience::run_continues(run))
+    }
+
+    /// Pauses after an outage, because the end of a task can arrive before its last lines.
+    pub(crate) async fn wait_for_late_logs(&self) {
+        let missed_at = self.contact().missed_at;
+        if let Some(time) = missed_at {
+            sleep_until(time + LATE_LOGS).await;
+        }
     }
 
     pub(crate) fn timeout(&self) -> Duration {
@@ -76,7 +121,7 @@ impl Client {
 
     /// Returns the URL of the coordinator that answered last.
     fn current_url(&self) -> Option<&str> {
-        let index = self.current.load(Ordering::Relaxed) % self.urls.len().max(1);
+        let index = self.contact().current % self.urls.len().max(1);
         self.urls.get(index).map(String::as_str)
     }
 
@@ -85,8 +130,7 @@ impl Client {
     pub(crate) fn for_slow_requests(&self, timeout: Duration) -> Result<Self, Failure> {
         let mut client = Self::new(&self.target, self.timeout.max(timeout))?;
         client.is_slow_request = true;
-        client.current = AtomicUsize::new(self.current.load(Ordering::Relaxed));
-        Ok(client)
+        Ok(client.sharing(&self.contact))
     }
 
     /// Returns a client whose [transfers](Self::transfer) have only their own time limits. Nothing arrives while a body
@@ -105,10 +149,68 @@ impl Client {
         path: &str,
         query: &[(&str, String)],
     ) -> Result<T, Failure> {
-        let response = self
+        let (_, body) = self.get_whole(path, query, self.timeout).await?;
+        serde_json::from_slice(&body).map_err(|error| {
+            let url = format!("{}{path}", self.current_url().unwrap_or_default());
+            unreadable(&url, &error.to_string())
+        })
+    }
+
+    /// Sends a `GET`, and returns the headers and the whole body, which must arrive within `limit`.
+    pub(crate) async fn get_whole(
+        &self,
+        path: &str,
+        query: &[(&str, String)],
+        limit: Duration,
+    ) -> Result<(HeaderMap, bytes::Bytes), Failure> {
+        let (start, mut is_first) = (Instant::now(), true);
+        loop {
+            let failed = match self.get_whole_once(path, query, limit).await {
+                Ok(found) => return Ok(found),
+                Err(failed) => failed,
+            };
+            let may_wait =
+                self.contact().has_answered && matches!(failed.failure, Failure::Unreachable(_));
+            let Some(continues) = self.continues.as_ref().filter(|_| may_wait) else {
+                return Err(failed.failure);
+            };
+            let pause = patience::with_jitter(failed.retry_after.unwrap_or(PAUSE));
+            if !failed.is_temporary || start.elapsed() + pause > OUTAGE {
+                return Err(failed.failure.and(continues));
+            }
+            if std::mem::take(&mut is_first) {
+                let summary = continues.lines().next().unwrap_or_default();
+                eprintln!(
+                    "waiting up to {} s: {}\n{summary}",
+                    OUTAGE.as_secs(),
+                    failed.failure
+                );
+            }
+            sleep(pause).await;
+        }
+    }
+
+    async fn get_whole_once(
+        &self,
+        path: &str,
+        query: &[(&str, String)],
+        limit: Duration,
+    ) -> Result<(HeaderMap, bytes::Bytes), Failed> {
+        let TimedResponse { response, deadline } = self
             .send(Method::GET, path, |request| request.query(query))
             .await?;
-        decode(response).await
+        let (url, headers) = (response.url().to_string(), response.headers().clone());
+        let deadline = deadline + limit.saturating_sub(self.timeout);
+        let failure = match timeout_at(deadline, response.bytes()).await {
+            Ok(Ok(body)) => return Ok((headers, body)),
+            Ok(Err(error)) => Failure::unreachable(format!(
+                "cannot read the response of {url}: {}; try again",
+                reason(&error)
+            )),
+            Err(_) => late(&url),
+        };
+        self.contact().current += 1;
+        Err(Failed::temporary(failure, None))
     }
 
     /// Reads pages of at most `page` items until it has `limit` items. A page can have few items although
@@ -155,7 +257,7 @@ impl Client {
         response.ok()?.json().await.ok()
     }
 
-    /// Sends a JSON body by `POST`. The request may be sent several times, so it must be idempotent.
+    /// Sends a JSON body by `POST`. [`patience::Kind`] decides whether the request may be sent several times.
     pub(crate) async fn post<T: DeserializeOwned>(
         &self,
         path: &str,
@@ -195,8 +297,8 @@ impl Client {
             .send(Method::PUT, path, |request| {
                 request.query(query).body(body.clone())
             })
-            .await
-            .map(drop)
+            .await?;
+        Ok(())
     }
 
     /// Sends a request with a large body, or for one. The caller limits the time for the body of the response.
@@ -208,29 +310,11 @@ impl Client {
         build: impl Fn(RequestBuilder) -> RequestBuilder,
     ) -> Result<Response, Failure> {
         let slow = Self {
-            http: self.http.clone(),
-            target: self.target.clone(),
-            urls: self.urls.clone(),
             timeout: limit,
             is_slow_request: limit > self.timeout,
-            current: AtomicUsize::new(self.current.load(Ordering::Relaxed)),
+            ..self.clone()
         };
-        let sent = slow.send(method, path, build).await;
-        self.current
-            .store(slow.current.into_inner(), Ordering::Relaxed);
-        Ok(sent?.response)
-    }
-
-    /// Sends a `GET` and returns the body.
-    pub(crate) async fn read(&self, path: &str) -> Result<Vec<u8>, Failure> {
-        let TimedResponse { response, deadline } = self.send(Method::GET, path, |it| it).await?;
-        match timeout_at(deadline, response.bytes()).await {
-            Ok(Ok(bytes)) => Ok(bytes.to_vec()),
-            Ok(Err(error)) => Err(Failure::unreachable(reason(&error))),
-            Err(_) => Err(Failure::unreachable(
-                "the response did not arrive in time; try again with a longer --timeout",
-            )),
-        }
+        Ok(slow.send(method, path, build).await?.response)
     }
 
     /// Sends a `GET` and returns the headers and the body as a stream.
@@ -250,129 +334,30 @@ impl Client {
             .await?;
         Ok((response.headers().clone(), response.bytes_stream()))
     }
-
-    /// Sends the request to each coordinator in turn, for several rounds, until one answers.
-    async fn send(
-        &self,
-        method: Method,
-        path: &str,
-        build: impl Fn(RequestBuilder) -> RequestBuilder,
-    ) -> Result<TimedResponse, Failure> {
-        let deadline = Instant::now() + self.timeout;
-        let left = || deadline.saturating_duration_since(Instant::now());
-        let mut replies: BTreeMap<usize, Reply> = BTreeMap::new();
-        'rounds: for round in 0..ROUNDS {
-            if round > 0 {
-                tokio::time::sleep((PAUSE * round).min(left())).await;
-            }
-            for turn in 1..=self.urls.len() {
-                if left().is_zero() {
-                    break 'rounds;
-                }
-                let others = if self.is_slow_request {
-                    0
-                } else {
-                    self.urls.len() - turn
-                };
-                let limit = time_for_one(left(), others);
-                let index = self.current.load(Ordering::Relaxed) % self.urls.len();
-                let url = format!("{}{path}", self.urls[index]);
-                let request =
-                    send_once(&self.target, build(self.http.request(method.clone(), &url)));
-                let reply = match timeout(limit, request).await {
-                    Ok(Ok(response)) => {
-                        if let Some(members) = &self.target.members {
-                            members.learn(&response);
-                        }
-                        return Ok(TimedResponse { response, deadline });
-                    }
-                    Ok(Err(SendError::Final(failure))) => return Err(failure),
-                    Ok(Err(SendError::TryNext(reply))) => reply,
-                    Err(_) => {
-                        Reply::NoResponse(format!("no response in {:.1} s", limit.as_secs_f64()))
-                    }
-                };
-                let reply = match replies.remove(&index) {
-                    Some(earlier) => earlier.or_later(reply),
-                    None => reply,
-                };
-                replies.insert(index, reply);
-                self.current.fetch_add(1, Ordering::Relaxed);
-            }
-            if replies.values().all(Reply::is_not_meson) {
-                break;
-            }
-        }
-        let replies: Vec<(&str, Reply)> = replies
-            .into_iter()
-            .map(|(index, reply)| (self.urls[index].as_str(), reply))
-            .collect();
-        Err(replies::failure(&replies))
-    }
 }
 
-/// A response whose body must arrive before the request's deadline.
-struct TimedResponse {
-    response: Response,
-    deadline: Instant,
-}
-
-enum SendError {
-    /// Every coordinator would return this error.
-    Final(Failure),
-    /// Another coordinator may be able to answer.
-    TryNext(Reply),
-}
-
-/// Returns the time limit for one coordinator while `others` are still to be tried. A coordinator that
-/// hangs must not use up all the time.
-fn time_for_one(left: Duration, others: usize) -> Duration {
-    if others == 0 { left } else { left / 2 }
-}
-
-async fn send_once(target: &Target, request: RequestBuilder) -> Result<Response, SendError> {
-    // The port can change its user while a command waits for a run.
-    if let Some(error) = target.check_listener().map_err(SendError::Final)? {
-        return Err(SendError::TryNext(Reply::NoResponse(error.to_string())));
-    }
-    let response = match request.send().await {
-        Ok(response) if response.status().is_success() => return Ok(response),
-        Ok(response) => response,
-        Err(error) => return Err(SendError::TryNext(Reply::NoResponse(reason(&error)))),
-    };
-    let status = response.status();
-    let text = response.text().await.unwrap_or_default();
-    // All errors of coordinators have this JSON form.
-    match serde_json::from_str::<ErrorBody>(&text) {
-        Ok(body) if is_temporary(status) => {
-            Err(SendError::TryNext(Reply::Unavailable(status, body.error)))
-        }
-        Ok(body) => Err(SendError::Final(Failure::from_response(status, body.error))),
-        Err(_) => Err(SendError::TryNext(Reply::NotMeson(status.to_string()))),
-    }
-}
-
-fn is_temporary(status: StatusCode) -> bool {
-    matches!(
-        status,
-        StatusCode::SERVICE_UNAVAILABLE | StatusCode::BAD_GATEWAY | StatusCode::GATEWAY_TIMEOUT
-    )
-}
-
+/// Reads the response to a write.
 async fn decode<T: DeserializeOwned>(response: TimedResponse) -> Result<T, Failure> {
     let TimedResponse { response, deadline } = response;
-    let url = response.url().clone();
+    let url = response.url().to_string();
     match timeout_at(deadline, response.json()).await {
         Ok(Ok(value)) => Ok(value),
-        Ok(Err(error)) => Err(Failure::unreachable(format!(
-            "cannot read the response of {url}: {}; check --url or MESON_URL, and that mesonctl and \
-             the coordinator have the same release",
-            reason(&error)
-        ))),
-        Err(_) => Err(Failure::unreachable(format!(
-            "the response of {url} did not arrive in time; try again with a longer --timeout"
-        ))),
+        Ok(Err(error)) => Err(unreadable(&url, &reason(&error)).and(IN_DOUBT)),
+        Err(_) => Err(late(&url).and(IN_DOUBT)),
     }
+}
+
+fn unreadable(url: &str, cause: &str) -> Failure {
+    Failure::unreachable(format!(
+        "cannot read the response of {url}: {cause}; check --url or MESON_URL, and that mesonctl and \
+         the coordinator have the same release"
+    ))
+}
+
+fn late(url: &str) -> Failure {
+    Failure::unreachable(format!(
+        "the response of {url} did not arrive in time; try again with a longer --timeout"
+    ))
 }
 
 #[cfg(test)]
@@ -409,14 +394,6 @@ mod tests {
         client.get("/v1/cluster", &[]).await
     }
 
-    #[test]
-    fn coordinators_get_half_of_the_time_and_the_last_all_of_it() {
-        let seconds = Duration::from_secs;
-        assert_eq!(time_for_one(seconds(8), 2), seconds(4));
-        assert_eq!(time_for_one(seconds(4), 1), seconds(2));
-        assert_eq!(time_for_one(seconds(2), 0), seconds(2));
-    }
-
     #[tokio::test]
     async fn next_coordinator_answers_if_the_first_one_hangs() {
         // Accepts connections and never answers, like a stopped process.
@@ -428,6 +405,28 @@ mod tests {
         match get(&[url.clone(), url], LIMIT).await {
             Err(Failure::Unreachable(text)) => assert!(text.contains("no response in"), "{text}"),
             other => panic!("expected Unreachable, got {other:?}"),
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn wait_outlasts_an_outage_only_after_a_first_answer() {
+        let frozen = TcpListener::bind("127.0.0.1:0").unwrap();
+        let target = Target {
+            urls: vec![format!("http://{}", frozen.local_addr().unwrap())],
+            ..Target::default()
+        };
+        let limit = Duration::from_secs(30);
+        let client = Client::new(&target, limit).unwrap().waiting_for("a");
+        for (has_answered, expected) in [(false, Duration::ZERO), (true, OUTAGE - LIMIT)] {
+            client.contact().has_answered = has_answered;
+            let start = Instant::now();
+            let Err(Failure::Unreachable(text)) =
+                client.get_whole("/v1/runs/a", &[], client.timeout()).await
+            else {
+                panic!("expected Unreachable");
+            };
+            assert_eq!(text.contains("run a continues"), has_answered, "{text}");
+            assert!((expected..expected + 2 * limit).contains(&start.elapsed()));
         }
     }
 
