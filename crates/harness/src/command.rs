@@ -291,7 +291,7 @@ fn report(options: &Options, outcomes: &[Outcome], skipped: &[String], json: boo
         )?;
         text.push_str(&format!("\ntimeline: {page}"));
         let promises = Promise::ALL.map(
-            |it| json!({ "promise": it, "text": it.text(), "evidence": it.evidence(history) }),
+            |it| json!({ "promise": it, "text": it.text(), "evidence": it.evidence(history), "not_tested": it.untested(history) }),
         );
         scenarios.push(json!({
             "name": history.scenario, "rounds": outcome.rounds, "promises": promises, "violations": outcome.violations,

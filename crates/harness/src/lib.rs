@@ -30,3 +30,4 @@ pub mod scenarios;
 pub mod servers;
 pub mod settings;
 pub mod staging;
+mod waiting;

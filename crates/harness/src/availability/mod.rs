@@ -21,18 +21,18 @@ use meson_protocol::api::{ClusterView, PoolView};
 use reqwest::Method;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use self::{reads::Read, work::Homes};
 use crate::cluster::{Directory, Http, Leaders};
 use crate::history::{Recorder, What};
+use crate::waiting::{PAUSE, repeat};
 
 /// Operations whose times the report shows.
 pub(crate) const LEADERS: &str = "leaders";
 pub(crate) const SUBMISSION: &str = "submission";
 pub(crate) const STEPS: &str = "steps in each pool";
 
-const PAUSE: Duration = Duration::from_millis(250);
 const ANSWER: Duration = Duration::from_secs(12);
 
 /// What a fault takes away.
@@ -243,19 +243,5 @@ impl Trial<'_> {
             },
         });
         result.ok()
-    }
-}
-
-/// Repeats an attempt until it succeeds. Returns its last error after the deadline.
-pub(crate) async fn repeat<T>(
-    deadline: Instant,
-    attempt: impl AsyncFn() -> Result<T>,
-) -> Result<T> {
-    let began = Instant::now();
-    loop {
-        match attempt().await {
-            Err(_) if Instant::now() < deadline => sleep(PAUSE.max(began.elapsed() / 20)).await,
-            result => return result,
-        }
     }
 }

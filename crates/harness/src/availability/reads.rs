@@ -4,7 +4,8 @@ use anyhow::{Result, ensure};
 use serde_json::Value;
 use tokio::time::Instant;
 
-use super::{Prober, Trial, repeat};
+use super::{Prober, Trial};
+use crate::waiting::repeat;
 
 /// Routes with these parts read the store.
 const IN_STORE: [&str; 8] = [

@@ -12,9 +12,10 @@ use serde_json::{Value, json};
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
-use super::{Prober, STEPS, SUBMISSION, Trial, repeat};
+use super::{Prober, STEPS, SUBMISSION, Trial};
 use crate::history::What;
 use crate::load::compile_text;
+use crate::waiting::repeat;
 
 /// The ends of the names of registered workflows, and what starts them.
 const STARTS: [(&str, &str); 4] = [

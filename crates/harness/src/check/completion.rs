@@ -139,18 +139,20 @@ fn earned(history: &History, findings: &mut Findings) {
         let Some(definition) = history.workflows.get(&run.workflow) else {
             continue;
         };
-        for event in run
-            .events
-            .iter()
-            .filter(|event| event.kind == "step_ended" && event.text.ends_with(": succeeded"))
-        {
+        let mut attempts: BTreeMap<Place<'_>, u32> = BTreeMap::new();
+        for event in &run.events {
             let Some(place) = place(event) else { continue };
+            if event.kind == "attempt_started" {
+                let last = attempts.entry(place).or_default();
+                *last = event.attempt.unwrap_or_default().max(*last);
+            }
+            if event.kind != "step_ended" || !event.text.ends_with(": succeeded") {
+                continue;
+            }
             let command = definition
                 .step_named(place.0)
                 .is_some_and(|(_, step)| matches!(step.kind, StepKind::Command(_)));
-            let starts = run.events.iter().filter(|it| it.kind == "attempt_started");
-            let starts = starts.filter(|it| it.seq < event.seq && self::place(it) == Some(place));
-            let last = starts.filter_map(|it| it.attempt).max().unwrap_or_default();
+            let last = attempts.get(&place).copied().unwrap_or_default();
             if command && !ends.contains(&(id.as_str(), place, last)) {
                 findings.add(
                     id,

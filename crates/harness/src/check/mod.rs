@@ -10,6 +10,7 @@ mod completion;
 mod durable;
 mod elsewhere;
 mod flow;
+mod independent;
 mod input;
 mod leadership;
 mod majority;
@@ -23,7 +24,7 @@ mod schedule;
 pub mod search;
 mod training;
 
-use std::fmt;
+use std::{collections::BTreeSet, fmt};
 
 use serde::{Deserialize, Serialize};
 
@@ -70,10 +71,12 @@ pub enum Promise {
     Decisions,
     /// During a fault, work that does not need the lost part goes on.
     Available,
+    /// The project of a user runs in a region without the others.
+    Independent,
 }
 
 impl Promise {
-    pub const ALL: [Self; 19] = [
+    pub const ALL: [Self; 20] = [
         Self::Durable,
         Self::OneCompletion,
         Self::OneLeader,
@@ -93,6 +96,7 @@ impl Promise {
         Self::Checkpoints,
         Self::Decisions,
         Self::Available,
+        Self::Independent,
     ];
 
     /// Returns the promise as text.
@@ -117,6 +121,7 @@ impl Promise {
             Self::Kept => "runs and results are kept until they expire",
             Self::Checkpoints => "a training continues from its last checkpoint",
             Self::Available => "during a fault, work that does not need the lost part goes on",
+            Self::Independent => "regional work needs only its region",
             Self::Decisions => "a search keeps its scores and decisions",
         }
     }
@@ -143,6 +148,8 @@ impl Promise {
             Self::Kept => history.end.automation.started.len(),
             Self::Checkpoints => training::evidence(history),
             Self::Available => seen(|what| matches!(what, What::Available { .. })),
+            Self::Independent if !self.untested(history).is_empty() => 0,
+            Self::Independent => seen(|what| matches!(what, What::ProjectWork { .. })),
             Self::Decisions => search::evidence(history),
             Self::Artifacts => history.end.artifacts.len(),
             Self::BadInput => seen(|what| {
@@ -164,6 +171,21 @@ impl Promise {
         }
     }
 
+    /// Returns why parts of the promise were not tested.
+    #[must_use]
+    pub fn untested(self, history: &History) -> BTreeSet<&str> {
+        let reasons = history
+            .entries
+            .iter()
+            .filter_map(|entry| match &entry.what {
+                What::ProjectSkipped { reason } if self == Self::Independent => {
+                    Some(reason.as_str())
+                }
+                _ => None,
+            });
+        reasons.collect()
+    }
+
     /// Returns the unit of the evidence.
     #[must_use]
     pub fn unit(self) -> &'static str {
@@ -180,7 +202,7 @@ impl Promise {
             Self::Elsewhere => "runs and moves",
             Self::Schedule => "scheduled runs",
             Self::Checkpoints => "starts from a checkpoint",
-            Self::Available => "operations",
+            Self::Available | Self::Independent => "operations",
             Self::Decisions => "scores and decisions",
         }
     }
@@ -253,6 +275,7 @@ pub fn check(history: &History) -> Vec<Violation> {
         training::check,
         search::check,
         available::check,
+        independent::check,
     ]
     .into_iter()
     .flat_map(|check| check(history).found)

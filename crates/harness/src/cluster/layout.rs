@@ -249,6 +249,9 @@ impl Layout {
             // Pods do not reach the loopback address.
             toml.push_str("tokens = false\ninsecure = true\n");
         }
+        if let Some(limit) = settings.max_load {
+            writeln!(toml, "\n[runs]\nmax_load = {limit}")?;
+        }
         if let Some(snapshots) = settings.snapshots {
             write!(
                 toml,
@@ -281,8 +284,8 @@ impl Layout {
             toml += &config::pool([master], &executor, ", cpus = 0.1, mem = 64, cache = \"\"")?;
             writeln!(toml, "name = {name:?}\nregion = {region:?}")?;
             toml += "role = \"*\"\npacking = \"spread\"\n";
-            // The user's steps need the user's Python.
-            if !settings.own.files.is_empty()
+            // The user's steps, and the project that runs without a region, need the user's Python.
+            if (!settings.own.files.is_empty() || settings.pool_regions().len() > 1)
                 && let Ok(path) = std::env::var("PATH")
             {
                 writeln!(

@@ -78,7 +78,7 @@ pub struct Cluster {
     agents: BTreeMap<u64, Process>,
     /// By their index among the pools.
     masters: BTreeMap<usize, Process>,
-    disk: Option<SmallDisk>,
+    disks: Vec<SmallDisk>,
     kubernetes: Option<Box<dyn KubernetesServer>>,
     store: Option<Box<dyn StoreServer>>,
     relays: Vec<Relay>,
@@ -95,7 +95,7 @@ impl Cluster {
         folder: &Path,
         settings: &Settings,
         seed: u64,
-        small_disk: Option<u64>,
+        small_disks: Option<&[u64]>,
         recorder: &Recorder,
     ) -> Result<Self> {
         let kubernetes = match &settings.kubernetes {
@@ -140,14 +140,15 @@ impl Cluster {
             outdated: BTreeSet::new(),
             agents: BTreeMap::new(),
             masters: BTreeMap::new(),
-            disk: None,
+            disks: Vec::new(),
             relays: Vec::new(),
             syncs: BTreeMap::new(),
             kubernetes,
             store,
         };
-        if let Some(node) = small_disk {
-            cluster.disk = Some(SmallDisk::mount(&cluster.layout.data(node))?);
+        for node in small_disks.unwrap_or_default() {
+            let disk = SmallDisk::mount(&cluster.layout.data(*node))?;
+            cluster.disks.push(disk);
         }
         cluster.certificates().await?;
         for pool in (0..settings.pools().len()).filter(|_| !settings.direct) {
@@ -232,9 +233,9 @@ impl Cluster {
         self.kubernetes.as_deref()
     }
 
-    /// Returns the small disk, if a node has one.
+    /// Returns the first small disk, if a node has one.
     pub fn disk(&mut self) -> Option<&mut SmallDisk> {
-        self.disk.as_mut()
+        self.disks.first_mut()
     }
 
     /// Chooses the release of a coordinator from its next start on.
@@ -395,6 +396,18 @@ impl Cluster {
         let log = self.layout.log(&format!("agent-{agent}"));
         self.agents.insert(agent, spawn_apart(command, &log)?);
         Ok(())
+    }
+
+    /// Restarts the machine of an agent with a file in place of its folder of sandboxes. Returns this file.
+    pub(crate) async fn break_agent(&mut self, agent: u64) -> Result<std::path::PathBuf> {
+        self.kill_agent(agent, true).await?;
+        let sandboxes = self.layout.agent(agent).join("agents");
+        if sandboxes.exists() {
+            std::fs::remove_dir_all(&sandboxes)?;
+        }
+        std::fs::write(&sandboxes, "")?;
+        self.start_agent(agent)?;
+        Ok(sandboxes)
     }
 
     /// Returns the running executors.
@@ -602,6 +615,17 @@ impl Cluster {
     #[must_use]
     pub fn log(&self, node: u64) -> PathBuf {
         self.layout.log(&format!("node-{node}"))
+    }
+
+    /// Returns the data folder of a coordinator.
+    #[must_use]
+    pub fn data(&self, node: u64) -> PathBuf {
+        self.layout.data(node)
+    }
+
+    /// Returns the folder of the programs, as an absolute path.
+    pub(crate) fn bin(&self) -> &Path {
+        &self.layout.programs.0
     }
 
     /// Returns the folder with logs and data.

@@ -35,11 +35,12 @@ impl Cluster {
         self.layout.store(region)
     }
 
-    /// Takes all stores away, or brings them back.
-    pub(crate) fn exchange_stores(&self) -> Result<()> {
+    /// Takes all stores away, or brings them back. The store of the region `except` stays.
+    pub(crate) fn exchange_stores(&self, except: Option<&str>) -> Result<()> {
         let is_in_region = self.settings.default_store.is_some();
         let regions = self.settings.stores.iter().map(|it| Some(it.as_str()));
         regions
+            .filter(|it| *it != except)
             .chain((!is_in_region).then_some(None))
             .try_for_each(|it| self.exchange_store(it))
     }

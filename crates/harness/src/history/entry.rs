@@ -176,6 +176,15 @@ pub enum What {
         /// The run and the time that it had.
         text: String,
     },
+    /// A project was used with `mesonctl`, around the fault of a region.
+    ProjectWork {
+        /// The work, its region and the fault.
+        operation: String,
+        /// `None`: it has the right result.
+        error: Option<String>,
+    },
+    /// The machine or the cluster does not allow this test, or a part of it.
+    ProjectSkipped { reason: String },
     /// A measured value.
     Measured {
         /// Its name and amount.

@@ -101,6 +101,10 @@ impl Recorder {
             } => {
                 eprintln!("  {seconds:8.2} s  UNAVAILABLE through node {node}: {operation}: {text}")
             }
+            What::ProjectWork {
+                operation,
+                error: Some(error),
+            } => eprintln!("  {seconds:8.2} s  FAILED: {operation}: {error}"),
             What::WentOn { after_ms } => {
                 eprintln!(
                     "  {seconds:8.2} s  a run of the lost region ended elsewhere after {after_ms} ms"

@@ -6,26 +6,30 @@
 //! * `schedule`: a registered workflow that starts every second.
 //! * `automation`: two owners with limits, triggers, signals and cached steps.
 //! * `own`: the user's workflows.
+//! * `project`: a project with Python, requirements, secrets and promotions, which `mesonctl` runs.
 //! * `probe`: sends requests that must be refused.
 
 mod automation;
 mod own;
 mod probe;
+mod project;
 pub mod schedule;
 mod stream;
 mod submit;
 mod workload;
 
-pub(crate) use self::workload::{BURST, DATA};
+pub(crate) use self::workload::{BURST, CROWD, DATA};
 pub(crate) use self::{
     automation::{Automated, is_automated},
     own::{OwnLoad, OwnRuns},
     probe::{BadInput, minority},
+    project::{Terminal, Work},
     stream::{Load, LoadPlan},
     submit::Submitter,
-    workload::{BATCH, SEARCH, SWEEP, TRAININGS, at_home},
+    workload::{BALLAST, BATCH, SEARCH, SWEEP, TRAININGS, at_home},
 };
 pub use self::{
+    project::Project,
     schedule::SCHEDULED,
     workload::{Workload, compile_text},
 };

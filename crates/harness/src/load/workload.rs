@@ -16,11 +16,17 @@ use crate::cluster::{Directory, Http};
 /// This workflow is large. It is only submitted if its name is given.
 pub(crate) const SWEEP: &str = "sweep";
 
+/// The workflow whose runs only take disk space.
+pub(crate) const BALLAST: &str = "ballast";
+
 /// The same holds for this workflow with large files.
 pub(crate) const DATA: &str = "data";
 
 /// And for this one, which fills the windows of workers.
 pub(crate) const BURST: &str = "burst";
+
+/// And for this one, which fills a pool.
+pub(crate) const CROWD: &str = "crowd";
 
 /// The trainings with their numbers of tasks. Each has one run, whose id is its name.
 pub(crate) const TRAININGS: [(&str, u32); 2] = [("training", 1), ("team", 2)];
@@ -31,8 +37,9 @@ pub(crate) const SEARCH: &str = "search";
 /// The number of trials for each round.
 pub(crate) const BATCH: u32 = 50;
 
-const FILES: [(&str, &str); 18] = [
+const FILES: [(&str, &str); 20] = [
     ("burst.star", include_str!("workflows/burst.star")),
+    ("crowd.star", include_str!("workflows/crowd.star")),
     ("data.star", include_str!("workflows/data.star")),
     ("traced.star", include_str!("workflows/traced.star")),
     ("pair.star", include_str!("workflows/pair.star")),
@@ -49,6 +56,7 @@ const FILES: [(&str, &str); 18] = [
     ("gang.star", include_str!("workflows/gang.star")),
     ("quick.star", include_str!("workflows/quick.star")),
     ("model.star", include_str!("workflows/model.star")),
+    ("ballast.star", include_str!("workflows/ballast.star")),
     ("sweep.star", include_str!("workflows/sweep.star")),
 ];
 
@@ -87,7 +95,7 @@ impl Workload {
         Ok(Self {
             chosen: definitions
                 .keys()
-                .filter(|name| ![SWEEP, DATA, BURST].contains(&name.as_str()))
+                .filter(|name| ![SWEEP, DATA, BURST, CROWD, BALLAST].contains(&name.as_str()))
                 .cloned()
                 .collect(),
             definitions,
@@ -288,7 +296,7 @@ mod tests {
         files.sort_unstable();
         let compiled: Vec<&String> = workload.definitions().keys().collect();
         assert_eq!(compiled, files);
-        files.retain(|name| ![SWEEP, DATA, BURST].contains(name));
+        files.retain(|name| ![SWEEP, DATA, BURST, CROWD, BALLAST].contains(name));
         assert_eq!(workload.chosen(), files);
     }
 

@@ -3,39 +3,42 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use anyhow::{Context, Result, bail};
+use futures::future::try_join_all;
 use meson_core::definition::Definition;
 use meson_protocol::api::{ArtifactView, EventView, LogView, Page, ReplicasView, RunSummary};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use crate::cluster::{Answer, Directory, Http, Leaders};
 use crate::history::{ArtifactAtEnd, Effect, End, Replica, RunAtEnd, TaskAtEnd};
 use crate::load::{DATA, SCHEDULED, is_automated};
 
-/// Items per page.
-const PAGE: usize = 200;
+/// Items per page: the most that a node returns.
+const PAGE: usize = 1_000;
 
 /// Number of attempts with all nodes. There is a pause in between, because a leader may be changing.
 const TRIES: u32 = 40;
 const PAUSE: Duration = Duration::from_millis(250);
 
-/// How long a node may take to hash its records.
-const HASHED: Duration = Duration::from_secs(20);
+/// How long a node may take to hash its records, while the others do the same.
+const HASHED: Duration = Duration::from_secs(60);
 
-/// Reads everything that the checks need. `has_own`: there are workflows of the user too.
+/// Reads everything that the checks need. `has_own`: there are workflows of the user too. Fails if one of the
+/// `members` does not show its replicas.
 pub(crate) async fn fetch(
     http: &Http,
     directory: &Directory,
     workflows: &BTreeMap<String, Definition>,
     has_own: bool,
+    members: &[u64],
 ) -> Result<End> {
     let asker = Asker { http, directory };
     let mut end = End {
         effects: Effect::read(&directory.traces)?,
         tasks: asker.tasks().await?,
-        replicas: asker.replicas().await,
+        replicas: asker.replicas(members).await?,
         ..End::default()
     };
     for (summary, error) in asker.runs().await? {
@@ -244,33 +247,63 @@ impl Asker<'_> {
 
     /// Returns each node's copy of each shard. Repeats for a while if they differ, because the last entries
     /// may still be on their way.
-    async fn replicas(&self) -> Vec<Replica> {
-        let mut replicas = Vec::new();
-        for _ in 0..TRIES {
-            replicas.clear();
-            let leaders = Leaders::ask(self.http, self.directory).await;
-            for url in self.directory.nodes.values() {
-                let url = format!("{url}/v1/cluster/replicas?digest=true");
-                let answer = self.http.get_within(&url, HASHED).await;
-                let Some(view) = answer.and_then(|answer| answer.json::<ReplicasView>()) else {
-                    continue;
-                };
-                replicas.extend(view.shards.into_iter().filter_map(|shard| {
-                    leaders.has_replica(view.node, shard.shard).then_some(())?;
-                    Some(Replica {
-                        node: view.node,
-                        shard: shard.shard,
-                        applied: shard.applied_index,
-                        digest: shard.digest?,
-                    })
-                }));
-            }
-            if same(&replicas) {
-                break;
-            }
+    async fn replicas(&self, members: &[u64]) -> Result<Vec<Replica>> {
+        let began = Instant::now();
+        let mut replicas = self.replicas_now(true, members, HASHED).await?;
+        // A large state takes longer to arrive.
+        let deadline = began + (began.elapsed() + PAUSE) * TRIES;
+        while !same(&replicas) && Instant::now() < deadline {
             sleep(PAUSE).await;
+            // A hash reads all records, and would slow down a node that catches up.
+            if same(&self.replicas_now(false, members, HASHED).await?) || Instant::now() >= deadline
+            {
+                replicas = self.replicas_now(true, members, HASHED).await?;
+            }
         }
-        replicas
+        Ok(replicas)
+    }
+
+    /// Asks all nodes at once, so that a commit rarely falls between their answers. Without `digest`, the digests are empty.
+    /// The `members` must answer within `limit`.
+    async fn replicas_now(
+        &self,
+        digest: bool,
+        members: &[u64],
+        limit: Duration,
+    ) -> Result<Vec<Replica>> {
+        let leaders = Leaders::ask(self.http, self.directory).await;
+        let mut views = Vec::new();
+        let deadline = Instant::now() + limit;
+        for (node, url) in &self.directory.nodes {
+            let url = format!("{url}/v1/cluster/replicas?digest={digest}");
+            views.push(async move {
+                loop {
+                    let answer = self.http.get_within(&url, limit).await;
+                    let view = answer.as_ref().and_then(|it| it.json::<ReplicasView>());
+                    if view.is_some() || !members.contains(node) {
+                        return anyhow::Ok(view);
+                    }
+                    if Instant::now() >= deadline {
+                        let last = answer.map_or_else(|| "no answer".to_owned(), |it| it.text());
+                        bail!("cannot compare the replicas of node {node}: {url}: {last}");
+                    }
+                    sleep(PAUSE).await;
+                }
+            });
+        }
+        let mut replicas = Vec::new();
+        for view in try_join_all(views).await?.into_iter().flatten() {
+            replicas.extend(view.shards.into_iter().filter_map(|shard| {
+                leaders.has_replica(view.node, shard.shard).then_some(())?;
+                Some(Replica {
+                    node: view.node,
+                    shard: shard.shard,
+                    applied: shard.applied_index,
+                    digest: if digest { shard.digest? } else { String::new() },
+                })
+            }));
+        }
+        Ok(replicas)
     }
 
     /// Returns the tasks that are alive according to the Mesos masters.
@@ -319,4 +352,27 @@ fn is_alive(state: &str) -> bool {
         state,
         "TASK_STAGING" | "TASK_STARTING" | "TASK_RUNNING" | "TASK_KILLING" | "TASK_UNREACHABLE"
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn only_members_must_show_their_replicas() {
+        let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let directory = Directory {
+            nodes: BTreeMap::from([(2, format!("http://{}", silent.local_addr().unwrap()))]),
+            masters: Vec::new(),
+            traces: std::path::PathBuf::new(),
+        };
+        let (http, limit) = (Http::new().unwrap(), Duration::from_millis(10));
+        let asker = Asker {
+            http: &http,
+            directory: &directory,
+        };
+        assert!(asker.replicas_now(true, &[], limit).await.is_ok());
+        let error = asker.replicas_now(true, &[2], limit).await.unwrap_err();
+        assert!(error.to_string().contains("replicas of node 2"), "{error}");
+    }
 }

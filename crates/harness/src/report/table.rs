@@ -1,5 +1,7 @@
 //! The table on the terminal.
 
+use std::collections::BTreeSet;
+
 use comfy_table::{
     Table,
     presets::{NOTHING, UTF8_HORIZONTAL_ONLY},
@@ -128,9 +130,13 @@ fn verdict(outcomes: &[Outcome]) -> String {
             .iter()
             .map(|outcome| promise.evidence(&outcome.history))
             .sum();
+        let untested: BTreeSet<&str> = outcomes
+            .iter()
+            .flat_map(|outcome| promise.untested(&outcome.history))
+            .collect();
         let mark = match (broken.len(), evidence) {
-            (0, 0) => "UNSEEN",
-            (0, _) => "kept  ",
+            (0, 1..) if untested.is_empty() => "kept  ",
+            (0, _) => "UNSEEN",
             _ => "BROKEN",
         };
         text.push_str(&format!(
@@ -138,6 +144,9 @@ fn verdict(outcomes: &[Outcome]) -> String {
             promise.text(),
             promise.unit()
         ));
+        for reason in untested {
+            text.push_str(&format!("          not tested: {reason}\n"));
+        }
         for one in &broken {
             text.push_str(&format!("          {one}\n"));
         }

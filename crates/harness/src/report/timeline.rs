@@ -263,6 +263,9 @@ fn write_promises(page: &mut String, outcome: &Outcome) -> std::fmt::Result {
             promise.unit(),
             escape(promise.text())
         )?;
+        for reason in promise.untested(&outcome.history) {
+            write!(page, "<br>not tested: {}", escape(reason))?;
+        }
         for violation in broken {
             write!(
                 page,

@@ -14,10 +14,10 @@ use super::{
     training::{kill_steps, progressing},
 };
 use crate::{
-    availability::repeat,
     history::{FaultKind, What, training::Report},
     load::TRAININGS,
     settings::{Group, Settings},
+    waiting::repeat,
 };
 
 /// The region of each node.
@@ -148,10 +148,10 @@ async fn reshape(
     Ok(())
 }
 
-/// Kills nodes during the change, and restarts those that it names, until it has ended. Returns the number of kills.
+/// Kills nodes during the change, until it has ended. Returns the number of kills.
 async fn disturb(stage: &mut Stage, before: &[u64]) -> Result<u32> {
     let deadline = Instant::now() + Duration::from_millis(stage.settings.end_ms);
-    let (mut kills, mut killed_at, mut restarted) = (0, None, Vec::new());
+    let (mut kills, mut killed_at) = (0, None);
     while let Some(change) = progress(stage).await? {
         ensure!(
             Instant::now() < deadline,
@@ -175,29 +175,10 @@ async fn disturb(stage: &mut Stage, before: &[u64]) -> Result<u32> {
             stage.cluster.start_node(node)?;
             stage.healed(format!("node {node} was started again"));
             (kills, killed_at) = (kills + 1, Some(change.done));
-        } else if let Some(node) = late_nodes(&change).find(|it| !restarted.contains(it)) {
-            stage.fault(
-                FaultKind::Drain,
-                &[node],
-                format!("node {node} restarts for new shards"),
-            );
-            restart(stage, node).await?;
-            stage.healed(format!("node {node} is back"));
-            restarted.push(node);
         }
         stage.pass(CHECK_INTERVAL).await?;
     }
     Ok(kills)
-}
-
-fn late_nodes(change: &ShapeProgress) -> impl Iterator<Item = u64> {
-    let problem = change
-        .problem
-        .iter()
-        .filter(|it| it.starts_with("restart these nodes"));
-    problem
-        .flat_map(|it| it.split([' ', ',']))
-        .filter_map(|it| it.parse().ok())
 }
 
 /// Returns the change that is in progress. Asks the newest node first, because the oldest ones leave.

@@ -3,13 +3,20 @@
 //! * `run`: starts a cluster under load, injects faults round after round, and checks the history.
 //! * `stage`: the cluster and the random choices of a round.
 //! * `processes`, `networks`, `resources`, `kubernetes`, `regions`, `replace`, `search`, `store`, `training`,
-//!   `upgrades`, `upkeep`, `disks`, `restore`, `growth`: the rounds.
+//!   `upgrades`, `upkeep`, `disks`, `restore`, `growth`, `burst`, `broken_agent`: the rounds.
+//! * `independence`: runs the project of a user during the fault of a region.
 //! * `freeing`: frees the store during the rounds.
+//! * `data_loss`: rounds that damage the data folders.
 
 mod absence;
+mod broken_agent;
+mod burst;
+mod data_loss;
 mod disks;
+mod filling;
 mod freeing;
 mod growth;
+mod independence;
 mod kubernetes;
 mod networks;
 mod processes;
@@ -54,6 +61,7 @@ pub enum Scenario {
     ExecutorKill,
     MasterRestart,
     DiskFull,
+    DisksFill,
     LongAbsence,
     PurgedAbsence,
     Mixed,
@@ -62,6 +70,7 @@ pub enum Scenario {
     Kubernetes,
     Store,
     Workers,
+    Burst,
     Replace,
     Training,
     Search,
@@ -75,10 +84,12 @@ pub enum Scenario {
     StoreCut,
     Restore,
     Growth,
+    BrokenAgent,
+    DataLoss,
 }
 
 impl Scenario {
-    pub const ALL: [Self; 36] = [
+    pub const ALL: [Self; 40] = [
         Self::LeaderKill,
         Self::RandomKill,
         Self::KillAll,
@@ -92,8 +103,10 @@ impl Scenario {
         Self::Partitions,
         Self::AgentKill,
         Self::ExecutorKill,
+        Self::BrokenAgent,
         Self::MasterRestart,
         Self::DiskFull,
+        Self::DisksFill,
         Self::LongAbsence,
         Self::PurgedAbsence,
         Self::Mixed,
@@ -102,6 +115,7 @@ impl Scenario {
         Self::Kubernetes,
         Self::Store,
         Self::Workers,
+        Self::Burst,
         Self::Replace,
         Self::Training,
         Self::Search,
@@ -115,6 +129,7 @@ impl Scenario {
         Self::StoreCut,
         Self::Restore,
         Self::Growth,
+        Self::DataLoss,
     ];
 
     /// The faults of [`Self::Failovers`], in their order.
@@ -156,8 +171,10 @@ impl Scenario {
             Self::Partitions => "partitions",
             Self::AgentKill => "agent-kill",
             Self::ExecutorKill => "executor-kill",
+            Self::BrokenAgent => "broken-agent",
             Self::MasterRestart => "master-restart",
             Self::DiskFull => "disk-full",
+            Self::DisksFill => "disks-fill",
             Self::LongAbsence => "long-absence",
             Self::PurgedAbsence => "purged-absence",
             Self::Mixed => "mixed",
@@ -166,6 +183,7 @@ impl Scenario {
             Self::Kubernetes => "kubernetes",
             Self::Store => "store",
             Self::Workers => "workers",
+            Self::Burst => "burst",
             Self::Replace => "replace",
             Self::Training => "training",
             Self::Search => "search",
@@ -179,6 +197,7 @@ impl Scenario {
             Self::StoreCut => "store-cut",
             Self::Restore => "restore",
             Self::Growth => "growth",
+            Self::DataLoss => "data-loss",
         }
     }
 
@@ -223,11 +242,17 @@ impl Scenario {
             Self::ExecutorKill => {
                 "SIGKILL for executors: their steps are repeated without using their retries, and no process is left"
             }
+            Self::BrokenAgent => {
+                "an agent of a full pool cannot start executors: it is set aside, and no run fails"
+            }
             Self::MasterRestart => {
                 "SIGKILL for the Mesos master: brokers subscribe again with their old id, and reconcile"
             }
             Self::DiskFull => {
                 "a coordinator's disk is full: it stops without losing data, and continues when there is space"
+            }
+            Self::DisksFill => {
+                "large runs fill all disks: new runs are refused, no coordinator stops, and deletions free the space"
             }
             Self::LongAbsence => {
                 "SIGKILL for a follower, which is started again after 100,000 missed events: it catches up while the others continue"
@@ -252,6 +277,10 @@ impl Scenario {
             Self::Workers => {
                 "SIGKILL for the leader, executors, an agent and all coordinators in turn, while tasks run several \
                  attempts: each attempt starts once, and gets only its own result"
+            }
+            Self::Burst => {
+                "one owner queues steps until its runs are refused, then SIGKILL for the node of the broker: refused runs \
+                 do not exist, and small runs of another owner succeed"
             }
             Self::Replace => {
                 "each of three rounds replaces one of the first coordinators by a new one, while steps exchange large \
@@ -289,6 +318,9 @@ impl Scenario {
             Self::Growth => {
                 "one node of the previous release grows to three regions and retires the first, with SIGKILL during each \
                  change: no run is lost or doubled, a training goes on, and old artifacts can be read"
+            }
+            Self::DataLoss => {
+                "each node in turn is restarted with empty, damaged or old data: it repairs itself, and deletes nothing"
             }
             Self::Search => {
                 "SIGKILL for the leader of a search, once in 50 trials: no score or decision is lost or changed, and \
@@ -341,6 +373,9 @@ impl Scenario {
             settings.agents = settings.agents.max(3);
             settings.pool_per_region = true;
             settings.spill_ms = 2_000;
+            if settings.stores.is_empty() {
+                settings.stores = settings.regions.clone();
+            }
             if settings.groups.is_empty() {
                 settings.groups = groups(&settings.regions);
             }
@@ -369,6 +404,9 @@ impl Scenario {
             timing.election_min_ms = timing.election_min_ms.max(1_000);
             timing.election_max_ms = timing.election_max_ms.max(2_000);
             settings.recover_ms = settings.recover_ms.max(60_000);
+        }
+        if self == Self::DataLoss {
+            data_loss::prepare(&mut settings);
         }
         if self == Self::Growth {
             growth::prepare(&mut settings);
@@ -403,6 +441,12 @@ impl Scenario {
             settings.load.runs_per_fault = 0;
             settings.load.automation = false;
             settings.recover_ms = settings.recover_ms.max(120_000);
+        }
+        if self == Self::Burst {
+            burst::prepare(&mut settings);
+        }
+        if self == Self::BrokenAgent {
+            (settings.agents, settings.pool_per_region) = (2, false);
         }
         settings.workers |= self == Self::Workers;
         if self == Self::Replace && settings.spares == 0 {
@@ -464,8 +508,10 @@ impl Scenario {
                                 | Self::Failovers
                                 | Self::Restore
                                 | Self::Growth
+                                | Self::DataLoss
                                 | Self::DiskSlow
                                 | Self::DiskFull
+                                | Self::DisksFill
                                 | Self::LongAbsence
                                 | Self::PurgedAbsence
                                 | Self::Regions
@@ -473,6 +519,8 @@ impl Scenario {
                                 | Self::Kubernetes
                                 | Self::Store
                                 | Self::Workers
+                                | Self::Burst
+                                | Self::BrokenAgent
                                 | Self::Replace
                                 | Self::Training
                                 | Self::Search
@@ -520,6 +568,7 @@ impl Scenario {
             Self::LongAbsence
                 | Self::PurgedAbsence
                 | Self::Upgrade
+                | Self::Burst
                 | Self::Drain
                 | Self::RollingRestart
                 | Self::MajorityKill
@@ -534,6 +583,9 @@ impl Scenario {
         }
         if (mesh || followers) && settings.nodes < 3 {
             return Some("it needs 3 coordinators or more".to_owned());
+        }
+        if self == Self::DataLoss && !data_loss::can_repair(settings) {
+            return Some("a repair needs 3 replicas of each shard or more".to_owned());
         }
         if self == Self::ClockJump && crate::cluster::clock_library().is_none() {
             return Some("libfaketime is missing: apt-get install faketime".to_owned());
@@ -552,7 +604,12 @@ impl Scenario {
         if matches!(self, Self::DiskStall | Self::DiskSlow) && !SyncDelay::is_possible() {
             return Some("this system does not allow seccomp filters with a listener".to_owned());
         }
-        if settings.is_copy() && matches!(self, Self::Replace | Self::Kubernetes | Self::Growth) {
+        if settings.is_copy()
+            && matches!(
+                self,
+                Self::Replace | Self::Kubernetes | Self::Growth | Self::BrokenAgent
+            )
+        {
             return Some("it has a topology of its own; leave out --config".to_owned());
         }
         if settings.is_copy() && self == Self::Regions && regions::survivable(settings).is_empty() {
@@ -561,7 +618,9 @@ impl Scenario {
         if (mesh || self == Self::PoolCut) && settings.direct {
             return Some("network faults need the proxy, but `direct` is set".to_owned());
         }
-        if self == Self::DiskFull && !crate::cluster::SmallDisk::possible() {
+        if matches!(self, Self::DiskFull | Self::DisksFill)
+            && !crate::cluster::SmallDisk::possible()
+        {
             return Some("mounting a small disk needs root and the right to mount".to_owned());
         }
         None

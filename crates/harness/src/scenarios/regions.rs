@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::Result;
 use tokio::time::Instant;
 
-use super::{networks::heal, stage::Stage};
+use super::{independence::Independence, networks::heal, stage::Stage};
 use crate::{
     availability::Loss,
     history::{FaultKind, What},
@@ -64,31 +64,44 @@ impl Region {
 /// resources.
 pub(super) async fn regions(stage: &mut Stage) -> Result<()> {
     let region = Region::choose(stage);
-    // Some runs of each kind are active there.
-    for kind in ["regional", "global"] {
-        submit(stage, &region, kind, 'b').await?;
-    }
-    stage.a_while(1_500).await?;
     match (stage.turn % 3, region.pools.first()) {
-        (1, _) => cut_off(stage, &region).await,
+        (1, _) => Box::pin(cut_off(stage, &region)).await,
         (0, Some(_)) => lose_resources(stage, &region).await,
-        _ => lose_everything(stage, &region).await,
+        _ => Box::pin(lose_everything(stage, &region)).await,
     }
+}
+
+/// Starts a run of each kind in the region, for the fault to interrupt.
+async fn occupy(stage: &mut Stage, region: &Region) -> Result<()> {
+    for kind in ["regional", "global"] {
+        submit(stage, region, kind, 'b').await?;
+    }
+    stage.a_while(1_500).await
 }
 
 async fn cut_off(stage: &mut Stage, region: &Region) -> Result<()> {
     let (name, nodes) = (&region.name, &region.nodes);
+    let independence = Box::pin(Independence::prepare(stage, name)).await?;
+    occupy(stage, region).await?;
     let text = format!("region {name} is cut off with nodes {nodes:?}");
     stage.fault(FaultKind::Partition, nodes, text);
     stage.cluster.network().split(&[nodes]);
     stage.probe(nodes, 'a').await;
     hold(stage, region, nodes, false).await?;
     stage.probe(nodes, 'b').await;
+    if let Some(check) = &independence {
+        check.during_cut(stage).await?;
+    }
     heal(stage)
 }
 
 async fn lose_everything(stage: &mut Stage, region: &Region) -> Result<()> {
     let (name, nodes) = (&region.name, &region.nodes);
+    let independence = Box::pin(Independence::prepare(stage, name)).await?;
+    if let Some(check) = &independence {
+        check.before_loss(stage).await;
+    }
+    occupy(stage, region).await?;
     let text = format!("region {name} is lost: SIGKILL for nodes {nodes:?} and all its resources");
     stage.fault(FaultKind::Kill, nodes, text);
     for node in nodes {
@@ -97,6 +110,9 @@ async fn lose_everything(stage: &mut Stage, region: &Region) -> Result<()> {
     kill_resources(stage, region).await?;
     exchange_store(stage, region)?;
     hold(stage, region, nodes, true).await?;
+    if let Some(check) = &independence {
+        check.during_loss(stage).await;
+    }
     exchange_store(stage, region)?;
     start_resources(stage, region).await?;
     for node in nodes {
@@ -115,6 +131,7 @@ fn exchange_store(stage: &Stage, region: &Region) -> Result<()> {
 }
 
 async fn lose_resources(stage: &mut Stage, region: &Region) -> Result<()> {
+    occupy(stage, region).await?;
     let name = &region.name;
     let text =
         format!("the resources of region {name} are lost: SIGKILL for its masters and agents");

@@ -107,14 +107,14 @@ pub(super) async fn store_cut(stage: &mut Stage) -> Result<()> {
         &[],
         "the coordinators cannot reach the store",
     );
-    stage.cluster.exchange_stores()?;
+    stage.cluster.exchange_stores(None)?;
     stage
         .hold_without(&Loss {
             store: true,
             ..Loss::default()
         })
         .await?;
-    stage.cluster.exchange_stores()?;
+    stage.cluster.exchange_stores(None)?;
     stage.healed("the store is reachable again");
     Ok(())
 }

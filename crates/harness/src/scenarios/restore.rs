@@ -7,8 +7,8 @@ use meson_protocol::api::StoreFreed;
 use tokio::time::Instant;
 
 use super::stage::Stage;
-use crate::availability::repeat;
 use crate::history::{FaultKind, What};
+use crate::waiting::repeat;
 
 /// The output of the step `late` before and after the restore. The second one is shorter, so it cannot cover the first one.
 const LINES: [&str; 2] = ["the lost execution", "the new one"];

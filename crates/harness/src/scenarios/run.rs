@@ -13,8 +13,10 @@ use super::{
     Scenario,
     absence::long_absence,
     disks::{disk_slow, disk_stall},
+    filling::disks_fill,
     freeing::Freeing,
     growth::growth,
+    independence::find_artifacts,
     kubernetes::kubernetes,
     networks::{flapping, isolate_leader, lossy, one_way, partition_halves},
     processes::{clock_jump, kill_all, leader_kill, majority_kill, pause, random_kill},
@@ -101,7 +103,11 @@ pub async fn run(plan: &Plan) -> Result<Outcome> {
         Scenario::Search => workload = workload.with_trainings(plan.rounds)?,
         _ => {}
     }
-    let disk = (plan.scenario == Scenario::DiskFull).then_some(SMALL_DISK);
+    let disks = match plan.scenario {
+        Scenario::DiskFull => Some(vec![SMALL_DISK]),
+        Scenario::DisksFill => Some(Vec::from_iter(1..=settings.nodes)),
+        _ => None,
+    };
     recorder.progress(&format!(
         "starting {} coordinators and {} agents",
         settings.founders(),
@@ -112,7 +118,7 @@ pub async fn run(plan: &Plan) -> Result<Outcome> {
         &plan.folder,
         &settings,
         plan.seed,
-        disk,
+        disks.as_deref(),
         &recorder,
     )
     .await?;
@@ -176,6 +182,8 @@ pub async fn run(plan: &Plan) -> Result<Outcome> {
         round: 0,
         turn: 0,
         prober,
+        produced: Vec::new(),
+        champions: Vec::new(),
         last: false,
     };
 
@@ -197,6 +205,7 @@ pub async fn run(plan: &Plan) -> Result<Outcome> {
         if !recovered(&mut stage).await? {
             break;
         }
+        find_artifacts(&mut stage).await;
     }
     if let Some(freeing) = freeing {
         freeing.finish(&stage);
@@ -261,10 +270,12 @@ async fn one_round(scenario: Scenario, stage: &mut Stage) -> Result<()> {
         Scenario::Lossy => lossy(stage).await,
         Scenario::AgentKill => agent_kill(stage).await,
         Scenario::ExecutorKill => executor_kill(stage).await,
+        Scenario::BrokenAgent => super::broken_agent::broken_agent(stage).await,
         Scenario::MasterRestart => master_restart(stage).await,
         Scenario::DiskFull => disk_full(stage).await,
+        Scenario::DisksFill => disks_fill(stage).await,
         Scenario::LongAbsence | Scenario::PurgedAbsence => long_absence(stage).await,
-        Scenario::Regions => regions(stage).await,
+        Scenario::Regions => Box::pin(regions(stage)).await,
         Scenario::Upgrade => upgrade(stage).await,
         Scenario::Kubernetes => kubernetes(stage).await,
         Scenario::Store => store(stage).await,
@@ -272,6 +283,7 @@ async fn one_round(scenario: Scenario, stage: &mut Stage) -> Result<()> {
         Scenario::Training => training(stage).await,
         Scenario::Search => search(stage).await,
         Scenario::Workers => super::workers::workers(stage).await,
+        Scenario::Burst => super::burst::burst(stage).await,
         Scenario::Drain => drain(stage).await,
         Scenario::RollingRestart => rolling_restart(stage).await,
         Scenario::MajorityKill => majority_kill(stage).await,
@@ -280,6 +292,7 @@ async fn one_round(scenario: Scenario, stage: &mut Stage) -> Result<()> {
         Scenario::PoolCut => pool_cut(stage).await,
         Scenario::StoreCut => store_cut(stage).await,
         Scenario::Growth => growth(stage).await,
+        Scenario::DataLoss => Box::pin(super::data_loss::data_loss(stage)).await,
         Scenario::Restore => restore(stage).await,
         Scenario::Partitions | Scenario::Mixed | Scenario::Failovers => {
             let parts = scenario.parts(&stage.settings).unwrap_or_default();
@@ -363,6 +376,12 @@ async fn end(
         let outputs = observe::last_outputs(http, &directory, run).await?;
         training.outputs.insert(run.clone(), outputs);
     }
+    // A cluster that has not recovered is a finding already, which an error would hide.
+    let has_failed = |what: &What| matches!(what, What::NotRecovered { .. });
+    let members = match stage.recorder.count(has_failed) {
+        0 => stage.others(&[]),
+        _ => Vec::new(),
+    };
     let deadline = Instant::now() + SETTLE;
     loop {
         let mut end = observe::fetch(
@@ -370,6 +389,7 @@ async fn end(
             &directory,
             workload.definitions(),
             !stage.settings.own.files.is_empty(),
+            &members,
         )
         .await?;
         end.processes = stage.cluster.step_processes();

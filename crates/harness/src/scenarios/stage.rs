@@ -11,7 +11,7 @@ use crate::{
     availability::{Loss, Prober},
     cluster::Cluster,
     history::{FaultKind, Recorder, What},
-    load::{Submitter, minority},
+    load::{Project, Submitter, minority},
     observe::Followers,
     settings::Settings,
 };
@@ -31,6 +31,10 @@ pub(super) struct Stage {
     pub(super) followers: Followers,
     /// `None`: the scenario does not check the availability.
     pub(super) prober: Option<Prober>,
+    /// The projects that have promoted a model.
+    pub(super) champions: Vec<Project>,
+    /// The runs of projects that have produced an artifact in this round.
+    pub(super) produced: Vec<(Project, String)>,
     pub(super) settings: Settings,
     pub(super) seed: u64,
     /// Begins at 1.

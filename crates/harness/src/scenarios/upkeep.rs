@@ -6,8 +6,9 @@ use anyhow::{Result, ensure};
 use tokio::time::Instant;
 
 use super::stage::Stage;
-use crate::availability::{Loss, repeat};
+use crate::availability::Loss;
 use crate::history::{FaultKind, What};
+use crate::waiting::repeat;
 
 /// A shard with a single voter stays on a drained node.
 const DRAINED_WITHIN: Duration = Duration::from_secs(5);

@@ -71,6 +71,9 @@ pub struct Settings {
     /// Store artifacts and logs on an S3 server instead of in a folder. Set by a scenario.
     #[serde(skip)]
     pub s3: bool,
+    /// `max_load` of the coordinators. `None`: their default. Set by a scenario.
+    #[serde(skip)]
+    pub max_load: Option<usize>,
     /// Programs of the previous release, with which all coordinators start. `None`: they start with the
     /// current release. Set on the command line.
     #[serde(skip)]
@@ -272,6 +275,7 @@ impl Default for Settings {
             log: "warn,openraft=error,mesond=info,meson_engine=info".to_owned(),
             kubernetes: None,
             s3: false,
+            max_load: None,
             previous: None,
             shipped_timing: false,
             copied_pools: Vec::new(),

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use self::faults::Fault;
 pub use self::faults::Faults;
-use crate::availability::{Prober, repeat};
+use crate::availability::Prober;
 use crate::check::check;
 use crate::cluster::{Directory, Http};
 use crate::history::{FaultKind, History, Member, Recorder, What};
@@ -24,6 +24,7 @@ use crate::load::{Load, LoadPlan, OwnLoad, Submitter, Workload};
 use crate::observe;
 use crate::scenarios::{Outcome, save};
 use crate::settings::OwnWorkflows;
+use crate::waiting::repeat;
 
 /// These workflows of the load store nothing that a workflow of the cluster could read.
 const WORKFLOWS: [&str; 4] = ["pair", "diamond", "flaky", "nested"];
