@@ -10,7 +10,7 @@ use tokio::{
 };
 
 use super::{
-    node::Directory,
+    node::{Directory, Task},
     pool::Cluster,
     wire::{Place, Process, Wire},
 };
@@ -37,6 +37,9 @@ impl Client {
         node: u64,
         request: impl FnOnce(Engine) -> F + Send + 'static,
     ) -> Option<T> {
+        if node == NODES && self.directory.lock().task == Task::Nothing {
+            return None;
+        }
         let (directory, to) = (self.directory.clone(), Place::Node(node));
         let answer = self.wire.call(self.own, to, 1, move |reply| {
             let engine = directory.get(node).and_then(|services| services.engine);

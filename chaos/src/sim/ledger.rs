@@ -12,15 +12,16 @@ use anyhow::{Result, bail, ensure};
 use bytes::Bytes;
 use futures::future::{FutureExt, join_all};
 use meson_consensus::{
-    CannotApply, ConsensusNode, Consistency, Limits, Options, Shard, ShardId, SnapshotPolicy,
-    StateMachine, Term, Transaction,
+    CannotApply, ConsensusNode, Consistency, Limits, NodeId, Options, Shard, ShardId,
+    SnapshotPolicy, StateMachine, Term, Transaction,
 };
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::time::sleep;
 
 use super::{
     Report,
-    node::{Link, Release, Services, Start, options},
+    node::{Link, Release, Services, Start, member, options},
+    turnover::Turnover,
     wire::{Place, Process, Wire},
     world::{World, simulate},
 };
@@ -30,6 +31,10 @@ const NODES: u64 = 3;
 const SHARDS: u16 = 2;
 const WRITERS: u16 = 3;
 const FAULTS: u32 = 6;
+/// The shard with changing members.
+const CHANGING: usize = 1;
+/// The prefix of a key that each command replaces by another one. A second key is a remainder of an earlier state.
+const TOKEN: &[u8] = b"t";
 /// Milliseconds that the cluster has to work again after all faults.
 const RECOVERY: u64 = 30_000;
 
@@ -63,11 +68,31 @@ impl StateMachine for FencedLedger {
                 remedy: "a deposed leader must change nothing".to_owned(),
             });
         }
-        Ledger.apply(shard, command, tx)
+        let response = Ledger.apply(shard, command, tx)?;
+        let position = number(Some(&response));
+        let token = |position: u64| [TOKEN, &position.to_be_bytes()].concat();
+        tx.delete(token(position.saturating_sub(1)));
+        tx.put(token(position), Bytes::new());
+        Ok(response)
+    }
+
+    /// The commands of the first writer.
+    fn short_lived(&self) -> &'static [&'static [u8]] {
+        &[b"c\0\0"]
+    }
+
+    fn check(&self, state: &Transaction<'_>) -> Result<(), CannotApply> {
+        if state.scan(TOKEN).count() > 1 {
+            return Err(CannotApply {
+                cause: "the state contains a deleted key".to_owned(),
+                remedy: "a snapshot or an erasure must replace the whole state".to_owned(),
+            });
+        }
+        Ok(())
     }
 }
 
-async fn serve(start: Start, clients: Clients) {
+async fn serve(start: Start, clients: Clients, turnover: Turnover) {
     let options = Options {
         snapshots: SnapshotPolicy {
             every_entries: 60,
@@ -95,6 +120,7 @@ async fn serve(start: Start, clients: Clients) {
         own,
         directory,
     } = &*start.link;
+    directory.witness().examine(&node, ledger.short_lived());
     directory.lock().running.insert(start.node, services);
     for shard in node.shards() {
         let seed = start.seed ^ u64::from(shard.id().get());
@@ -102,7 +128,15 @@ async fn serve(start: Start, clients: Clients) {
         tokio::task::spawn_local(leading);
         tokio::task::spawn_local(note_terms(shard.clone(), Arc::clone(&ledger)));
     }
-    std::future::pending::<()>().await;
+    let (shard, guest) = (&node.shards()[CHANGING], turnover.guest.get());
+    if start.node == guest {
+        // An erased replica applies the commands of earlier terms again.
+        let forget = || ledger.led[CHANGING].store(0, SeqCst);
+        turnover.visit(shard, &start.link, forget).await;
+    } else {
+        let guest = member(guest, start.region(guest));
+        turnover.host(shard, guest, start.seed).await;
+    }
 }
 
 /// Passes each term in which this node leads the shard to its ledger.
@@ -178,17 +212,23 @@ async fn write(
 pub(super) fn run(seed: u64) -> Report {
     let clients = Clients::default();
     let known = clients.clone();
-    let program = Box::new(move |start| serve(start, known.clone()).boxed_local());
+    let turnover = Turnover {
+        guest: NodeId::new(seed % NODES + 1),
+        is_over: Arc::default(),
+    };
+    let shared = turnover.clone();
+    let program = Box::new(move |start| serve(start, known.clone(), shared.clone()).boxed_local());
     simulate(seed, NODES, NODES, Release::Present, program, |world| {
-        let commands = write_and_check(world, &clients)?;
+        let commands = write_and_check(world, &clients, &turnover)?;
         Ok(format!("{commands} commands"))
     })
 }
 
 /// Returns the number of acknowledged commands.
-fn write_and_check(world: &mut World, clients: &Clients) -> Result<u64> {
+fn write_and_check(world: &mut World, clients: &Clients, turnover: &Turnover) -> Result<u64> {
     world.add_clients(|_, _| std::future::pending())?;
     world.trouble(FAULTS)?;
+    turnover.is_over.store(true, SeqCst);
     let count = |clients: &Clients| {
         let known = clients.acknowledged.lock();
         let known = known.unwrap_or_else(PoisonError::into_inner);
@@ -203,10 +243,11 @@ fn write_and_check(world: &mut World, clients: &Clients) -> Result<u64> {
         .iter()
         .zip(before)
         .any(|(now, before)| *now < before + 10)
+        || lacks_a_voter(world)
     {
         ensure!(
             world.now < limit,
-            "the shards do not work again: {before:?} → {:?}",
+            "the shards do not work again with all voters: {before:?} → {:?}",
             count(clients)
         );
         world.pass(100)?;
@@ -220,6 +261,12 @@ fn write_and_check(world: &mut World, clients: &Clients) -> Result<u64> {
         check_shard(world, shard, &known)?;
     }
     Ok(all)
+}
+
+fn lacks_a_voter(world: &World) -> bool {
+    let nodes = world.directory.lock();
+    let voters = |node: &Services| node.consensus.shards()[CHANGING].status().voters.len();
+    nodes.running.values().any(|it| voters(it) < NODES as usize)
 }
 
 /// Compares the replicas of a shard with each other and with the acknowledged commands.

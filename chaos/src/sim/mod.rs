@@ -14,13 +14,18 @@
 //! * `ledger`: consensus alone. `runs`: whole coordinators. `tasks`: attempts, their broker and Mesos, without a runtime.
 //! * `automation`: whole coordinators with the automation of several owners.
 //! * `client`: requests to coordinators. `operator`: upgrades and changes of members and shapes.
+//! * `independence`: regional runs without the first group.
+//! * `turnover`: changes of members and erasures for `ledger`.
 //! * `steps`: the processes of steps. `targets`: the receivers of notifications.
 //! * `wire`: messages between processes, with delays, cuts and broken connections.
+//! * `witness`: checks that replicas keep what they have acknowledged on the wire.
 //! * `world`: runs the processes in turn, and injects faults.
 
 mod automation;
 mod client;
+mod coordinator;
 mod host;
+mod independence;
 mod ledger;
 mod mesos;
 mod node;
@@ -30,7 +35,9 @@ mod runs;
 mod steps;
 mod targets;
 mod tasks;
+mod turnover;
 mod wire;
+mod witness;
 mod world;
 
 use std::{
@@ -71,12 +78,14 @@ pub enum Subject {
     Regions,
     /// The work of `Cluster` or `Automation`, while nodes, groups and replicas change.
     Shapes,
+    /// The work of `Cluster`, while disks are emptied, damaged and rewound.
+    Repairs,
     /// Three coordinators with the games of [`crate::combinations`].
     Combinations,
 }
 
 impl Subject {
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::Tasks,
         Self::Consensus,
         Self::Cluster,
@@ -84,6 +93,7 @@ impl Subject {
         Self::Training,
         Self::Regions,
         Self::Shapes,
+        Self::Repairs,
         Self::Combinations,
     ];
 
@@ -98,6 +108,7 @@ impl Subject {
             Self::Training => "training",
             Self::Regions => "regions",
             Self::Shapes => "shapes",
+            Self::Repairs => "repairs",
             Self::Combinations => "combinations",
         }
     }
@@ -196,6 +207,7 @@ pub fn simulate(subject: Subject, seed: u64) -> Report {
         Subject::Shapes => automation::run(seed, Task::Reshape),
         Subject::Combinations => automation::run_games(seed),
         Subject::Training => automation::run_trainings(seed),
+        Subject::Repairs => runs::run_repairs(seed),
         Subject::Regions => runs::run_regions(seed),
     }
 }

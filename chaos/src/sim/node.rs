@@ -1,7 +1,7 @@
 //! A node of the simulated cluster: its data folder, and its connections to the other nodes.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs, io,
     path::{Path, PathBuf},
     sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::AtomicI64},
@@ -17,9 +17,13 @@ use meson_consensus::{
 use meson_core::version::ClusterVersion;
 use meson_engine::{Coordinators, Engine, PeerLink, PeerTraffic, bootstrap::History};
 use meson_protocol::notification::Notification;
+use serde::{Deserialize, de::IgnoredAny};
 use tokio::{sync::watch, time::timeout};
 
-use super::wire::{Place, Process, Reply, Wire, answered};
+use super::{
+    wire::{Place, Process, Reply, Wire, answered},
+    witness::Witness,
+};
 use crate::crash::tracker;
 
 /// Everything that the process of a node gets when it starts.
@@ -79,9 +83,24 @@ pub(super) struct Nodes {
     pub(super) running: BTreeMap<u64, Services>,
     /// Whether each node had data when its process started.
     pub(super) had_data: BTreeMap<u64, bool>,
+    /// Nodes whose data folder the cluster knows.
+    pub(super) registered: BTreeSet<u64>,
+    /// Nodes that had a bad disk. No other one may ask for a repair.
+    pub(super) spoiled: BTreeSet<u64>,
+    /// What the nodes that are out of service answer instead of their history.
+    pub(super) standby: BTreeMap<u64, Bytes>,
     /// Whether the second shard has replicas on nodes 1 and 2 only.
     pub(super) is_regional: bool,
+    /// `Some`: calls to the leader of the first shard are lost. It has their names.
+    pub(super) far_calls: Option<Vec<String>>,
+    /// Whether each loop counts as large.
+    pub(super) has_backlogs: bool,
     pub(super) task: Task,
+    witness: Witness,
+    /// A former leader that is cut off from all other nodes, and the time at which that ends.
+    pub(super) minority: Option<(u64, u64)>,
+    /// Whether the load reaches the limit for new runs, and fills the windows of links.
+    pub(super) has_small_limits: bool,
     /// The time of a write on each node.
     pub(super) disks: BTreeMap<u64, watch::Sender<Duration>>,
     /// Requests to the world, each for a node.
@@ -100,13 +119,15 @@ pub(super) enum Task {
     Replace,
     /// Gives the cluster random shapes.
     Reshape,
+    /// Only stops the node that would join.
+    Nothing,
 }
 
 /// A change of a node that the simulated processes decide.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Request {
-    /// Its process ends.
-    Exit,
+    /// Its process ends, and starts again.
+    Restart,
     /// Its disk is replaced by an empty one.
     LoseData,
     /// It was removed from the cluster, so its process ends forever.
@@ -137,13 +158,17 @@ impl Nodes {
     fn accepts(&self, node: u64, from: NodeId) -> bool {
         let known = self.running.get(&node).map(|node| node.consensus.members());
         let is_member = known.is_some_and(|known| known.borrow().contains_key(&from));
-        is_member || from.get() <= self.founders
+        is_member || from.get() <= self.founders || self.spoiled.contains(&node)
     }
 }
 
 impl Directory {
     pub(super) fn lock(&self) -> MutexGuard<'_, Nodes> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn witness(&self) -> Witness {
+        self.lock().witness.clone()
     }
 
     /// Returns a node that clients ask. `None`: it is starting.
@@ -162,8 +187,12 @@ impl Directory {
         let nodes = self.lock();
         let consensus = nodes.running.get(&node).map(|node| &node.consensus);
         let had_data = nodes.had_data.get(&node) == Some(&true);
-        let history = History::of(consensus, had_data);
-        nodes.accepts(node, from).then(|| history.encode())
+        let history = nodes
+            .standby
+            .get(&node)
+            .cloned()
+            .unwrap_or_else(|| History::of(consensus, had_data).encode());
+        nodes.accepts(node, from).then_some(history)
     }
 }
 
@@ -206,7 +235,7 @@ pub(super) struct Link {
 
 impl Link {
     /// Calls another node. `serve` answers there.
-    fn ask<F: Future<Output = Bytes> + Send + 'static>(
+    pub(super) fn ask<F: Future<Output = Bytes> + Send + 'static>(
         &self,
         to: NodeId,
         bytes: usize,
@@ -249,8 +278,10 @@ impl Network for Link {
         target: NodeId,
         request: PeerRequest,
     ) -> BoxFuture<'_, Result<Bytes, NetworkError>> {
+        let witness = self.directory.witness();
+        witness.calls(number(self.own).get(), &request);
         self.ask(target, request.body.len(), |node| async move {
-            node.consensus.handle(request).await
+            witness.handle(&node.consensus, request).await
         })
     }
 
@@ -259,7 +290,9 @@ impl Network for Link {
         target: NodeId,
         shard: ShardId,
     ) -> BoxFuture<'_, Result<FrameStream, NetworkError>> {
+        let witness = self.directory.witness();
         self.stream(target, move |node, stream| async move {
+            let stream = witness.tap(target.get(), shard, stream);
             node.consensus.serve(shard, stream).await;
         })
     }
@@ -296,6 +329,20 @@ fn number(process: Process) -> NodeId {
     }
 }
 
+/// Returns the name of a call to the leader of the first shard. `None`: it is another request.
+fn call_to_first_shard(body: &[u8]) -> Option<String> {
+    #[derive(Deserialize)]
+    enum Call {
+        Shard {
+            shard: u16,
+            call: BTreeMap<String, IgnoredAny>,
+        },
+    }
+    let Call::Shard { shard, call } =
+        meson_protocol::wire::decode::<Call>("a call", usize::MAX, body).ok()?;
+    call.into_keys().next().filter(|_| shard == 0)
+}
+
 impl Coordinators for Link {
     fn call(
         &self,
@@ -304,6 +351,12 @@ impl Coordinators for Link {
         _: bool,
         limit: Duration,
     ) -> BoxFuture<'_, Result<Bytes, NetworkError>> {
+        if let Some(calls) = &mut self.directory.lock().far_calls
+            && let Some(name) = call_to_first_shard(&body)
+        {
+            calls.push(name);
+            return Box::pin(in_time(to, limit, std::future::pending()));
+        }
         let from = number(self.own);
         let answer = self.ask(to, body.len(), move |node| async move {
             match node.engine {

@@ -65,6 +65,7 @@ impl Operator {
             (nodes.task, nodes.is_regional)
         };
         match task {
+            Task::Nothing => self.request(NODES, Request::Remove),
             Task::Reshape => self.reshape().await,
             // A shard with two replicas does not survive the loss of data.
             Task::Replace if is_regional => {}
@@ -156,7 +157,11 @@ impl Operator {
                     group.home = home.unwrap_or_default();
                 }
             }
-            let shape = ClusterShape { members, groups };
+            let shape = ClusterShape {
+                members,
+                groups,
+                places: None,
+            };
             if self.random.random_ratio(1, 4) {
                 self.begin(&shape).await;
                 self.wait_up_to(500).await;
@@ -191,20 +196,10 @@ impl Operator {
         self.client.answer(begin).await.change
     }
 
-    /// Repeats the request until the cluster has the shape, and restarts the nodes that the change names.
-    async fn reach(&mut self, shape: &ClusterShape) {
+    /// Repeats the request until the cluster has the shape.
+    async fn reach(&self, shape: &ClusterShape) {
         while self.begin(shape).await.is_some() {
             sleep(Duration::from_millis(1_000)).await;
-            let problem = self.shape().await.change.and_then(|it| it.problem);
-            let late = problem
-                .iter()
-                .filter(|it| it.starts_with("restart these nodes"));
-            let late = late
-                .flat_map(|it| it.split([' ', ',']))
-                .filter_map(|it| it.parse().ok());
-            for node in Vec::from_iter(late) {
-                self.install(node, Release::Present).await;
-            }
         }
     }
 

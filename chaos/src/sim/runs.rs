@@ -2,37 +2,27 @@
 
 use std::{
     collections::BTreeMap,
-    fmt::Display,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::Ordering::SeqCst},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
 use anyhow::{Result, ensure};
-use futures::future::{FutureExt, join, try_join_all};
-use meson_broker::{Brokers, Settings};
-use meson_consensus::{ConsensusNode, NodeId, Options, ShardId, SnapshotPolicy};
-use meson_core::{clock::Clock, definition::Replication, ids::RunId, units::Timestamp};
-use meson_engine::{
-    Coverage, Engine, EngineError, EngineOptions, ErrorKind, Group, Layout, Submitter, Topology,
-    bootstrap::{BootstrapError, Newcomer, check_data, record_first_data},
-    clock::TokioClock,
-    cluster_clock,
-    machine::stored_version,
-};
-use meson_protocol::{
-    api::{EventView, RunSummary, SubmitRun},
-    token::ClusterSecret,
-};
+use futures::future::{FutureExt, join, join3, try_join_all};
+use meson_core::{definition::Definition, ids::RunId, units::Timestamp};
+use meson_engine::{Coverage, Engine, EngineError, ErrorKind, Submitter, machine::stored_version};
+use meson_protocol::api::{EventView, RunSummary, SubmitRun};
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use serde_json::Value;
-use tokio::{task::spawn_local, time::sleep};
+use tokio::time::sleep;
 
 use super::{
     Report,
     client::{Client, FOUNDERS, NODES},
-    node::{Directory, Link, Release, Request, Services, Start, Task, options},
+    coordinator::{SHARDS, serve},
+    independence,
+    node::{Directory, Release, Task},
     operator::Operator,
-    pool::{Cluster, SimulatedPool},
+    pool::Cluster,
     wire::Wire,
     world::{EPOCH, World, simulate},
 };
@@ -42,7 +32,6 @@ use meson_harness::{
     load::{SCHEDULED, Workload, schedule},
 };
 
-const SHARDS: u16 = 2;
 const AGENTS: usize = 2;
 pub(super) const FAULTS: u32 = 6;
 /// Workflows of the load whose steps need no object store.
@@ -50,14 +39,16 @@ const WORKFLOWS: [&str; 13] = [
     "chain", "choice", "computed", "diamond", "fan", "flaky", "gang", "lanes", "nested", "pair",
     "quick", "race", "rounds",
 ];
+/// Time for a majority to elect another leader.
+const ELECTION: Duration = Duration::from_secs(1);
 /// Time for the schedule to start the runs that it has missed.
 const CATCH_UP: Duration = Duration::from_secs(2);
 /// Milliseconds that the cluster has to end all runs after the last fault.
 pub(super) const RECOVERY: u64 = 180_000;
-/// Time between two deletions of expired runs.
-const DELETE_EVERY: Duration = Duration::from_secs(5);
 /// Milliseconds that all replicas have to become equal after the last run.
 const SETTLING: u64 = 30_000;
+/// Longer than the pause after which a schedule submits its refused runs again.
+const REFUSED_RUNS: Duration = Duration::from_secs(12);
 
 /// The requests of the clients and their answers, in order.
 #[derive(Clone, Default)]
@@ -75,117 +66,21 @@ impl Clients {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn note_request(&self, wire: &Wire, run: &str, workflow: String, node: u64) {
+        let run = run.to_owned();
+        self.note(
+            wire,
+            What::Asked {
+                run,
+                workflow,
+                node,
+            },
+        );
+    }
+
     fn note(&self, wire: &Wire, what: What) {
         let at = EPOCH + wire.now();
         self.lock().entries.push(Entry { at, what });
-    }
-}
-
-async fn serve(start: Start, cluster: Cluster) {
-    let Link {
-        wire,
-        own,
-        directory,
-    } = (*start.link).clone();
-    let options = options(&start, SHARDS);
-    let newcomer = Newcomer {
-        node: NodeId::new(start.node),
-        data: &start.data,
-        members: &options.members,
-        joins: start.node > FOUNDERS,
-        peers: &*start.link,
-    };
-    let decided = newcomer.decide(|_| {}).await;
-    if let Err(BootstrapError::NodeTaken { .. }) = decided {
-        // It has lost its data, and waits for its removal.
-        directory.lock().requests.push((start.node, Request::Exit));
-        return;
-    }
-    let (start_mode, incarnation) = started(start.node, decided);
-    let exact = TokioClock::starting_at(Timestamp(EPOCH + wire.now()));
-    let ahead = Arc::clone(&start.clock);
-    let machine = move || Timestamp(exact.now().0.saturating_add_signed(ahead.load(SeqCst)));
-    let node = NodeId::new(start.node);
-    let clock = cluster_clock(machine, node, &options.members, &*start.link).await;
-    // With a short log, other nodes often need a snapshot.
-    let entries = if start.seed.is_multiple_of(2) {
-        50
-    } else {
-        200
-    };
-    let stored = started(start.node, Topology::read(&start.data));
-    let mut options = Options {
-        shards: stored.as_ref().map_or(SHARDS, Topology::shards_to_open),
-        start_mode,
-        incarnation,
-        snapshots: SnapshotPolicy {
-            every_entries: entries,
-            every_log_bytes: 1 << 20,
-            keep_entries: entries / 10,
-        },
-        ..options
-    };
-    options.shards = started(
-        start.node,
-        ConsensusNode::add_shards(start.shards(), &options),
-    );
-    options
-        .voters
-        .extend((SHARDS..options.shards).map(|it| (ShardId::new(it), [].into())));
-    let opened = ConsensusNode::open(start.shards(), options, Arc::new(start.release)).await;
-    let consensus = started(start.node, opened);
-    started(start.node, check_data(&consensus, &start.data));
-    spawn_local(record_first_data(consensus.clone(), start.data.clone()));
-
-    let Some(secret) = ClusterSecret::new(*b"the secret of a simulation") else {
-        panic!("the secret is too short");
-    };
-    let mut options = EngineOptions::new(clock, start.seed, secret);
-    options.region = start.region(start.node).to_owned();
-    let groups = if directory.lock().is_regional {
-        // The broker is in the regional group.
-        [Replication::Global, Replication::Regional]
-            .map(|it| Group::new("", it, 1))
-            .to_vec()
-    } else if options.region.is_empty() {
-        vec![Group::new("", Replication::Global, SHARDS)]
-    } else {
-        ["eu", "us"]
-            .map(|it| Group::new(it, Replication::Global, SHARDS / 2))
-            .to_vec()
-    };
-    options.topology = stored.or_else(|| Layout::new(groups).ok().map(Topology::of));
-    options.data = Some(start.data.clone());
-    options.newest_version = start.release.version();
-    options.peers = start.link.clone();
-    options.notifier = start.link.clone();
-    options.retention.every = DELETE_EVERY;
-    options.brokers = Some(Arc::new(Brokers(vec![Arc::new(SimulatedPool {
-        wire,
-        own,
-        cluster,
-        settings: Settings::new("*"),
-    })])));
-    let engine = Engine::start(consensus.clone(), options);
-    let services = Services {
-        consensus,
-        engine: Some(engine.clone()),
-    };
-    directory.lock().running.insert(start.node, services);
-    loop {
-        match engine.register().await {
-            Ok(()) => return std::future::pending().await,
-            error @ Err(EngineError::NodeTaken { .. }) => started(start.node, error),
-            Err(_) => sleep(Duration::from_secs(1)).await,
-        }
-    }
-}
-
-/// Panics if a node cannot start, which is a violation.
-fn started<T, E: Display>(node: u64, result: Result<T, E>) -> T {
-    match result {
-        Ok(value) => value,
-        Err(error) => panic!("node {node} does not start: {error}"),
     }
 }
 
@@ -214,10 +109,17 @@ async fn load(client: Client, clients: Clients, installed: Release, seed: u64) {
         client.insist(pause).await;
         over
     };
-    let (over, ()) = join(Box::pin(users), operator.work(installed)).await;
+    let probes = Box::pin(probe_minorities(&client, &clients, &workload));
+    let (over, (), ()) = join3(Box::pin(users), probes, operator.work(installed)).await;
+    let (may_refuse, mut scheduled) = (client.directory.lock().has_small_limits, None);
     for node in (1..=NODES).cycle() {
         sleep(Duration::from_millis(500)).await;
         if let Some(Some(mut end)) = client.ask(node, read).await {
+            if may_refuse && scheduled != Some(end.scheduled.len()) {
+                scheduled = Some(end.scheduled.len());
+                sleep(REFUSED_RUNS).await;
+                continue;
+            }
             // A node that starts while others are down may keep a clock that is ahead. It also starts runs for later times,
             // until the pause interrupts it.
             let is_later = |time: &str| time.parse().is_ok_and(|time: Timestamp| time > over);
@@ -259,23 +161,12 @@ async fn submit(client: &Client, clients: &Clients, workload: &Workload, mut ran
         let Some(definition) = workload.definitions().get(workflow) else {
             continue;
         };
-        let request = SubmitRun {
-            id: run.parse::<RunId>().ok(),
-            params: [("traces".to_owned(), Value::from("x"))].into(),
-            ..SubmitRun::new(definition.clone())
-        };
+        let request = submission(&run, definition);
         let first = random.random_range(0..NODES);
         for node in (0..NODES * 4).map(|turn| (first + turn) % NODES + 1) {
             let (run, request) = (run.clone(), request.clone());
             let workflow = workflow.to_owned();
-            clients.note(
-                wire,
-                What::Asked {
-                    run: run.clone(),
-                    workflow,
-                    node,
-                },
-            );
+            clients.note_request(wire, &run, workflow, node);
             let answer = client.ask(node, |engine| async move { engine.submit(request).await });
             match answer.await {
                 Some(Ok(_)) => {
@@ -291,6 +182,59 @@ async fn submit(client: &Client, clients: &Clients, workload: &Workload, mut ran
             }
         }
         sleep(Duration::from_millis(random.random_range(0..1_500))).await;
+    }
+}
+
+fn submission(run: &str, definition: &Definition) -> SubmitRun {
+    SubmitRun {
+        id: run.parse::<RunId>().ok(),
+        params: [("traces".to_owned(), Value::from("x"))].into(),
+        ..SubmitRun::new(definition.clone())
+    }
+}
+
+/// Submits a run to each deposed leader, and asks it for runs that the others have accepted since the cut.
+async fn probe_minorities(client: &Client, clients: &Clients, workload: &Workload) {
+    let wire = &client.wire;
+    // Returns the id of the run if the node has acknowledged it.
+    let offer = |node: u64, run: String| async move {
+        let workflow = "pair".to_owned();
+        let request = submission(&run, &workload.definitions()[&workflow]);
+        let id = request.id.clone();
+        clients.note_request(wire, &run, workflow, node);
+        let answer = client.ask(node, |engine| async move { engine.submit(request).await });
+        answer.await?.ok()?;
+        clients.note(wire, What::Acknowledged { run, node });
+        id
+    };
+    while !clients.lock().is_over {
+        sleep(Duration::from_millis(200)).await;
+        let minority = client.directory.lock().minority.take();
+        let Some((node, end)) = minority else {
+            continue;
+        };
+        let write = async {
+            let run = format!("pair-{end}w");
+            if offer(node, run.clone()).await.is_some() && wire.now() < end {
+                let status = Some(201);
+                clients.note(wire, What::MinorityWrite { node, run, status });
+            }
+        };
+        let read = |turn: u64| async move {
+            sleep(ELECTION).await;
+            let run = format!("pair-{end}r{turn}");
+            let Some(id) = offer((node + turn) % FOUNDERS + 1, run.clone()).await else {
+                return;
+            };
+            let answer = client.ask(node, |engine| async move { engine.summary(&id).await });
+            let status = match answer.await {
+                Some(Ok(_)) if wire.now() < end => Some(200),
+                Some(Err(error)) if error.kind() == ErrorKind::NotFound => Some(404),
+                _ => None,
+            };
+            clients.note(wire, What::MinorityRead { node, run, status });
+        };
+        join3(Box::pin(write), Box::pin(read(0)), Box::pin(read(1))).await;
     }
 }
 
@@ -352,7 +296,29 @@ pub(super) async fn read_run(
 /// Runs a simulation.
 pub(super) fn run(seed: u64, task: Task) -> Report {
     simulate_coordinators(seed, task, |world, installed| {
+        world.directory.lock().has_small_limits = seed % 5 == 4;
+        world.directory.lock().has_backlogs = seed % 3 == 2;
         Ok(format!("{} runs", run_and_check(world, installed)?))
+    })
+}
+
+/// Runs a simulation in which nodes lose their data.
+pub(super) fn run_repairs(seed: u64) -> Report {
+    let task = if seed.is_multiple_of(3) {
+        Task::Reshape
+    } else {
+        Task::Nothing
+    };
+    simulate_coordinators(seed, task, |world, installed| {
+        world.spoils_disks = true;
+        if seed % 12 != 1 {
+            return Ok(format!("{} runs", run_and_check(world, installed)?));
+        }
+        world.add_clients(|client, seed| load(client, Clients::default(), installed, seed))?;
+        world.trouble(FAULTS / 2)?;
+        world.wait_for_repairs()?;
+        world.lose_commits()?;
+        Ok("a report of lost commits".to_owned())
     })
 }
 
@@ -370,7 +336,9 @@ pub(super) fn run_regions(seed: u64) -> Report {
         |world| {
             world.directory.lock().is_regional = true;
             world.add_mesos(cluster);
-            Ok(format!("{} runs", run_and_check(world, Release::Present)?))
+            let runs = run_and_check(world, Release::Present)?;
+            independence::check(world)?;
+            Ok(format!("{runs} runs"))
         },
     )
 }
@@ -418,7 +386,7 @@ fn replicas(world: &World) -> Result<Vec<Replica>> {
         );
         let has_replica = |shard| match task {
             Task::Reshape => own.contains(&shard),
-            Task::Replace => !(is_regional && shard == 1 && *node == FOUNDERS),
+            Task::Replace | Task::Nothing => !(is_regional && shard == 1 && *node == FOUNDERS),
         };
         for state in states.filter(|it| has_replica(it.shard)) {
             all.push(Replica {
@@ -467,6 +435,7 @@ fn run_and_check(world: &mut World, installed: Release) -> Result<u64> {
         );
         world.pass(500)?;
     }
+    world.wait_for_repairs()?;
     let replicas = settled_replicas(world)?;
     let mut known = clients.lock();
     let mut end = known.end.take().unwrap_or_default();

@@ -391,7 +391,11 @@ impl Wire {
                 end_here();
             })
         };
-        let (to, _) = self.connect(from, to, end).await;
+        let (to, number) = self.connect(from, to, end).await;
+        let open = Arc::new(Open {
+            wire: self.clone(),
+            number,
+        });
         let sink = |from: Process, to: Process, slot: &Slot<_>| -> Box<dyn FrameSink> {
             Box::new(Sink {
                 wire: self.clone(),
@@ -400,6 +404,7 @@ impl Wire {
                 slot: slot.clone(),
                 last: 0,
                 is_finished: false,
+                _open: Arc::clone(&open),
             })
         };
         let source = |from: Process, to: Process, frames, slot: &Slot<_>| -> Box<dyn FrameSource> {
@@ -409,6 +414,7 @@ impl Wire {
                 to,
                 frames,
                 slot: slot.clone(),
+                _open: Arc::clone(&open),
             })
         };
         let other = FrameStream {
@@ -423,7 +429,7 @@ impl Wire {
     }
 }
 
-/// Removes a call from the connections when it has ended.
+/// Removes a call or a stream from the connections when it has ended.
 struct Open {
     wire: Wire,
     number: u64,
@@ -522,6 +528,7 @@ struct Sink {
     /// When the last frame arrives. The next ones arrive later.
     last: u64,
     is_finished: bool,
+    _open: Arc<Open>,
 }
 
 impl Sink {
@@ -584,6 +591,7 @@ struct Source {
     to: Process,
     frames: mpsc::Receiver<Frame>,
     slot: Slot<mpsc::Sender<Frame>>,
+    _open: Arc<Open>,
 }
 
 impl FrameSource for Source {

@@ -1,4 +1,4 @@
-//! A node whose data is incomplete is refused or stopped with a clear reason, and other nodes continue.
+//! A node whose data is incomplete names the reason and repairs itself, while other nodes continue.
 
 use std::path::Path;
 
@@ -47,37 +47,40 @@ async fn third_node_is_up_to_date(three: &Three) {
     .await;
 }
 
+/// Stops node 3, and exchanges its data with another folder.
+async fn swap(three: &mut Three, data: &Path, from: &Path) {
+    assert!(three.cluster.stop_node(3).await.expect("it stops"));
+    let between = from.with_extension("swap");
+    for (from, to) in [(data, &*between), (from, data), (&*between, from)] {
+        std::fs::rename(from, to).expect("a folder");
+    }
+}
+
+async fn is_repaired(three: &mut Three, cause: &str) {
+    three.cluster.start_node(3).expect("it starts");
+    until(cause, async || {
+        let status = json(&three.urls, &["cluster", "status"]).await;
+        let reason = status["nodes"][2]["last_repair"]["reason"].as_str();
+        reason.is_some_and(|it| it.contains(cause))
+            && !status.to_string().contains("being repaired")
+    })
+    .await;
+    let healthy = three.cluster.wait_healthy(3, DEADLINE).await;
+    healthy.expect("it is healthy");
+    works(three).await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn node_with_lost_or_old_data_stops_and_others_continue() {
+async fn node_with_lost_or_old_data_repairs_itself() {
     let _alone = alone();
     let mut three = Three::start().await;
     let nodes = three.cluster.folder().join("nodes");
-    let (data, old) = (nodes.join("data-3"), nodes.join("old-3"));
-    let log = three.cluster.log(3);
-    let said = |text: &str| {
-        let log = std::fs::read_to_string(&log).unwrap_or_default();
-        log.contains(text)
-    };
+    let (data, other) = (nodes.join("data-3"), nodes.join("other-3"));
     works(&three).await;
-    until("the cluster knows that it has started", async || {
-        let record = std::fs::read_to_string(data.join("birth.json")).unwrap_or_default();
-        record.contains("\"grown\": true")
-    })
-    .await;
     assert!(three.cluster.stop_node(3).await.unwrap(), "it was killed");
-    copy(&data, &old);
-
-    std::fs::remove_dir_all(data.join("shards")).expect("a folder");
-    three.cluster.start_node(3).expect("it starts");
-    until("it reports its missing shards", async || {
-        said("shards holds nothing, but this node had data before")
-    })
-    .await;
-    works(&three).await;
+    copy(&data, &other);
 
     // With all of its data, the node may join.
-    std::fs::remove_dir_all(&data).expect("a folder");
-    copy(&old, &data);
     three.cluster.start_node(3).expect("it starts");
     let healthy = three.cluster.wait_healthy(3, DEADLINE).await;
     healthy.expect("it is healthy");
@@ -87,37 +90,57 @@ async fn node_with_lost_or_old_data_stops_and_others_continue() {
         works(&three).await;
     }
     third_node_is_up_to_date(&three).await;
+    assert!(!data.join("set-aside").exists());
+    swap(&mut three, &data, &other).await;
+    is_repaired(&mut three, "that this node had acknowledged").await;
+    assert!(data.join("set-aside/1/shards/node/db").exists());
 
-    // With less than it has acknowledged, the node is refused.
+    // The disk from before the repair returns.
+    swap(&mut three, &data, &other).await;
+    is_repaired(&mut three, "which a repair has replaced").await;
+
+    // Without a majority of the others, the node waits.
+    for node in [3, 2] {
+        assert!(three.cluster.stop_node(node).await.unwrap());
+    }
+    std::fs::remove_dir_all(data.join("shards")).expect("a folder");
+    // It starts on an empty folder, and notices that its own returns.
+    let (away, log) = (nodes.join("away-3"), three.cluster.log(3));
+    let has_logged = |text: &str| std::fs::read_to_string(&log).expect("a log").contains(text);
+    std::fs::rename(&data, &away).expect("a folder");
+    three.cluster.start_node(3).expect("it starts");
+    until("node 3 waits", async || data.join("birth.json").exists()).await;
+    std::fs::rename(&data, nodes.join("empty-3")).expect("a folder");
+    std::fs::rename(&away, &data).expect("a folder");
+    until("it reads its own folder", async || {
+        has_logged("shards holds nothing")
+    })
+    .await;
+    until("node 1 names the cause", async || {
+        let status = json(&three.urls, &["cluster", "status"]).await.to_string();
+        status.contains("node 3 is out of service") && status.contains("shards holds nothing")
+    })
+    .await;
     assert!(three.cluster.stop_node(3).await.unwrap(), "it was killed");
-    std::fs::remove_dir_all(&data).expect("a folder");
-    copy(&old, &data);
-    three.cluster.start_node(3).expect("it starts");
-    until("it reports the lost entries", async || {
-        said("that this node had acknowledged")
-    })
+    assert!(!data.join("set-aside/2").exists());
+    three.cluster.start_node(2).expect("it starts");
+    is_repaired(
+        &mut three,
+        "shards holds nothing, but this node had data before",
+    )
     .await;
-    for _ in 0..4 {
-        works(&three).await;
-    }
-    three.cluster.start_node(3).expect("it starts");
-    until("it refuses to start again", async || {
-        said("is not fit for use")
-    })
-    .await;
-    for node in [1, 2] {
-        let healthy = three.cluster.wait_healthy(node, DEADLINE).await;
-        healthy.expect("this node had no fault");
-    }
+    assert!(!has_logged("no longer a member"));
 
-    // The remaining two nodes are both needed. The lost one can be removed.
+    // The repaired node makes a majority with one other. Both are needed, and the stopped one can be removed.
+    assert!(three.cluster.stop_node(1).await.unwrap(), "it was killed");
+    works(&three).await;
     let refused = mesonctl(&three.urls, &["cluster", "remove", "2"]).await;
     let said = text(&refused);
     assert!(
-        !refused.status.success() && said.contains("nodes 3 are down"),
+        !refused.status.success() && said.contains("nodes 1 are down"),
         "{said}"
     );
-    succeeds(&three.urls, &["cluster", "remove", "3"]).await;
+    succeeds(&three.urls, &["cluster", "remove", "1"]).await;
     works(&three).await;
     three.cluster.stop().await;
 }

@@ -17,7 +17,10 @@ use crate::{
 const REGIONS: [(&str, u64, usize); 3] = [("eu", 1, 0), ("us", 2, 1), ("ap", 3, 2)];
 
 fn settings() -> Settings {
-    Scenario::Regions.settings(Settings::default())
+    Settings {
+        stores: Vec::new(),
+        ..Scenario::Regions.settings(Settings::default())
+    }
 }
 
 /// Returns the name of a region's pool.
@@ -207,5 +210,9 @@ async fn lost_region_breaks_no_promise() {
         Promise::Recovery,
     ] {
         assert!(seen(&outcome, promise) > 0, "{promise:?}: no evidence");
+    }
+    if meson_tests::needs::program("uv") {
+        let untested = Promise::Independent.untested(&outcome.history);
+        assert!(seen(&outcome, Promise::Independent) > 0, "{untested:?}");
     }
 }

@@ -20,7 +20,8 @@ fn simulate(arguments: &[&str]) -> String {
 #[test]
 fn seed_repeats_a_simulation_exactly() {
     let subjects = ["tasks", "consensus", "cluster", "automation"];
-    for subject in subjects.into_iter().take(amount(3, 4)) {
+    // The next test repeats a cluster.
+    for subject in subjects.into_iter().take(amount(2, 4)) {
         let one = ["--subject", subject, "--seed", "7", "--reports", "1"];
         assert_eq!(simulate(&one), simulate(&one), "{subject}");
     }
@@ -68,6 +69,11 @@ fn tasks_keep_their_place_in_a_queue_for_hours() {
 }
 
 #[test]
+fn broken_agent_in_a_full_pool_fails_no_step() {
+    simulate(&["--subject", "tasks", "--first", "20", "--seeds", "2"]);
+}
+
+#[test]
 fn consensus_keeps_commands_with_fresh_seeds() {
     let seeds = amount("2", "6");
     simulate(&["--subject", "consensus", "--seeds", seeds]);
@@ -91,6 +97,12 @@ fn changes_of_the_shape_keep_all_promises() {
     simulate(&["--subject", "shapes", "--first", "2", "--seeds", "1"]);
 }
 
+/// Seed 1 ends with lost commits.
+#[test]
+fn nodes_with_bad_disks_are_repaired() {
+    simulate(&["--subject", "repairs", "--first", "1", "--seeds", "2"]);
+}
+
 /// The first four seeds have long queues, upgrades and clocks that jump.
 #[test]
 fn automation_keeps_its_promises() {
@@ -107,5 +119,13 @@ fn trainings_keep_their_checkpoints_and_scores() {
 /// Seed 4 has an upgrade.
 #[test]
 fn games_pass_during_faults() {
-    simulate(&["--subject", "combinations", "--first", "1", "--seeds", "4"]);
+    let (first, seeds) = amount(("3", "2"), ("1", "4"));
+    simulate(&[
+        "--subject",
+        "combinations",
+        "--first",
+        first,
+        "--seeds",
+        seeds,
+    ]);
 }

@@ -123,6 +123,8 @@ pub(super) struct Mesos {
     pub(super) executions: Vec<Execution>,
     /// Milliseconds for which each task stays in `TASK_STAGING`, like a job in a queue.
     pub(super) holds_for: u64,
+    /// The agent on which each executor exits at its start.
+    pub(super) broken: Option<usize>,
 }
 
 impl Mesos {
@@ -142,6 +144,7 @@ impl Mesos {
             effects: Vec::new(),
             executions: Vec::new(),
             holds_for: 0,
+            broken: None,
         };
         mesos.start_master();
         for _ in 0..agents {
@@ -623,6 +626,9 @@ impl Mesos {
 
     /// Connects an executor with its agent.
     fn connect(&mut self, number: usize, id: ContainerId) {
+        if self.broken == Some(number) {
+            return self.exit(number, &id, 127 << 8);
+        }
         let agent = &mut self.agents[number];
         if let (Some(container), true) = (agent.containers.get_mut(&id), agent.state.is_some()) {
             self.next += 1;

@@ -166,6 +166,7 @@ impl Simulation {
     fn payload(&mut self, task: &TaskId) -> Vec<u8> {
         let is_iteration = !task.path.0.is_empty();
         let seconds = match self.random.random_range(0..10) {
+            _ if self.has_broken_agent() => super::broken::SECONDS,
             0 if is_iteration && self.random.random_ratio(1, 8) => 1.0,
             _ if is_iteration => 0.0,
             0 => 20.0,
@@ -225,6 +226,7 @@ impl Simulation {
         }
         self.answer(task, life);
         if let Some((tasks, cpus)) = next {
+            self.check_failures(task);
             let mut next = task.clone();
             next.attempt.0 += 1;
             self.attempt(next, tasks, cpus);

@@ -19,9 +19,9 @@ impl Simulation {
         }
         let lasts = self.random.random_range(0..15_000);
         let agent = self.random.random_range(0..AGENTS);
-        // Only the coordinators fail while tasks are queued, so that no attempt may be lost.
+        // Only the coordinators fail while tasks are queued or an agent is broken, so that no running task is lost.
         let kind = match self.random.random_range(0..8) {
-            3..7 if self.has_queue => 7,
+            3..7 if self.has_queue || self.has_broken_agent() => 7,
             kind => kind,
         };
         let (name, text) = match kind {

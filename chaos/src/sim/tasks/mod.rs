@@ -10,10 +10,12 @@
 //! A quarter of those seeds also have loops of short steps, which fill the windows of the workers.
 //! With half of the seeds, urgent steps displace preemptible ones.
 //! With the seeds 4, 204, 404, …, tasks wait for hours in the `queue` of their manager.
+//! With the seeds 20, 21, 120, 121, …, an agent is `broken`.
 //!
 //! `actors` has the side of the attempts, `session` that of the broker, and `faults` what happens to both.
 
 mod actors;
+mod broken;
 mod faults;
 mod queue;
 mod session;
@@ -168,6 +170,7 @@ impl Simulation {
         if has_queue {
             mesos.holds_for = random.random_range(queue::WAIT);
         }
+        mesos.broken = broken::agent(seed);
         let faults_until = EPOCH + FAULTS + mesos.holds_for;
         let mut simulation = Self {
             now: EPOCH,
@@ -182,7 +185,7 @@ impl Simulation {
             ends: BTreeSet::new(),
             has_workers: seed % 2 == 1,
             has_priorities: seed % 4 >= 2,
-            has_loops: matches!(seed % 16, 13 | 15),
+            has_loops: matches!(seed % 16, 13 | 15) && broken::agent(seed).is_none(),
             in_windows: 0,
             returned: 0,
             requested: 0,
@@ -344,6 +347,7 @@ impl Simulation {
         };
         self.attempt(self.first_attempt(IterPath::default()), tasks, cpus);
         if self.now < self.faults_until - 20_000
+            && !(self.has_broken_agent() && self.requested == broken::STEPS)
             && !(self.has_queue && self.requested == queue::STEPS)
         {
             // Workers need successors.

@@ -1,11 +1,15 @@
 //! Runs all processes of a simulation in turn, and injects faults.
 
+mod aim;
+mod disks;
 mod outages;
 
 use std::{
+    cell::RefCell,
     collections::BTreeMap,
     fmt, fs,
     path::{Path, PathBuf},
+    rc::Rc,
     sync::{Arc, atomic::Ordering::SeqCst},
 };
 
@@ -15,6 +19,7 @@ use meson_consensus::{ConsensusNode, Leadership, Term};
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use tempfile::TempDir;
 
+use self::{aim::Aim, disks::Disks};
 use super::{
     Report, Timeline,
     client::Client,
@@ -23,6 +28,7 @@ use super::{
     node::{Directory, Link, MachineClock, Release, Request, Services, Start, copy_folder, shards},
     pool::Cluster,
     wire::{Place, Process, Wire},
+    witness::Witness,
 };
 use crate::crash::{PowerLoss, strike, tracker};
 
@@ -131,6 +137,8 @@ pub(super) struct World {
     pub(super) now: u64,
     /// Whether faults change the clocks of nodes.
     pub(super) clocks_jump: bool,
+    pub(super) spoils_disks: bool,
+    disks: Disks,
     program: Program,
     nodes: BTreeMap<u64, Node>,
     /// The first member that is far away from the others.
@@ -143,6 +151,11 @@ pub(super) struct World {
     /// The leader of each term of a shard.
     leaders: BTreeMap<(u16, Term), u64>,
     pub(super) timeline: Timeline,
+    witness: Witness,
+    aim: Rc<RefCell<Aim>>,
+    is_aiming: bool,
+    /// The present aimed fault, and when it ends.
+    aimed: Option<(Fault, u64)>,
 }
 
 /// Creates a cluster, and lets `play` decide what happens there. It returns a description of the work. Nodes with a higher number than
@@ -180,12 +193,19 @@ impl World {
             true => folder.tempdir_in(MEMORY),
             false => folder.tempdir(),
         };
+        let directory = Directory::default();
         let mut world = Self {
             wire,
-            directory: Directory::default(),
+            witness: directory.witness(),
+            aim: Aim::start(random.random(), directory.witness()),
+            is_aiming: false,
+            aimed: None,
+            directory,
             random,
             now: 0,
             clocks_jump: true,
+            spoils_disks: false,
+            disks: Disks::default(),
             program,
             nodes: BTreeMap::new(),
             far: None,
@@ -241,6 +261,10 @@ impl World {
         if node.running.is_none() {
             let had_data = !ConsensusNode::is_new(shards(&node.data));
             self.directory.lock().had_data.insert(number, had_data);
+            self.aim
+                .borrow_mut()
+                .folders
+                .insert(number, node.data.clone());
             let process = self.wire.start(Place::Node(number));
             let link = Link {
                 wire: self.wire.clone(),
@@ -289,6 +313,7 @@ impl World {
     /// Lets all processes run for a moment.
     pub(super) fn step(&mut self) {
         self.wire.tick(self.now);
+        self.witness.sent();
         super::show_time(self.now);
         for (number, node) in &mut self.nodes {
             let (Some((_, host)), None) = (&mut node.running, node.paused) else {
@@ -296,6 +321,7 @@ impl World {
             };
             let messages = self.wire.deliver(Place::Node(*number));
             let _named = tracing::info_span!("node", id = number).entered();
+            self.aim.borrow_mut().node = *number;
             host.step(messages, TICK);
         }
         if let Some(mesos) = &self.mesos {
@@ -307,16 +333,20 @@ impl World {
         self.now += TICK;
     }
 
-    /// Lets time pass, and checks that no node has failed and that each term of a shard has one leader.
+    /// Lets time pass, and checks that no node has failed or broken a promise, and that each term of a shard has one leader.
     pub(super) fn pass(&mut self, ms: u64) -> Result<()> {
         for _ in 0..ms / TICK {
-            self.step();
+            self.step_and_aim()?;
             let requests = std::mem::take(&mut self.directory.lock().requests);
             for (node, request) in requests {
                 self.change(node, request)?;
             }
-            if !self.now.is_multiple_of(CHECK) {
+            if !self.now.is_multiple_of(CHECK) || self.disks.has_lost_commits {
                 continue;
+            }
+            self.restart_unfit()?;
+            if let Some(violation) = self.witness.violation() {
+                bail!(violation);
             }
             for (node, services) in &self.directory.lock().running {
                 if let Some(failure) = &*services.consensus.failures().borrow() {
@@ -341,10 +371,15 @@ impl World {
     fn change(&mut self, node: u64, request: Request) -> Result<()> {
         self.kill(&[node], None)?;
         match request {
-            Request::Exit => self.note(format!("node {node} ends")),
+            Request::Restart => {
+                self.note(format!("node {node} restarts"));
+                self.start(node)?;
+            }
             Request::LoseData => {
                 let name = "data of a node lost";
                 self.timeline.fault(self.now, name, format!("node {node}"));
+                self.witness.disk_replaced(node, false);
+                self.directory.lock().spoiled.insert(node);
                 // A new machine has the right time.
                 self.set_clock(node, 0);
                 let data = self.next_folder(node)?;
@@ -427,32 +462,51 @@ impl World {
         self.step();
         self.wire.tick(self.now - TICK);
         for (number, synced) in nodes.iter().zip(synced) {
-            let next = self.next_folder(*number)?;
-            let Some(node) = self.nodes.get_mut(number) else {
-                continue;
-            };
-            let Some((process, host)) = node.running.take() else {
-                continue;
-            };
-            node.paused = None;
-            self.wire.kill(process);
-            let services = self.directory.lock().running.remove(number);
-            std::mem::forget(services);
-            copy_folder(&node.data, &next).context("cannot copy the data")?;
-            node.data = next;
-            let shards = shards(&node.data);
-            if let (Some(how), Some(synced)) = (power_loss, synced) {
-                // Power may also fail before the step's own syncs. Then nothing after them is on disk either.
-                if how == PowerLoss::Cut {
-                    fs::write(tracker(&shards), synced)?;
-                }
-                if let Some(lost @ 1..) = strike(&shards, how, &mut self.random)? {
-                    let text = format!("node {number}, {lost} bytes");
-                    self.timeline.fault(self.now, "unsynced writes lost", text);
+            self.stop(*number, power_loss, synced)?;
+        }
+        Ok(())
+    }
+
+    /// Kills a node at once. `synced` is the content of its tracker before the last step.
+    fn stop(
+        &mut self,
+        number: u64,
+        power_loss: Option<PowerLoss>,
+        synced: Option<Vec<u8>>,
+    ) -> Result<()> {
+        let next = self.next_folder(number)?;
+        let Some(node) = self.nodes.get_mut(&number) else {
+            return Ok(());
+        };
+        let Some((process, host)) = node.running.take() else {
+            return Ok(());
+        };
+        node.paused = None;
+        self.wire.kill(process);
+        self.witness.killed(number);
+        let services = self.directory.lock().running.remove(&number);
+        self.directory.lock().standby.remove(&number);
+        // The journal on a bad disk may be missing.
+        let power_loss = power_loss
+            .filter(|_| services.is_some() || !self.directory.lock().spoiled.contains(&number));
+        std::mem::forget(services);
+        copy_folder(&node.data, &next).context("cannot copy the data")?;
+        node.data = next;
+        let shards = shards(&node.data);
+        if let Some(how) = power_loss {
+            // Power may also fail before the step's own syncs. Then nothing after them is on disk either.
+            if let (PowerLoss::Cut, Some(synced)) = (how, synced) {
+                fs::write(tracker(&shards), synced)?;
+                for note in ["node/seal", "node/reached"] {
+                    let _ = fs::remove_file(shards.join(note));
                 }
             }
-            host.kill();
+            if let Some(lost @ 1..) = strike(&shards, how, &mut self.random)? {
+                let text = format!("node {number}, {lost} bytes");
+                self.timeline.fault(self.now, "unsynced writes lost", text);
+            }
         }
+        host.kill();
         Ok(())
     }
 
@@ -481,6 +535,7 @@ impl World {
     }
 
     fn resume(&mut self, node: u64) {
+        self.aim.borrow_mut().node = node;
         let Some(node) = self.nodes.get_mut(&node) else {
             return;
         };
@@ -491,6 +546,7 @@ impl World {
 
     /// Ends all faults.
     fn heal(&mut self) -> Result<()> {
+        self.stop_aiming()?;
         self.note("all faults end");
         self.wire.heal();
         self.with_mesos(|mesos| {
@@ -509,12 +565,22 @@ impl World {
 
     /// Injects random faults, one after the other, and ends all of them.
     pub(super) fn trouble(&mut self, faults: u32) -> Result<()> {
+        self.choose_targets();
         for _ in 0..faults {
+            if self.spoils_disks {
+                self.spoil_disk()?;
+            }
+            self.is_aiming = true;
             let calm = self.random.random_range(0..3_000);
             self.pass(calm)?;
             let is_regional = self.directory.lock().is_regional;
             if is_regional && self.random.random_ratio(2, 3) {
+                self.stop_aiming()?;
                 self.outage()?;
+                continue;
+            }
+            if self.random.random_ratio(1, 8) {
+                self.depose()?;
                 continue;
             }
             let (mut fault, lasts) = self.draw_fault();
@@ -527,6 +593,7 @@ impl World {
             self.pass(lasts)?;
             self.end(&fault)?;
         }
+        self.is_aiming = true;
         let calm = self.random.random_range(0..3_000);
         self.pass(calm)?;
         self.heal()
@@ -610,11 +677,7 @@ impl World {
                 let hours = *[-3, 3].choose(random).unwrap_or(&3);
                 Fault::Clock(victim, hours * 3_600_000)
             }
-            6 => {
-                let own = Place::Node(victim);
-                let both = others.iter().flat_map(|it| [(own, *it), (*it, own)]);
-                Fault::Cut(both.collect())
-            }
+            6 => self.isolation(victim),
             7 => Fault::Cut(others.iter().map(|it| (*it, Place::Node(victim))).collect()),
             8 => Fault::Cut(others.iter().map(|it| (Place::Node(victim), *it)).collect()),
             _ => {
@@ -627,7 +690,7 @@ impl World {
                 )
             }
         };
-        let lasts = random.random_range(1..=4_000);
+        let lasts = self.random.random_range(1..=4_000);
         (fault, lasts)
     }
 }

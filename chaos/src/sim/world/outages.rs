@@ -57,7 +57,7 @@ impl World {
         }
     }
 
-    fn drain(&self, node: u64, on: bool) {
+    pub(in crate::sim) fn drain(&self, node: u64, on: bool) {
         if let Some(engine) = self.directory.get(node).and_then(|it| it.engine) {
             // A node drains itself without a wait.
             engine.drain(NodeId::new(node), on).now_or_never();
@@ -155,6 +155,7 @@ impl World {
             };
             let folder = shards(&self.nodes[&number].data);
             fs::remove_dir_all(&folder)?;
+            self.witness.disk_replaced(number, false);
             ConsensusNode::restore(folder, &options, &backups)?;
             self.start(number)?;
         }
