@@ -7,11 +7,24 @@ groups:
         for: 2m
         annotations:
           summary: "Coordinator {{ $labels.instance }} does not answer"
+      - alert: MesonNodeOutOfService
+        expr: max by (peer, reason) (meson_node_out_of_service) > 0
+        for: 1m
+        annotations:
+          summary: "Node {{ $labels.peer }} is out of service: {{ $labels.reason }}"
+      - alert: MesonNodeRepaired
+        expr: time() - max by (peer, reason) (meson_node_repair_timestamp_seconds) < 3600
+        annotations:
+          summary: "Node {{ $labels.peer }} needed a repair: {{ $labels.reason }}"
       - alert: MesonShardWithoutLeader
         expr: meson_shards_without_leader > 0
         for: 1m
         annotations:
           summary: "{{ $value }} shards have no leader, seen from {{ $labels.instance }}"
+      - alert: MesonHistoriesDiffer
+        expr: meson_replicas_with_other_history > 0
+        annotations:
+          summary: "{{ $labels.instance }} and another coordinator have different commits: see /health"
       - alert: MesonPoolDisconnected
         expr: max by (pool) (meson_broker_connected) == 0
         for: 5m
@@ -21,10 +34,28 @@ groups:
         expr: max by (pool) (meson_broker_brake) > 0
         annotations:
           summary: "Pool {{ $labels.pool }} has paused launches after losing agents or tasks"
+      - alert: MesonAgentSetAside
+        expr: max by (pool, agent) (meson_broker_agent_set_aside) > 0
+        for: 2m
+        annotations:
+          summary: "Launches fail on agent {{ $labels.agent }} of pool {{ $labels.pool }}"
       - alert: MesonRunStuck
         expr: sum(meson_runs_stuck) > 0
         annotations:
           summary: "{{ $value }} runs are stuck: mesonctl runs --state stuck"
+      - alert: MesonOverloaded
+        expr: max_over_time(meson_load[2m]) >= meson_max_load
+        for: 5m
+        annotations:
+          summary: "{{ $labels.instance }} has too many active runs and attempts, and refuses new runs"
+      - alert: MesonDataDamaged
+        expr: meson_data_damaged > 0
+        annotations:
+          summary: "{{ $labels.instance }} has damaged data: /health names the file"
+      - alert: MesonReplicasDiffer
+        expr: max(meson_shards_differing) > 0
+        annotations:
+          summary: "The replicas of {{ $value }} shards differ: mesonctl cluster status"
       - alert: MesonJobCrashes
         expr: meson_jobs_failed > 0 or increase(meson_job_crashes_total[6h]) > 0
         annotations:
@@ -38,6 +69,16 @@ groups:
         for: 2m
         annotations:
           summary: "{{ $labels.instance }} cannot use the store of artifacts and logs"
+      - alert: MesonCopiesMissing
+        expr: sum(meson_copies_missing) > 0
+        for: 30m
+        annotations:
+          summary: "Files lack their second copy, and would be lost with their region"
+      - alert: MesonFilesLost
+        expr: sum(meson_copies_lost) > 0
+        for: 2m
+        annotations:
+          summary: "{{ $value }} artifacts, aliases, workflows or runs have a file that no store has"
       - alert: MesonStoreDetours
         expr: sum(increase(meson_store_detours_total[15m])) > 0
         for: 30m
@@ -48,6 +89,11 @@ groups:
         for: 5m
         annotations:
           summary: "The data disk of {{ $labels.instance }} is nearly full"
+      - alert: MesonDiskBelowReserve
+        expr: meson_disk_free_bytes < meson_disk_reserve_bytes
+        for: 1m
+        annotations:
+          summary: "The data disk of {{ $labels.instance }} is below its reserve: new runs may be refused"
       - alert: MesonTooFewReplicas
         expr: meson_shards_lacking_replicas > 0
         for: 10m

@@ -5,9 +5,12 @@ stepImage: ""
 # Names of Secrets with credentials for registries.
 pullSecrets: []
 
-# The name of the cluster, and its number of coordinators: 1, 3 or 5. An upgrade cannot change them, nor `store.url` and `ownSecrets`.
+# The name of the cluster. An upgrade cannot change it.
 cluster: meson
+# 1, 3 or 5. To raise it, see docs/operations/helm-growth.md.
 coordinators: 3
+# With false, a coordinator whose data is lost, damaged or old stays out of service, instead of copying the data of the others.
+repair: true
 
 store:
   # Like s3://bucket/prefix. Without it, a single coordinator uses its volume.
@@ -15,6 +18,8 @@ store:
   options: {}
   # The name of a Secret with variables for the coordinators, like AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
   secret: ""
+  # Set it when a release without `url` gets one, and keep it. The data of such a release is in a subfolder of each volume.
+  beganOnVolume: false
 
 # With true, you create the Secrets meson-certificates and meson-secret from the files of `mesonctl certs init`.
 ownSecrets: false
@@ -39,3 +44,43 @@ pool: |
 podTemplate: {}
 # Further sections of the configuration, like `[sign_on]`.
 config: ""
+
+# Entries of `[[cluster.group]]`. Empty: one global group with 8 shards.
+groups: []
+# All three keys of `[cluster.timing]`. Empty: the timing for one network.
+timing: {}
+
+# For one release in each region: see docs/operations/helm-growth.md, and regions.yaml next to the chart.
+# The region of this release.
+region: ""
+# The coordinators of all regions, instead of `coordinators` and `nodes`. Those of `region` are the Pods meson-1, meson-2 and so on.
+#   id, region:   as in `[[cluster.member]]`
+#   host:         the DNS name or IPv4 address of its Service, which all regions reach
+#   addr:         only if the cluster knows it by another address than HOST:7071
+#   annotations:  optional, for its Service
+members: []
+# The Services coordinator-1, coordinator-2 and so on, one for each member of this release.
+expose:
+  # ClusterIP is enough if your network routes these addresses between the regions.
+  type: LoadBalancer
+  annotations: {}
+# The pools of all regions, with `name` and `region`. Each uses the namespace of its region's release. Its `settings` replace `pool`.
+pools: []
+# The stores by region, with `url` and `options`. An entry with only the `url` of `store` gets its options too.
+stores: {}
+
+# The rest is for a restore or a recovery: see docs/operations/kubernetes.md.
+# The node numbers of the Pods meson-1, meson-2 and so on. Empty: those in their names.
+nodes: []
+# With true, a new node waits for `mesonctl cluster apply` or `join`, and never begins a new cluster.
+join: false
+# The coordinators that run: all, none, or the number of one Pod.
+running: all
+# For `helm template`: a Pod that runs `mesond` with the volume of a stopped coordinator.
+offline:
+  # The number of that coordinator's Pod.
+  pod: 0
+  # Like "recover --lost 2,3". The chart adds --config and --node.
+  command: ""
+  # For a restore: a PersistentVolumeClaim to mount at /backups. The coordinator then gets a new volume.
+  backups: ""

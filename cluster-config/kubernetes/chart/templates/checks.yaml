@@ -1,14 +1,24 @@
-{{- $count := int .Values.coordinators }}
+{{- $count := ternary .Values.coordinators (include "meson.count" .) (empty .Values.members) | int }}
 {{- $namespace := .Release.Namespace }}
-{{- if not (has $count (list 1 3 5)) }}
+{{- if not (or .Values.members (has $count (list 1 3 5))) }}
   {{- fail "coordinators must be 1, 3 or 5" }}
 {{- end }}
 {{- if and (gt $count 1) (not .Values.store.url) }}
   {{- fail "several coordinators need a bucket; set store.url, or coordinators=1 for a trial" }}
 {{- end }}
+{{- $nodes := include "meson.nodes" . | splitList " " }}
+{{- if or (ne (len $nodes) $count) (ne (len (uniq $nodes)) $count) (not (regexMatch "^([1-9][0-9]* ?)+$" (join " " $nodes))) }}
+  {{- fail (printf "nodes must be %d different numbers above 0, one for each coordinator" $count) }}
+{{- end }}
+{{- if and .Values.nodes (ne (join " " .Values.nodes) (join " " $nodes)) }}
+  {{- fail "members has the node numbers of this release; change them there, and set nodes=null" }}
+{{- end }}
+{{- if not (has (toString .Values.running) (concat (list "all" "none" "<nil>") (seq $count | splitList " "))) }}
+  {{- fail "running must be all, none, or the number of a Pod" }}
+{{- end }}
 {{- with lookup "v1" "ConfigMap" $namespace "meson-config" }}
-  {{- if and .data.founded (ne .data.founded (printf "cluster=%s,coordinators=%d,ownSecrets=%t,store.url=%s" $.Values.cluster $count $.Values.ownSecrets $.Values.store.url)) }}
-    {{- fail (printf "an upgrade cannot change these values; keep %s" .data.founded) }}
+  {{- if .data.founded }}
+    {{- include "meson.checkUpgrade" (list $ .data) }}
   {{- end }}
 {{- end }}
 {{- /* Each namespace has this ConfigMap. Without a cluster, `lookup` finds nothing. */}}

@@ -1,3 +1,4 @@
+{{- $running := toString (.Values.running | default "all") -}}
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata: { name: meson, namespace: {{ .Release.Namespace | quote }} }
@@ -10,9 +11,13 @@ kind: StatefulSet
 metadata: { name: meson, namespace: {{ .Release.Namespace | quote }} }
 spec:
   serviceName: coordinators
-  replicas: {{ .Values.coordinators }}
-  # Pod meson-1 is node 1.
-  ordinals: { start: 1 }
+  {{- if eq $running "all" }}
+  replicas: {{ include "meson.count" . }}
+  {{- else }}
+  replicas: {{ ternary 0 1 (eq $running "none") }}
+  {{- end }}
+  # Pod meson-1 is node {{ include "meson.nodes" . | splitList " " | first }}.
+  ordinals: { start: {{ atoi $running | default 1 }} }
   # A new cluster starts when all coordinators are there.
   podManagementPolicy: Parallel
   # A replaced Pod has a new address, and DNS caches keep the old one for 30 seconds. The next Pod must wait for that.
@@ -37,7 +42,12 @@ spec:
       containers:
         - name: mesond
           {{- include "meson.container" . | nindent 10 }}
+          {{- if or .Values.nodes .Values.members }}
+          # The variable is the number of the Pod. Its file has the node number.
+          command: [/mesond, start, --config, /config/meson-$(MESON_NODE).toml]
+          {{- else }}
           command: [/mesond, start, --config, /config/cluster.toml, --node, $(MESON_NODE)]
+          {{- end }}
           env:
             - name: MESON_NODE
               valueFrom: { fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" } }
@@ -54,38 +64,13 @@ spec:
             httpGet: { path: /livez, port: 7070, scheme: HTTPS }
             failureThreshold: 6
           readinessProbe:
-            httpGet: { path: /readyz, port: 7070, scheme: HTTPS }
+            httpGet: { path: {{ ternary "/readyz" (quote "/readyz?local=true") (empty .Values.members) }}, port: 7070, scheme: HTTPS }
             periodSeconds: 5
           volumeMounts:
-            {{- if .Values.store.url }}
-            - { name: data, mountPath: /data }
-            {{- else }}
-            - { name: data, mountPath: /data, subPath: data }
-            - { name: data, mountPath: /store, subPath: store }
-            {{- end }}
-            - { name: config, mountPath: /config }
-            - { name: certificates, mountPath: /certificates{{ if not .Values.ownSecrets }}, subPathExpr: node-$(MESON_NODE){{ end }} }
-            - { name: secret, mountPath: /secret }
+            {{- include "meson.mounts" . | trim | nindent 12 }}
       volumes:
-        - { name: config, configMap: { name: meson-config } }
-        - name: certificates
-          secret:
-            secretName: meson-certificates
-            {{- if not .Values.ownSecrets }}
-            items:
-              {{- range until (int .Values.coordinators) }}
-              {{- $node := printf "node-%d" (add1 .) }}
-              {{- range list "ca.pem" "http.pem" "http.key" "node.pem" "node.key" }}
-              - { key: {{ replace "node" $node . }}, path: {{ $node }}/{{ . }} }
-              {{- end }}
-              {{- end }}
-            {{- end }}
-        - { name: secret, secret: { secretName: meson-secret } }
+        {{- include "meson.volumes" . | nindent 8 }}
   volumeClaimTemplates:
     - metadata: { name: data }
       spec:
-        accessModes: [ReadWriteOnce]
-        resources: { requests: { storage: {{ .Values.volume.size }} } }
-        {{- with .Values.volume.storageClass }}
-        storageClassName: {{ quote . }}
-        {{- end }}
+        {{- include "meson.claim" . | nindent 8 }}
