@@ -59,7 +59,7 @@ fn alone<T>(work: impl FnOnce() -> anyhow::Result<T>) -> anyhow::Result<Duration
 }
 
 /// Writes files that differ from all others.
-fn write_files(folder: &Path, (count, bytes): (u64, u64)) -> anyhow::Result<()> {
+pub(crate) fn write_files(folder: &Path, (count, bytes): (u64, u64)) -> anyhow::Result<()> {
     fs::create_dir_all(folder)?;
     let mut state = std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), 0) | 1;
     let mut block = vec![0; 1 << 20];

@@ -10,6 +10,7 @@
 //! * [`functions`]: Python steps as scripts and as functions.
 //! * [`graphs`]: graphs of steps beside their critical path.
 //! * [`data`]: large inputs and outputs.
+//! * [`project`]: edits in a large project.
 //! * [`batches`]: a table in batches beside a plain loop.
 //! * [`scripts`]: metrics and searches beside MLflow and Optuna, and dynamic workflows beside Prefect.
 //! * [`torch`]: a gang of PyTorch on each kind of pool.
@@ -31,6 +32,7 @@ mod matching;
 mod offers;
 mod peers;
 mod previous;
+mod project;
 mod python;
 mod retention;
 mod scripts;
@@ -56,7 +58,7 @@ use crate::cluster::block_on;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-const PARTS: [&str; 25] = [
+const PARTS: [&str; 28] = [
     "matching",
     "offers",
     "scale",
@@ -68,6 +70,7 @@ const PARTS: [&str; 25] = [
     "functions",
     "graphs",
     "data",
+    "project",
     "batches",
     "training",
     "dynamic",
@@ -80,6 +83,8 @@ const PARTS: [&str; 25] = [
     "distance",
     "capacity",
     "failover",
+    "overload",
+    "repair",
     "interface",
     "peers",
 ];
@@ -271,6 +276,7 @@ fn measure(part: &str, options: &Options) -> anyhow::Result<Vec<Table>> {
         "functions" => functions::measure(table)?,
         "graphs" => graphs::measure(table, options.graphs.as_deref())?,
         "data" => data::measure(table, plan)?,
+        "project" => project::measure(table, plan)?,
         "batches" => batches::measure(table, plan)?,
         "training" | "dynamic" => scripts::measure(part, table)?,
         "torch" => torch::measure(table)?,
@@ -282,6 +288,8 @@ fn measure(part: &str, options: &Options) -> anyhow::Result<Vec<Table>> {
         "distance" => block_on(cluster::distance::measure(table, plan))?,
         "capacity" => block_on(cluster::capacity::measure(table, plan))?,
         "failover" => block_on(cluster::failover::measure(table, plan))?,
+        "overload" => block_on(cluster::overload::measure(table, plan))?,
+        "repair" => block_on(cluster::repair::measure(table, plan))?,
         "interface" => block_on(cluster::interface::measure(table, plan, options.minutes))?,
         "peers" => peers::measure(table, plan)?,
         "trace" => {

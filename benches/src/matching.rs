@@ -62,6 +62,7 @@ fn offers() -> Vec<Offer> {
                 seen_at: Timestamp(0),
                 warm: n % 3 == 0,
                 outage: None,
+                is_leaving: false,
                 cpu_unit: MilliCpus(0),
             }
         })

@@ -1,19 +1,24 @@
 //! Measures whether process steps with logs and files in one region wait for other regions.
 //!
-//! Only the packets between coordinators are delayed. So the bench also checks that no other store gets the files.
+//! Only the packets between coordinators are delayed. So the bench also checks that no other store gets the files of a run.
 
+use std::fs::{self, File};
+use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::ensure;
 use meson_core::definition::Replication::{Global, Regional};
 use meson_harness::load::compile_text;
 use meson_harness::settings::{Distance, Group, Settings, Timing};
+use tokio::{process::Command, time::Instant};
 
 use super::{Plan, rig::Rig};
 use crate::figures::{Table, quantile};
 use crate::usage::bytes_below;
 
 const STEPS: u32 = 50;
+/// The goal of the chain with cache and secrets is for this length, so `--work` does not change it.
+const CACHED_STEPS: usize = 20;
 /// Each file of the chain is larger.
 const FILE_BYTES: u64 = 100_000;
 const ROUND_TRIP_MS: u64 = 120;
@@ -73,6 +78,10 @@ pub(crate) async fn measure(table: &mut Table, plan: &Plan) -> anyhow::Result<()
                 times.push(rig.time_of(&chain).await?);
             }
         }
+        // All regions can name a reusable artifact, so it gets a second copy.
+        if is_reusable == "False" {
+            check_other_stores(&far)?;
+        }
         // The first run starts the executor.
         let [near, far] =
             times.map(|mut it| quantile(&mut it[1..], 0.5).as_secs_f64() * 1e3 / f64::from(steps));
@@ -82,6 +91,13 @@ pub(crate) async fn measure(table: &mut Table, plan: &Plan) -> anyhow::Result<()
             goal,
         );
     }
+    near.stop().await;
+    Box::pin(cached_chain(table, plan, &far)).await?;
+    far.stop().await;
+    Ok(())
+}
+
+fn check_other_stores(far: &Rig) -> anyhow::Result<()> {
     for region in [None, Some("us"), Some("ap")] {
         let store = far.cluster.store_folder(region);
         let bytes = bytes_below(&store)?;
@@ -91,7 +107,80 @@ pub(crate) async fn measure(table: &mut Table, plan: &Plan) -> anyhow::Result<()
             store.display()
         );
     }
-    near.stop().await;
-    far.stop().await;
     Ok(())
+}
+
+/// Measures from the start of `mesonctl run`, which uploads new code, to the end of the run.
+async fn cached_chain(table: &mut Table, plan: &Plan, far: &Rig) -> anyhow::Result<()> {
+    let without_delay = Settings {
+        distances: Vec::new(),
+        ..three_regions()
+    };
+    let near = Rig::start(plan, &without_delay, 3).await?;
+    let folder = tempfile::tempdir()?;
+    let (workflow, secret) = (
+        folder.path().join("regional.star"),
+        folder.path().join("secret"),
+    );
+    fs::write(
+        &workflow,
+        format!("STEPS = {CACHED_STEPS}\n{}", include_str!("regional.star")),
+    )?;
+    fs::write(&secret, "only-for-the-benchmark")?;
+    for rig in [&near, far] {
+        mesonctl(
+            plan,
+            rig,
+            &["secret", "set", "key"],
+            File::open(&secret)?.into(),
+        )
+        .await?;
+    }
+    let workflow = workflow.display().to_string();
+    let mut times: [Vec<Duration>; 2] = Default::default();
+    for edition in 0..=plan.rounds * RUNS {
+        fs::write(folder.path().join("edition"), format!("{edition}\n"))?;
+        for (rig, times) in [&near, far].into_iter().zip(&mut times) {
+            rig.led_from_home(&without_delay).await?;
+            let start = Instant::now();
+            let id = mesonctl(plan, rig, &["run", workflow.as_str()], Stdio::null()).await?;
+            let run = rig.success_of(&id).await?;
+            times.push(start.elapsed());
+            let steps = run["steps"].as_array().into_iter().flatten();
+            let executed = steps.filter(|it| it["state"] == "succeeded").count();
+            ensure!(
+                executed == CACHED_STEPS,
+                "the run {id} has executed {executed} of {CACHED_STEPS} steps"
+            );
+        }
+    }
+    near.stop().await;
+    // The first run starts the executor.
+    let [near, far] = times.map(|mut it| quantile(&mut it[1..], 0.5).as_secs_f64());
+    let allowed = Duration::from_millis(2 * ROUND_TRIP_MS).as_secs_f64();
+    table.add(
+        format!("regional run of {CACHED_STEPS} steps with cache, secrets and artifacts, {ROUND_TRIP_MS} ms from other regions and without delay"),
+        format!("{:.2} times, plus two round trips: {far:.2} and {near:.2} s", (far - allowed) / near),
+        "at most 1.15",
+    );
+    Ok(())
+}
+
+/// Runs `mesonctl` with the first node, which is in the region of the runs. Returns its output.
+async fn mesonctl(
+    plan: &Plan,
+    rig: &Rig,
+    arguments: &[&str],
+    input: Stdio,
+) -> anyhow::Result<String> {
+    let mut command = Command::new(plan.bin.join("mesonctl"));
+    command.args(["--url", rig.url()?]).args(arguments);
+    command.env_remove("MESON_TOKEN").env_remove("MESON_CA");
+    let output = command.stdin(input).kill_on_drop(true).output().await?;
+    ensure!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+    Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }

@@ -8,6 +8,8 @@
 //! * [`regions`]: three distant regions.
 //! * [`distance`]: process steps in one region, with and without other regions.
 //! * [`failover`]: how long a stalled disk and a lost region interrupt runs.
+//! * [`overload`]: a failover with a million waiting iterations, and a burst of runs.
+//! * [`repair`]: a verification and a repair under load.
 //! * [`mod@trace`]: the way of a log entry through three nodes.
 //! * [`interface`]: the pages that a coordinator serves, in a browser.
 //!
@@ -19,8 +21,10 @@ pub(crate) mod failover;
 pub(crate) mod growth;
 pub(crate) mod interface;
 pub(crate) mod memory;
+pub(crate) mod overload;
 mod phases;
 pub(crate) mod regions;
+pub(crate) mod repair;
 mod rig;
 pub(crate) mod trace;
 

@@ -7,7 +7,7 @@ use meson_core::definition::Definition;
 use meson_harness::cluster::Reading;
 use tokio::time::{Instant, sleep};
 
-use super::rig::Rig;
+use super::rig::{FIRST_VERIFICATION, Rig};
 
 /// Length of the idle phase.
 const IDLE: Duration = Duration::from_secs(5);
@@ -25,8 +25,8 @@ pub(super) struct Idle {
 
 /// Measures the cluster without work.
 pub(super) async fn idle(rig: &Rig) -> anyhow::Result<Idle> {
-    // Shards rest some seconds after their last entry.
-    sleep(IDLE).await;
+    // Shards rest some seconds after their last entry, and a verification adds entries.
+    sleep(FIRST_VERIFICATION + IDLE).await;
     let (before, cpu, start) = (rig.read().await?, rig.cpu_time(), Instant::now());
     sleep(IDLE).await;
     let since = rig.read().await?.since(&before);

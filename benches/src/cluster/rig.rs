@@ -3,13 +3,14 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use futures::StreamExt;
 use meson_core::definition::Definition;
 use meson_harness::cluster::{Cluster, Http, Reading};
 use meson_harness::history::Recorder;
 use meson_harness::settings::Settings;
 use meson_protocol::api::{ClusterView, Page, RunAccepted, RunSummary, SubmitRun};
+use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep};
 
 use super::Plan;
@@ -18,18 +19,44 @@ use crate::usage::{memory_mb, temporary};
 /// Submissions that run at the same time.
 const CLIENTS: usize = 64;
 /// A coordinator that needs longer to accept a run is considered hung.
-const ACCEPT: Duration = Duration::from_secs(30);
+pub(super) const ACCEPT: Duration = Duration::from_secs(30);
 /// Runs that take longer are considered hung.
-const DEADLINE: Duration = Duration::from_secs(300);
+pub(super) const DEADLINE: Duration = Duration::from_secs(300);
 /// Pause between two checks whether the runs have ended.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
+/// Each node begins a verification within this time after its start.
+pub(super) const FIRST_VERIFICATION: Duration = Duration::from_secs(10);
 /// Time for elections and connections after the start.
 const SETTLE: Duration = Duration::from_secs(3);
+/// Pause between two lines about a long wait.
+const REPORT_EVERY: Duration = Duration::from_secs(5);
+
+/// Repeats `attempt` until it succeeds. Its errors are printed as progress.
+pub(super) async fn until<T>(
+    goal: &str,
+    pause: Duration,
+    attempt: impl AsyncFn() -> anyhow::Result<T>,
+) -> anyhow::Result<T> {
+    let (began, mut reported) = (Instant::now(), Instant::now());
+    loop {
+        match attempt().await {
+            Err(error) if began.elapsed() < DEADLINE => {
+                if reported.elapsed() > REPORT_EVERY {
+                    println!("waiting for {goal}: {error:#}");
+                    reported = Instant::now();
+                }
+                sleep(pause).await;
+            }
+            result => return result.with_context(|| format!("waited too long for {goal}")),
+        }
+    }
+}
 
 pub(super) struct Rig {
     pub(super) cluster: Cluster,
-    http: Http,
-    urls: Vec<String>,
+    pub(super) http: Http,
+    /// Of the running nodes.
+    pub(super) urls: Vec<String>,
     _folder: tempfile::TempDir,
 }
 
@@ -63,6 +90,35 @@ impl Rig {
 
     pub(super) async fn stop(self) {
         self.cluster.stop().await;
+    }
+
+    /// Sends SIGKILL to a coordinator.
+    pub(super) async fn kill(&mut self, node: u64) -> anyhow::Result<()> {
+        let all = self.cluster.directory().nodes;
+        self.urls.retain(|it| *it != all[&node]);
+        self.cluster.kill_node(node).await
+    }
+
+    /// Starts a killed coordinator, and waits until it is ready.
+    pub(super) async fn restart(&mut self, node: u64) -> anyhow::Result<()> {
+        self.cluster.start_node(node)?;
+        let url = self.cluster.directory().nodes[&node].clone();
+        let (http, ready) = (&self.http, format!("{url}/readyz"));
+        self.urls.push(url);
+        until("the restarted node", 5 * CHECK_INTERVAL, async || {
+            let answer = http.get(&ready).await.context("it does not answer")?;
+            ensure!(answer.status == 200, "{}", answer.text());
+            Ok(())
+        })
+        .await
+    }
+
+    /// Reads a path of the API from the first coordinator.
+    pub(super) async fn get<T: DeserializeOwned>(&self, path: &str) -> anyhow::Result<T> {
+        let url = format!("{}{path}", self.url()?);
+        let answer = self.http.get(&url).await;
+        let answer = answer.with_context(|| format!("{url} does not answer"))?;
+        answer.json().with_context(|| answer.text())
     }
 
     /// Returns the current metrics of all nodes.
@@ -129,11 +185,18 @@ impl Rig {
         let body = serde_json::to_vec(&SubmitRun::new(definition.clone()))?;
         let answer = self.http.post(&url, body, ACCEPT).await?;
         let RunAccepted { id } = answer.json().with_context(|| answer.text())?;
+        self.success_of(&id.to_string()).await?;
+        Ok(start.elapsed())
+    }
+
+    /// Waits until a run has succeeded, and returns its status.
+    pub(super) async fn success_of(&self, id: &str) -> anyhow::Result<serde_json::Value> {
+        let (url, start) = (format!("{}/v1/runs", self.url()?), Instant::now());
         while start.elapsed() < DEADLINE {
             let answer = self.http.get(&format!("{url}/{id}")).await;
             let run: serde_json::Value = answer.and_then(|it| it.json()).unwrap_or_default();
             match run["state"].as_str() {
-                Some("succeeded") => return Ok(start.elapsed()),
+                Some("succeeded") => return Ok(run),
                 Some("running") | None => sleep(CHECK_INTERVAL).await,
                 Some(state) => bail!("the run {id} is {state}: {}", run["error"]),
             }
@@ -141,7 +204,7 @@ impl Rig {
         bail!("the run {id} does not end")
     }
 
-    async fn none_runs(&self) -> bool {
+    pub(super) async fn none_runs(&self) -> bool {
         let Some(url) = self.urls.first() else {
             return false;
         };
@@ -195,7 +258,7 @@ impl Rig {
     }
 
     /// Returns the cluster as a node sees it.
-    async fn view(&self, node: usize) -> anyhow::Result<ClusterView> {
+    pub(super) async fn view(&self, node: usize) -> anyhow::Result<ClusterView> {
         let url = self.urls.get(node).context("the node exists")?;
         let answer = self.http.get(&format!("{url}/v1/cluster")).await;
         answer

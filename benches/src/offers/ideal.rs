@@ -50,6 +50,7 @@ pub(super) fn run(seed: u64) -> Vec<(u64, u64)> {
             seen_at: Timestamp(0),
             warm: true,
             outage: None,
+            is_leaving: false,
             cpu_unit: MilliCpus(0),
         })
         .collect();
