@@ -92,3 +92,38 @@ def check_gang(shell, library):
     """
     shell.write("gang.py", flow)
     assert shell("python3 gang.py").endswith("[True, 8]")
+
+
+def check_broken_node(shell, node, cpus, exclusions, repair):
+    """The manager prefers `node`, where launches fail until `repair()`. A step with `cpus` fills the only other node.
+
+    `exclusions` is a command that prints the nodes which running tasks exclude.
+    """
+
+    def start(script):
+        step = f'command(name = "s", run = "{script}", retries = 0, resources = {{"cpus": {cpus}}})'
+        shell.write("w.star", f'workflow(name = "w", flow = {step})')
+        return shell("mesonctl run w.star")
+
+    def is_set_aside():
+        return f"agent {node} is set aside" in shell("mesonctl pool 2>&1")
+
+    moved = start("true")
+    assert shell.steps(moved)["s"]["state"] == "succeeded"
+    assert f"the launch failed on {node}" in shell(f"mesonctl history {moved}")
+
+    filler = start("echo started; sleep 3000")
+    until(lambda: "started" in shell.attempt(f"mesonctl logs {filler} s").stdout)
+    assert shell(exclusions) == node
+
+    probe = start("true")
+    until(is_set_aside)
+    until(lambda: f"launches fail on {node}" in shell(f"mesonctl explain {probe} s"))
+    repair()
+    assert shell.steps(probe)["s"]["state"] == "succeeded"
+    repaired = time.monotonic()
+    until(lambda: not is_set_aside())
+    assert time.monotonic() - repaired < 120, "the record has expired, but the probe must end it"
+    shell(f"mesonctl cancel {filler}")
+    for run in (moved, filler, probe):
+        assert not any((shell.steps(run)["s"]["retries_used"] or {}).values()), shell(f"mesonctl history {run}")

@@ -55,6 +55,7 @@ sacctmgr -iQ add user games account=lab MaxSubmitJobs=2
 sacctmgr -iQ add user nobody account=lab
 slurmctld -D >slurmctld.log 2>&1 &
 for node in n1 n2 n3 n4; do
-    slurmd -D -N $node >$node.log 2>&1 &
+    # With its own mounts, a node can lack a file that the others have.
+    unshare --mount slurmd -D -N $node >$node.log 2>&1 &
 done
 await '[ "$(sinfo -ah -o %T)" = idle ]'

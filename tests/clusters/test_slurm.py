@@ -5,7 +5,7 @@ import re
 import time
 
 import pytest
-from machine import HERE, Shell, check_gang, until
+from machine import HERE, Shell, check_broken_node, check_gang, until
 
 
 @pytest.fixture(scope="module")
@@ -100,9 +100,9 @@ def test_sweep_waits_at_the_limit_of_jobs_with_few_requests(user, other):
     user.write("w.star", f'workflow(name = "w", flow = for_each({{"n": range(40)}}, {step}))')
     run = user("mesonctl run w.star")
     until(lambda: len(other("squeue -h -u games").splitlines()) == 2)
-    # Seven minutes: Meson gives up a launch on Mesos after six.
+    # Eight minutes: a step actor gives up an unanswered launch after seven and a half.
     counts = []
-    for _ in range(7):
+    for _ in range(8):
         time.sleep(60)
         counts.append(int(re.search(r"games .* count:(\d+)", other("sdiag"))[1]))
     rates = [after - before for before, after in zip(counts, counts[1:])]
@@ -194,3 +194,16 @@ def test_gang_resumes_after_a_kill(user, other, library):
     other("sbatch --nodes 2 --wrap 'sleep 3000'")
     user("mesonctl local start --slurm main")
     check_gang(user, library)
+
+
+def test_broken_node_is_set_aside_until_a_probe_succeeds(shared, configuration, user):
+    root, executor = Shell(shared), shared / "bin/meson-executor"
+    on_node = f"nsenter --mount --target $(cat $(dirname {configuration})/n1.pid)"
+    until(lambda: user("sinfo -h -p main -o %T") == "idle")
+    user("mesonctl local start --slurm main")
+    root(f"{on_node} mount --bind /dev/null {executor}")
+    repair = f"{on_node} umount {executor}"
+    try:
+        check_broken_node(user, "n1", 2, "squeue -h -t running -o %x", lambda: root(repair))
+    finally:
+        root.attempt(repair)

@@ -193,21 +193,21 @@ fn incomplete_data_is_refused_and_the_gap_named() {
 
     std::fs::remove_file(node.path("data/shards/node/identity")).unwrap();
     node.is_refused(
-        1,
-        &["identity is missing", "let a new one join", "from a backup"],
+        2,
+        &["identity is missing", "a cluster repairs", "from a backup"],
     );
 
     again(&node);
     std::fs::write(node.path("data/shards/node/identity"), b"{\"form").unwrap();
-    node.is_refused(1, &["identity cannot be read"]);
+    node.is_refused(2, &["identity cannot be read"]);
 
     again(&node);
     std::fs::remove_dir_all(node.path("data/shards/node/db")).unwrap();
-    node.is_refused(1, &["db is missing"]);
+    node.is_refused(2, &["db is missing"]);
 
     again(&node);
     std::fs::write(node.path("data/birth.json"), b"{").unwrap();
-    node.is_refused(1, &["birth.json is damaged"]);
+    node.is_refused(2, &["birth.json is damaged"]);
 
     again(&node);
     node.live_once();

@@ -145,7 +145,7 @@ pub(crate) const FOR_TESTS: &[Tool] = &[
     Tool {
         names: &["chromium"],
         debian: &[setup::BROWSER],
-        install: |_| web::build(),
+        install: |_| setup::headless_browser().and_then(|()| web::build()),
     },
     Tool {
         names: &["oidc-provider"],

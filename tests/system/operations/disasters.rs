@@ -194,14 +194,15 @@ fn copied_configuration_deletes_nothing_in_the_store() {
     staging.refuses(check, "belongs to the existing cluster");
     staging.start_all();
     staging.until_page(1, "/health", "nothing is deleted in the store");
-    staging.refuses(check, "belongs to another cluster");
+    staging.prints("mesonctl cluster status", "node 1: nothing is deleted");
+    staging.refuses(check, "without its data; stop it, and mount or restore");
     let delete = || staging.run(&format!("mesonctl delete {}", staging.succeeds(&keyed)));
     delete();
     staging.until_page(1, "/metrics", "meson_runs_deleted_total 1");
     site.prints(&format!("mesonctl logs {run}"), "hello");
 
     staging.run("mesond take-store --config cluster.toml --node 1");
-    site.refuses(check, "belongs to another cluster");
+    site.refuses(check, "belongs to a cluster that is also named");
     staging.until(&format!("mesonctl run {keyed}"), &run);
     delete();
     site.until(&format!("test ! -e store/logs/{run}"), "");
@@ -221,7 +222,9 @@ fn store_that_is_not_mounted_is_reported() {
         "has lost the file cluster.json",
     );
     site.run("mesond take-store --config cluster.toml");
-    site.until(&health, r#""problems":[]"#);
+    // The test has no influence on the disk of its machine.
+    let others = format!(r#"{health} | sed 's/"[^"]* is nearly full [^"]*"//'"#);
+    site.until(&others, r#""problems":[]"#);
 }
 
 #[test]

@@ -73,6 +73,17 @@ fn write_workflows(site: &Site) {
         let text = format!("a = {step}\nw = workflow(name = '{name}', flow = a, region = 'us', {more})");
         site.write(&format!("{name}.star"), &text);
     }
+    let held =
+        format!("echo held-log; touch {gate}.held; until [ -e {gate}.eu ]; do sleep 0.2; done");
+    for (name, run, more) in [
+        ("anywhere", "echo anywhere-log", ""),
+        ("held", held.as_str(), "region = 'eu'"),
+    ] {
+        let text = format!(
+            "a = command(run = '{run}; echo {name}-file > $MESON_ARTIFACT_M', produces = artifact('m', id = '{name}'))\nworkflow(name = '{name}', flow = a, {more})"
+        );
+        site.write(&format!("{name}.star"), &text);
+    }
     site.write("caller.star", "load('model.star', 'w')\na = run_workflow(w)\nworkflow(name = 'caller', flow = a, region = 'us')");
 }
 
@@ -80,12 +91,12 @@ fn write_workflows(site: &Site) {
 fn one_node_grows_to_two_regions_and_retires_the_first() {
     let [print, dry_run, apply, cancel] = commands("shape.md");
     let mut site = Site::prepare("three-regions.toml");
-    let stages = Stages::of(&site);
+    let mut stages = Stages::of(&site);
     stages.alone(&site);
     site.start_node(1);
     site.wait_ready(1);
     write_workflows(&site);
-    site.run("for it in tick once follower; do mesonctl deploy $it.star; done");
+    site.run("for it in tick once follower anywhere held; do mesonctl deploy $it.star; done");
     let keyed = site.succeeds("once --key monday");
     site.succeeds("model.star");
     let long = site.run("mesonctl run long.star 2> /dev/null");
@@ -108,7 +119,7 @@ fn one_node_grows_to_two_regions_and_retires_the_first() {
     site.run(&apply);
     assert_eq!(site.json("cluster shape")["members"][0]["region"], "eu");
 
-    // A second region.
+    // A second region. Its group needs no restart.
     let us = "home = 'us'\nreplication = 'regional'\nshards = 1\nwitnesses = [7]";
     for (groups, reason) in [
         (
@@ -126,19 +137,7 @@ fn one_node_grows_to_two_regions_and_retires_the_first() {
     }
     stages.write(&site, &[1, 2, 3, 4, 7], &[FIRST, us]);
     [3, 4].into_iter().for_each(|node| site.start_node(node));
-    let mut change = site.spawn("change", apply.trim());
-    site.until(
-        "cat change.log",
-        "restart these nodes, one after the other: 1, 2, 7\n",
-    );
-    for node in [1, 2, 7] {
-        site.restart_node(node, SIGKILL);
-    }
-    assert!(
-        change.wait().unwrap().success(),
-        "{}",
-        site.read("change.log")
-    );
+    site.run(&apply);
     for url in [1, 2, 3, 4, 7].map(|node| &site.urls[&node]) {
         site.until(
             &format!("mesonctl --url {url} --json cluster status"),
@@ -156,7 +155,7 @@ fn one_node_grows_to_two_regions_and_retires_the_first() {
 
     // The first region is retired.
     stages.write(&site, &[3, 4, 7], &[FIRST, us]);
-    site.run(&apply);
+    let held = retire_eu(&mut site, apply.trim(), &cancel);
     site.kill_nodes([1, 2]);
     site.until("mesonctl --json cluster status | grep -c '\"zone\"'", "3");
     assert_eq!(replicas(&site), [[3, 4, 7]; 3]);
@@ -186,6 +185,20 @@ fn one_node_grows_to_two_regions_and_retires_the_first() {
     site.run("mesonctl schedule pause tick");
     each_time_has_one_run(&site.json("runs --workflow tick --limit 1000"));
 
+    // The sections of `eu` can go. A node reports the lack of an open store.
+    let sections = stages.tail.split("\n\n");
+    let gone = ["[store.eu]", "region = \"eu\"", "[store.asia]"];
+    let kept = sections.filter(|it| !gone.iter().any(|part| it.contains(part)));
+    stages.tail = Vec::from_iter(kept).join("\n\n");
+    stages.write(&site, &[3, 4, 7], &[FIRST, us]);
+    site.restart_node(3, SIGTERM);
+    site.wait_ready(3);
+    let third = &site.urls[&3];
+    site.until_page(3, "/health", "the cluster uses [store.asia]");
+    let health = site.run(&format!("curl -s {third}/health"));
+    assert_eq!(health.matches("the cluster uses").count(), 1, "{health}");
+    site.prints(&format!("mesonctl --url {third} logs {held}"), "held-log");
+
     // A backup has the topology.
     site.run("mesonctl backup copy");
     site.kill_nodes([3, 4, 7]);
@@ -197,6 +210,54 @@ fn one_node_grows_to_two_regions_and_retires_the_first() {
     site.start_node(5);
     site.wait_ready(5);
     assert_eq!(site.shard_of(&later), 2);
+}
+
+/// Applies a file without the members of `eu`, while an attempt runs there. Returns its run.
+fn retire_eu(site: &mut Site, apply: &str, cancel: &str) -> String {
+    let (held, status) = (site.submit("held"), "mesonctl cluster status");
+    site.until("ls gate.held", "");
+    for (pool, reason) in [
+        ("region = 'eu'", "no other pool would be left"),
+        ("name = 'mars'", "runs without pool mars"),
+    ] {
+        let file = site.read("cluster.toml");
+        let (rest, _) = file.split_once("\n[[pool]]").unwrap();
+        site.write("bad.toml", &format!("{rest}\n[[pool]]\n{pool}"));
+        site.refuses("mesonctl cluster apply bad.toml", reason);
+    }
+    let plan = site.json("cluster apply cluster.toml --dry-run");
+    assert_eq!(plan["must_move"], serde_json::json!(["held"]));
+    assert_eq!(
+        plan["moves"][0],
+        "close pool default in eu; close [store.eu]; make pool us in us the default"
+    );
+
+    // A cancellation opens the pool again.
+    let default_pool =
+        |site: &Site| site.json("cluster shape")["places"]["pools"][0]["name"].take();
+    site.run(&format!("{apply} --no-wait"));
+    assert_eq!(default_pool(site), "us");
+    site.until(status, &held);
+    site.run(cancel);
+    assert_eq!(default_pool(site), "default");
+
+    site.run(&format!("{apply} --no-wait"));
+    site.until(status, &held);
+    site.refuses("mesonctl run held.star", "no pool is in region eu");
+    site.succeeds("anywhere");
+    site.run("grep -r anywhere-file store-us && ! grep -r anywhere- store-eu");
+
+    // The copy waits for a store that has lost its content, and another driver continues it.
+    site.run("mv store-asia/cluster.json marker; touch gate.eu");
+    site.until(status, "cannot use [store.asia]");
+    let logs = site.run("grep -l 'cannot use .store.asia' node-*.log");
+    let driver = logs.split(['-', '.']).nth(1).unwrap().parse().unwrap();
+    site.stop_node(driver, SIGKILL);
+    site.run("mv marker store-asia/cluster.json");
+    site.start_node(driver);
+    site.until(&format!("MESON_URL={} {apply}", site.urls[&3]), "shape");
+    site.run("grep -r held-file store-us");
+    held
 }
 
 fn each_time_has_one_run(runs: &Value) {

@@ -3,13 +3,19 @@
 //! * `site`: starts a file. * `shipped`: its example. * `disasters`: the runbooks.
 //! * `growth`: changes of its shape. * `chaos`: `mesonctl chaos`.
 //! * `stores`: a store for each region. * `residency`: data that stays in its region.
+//! * `independence`: a region that is cut off, and one that is destroyed.
+//! * `verification`: damaged data. * `local_reads`: what a region sees.
 
 #![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod chaos;
+mod copies;
 mod disasters;
 mod growth;
+mod independence;
+mod local_reads;
 mod residency;
 mod shipped;
 mod site;
 mod stores;
+mod verification;

@@ -168,7 +168,13 @@ fn retire(site: &Site, region: &str) -> String {
 
 #[test]
 fn confined_data_stays_in_its_regions() {
-    let mut site = Site::start("three-regions.toml");
+    let mut site = Site::prepare("three-regions.toml");
+    let west = format!(
+        "[store.eu-west]\nurl = \"file://{}/store-eu-west\"\n\n[store.us]\n",
+        site.path().display()
+    );
+    site.replace("\n[store.us]\n", &format!("\n{west}"));
+    site.start_all();
     site.run("mesonctl owner set clinic --residency eu,eu-west");
     site.succeeds(&marked(&site, "MARKFREE", "region = 'us'"));
     // The users send their requests to a coordinator elsewhere.
@@ -182,6 +188,10 @@ fn confined_data_stays_in_its_regions() {
     let first = site.succeeds(&arguments);
     site.until(&format!("mesonctl logs {first}"), "MARKFLOW-log");
     site.run("mesonctl deploy w.star");
+    // The promoted models and the deployed code have their second copy in the other allowed store.
+    site.write("search.py", SEARCH);
+    site.run("grep -r MARKOWNER-artifact store-eu-west/blobs; grep -r MARKFLOW-artifact store-eu-west/blobs");
+    site.until("python3 search.py store-eu-west/blobs", "MARKFLOW-bundle");
     let second = site.succeeds(&arguments.replace("w.star", "w"));
     assert!(
         site.json(&format!("status {second}"))
@@ -195,11 +205,12 @@ fn confined_data_stays_in_its_regions() {
         &retire(&site, "eu"),
         "group 2 has data that is confined to eu,eu-west",
     );
-    site.refuses(&retire(&site, "us"), "[store.us] has the only copy");
+    site.prints(&retire(&site, "us"), "[store.us] has the only copy");
     let copy = |from: &str| {
         format!("mesond copy-store --config cluster.toml --node 1 --from {from} --to asia")
     };
-    site.until(&format!("{}; {}", copy("us"), retire(&site, "us")), "");
+    let plan = retire(&site, "us") + " > plan 2>&1; ! grep 'only copy' plan";
+    site.until(&format!("{}; {plan}", copy("us")), "");
     site.prints(&copy("eu"), "confined to other regions");
     site.refuses(&copy("europe"), "no [store.europe]");
     site.run("rm store-asia/cluster.json");
@@ -208,7 +219,6 @@ fn confined_data_stays_in_its_regions() {
 
     site.kill_nodes(1..=7);
     (1..=7).for_each(|node| decode(&site, node));
-    site.write("search.py", SEARCH);
     let outside = site.run("python3 search.py data/[3-6] node-[3-6].log store store-us store-asia agent-[12] cache-[12] master-[12]");
     let inside = site.run("python3 search.py data/[127] store-eu");
     let kinds = |found: &str, mark: &str| {

@@ -9,8 +9,13 @@ use super::site::Site;
 pub(super) const HELLO: &str = "$EXAMPLES/hello/hello.star";
 
 fn restart_between_runs(site: &mut Site, example: &str) {
+    restart_last_between_runs(site, example, usize::MAX);
+}
+
+fn restart_last_between_runs(site: &mut Site, example: &str, count: usize) {
     site.succeeds(example);
-    for node in Vec::from_iter(site.urls.keys().copied()) {
+    let others = site.urls.len().saturating_sub(count);
+    for node in Vec::from_iter(site.urls.keys().copied().skip(others)) {
         site.restart_node(node, Signal::SIGTERM);
     }
     site.succeeds(example);
@@ -40,7 +45,8 @@ fn file_for_five_nodes_works() {
 #[test]
 fn file_for_three_regions_works() {
     let mut site = Site::start("three-regions.toml");
-    restart_between_runs(&mut site, "$EXAMPLES/regions/regions.star");
+    let count = meson_tests::amount(2, usize::MAX);
+    restart_last_between_runs(&mut site, "$EXAMPLES/regions/regions.star", count);
     // Node 3 lacks the replicas of two regions.
     let us = format!("--url {}", site.urls[&3]);
     site.prints(&format!("mesonctl {us} backup whole"), "24 shards");

@@ -215,9 +215,13 @@ impl Site {
     }
 
     pub(super) fn start_node(&mut self, node: u64) {
+        self.start_node_with(node, "cluster.toml");
+    }
+
+    pub(super) fn start_node_with(&mut self, node: u64, config: &str) {
         let child = self.spawn(
             &format!("node-{node}"),
-            &format!("mesond start --config cluster.toml --node {node}"),
+            &format!("mesond start --config {config} --node {node}"),
         );
         self.write(&format!("node-{node}.pid"), &child.pid.to_string());
         self.nodes.insert(node, child);

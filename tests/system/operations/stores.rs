@@ -45,15 +45,15 @@ write = command(run = "echo $MESON_RUN > $MESON_ARTIFACT_NOTE", produces = artif
 workflow(name = "note", region = "asia", replication = "global", flow = write)
 "#;
 
-#[test]
-fn global_training_survives_its_region_and_its_store() {
+/// Prepares the site, and returns it with the stores of `eu`, `us` and `asia`. `None`: SeaweedFS is not installed.
+pub(super) fn with_seaweedfs() -> Option<(Site, [S3; 3])> {
     let servers = std::thread::scope(|scope| {
         [(); 3]
             .map(|()| scope.spawn(S3::start))
             .map(|it| it.join().unwrap())
     });
     let [Some(eu), Some(us), Some(asia)] = servers else {
-        return;
+        return None;
     };
     let mut site = Site::prepare("three-regions.toml");
     for (folder, server) in [
@@ -67,6 +67,14 @@ fn global_training_survives_its_region_and_its_store() {
             &server.https_store(),
         );
     }
+    Some((site, [eu, us, asia]))
+}
+
+#[test]
+fn global_training_survives_its_region_and_its_store() {
+    let Some((mut site, [eu, us, _asia])) = with_seaweedfs() else {
+        return;
+    };
     site.replace("after_ms = 30000", "after_ms = 5000");
     site.start_all();
     for (name, text) in [

@@ -1,6 +1,7 @@
 //! Released workflow files compile, released definitions are valid, and released configurations load.
 
-use std::path::Path;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use meson_core::definition::Definition;
@@ -27,11 +28,27 @@ const SAFETY_RULES: [(&str, &str, &str, &str); 2] = [
     ),
 ];
 
+/// Returns the files in or at `path`, with their paths from `top`.
+fn contents(top: &Path, path: &Path) -> Vec<(PathBuf, Vec<u8>)> {
+    if path.is_dir() {
+        return entries(path)
+            .iter()
+            .flat_map(|it| contents(top, it))
+            .collect();
+    }
+    let name = path.strip_prefix(top).expect("it is below the top");
+    vec![(name.to_owned(), std::fs::read(path).expect("a record"))]
+}
+
 #[test]
 fn workflow_files_compile() {
     let dev = Dev::start(&[]);
     let folders = of_each_release("workflows");
+    let mut checked = BTreeSet::new();
     for folder in folders.iter().flat_map(|it| entries(it)) {
+        if !checked.insert(contents(&folder, &folder)) {
+            continue;
+        }
         for file in with_ending(&folder, "star") {
             let output = dev.mesonctl(&["check", file.to_str().unwrap()]);
             assert!(

@@ -90,11 +90,7 @@ pub(crate) fn debian(needs: &[Need]) -> anyhow::Result<()> {
     run_quietly(program("apt-get").args(["update", "-qq"])).context(BY_HAND)?;
     let mut names = Vec::new();
     for need in missing {
-        let known = |name: &&&str| {
-            let mut show = program("apt-cache");
-            succeeds(show.args(["show", "--quiet=2", "--no-all-versions", name]))
-        };
-        let name = need.packages.iter().find(known);
+        let name = need.packages.iter().find(|name| is_offered(name));
         let name = name.with_context(|| {
             format!("this Debian has no package {}", need.packages.join(" or "))
         })?;
@@ -117,6 +113,22 @@ pub(crate) fn debian(needs: &[Need]) -> anyhow::Result<()> {
         }
     }
     Ok(())
+}
+
+fn is_offered(package: &str) -> bool {
+    succeeds(program("apt-cache").args(["show", "--quiet=2", "--no-all-versions", package]))
+}
+
+/// Installs Chromium's build without windows, if this user can. Ubuntu has none; the stories then use [`BROWSER`].
+pub(crate) fn headless_browser() -> anyhow::Result<()> {
+    const NAME: &str = "chromium-headless-shell";
+    if !(nix::unistd::geteuid().is_root() && is_offered(NAME)) {
+        return Ok(());
+    }
+    debian(&[Need {
+        installed: || has(NAME),
+        packages: &[NAME],
+    }])
 }
 
 const BY_HAND: &str = "cannot install packages; install them yourself";

@@ -39,7 +39,7 @@ pub(super) fn command() -> anyhow::Result<Command> {
     let mut pytest = program("sh");
     pytest
         .arg("isolated.sh")
-        .arg(python::with_torch(&["scikit-learn"])?)
+        .arg(python::with_torch(&["scikit-learn", "pyyaml"])?)
         .arg(root().join("xtask/run_pytest.py"))
         .current_dir(root().join("tests/clusters"))
         .env("MESON_BIN", target("debug"));

@@ -75,7 +75,10 @@ impl TestRun {
             let idle = scope.spawn(|| {
                 let suites = [
                     ("examples in the documentation", rust.examples()),
-                    ("simulations", rust.command("simulations")),
+                    (
+                        "simulations and state machines",
+                        rust.command("simulations"),
+                    ),
                 ];
                 suites.map(|(name, suite)| {
                     self.quiet_suite(name, &tools, || Ok(shell::at_low_priority(&suite)))
@@ -89,6 +92,10 @@ impl TestRun {
                 }
                 results.extend(self.front_ends(&tools, &format!("not ({})", python::LARGE)));
                 results.push(self.phase("tests of TypeScript", web::test));
+                // The build needs all processors, and the last tests of Rust do not.
+                if verifies {
+                    results.push(self.phase("lints of TypeScript", linters::typescript));
+                }
                 results
             });
             let mut results = vec![self.rust_suite(&tools, rust.command("full"))];
@@ -109,7 +116,6 @@ impl TestRun {
                 RustTests::build(verifies, || {
                     if verifies {
                         verify::quick_checks(&self.phases)?;
-                        self.phase("lints of TypeScript", linters::typescript)?;
                         self.phase("workflows for GitHub", verify::workflows)?;
                     }
                     let mut problems = joined(installing)?.into_iter();

@@ -1,0 +1,94 @@
+//! Second copies, on one coordinator with three stores.
+
+use nix::sys::signal::Signal::SIGTERM;
+
+use super::site::Site;
+
+const HEALTHY: &str =
+    "curl -s $MESON_URL/health > health; grep -q problems health; ! grep -q 'copy\\|copies' health";
+
+/// Registers an artifact whose content is `weights-` and its id.
+fn put(site: &Site, id: &str) {
+    site.run(&format!(
+        "echo weights-{id} > file; mesonctl artifacts put model {id} file"
+    ));
+}
+
+#[test]
+fn missing_copies_are_reported_and_made_up() {
+    let mut site = Site::prepare("one-node.toml");
+    let folder = site.path().display().to_string();
+    // The region of a store needs a node or a pool.
+    let pool = site.config[site.config.find("[[pool]]").unwrap()..].to_owned();
+    let store = |region: &str| {
+        let pool = pool.replace("\"default\"", &format!("{region:?}\nregion = {region:?}"));
+        format!("\n{pool}\n[store.{region}]\nurl = \"file://{folder}/store-{region}\"\n")
+    };
+    site.start_all();
+    put(&site, "old");
+
+    // The coordinator starts although the folder of its new store fails. A promotion does not wait for that store.
+    site.config += "\n[failover]\nafter_ms = 5000\n";
+    site.config += &store("us");
+    site.write("cluster.toml", &site.config);
+    site.write("store-us", "");
+    site.restart_node(1, SIGTERM);
+    site.refuses("mesond check --config cluster.toml", "store-us");
+    put(&site, "early");
+    site.run("mesonctl alias set model@champion early");
+    site.until_page(1, "/health", "lack a second copy");
+    site.prints("mesonctl --json cluster status", "lack a second copy");
+    site.run("curl -s $MESON_URL/metrics | grep '^meson_copies_missing [1-9]'");
+
+    site.run("rm store-us");
+    site.until(
+        "grep -r weights-old store-us; grep -r weights-early store-us",
+        "",
+    );
+    site.until(HEALTHY, "");
+    put(&site, "listed");
+    site.until("grep -r weights-listed store-us", "");
+    put(&site, "best");
+    site.run("mesonctl alias set model@champion best; grep -r weights-best store-us");
+
+    // The return of a lost mount would hide a new file.
+    site.until("cat data/one-node/cluster.json", "\"store\"");
+    site.run("mv store away");
+    site.until_page(1, "/health", "it has lost its content");
+    site.write(
+        "late.star",
+        "fit = command(run = 'echo weights-late > $MESON_ARTIFACT_MODEL', produces = artifact('model', id = 'late'))\n\
+         workflow(name = 'late', flow = fit)",
+    );
+    let run = site.submit("late.star");
+    site.until(
+        &format!("mesonctl explain {run}"),
+        "has lost its file cluster.json",
+    );
+    site.run("mkdir -p store; ! grep -r weights-late store");
+    site.run("cp -a away/. store");
+    site.until(&format!("mesonctl status {run}"), "succeeded");
+    site.until(
+        "grep -r weights-late store/blobs; grep -r weights-late store-us",
+        "",
+    );
+
+    // The first store loses all files, and the second one loses one. Only the history of the alias names `early`.
+    site.run("mesonctl artifacts delete model early");
+    site.stop_node(1, SIGTERM);
+    site.run("rm -r store/blobs $(grep -rl weights-listed store-us)");
+    site.config += &store("asia");
+    site.write("cluster.toml", &site.config);
+    site.start_all();
+    site.until(
+        "for id in old early best; do grep -r weights-$id store-asia; done",
+        "",
+    );
+    site.until_page(1, "/health", "have no copy left: 1");
+    site.until(
+        "mesonctl --json cluster status",
+        r#"artifact model \"listed\""#,
+    );
+    site.run("mesonctl artifacts delete model listed");
+    site.until(HEALTHY, "");
+}
