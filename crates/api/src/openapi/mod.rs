@@ -256,15 +256,15 @@ fn response_name(status: u16) -> String {
 /// Returns the statuses of a route, except those of successful responses.
 fn statuses(method: &Method, path: &str, permission: Permission, shape: &Shape) -> BTreeSet<u16> {
     let mut all: BTreeSet<u16> = shape.also.iter().copied().collect();
+    if !shape.query.is_empty() {
+        all.insert(400);
+    }
     if permission == Permission::Public && method.is_safe() {
         return all;
     }
     all.extend([401, 403, 500, 503, 504]);
     if path.contains('{') {
         all.extend([400, 404]);
-    }
-    if !shape.query.is_empty() {
-        all.insert(400);
     }
     if !method.is_safe() {
         all.insert(409);
