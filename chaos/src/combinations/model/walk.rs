@@ -356,14 +356,19 @@ impl Model<'_> {
             let count = |state| states.iter().filter(|it| **it == state).count() as u32;
             let has_failed =
                 scope.is_stopping || count(Failed) > u32::from(rules.is_tolerant) * rules.count / 2;
+            let has_place = |index: &u32| {
+                states[*index as usize] == Active
+                    || self.is_busy(&node.children, &scope.iteration(*index))
+            };
             let room = rules
                 .max_parallel
-                .saturating_sub(count(Active))
+                .saturating_sub((0..started).filter(has_place).count() as u32)
                 .min(rules.count - started);
             match () {
                 () if room > 0 && !has_failed => self.entry(&key).position += room,
                 () if count(Active) > 0 => return Active,
                 () if has_failed => return Failed,
+                () if started < rules.count => return Active,
                 () => {
                     values.insert(node.last_id(), json!(results));
                     return Done;

@@ -87,6 +87,8 @@ pub fn effects(plan: &Plan, records: &dyn Records, events: &[RunEvent]) -> Vec<E
             RunEvent::TodoSet { .. } | RunEvent::TodoDone { .. } | RunEvent::Retried { .. } => {
                 left_over = true
             }
+            // A loop may wait for a late cleanup.
+            RunEvent::StepEnded { .. } if plan.has_cleanups() => left_over = true,
             // A cancellation ends a pause, which may have held cleanup steps.
             RunEvent::CancelRequested { .. } if !plan.has_cleanups() => {}
             RunEvent::Resumed { .. } | RunEvent::CancelRequested { .. } => {

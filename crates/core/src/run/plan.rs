@@ -1,13 +1,13 @@
 //! A checked definition with parsed expressions and an index of its nodes. It is created once and
 //! used by every transition.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, OnceLock};
 
 use super::journal::CallId;
 use super::limits;
 use super::released::{self, Release};
-use crate::definition::{Definition, Graph, Items, Node, NodeKind, Step, StepKind};
+use crate::definition::{Definition, Graph, Items, Join, Node, NodeKind, Step, StepKind};
 use crate::expression::{Compiled, CompiledTemplate, EvalError, Expression, Reference, Template};
 use crate::ids::{Instance, IterPath, NodeId};
 use crate::order::Order;
@@ -36,6 +36,8 @@ struct NodePosition {
     loops: Vec<NodeId>,
     /// For the body of a `for_each`: its steps with `resources = auto(…)`.
     learners: Vec<NodeId>,
+    /// For the body of a `for_each` with `max_parallel`: see [`Plan::late_nodes`].
+    late_nodes: Vec<NodeId>,
     /// For the body of a `for_each`: how much an iteration counts against [`limits::STARTS`].
     weight: u32,
     /// For a `for_each`: the number of enclosing loops that its lists depend on.
@@ -115,7 +117,13 @@ impl Plan {
             }
         }
         for (id, node) in (0u32..).map(NodeId).zip(&definition.nodes) {
-            if let NodeKind::ForEach { body, .. } = &node.kind {
+            if let NodeKind::ForEach {
+                body, max_parallel, ..
+            } = &node.kind
+            {
+                if plan.has_cleanups && max_parallel.is_some() {
+                    plan.positions[body.0 as usize].late_nodes = late_nodes(&plan, *body);
+                }
                 let mut learners = plan.subtree(*body);
                 let edges: usize = learners.iter().map(|it| plan.successors(*it).len()).sum();
                 let extra = u32::try_from((learners.len() + edges) / limits::NODES_PER_START);
@@ -222,6 +230,14 @@ impl Plan {
         self.positions
             .get(body.0 as usize)
             .map_or(&[], |position| &position.learners)
+    }
+
+    /// Returns the nodes that can still cause a cleanup after an iteration with this body has ended. They are in the branches of a
+    /// `join = "any"`. Empty if the loop has no `max_parallel`.
+    pub(super) fn late_nodes(&self, body: NodeId) -> &[NodeId] {
+        self.positions
+            .get(body.0 as usize)
+            .map_or(&[], |position| &position.late_nodes)
     }
 
     /// Returns how much an iteration with this body counts against [`limits::STARTS`].
@@ -338,6 +354,22 @@ impl Plan {
     pub(super) fn template(&self, template: &Template) -> Option<&CompiledTemplate> {
         self.templates.get(&template.0)
     }
+}
+
+fn late_nodes(plan: &Plan, body: NodeId) -> Vec<NodeId> {
+    let mut found = BTreeSet::new();
+    for node in plan.subtree(body) {
+        if let NodeKind::Parallel {
+            branches,
+            join: Join::Any,
+        } = plan.kind(node)
+        {
+            let branches = branches.iter().map(|it| plan.subtree(*it));
+            let cleans_up = |nodes: &Vec<NodeId>| nodes.iter().any(|it| plan.is_cleanup(*it));
+            found.extend(branches.filter(cleans_up).flatten());
+        }
+    }
+    found.into_iter().collect()
 }
 
 /// Returns the expressions that the coordinator evaluates itself.

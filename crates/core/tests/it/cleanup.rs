@@ -1,7 +1,7 @@
 //! Steps that run however the steps before them end.
 
 use meson_core::ids::Attempt;
-use meson_core::run::{FailureClass, Input, Outcome, RunState};
+use meson_core::run::{Effect, FailureClass, Input, Outcome, RunState};
 use meson_core::validate::validate;
 use meson_core::version::ClusterVersion;
 
@@ -119,6 +119,39 @@ fn branch_that_loses_cleans_up_while_the_run_continues() {
     world.end("slow", Outcome::Killed);
     world.succeed("inner");
     assert_eq!(world.live_names(), ["next"]);
+}
+
+/// Returns a run in which `fast` has won the first of two iterations, with one place for them.
+fn late_cleanup() -> World {
+    let race = any([step("fast"), seq([step("up"), step("down").cleanup()])]);
+    let mut world = World::begin(each("i", numbers(2), race).at_most(1).define());
+    world.succeed("fast:0");
+    world.feed(Input::Continue);
+    assert_eq!(world.live_names(), ["up:0"]);
+    world.end("up:0", Outcome::Killed);
+    world.feed(Input::Continue);
+    assert_eq!(world.live_names(), ["down:0"]);
+    world
+}
+
+#[test]
+fn cleanup_of_a_loser_counts_for_max_parallel() {
+    let mut world = late_cleanup();
+    world.pending.clear();
+    world.succeed("down:0");
+    assert_eq!(world.pending, [Effect::Continue]);
+    world.feed(Input::Continue);
+    assert_eq!(world.live_names(), ["fast:1", "up:1"]);
+}
+
+#[test]
+fn cancel_during_a_late_cleanup_starts_no_iteration() {
+    let mut world = late_cleanup();
+    cancel(&mut world);
+    world.feed(Input::Continue);
+    assert_eq!(world.live_names(), ["down:0"]);
+    world.succeed("down:0");
+    assert_eq!(world.state(), RunState::Cancelled);
 }
 
 #[test]

@@ -3,8 +3,11 @@
 //! * After a success or a failure, the sequence enters its cleanup step, and then ends with the result of the other nodes.
 //! * After a cancellation, or if another branch has won, nothing waits for the sequence any more. The end of its last active
 //!   step starts the cleanup step. The run ends only when no step is active.
+//! * Such a late cleanup keeps the place of its iteration in `max_parallel`, because it releases what the next iteration acquires.
 //!
 //! In a graph, a cleanup step follows the children that it waits for. It runs if at least one of them has started.
+
+use std::collections::BTreeSet;
 
 use super::{NodeResult, Transition};
 use crate::definition::{Graph, NodeKind};
@@ -151,6 +154,26 @@ impl Transition<'_> {
                 self.clean_up_after(instance);
             }
         }
+    }
+
+    /// Returns the number of iterations of a loop that have ended, but have a late cleanup that runs or will run.
+    pub(super) fn late_iterations(&self, around: &Instance, body: NodeId) -> u32 {
+        let level = around.path.0.len();
+        let mut busy = BTreeSet::new();
+        for &node in self.plan.late_nodes(body) {
+            // An inner loop that waits for its next iterations has no live step.
+            for family in [Family::Live, Family::Todo] {
+                let scan = Scan::below(family, node, around.path.clone());
+                let found = self.records.scan(&scan, None, usize::MAX);
+                let paths = found.iter().filter_map(|(key, _)| key.instance());
+                busy.extend(paths.filter_map(|it| it.path.0.get(level).copied()));
+            }
+        }
+        let has_ended = |index: &u32| {
+            self.group_record(&around.inside(body, *index))
+                .is_some_and(|it| it.state != GroupState::Active)
+        };
+        u32::try_from(busy.into_iter().filter(has_ended).count()).unwrap_or(u32::MAX)
     }
 
     /// Returns whether this is a cleanup step that has not started since the last retry, and that no user has skipped.

@@ -64,7 +64,7 @@ impl Transition<'_> {
     }
 
     /// Returns the next record with remaining work. A loop starts no more iterations while it is
-    /// held, or while the run is paused.
+    /// held, while it waits for a cleanup, or while the run is paused.
     fn next_todo(&self) -> Option<(RecordKey, Record)> {
         let all = Scan::all(Family::Todo);
         let mut after = None;
@@ -73,12 +73,15 @@ impl Transition<'_> {
             let node = key.instance()?.node;
             let starts = matches!(&record, Record::Todo(todo) if todo.work == Work::Start);
             let waits = starts && (self.is_paused() || self.pace.holds(node));
-            if !waits {
+            if waits {
+                // Passes over all instances of the loop.
+                let last = Instance::new(node, IterPath::default().child(u32::MAX));
+                after = Some(RecordKey::Todo(last));
+            } else if starts && self.waits_for_cleanup(key.instance()?) {
+                after = Some(key);
+            } else {
                 return Some((key, record));
             }
-            // Passes over all instances of the loop.
-            let last = Instance::new(node, IterPath::default().child(u32::MAX));
-            after = Some(RecordKey::Todo(last));
         }
     }
 

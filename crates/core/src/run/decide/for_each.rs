@@ -106,6 +106,24 @@ impl Transition<'_> {
         }
     }
 
+    /// Returns whether a loop is at its `max_parallel`, and late cleanups have some of the places.
+    pub(super) fn waits_for_cleanup(&self, instance: &Instance) -> bool {
+        let NodeKind::ForEach {
+            body,
+            max_parallel: Some(most),
+            ..
+        } = self.plan.kind(instance.node)
+        else {
+            return false;
+        };
+        let late = self.late_iterations(instance, *body);
+        late > 0
+            && self.state().is_awaited(instance)
+            && self.group_record(instance).is_some_and(
+                |it| matches!(it.kind, GroupProgress::ForEach(it) if it.running + late >= *most),
+            )
+    }
+
     /// Starts as many iterations as allowed, and ends the loop if none is left. `proceeding`: a
     /// [`Todo`] record asked for this.
     fn advance(
@@ -126,11 +144,14 @@ impl Transition<'_> {
             return;
         };
         let learning_limit = self.learning_limit(*body, &progress).unwrap_or(u32::MAX);
+        let places = max_parallel.map_or(u32::MAX, |it| {
+            it.saturating_sub(self.late_iterations(&instance, *body))
+        });
         let state = self.state();
         let selection = state.selection().filter(|it| it.of == instance);
         let rules = Rules {
             body: *body,
-            max_parallel: max_parallel.unwrap_or(u32::MAX).min(learning_limit),
+            max_parallel: places.min(learning_limit),
             max_failures: *max_failures,
             total: progress.total.unwrap_or(0),
             partial: selection.is_some(),
@@ -169,6 +190,8 @@ impl Transition<'_> {
             });
         }
         let unfinished = progress.next < rules.total && !rules.has_stopped(&progress);
+        // A record, so that a leader of release 0.4 also continues the loop.
+        more |= unfinished && self.waits_for_cleanup(&instance);
         if more && (proceeding || !has_todo) {
             return self.set_todo(instance);
         }
