@@ -21,6 +21,10 @@ pub(crate) async fn show(state: Data<ApiOptions>) -> HttpResponse {
     HttpResponse::Ok().json(view)
 }
 
+pub(crate) async fn losses(state: Data<ApiOptions>) -> HttpResponse {
+    HttpResponse::Ok().json(state.engine.losses())
+}
+
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct ReplicasQuery {

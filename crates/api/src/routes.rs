@@ -155,6 +155,7 @@ pub(crate) fn table() -> Vec<Endpoint> {
         post("/v1/pools/{pool}/reset", OPERATOR, NO_OWNER, "Kill all tasks of a pool, and register it again with its resource manager", to(pools::reset)).returns::<PoolView>(),
         get("/v1/cluster", VIEWER, NO_OWNER, "Show coordinators and shards", to(cluster::show)).returns::<ClusterView>(),
         get("/v1/cluster/replicas", VIEWER, NO_OWNER, "Show the replicas of this coordinator; `digest=true` hashes their records, and compares nothing", to(cluster::replicas)).query::<cluster::ReplicasQuery>().returns::<ReplicasView>(),
+        get("/v1/cluster/losses", VIEWER, NO_OWNER, "Predict what stops without each node, zone, region, store and pool", to(cluster::losses)).lists::<Loss>(),
         post("/v1/cluster/verify", ADMIN, NO_OWNER, "Check the files of all coordinators, and compare the replicas of all shards", to(cluster::verify)).returns::<Verification>(),
         get("/v1/cluster/shape", VIEWER, NO_OWNER, "Show the nodes, the groups of shards, and the progress of their change", to(cluster::shape)).returns::<ShapeView>(),
         put("/v1/cluster/shape", ADMIN, NO_OWNER, "Begin a change of the nodes and the groups of shards", to(cluster::reshape)).query::<ReshapeOptions>().takes::<ClusterShape>().returns::<ShapePlan>(),

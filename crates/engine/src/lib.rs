@@ -39,7 +39,7 @@ mod stored_tests;
 
 pub use catalog::owners::OwnerChange;
 pub use cluster::recovery::{Remedy, Survey};
-pub use cluster::shape::{check_groups, check_members};
+pub use cluster::shape::{check_groups, check_members, losses};
 pub use cluster::time::cluster_clock;
 pub use cluster::{bootstrap, files, standby};
 pub use foundation::coordinators::{Coordinators, PeerLink, PeerTraffic};

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use meson_artifacts::{BlobStore, Store, Stores};
 use meson_engine::files::FileError;
+use meson_protocol::survival;
 use meson_protocol::token::ClusterSecret;
 use nix::unistd::{AccessFlags, access};
 
@@ -14,7 +15,7 @@ use crate::config::{Config, ConfigError};
 use crate::notifier::Targets;
 use crate::{pools, store, topology, trial};
 
-/// Prints one line for each part. `trial` is the time for a step in each pool.
+/// Prints one line for each part, and what stops without each part of the cluster. `trial` is the time for a step in each pool.
 ///
 /// # Errors
 /// The configuration is invalid, or a part has a problem.
@@ -59,6 +60,7 @@ pub(crate) async fn run(
     if config.notify.is_some() {
         report("notifications", one(Targets::new(&config).map(drop)));
     }
+    let losses = topology::losses(&config);
     match open_stores(&config) {
         Err(error) => report(
             "store",
@@ -93,6 +95,12 @@ pub(crate) async fn run(
             let outcome = trial::run(&config, pool.name(), limit).await;
             report(&format!("step in pool {}", pool.name()), one(outcome));
         }
+    }
+    for weakness in survival::weaknesses(&losses) {
+        println!("warning  layout: {weakness}");
+    }
+    if !losses.is_empty() {
+        println!("\n{}", survival::table(&losses));
     }
     match problems {
         0 => Ok(()),

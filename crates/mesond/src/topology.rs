@@ -6,7 +6,7 @@ use anyhow::Context;
 use meson_artifacts::Stores;
 use meson_consensus::{ClusterId, ConsensusNode, NodeId, Options, ShardId};
 use meson_engine::{ShardKey, Topology};
-use meson_protocol::api::ShapePool;
+use meson_protocol::api::{Loss, ShapePlaces, ShapePool};
 
 use crate::config::{Config, ConfigError};
 
@@ -60,11 +60,30 @@ pub(crate) fn missing_places(config: &Config, stores: &Stores) -> Vec<String> {
     let Ok(Some(topology)) = stored(config) else {
         return Vec::new();
     };
+    topology.missing_places(pools(config), stores)
+}
+
+fn pools(config: &Config) -> Vec<ShapePool> {
     let pools = config.pools.iter().map(|it| ShapePool {
         name: it.name().to_owned(),
         region: it.region().to_owned(),
     });
-    topology.missing_places(pools.collect(), stores)
+    pools.collect()
+}
+
+/// Returns what stops without each part of a new cluster with this configuration. Empty: it lists no other node.
+pub(crate) fn losses(config: &Config) -> Vec<Loss> {
+    match configured(config) {
+        Ok((topology, options)) if options.members.len() > 1 => {
+            let places = ShapePlaces {
+                pools: pools(config),
+                stores: config.store.regions(),
+            };
+            let (members, voters) = (&options.members, options.voters.values());
+            meson_engine::losses(topology.layout(), members, voters, places, BTreeSet::new())
+        }
+        _ => Vec::new(),
+    }
 }
 
 /// Returns the topology of a stopped node, and the options that open its shards. Adds new shards to its data folder.

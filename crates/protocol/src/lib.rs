@@ -11,9 +11,10 @@
 //! * [`token`]: access tokens of the HTTP API. [`secret`]: the file with the cluster's secret.
 //!   [`origin`]: rejects requests of foreign web pages.
 //! * [`backup`]: the folder of a backup. [`notification`]: messages to people and other programs.
+//! * [`survival`]: what stops without each part of a cluster. [`moments`]: aimed faults of `mesonctl chaos`.
 //!
 //! `task` uses `token` and `wire`, `api` and `secret` use `token`, and `folder` uses `files`.
-//! `worker` uses `task`. There are no other imports between these modules.
+//! `worker` uses `task`, and `survival` uses `api`. There are no other imports between these modules.
 
 pub mod api;
 pub mod backup;
@@ -24,12 +25,14 @@ pub mod folder;
 pub mod gpus;
 pub mod heartbeat;
 pub mod logs;
+pub mod moments;
 pub mod notification;
 pub mod origin;
 pub mod pod;
 pub mod report;
 pub mod secret;
 pub mod shell;
+pub mod survival;
 pub mod task;
 pub mod token;
 pub mod wire;

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use meson_consensus::{NodeId, Shard, ShardId};
+use meson_consensus::{Member, NodeId, Shard, ShardId};
 use meson_core::version::ClusterVersion;
-use meson_protocol::api::{ClusterView, NodeView, RepairView, ShardView};
+use meson_protocol::api::{ClusterView, Loss, NodeView, RepairView, ShardView};
 
 use super::Engine;
 use crate::cluster::monitor::reachable_among;
+use crate::cluster::shape::losses;
 use crate::cluster::stall::{DiskState, STALLED};
 use crate::cluster::{upgrade, wire};
 use crate::foundation::error::EngineError;
@@ -66,6 +67,30 @@ impl Engine {
                 .map(view)
                 .collect(),
         }
+    }
+
+    /// Returns what stops without each part of the cluster, together with the nodes that are down.
+    #[must_use]
+    pub fn losses(&self) -> Vec<Loss> {
+        let ClusterView { nodes, shards, .. } = self.cluster();
+        let member = |node: &NodeView| Member {
+            region: node.region.clone(),
+            zone: node.zone.clone(),
+            ..Member::default()
+        };
+        let members = nodes.iter().map(|it| (NodeId::new(it.id), member(it)));
+        let down = nodes.iter().filter(|it| it.state == "down").map(|it| it.id);
+        let voters = |shard: ShardView| shard.replicas.into_iter().map(NodeId::new).collect();
+        let voters = Vec::from_iter(shards.into_iter().map(voters));
+        let topology = self.node.topology();
+        let places = topology.present_places().with(&self.node.configured()).open;
+        losses(
+            &topology.layout,
+            &members.collect(),
+            &voters,
+            places,
+            down.collect(),
+        )
     }
 
     /// Returns the warnings about the stores and certificates of this node, with its number.

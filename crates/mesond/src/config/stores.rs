@@ -44,6 +44,18 @@ impl StoreSections {
         std::iter::once(&self.default).chain(self.regional.values())
     }
 
+    /// Returns the regions of the stores, with the default first. An empty string: no region repeats its address.
+    pub(crate) fn regions(&self) -> Vec<String> {
+        let mut regions = vec![String::new()];
+        for (region, store) in &self.regional {
+            match store.is_same(&self.default) {
+                true => regions[0].clone_from(region),
+                false => regions.push(region.clone()),
+            }
+        }
+        regions
+    }
+
     pub(super) fn resolve_paths(&mut self, resolve: impl Fn(&Path) -> PathBuf) {
         let all = std::iter::once(&mut self.default).chain(self.regional.values_mut());
         for file in all.filter_map(|it| it.options.get_mut("ca_file")) {

@@ -8,6 +8,8 @@ use meson_core::definition::Replication;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
+use super::Loss;
+
 /// The body of `PUT /v1/cluster/shape`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -186,6 +188,9 @@ pub struct ShapePlan {
     /// The registered workflows with a step that can use none of these pools.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub must_move: Vec<String>,
+    /// What stops without each part of the wanted shape.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub losses: Vec<Loss>,
 }
 
 /// Returns whether a text is an address like `10.0.0.1:7071`.

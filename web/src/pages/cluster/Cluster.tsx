@@ -4,6 +4,7 @@ import { Card } from "../../parts/Card";
 import { Page } from "../../parts/Page";
 import { Problem } from "../../parts/Problem";
 import { formatPlural } from "../../parts/amounts";
+import { Losses } from "./Losses";
 import { Nodes } from "./Nodes";
 import { Regions, ShapeChange } from "./Regions";
 import { Secrets } from "./Secrets";
@@ -27,6 +28,7 @@ export default function Cluster() {
             <ShapeChange cluster={data} />
             {data.nodes.length > 1 && <Regions cluster={data} />}
             <Nodes cluster={data} />
+            {data.nodes.length > 1 && <Losses />}
             <Shards cluster={data} />
             <Secrets />
           </>

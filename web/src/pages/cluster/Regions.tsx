@@ -1,17 +1,13 @@
 import type { ReactNode } from "react";
-import { api } from "../../api/client";
 import type { ClusterView, NodeView, ShardView, StoreView } from "../../api/schema";
 import { Card } from "../../parts/Card";
 import { StateChip } from "../../parts/StateChip";
-import { whatIsUnreadable, whatStops } from "./loss";
 
-const REFRESH_MS = 5000;
 /** A node with more replicas shows only their number. */
 const MOST_REPLICAS = 64;
 
-/** Draws the regions with their nodes, replicas, leaders and stores, and what stops without each region. */
+/** Draws the regions with their nodes, replicas, leaders and stores. */
 export function Regions({ cluster }: { cluster: ClusterView }): ReactNode {
-  const { data: pools = [] } = api.useQuery("get", "/v1/pools", {}, { refetchInterval: REFRESH_MS });
   const regions = [...new Set(cluster.nodes.map(({ region }) => region))].sort();
   return (
     <Card title="Regions" actions={<span className="muted">Each number is a replica. Leaders are filled.</span>}>
@@ -25,13 +21,6 @@ export function Regions({ cluster }: { cluster: ClusterView }): ReactNode {
                 <Node key={node.id} node={node} shards={cluster.shards} />
               ))}
             <Store region={region} stores={cluster.stores ?? []} />
-            {regions.length > 1 && (
-              <Loss
-                region={region}
-                files={whatIsUnreadable(cluster, region)}
-                stops={whatStops(cluster, pools, region)}
-              />
-            )}
           </section>
         ))}
       </div>
@@ -77,22 +66,6 @@ function Store({ region, stores }: { region: string; stores: StoreView[] }): Rea
         <span className="grow" />
         <StateChip state={used.state} />
       </p>
-    </div>
-  );
-}
-
-function Loss({ region, stops, files }: { region: string; files: string | undefined; stops: string[] }): ReactNode {
-  return (
-    <div className="loss">
-      <h4>If {region} is lost</h4>
-      {stops.length === 0 && <p>All shards keep their majority.</p>}
-      {stops.map((text) => (
-        <p key={text} className="error">
-          {text}
-        </p>
-      ))}
-      {files && <p>{files}</p>}
-      <p className="muted">Steps that need a pool there wait.</p>
     </div>
   );
 }

@@ -1,4 +1,4 @@
-//! Refuses a shape that the cluster cannot have, and names the weaknesses of one that it can have.
+//! Refuses a shape that the cluster cannot have, and finds groups that lack replicas.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,6 @@ use super::replicas::eligible;
 use crate::foundation::error::listed;
 use crate::foundation::layout::{Group, Layout};
 use crate::foundation::shape_error::ShapeError;
-use crate::foundation::topology::Change;
 
 const ID: &str = "cluster.member.id";
 const ADDR: &str = "cluster.member.addr";
@@ -172,40 +171,6 @@ fn check_nodes_of(group: &Group, members: &Members) -> Result<(), ShapeError> {
         )),
         _ => Ok(()),
     }
-}
-
-/// Returns the losses that a group should survive, but would not after this change.
-pub(crate) fn warnings(change: &Change) -> Vec<String> {
-    let region = |node: &NodeId| change.members.get(node).map(|it| it.region.as_str());
-    let regions: BTreeSet<&str> = change.members.keys().filter_map(region).collect();
-    let mut warnings = Vec::new();
-    for (number, (group, shards)) in (1..).zip(Group::numbered(change.layout.groups())) {
-        let shards = &change.voters[usize::from(shards.start)..usize::from(shards.end)];
-        let is_needed = |name: &&&str| {
-            shards.iter().any(|voters| {
-                2 * voters
-                    .iter()
-                    .filter(|it| region(it) == Some(**name))
-                    .count()
-                    >= voters.len()
-            })
-        };
-        let needed = Vec::from_iter(regions.iter().filter(is_needed));
-        if change.members.len() > 1 && shards.iter().any(|voters| voters.len() < 3) {
-            warnings.push(format!(
-                "group {number} has fewer than three replicas, so the loss of one node stops it"
-            ));
-        } else if group.replication == Replication::Global
-            && regions.len() > 1
-            && !needed.is_empty()
-        {
-            warnings.push(format!(
-                "group {number} is global, but it stops without one of these regions: {}",
-                listed(needed)
-            ));
-        }
-    }
-    warnings
 }
 
 /// Returns a problem for each group with fewer replicas than it should have, and the number of its shards that lack some.

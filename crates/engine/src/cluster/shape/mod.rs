@@ -6,12 +6,13 @@
 //!                                            └── present replicas ──┘
 //! ```
 //!
-//! * [`check`]: refuses a shape that the cluster cannot have, and warns about a weak one.
+//! * [`check`]: refuses a shape that the cluster cannot have. [`mod@losses`]: what stops without each of its parts.
 //! * [`replicas`]: selects the voters and the leader of each shard. [`repairs`]: the replicas of a node that has lost its data.
 //! * [`mod@moves`]: lists what is left to do. [`residency`]: finds confined data that would leave its regions.
 //! * [`places`]: opens and closes pools and stores.
 
 mod check;
+mod losses;
 mod moves;
 mod places;
 mod repairs;
@@ -27,8 +28,9 @@ use meson_core::units::Timestamp;
 use meson_protocol::api::ShapeProgress;
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::check::lacking;
 pub use self::check::{check_groups, check_members};
-pub(crate) use self::check::{lacking, warnings};
+pub use self::losses::losses;
 pub(crate) use self::moves::{Move, moves};
 pub(crate) use self::places::{PlacePlanner, must_move, targets};
 pub(crate) use self::replicas::is_eligible;

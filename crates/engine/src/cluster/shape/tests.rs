@@ -363,10 +363,19 @@ fn weak_shapes_get_warnings() {
         .plan(&members, &groups)
         .unwrap();
     let expected = [
-        "group 1 is global, but it stops without one of these regions: eu",
-        "group 2 has fewer than three replicas, so the loss of one node stops it",
+        "without any one of node 1, 2: regional runs of eu wait; give each group three replicas, with further nodes or a witness",
+        "without region eu: the whole cluster stops, because its first group has no majority; use three regions, each with less \
+         than half of the nodes",
     ];
-    assert_eq!(warnings(&change), expected);
+    let (places, down) = Default::default();
+    let losses = losses(
+        &change.layout,
+        &change.members,
+        &change.voters,
+        places,
+        down,
+    );
+    assert_eq!(meson_protocol::survival::weaknesses(&losses), expected);
 }
 
 #[test]

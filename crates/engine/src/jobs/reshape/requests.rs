@@ -1,12 +1,15 @@
 //! Begins, shows and cancels a change of the shape.
 
+use std::collections::BTreeSet;
+
 use meson_consensus::{Member, Members, NodeId};
 use meson_core::version::ClusterVersion;
 use meson_protocol::api::{ClusterShape, ShapeMember, ShapePlan};
+use meson_protocol::survival::weaknesses;
 
 use super::{Committed, members};
 use crate::cluster::monitor;
-use crate::cluster::shape::{PlacePlanner, Present, check_members, moves, warnings};
+use crate::cluster::shape::{PlacePlanner, Present, check_members, losses, moves};
 use crate::foundation::error::EngineError;
 use crate::foundation::topology::{Change, Topology};
 use crate::machine::{allows, require};
@@ -138,7 +141,7 @@ impl ShardCall for Reshape {
                 remedy,
             });
         }
-        let (mut notes, mut recorded) = (warnings(&change), topology.places.clone());
+        let (mut notes, mut recorded) = (Vec::new(), topology.places.clone());
         let has_places = !self.keeps_places && !node.options().is_drill;
         if has_places && allows(&leader.shard, ClusterVersion::SHAPED_POOLS).await {
             let planner = place_planner(node, &present.members(), &change);
@@ -155,11 +158,22 @@ impl ShardCall for Reshape {
             }
         }
         let left = moves(present, &change, |it| node.is_up(it));
+        let wanted = change.places.as_ref().map(|it| it.wanted.open.clone());
+        let open =
+            (wanted.clone()).unwrap_or_else(|| topology.places.with(&node.configured()).open);
+        let losses = losses(
+            &change.layout,
+            &change.members,
+            &change.voters,
+            open,
+            BTreeSet::new(),
+        );
         let plan = ShapePlan {
             change: (!self.dry_run && !left.is_empty()).then_some(change.progress.id),
             moves: left.iter().map(ToString::to_string).collect(),
-            warnings: notes,
-            places: change.places.as_ref().map(|it| it.wanted.open.clone()),
+            warnings: [weaknesses(&losses), notes].concat(),
+            losses,
+            places: wanted,
             must_move: Vec::new(),
         };
         if self.dry_run || topology.change.is_some() {

@@ -9,6 +9,7 @@ use meson_protocol::api::{
     ClusterShape, Group, ReshapeOptions, ShapeMember, ShapePlaces, ShapePlan, ShapePool,
     ShapeProgress, ShapeView,
 };
+use meson_protocol::survival;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
@@ -194,6 +195,9 @@ pub(crate) async fn apply(
         .await?;
     if shape.members.is_empty() {
         eprintln!("note: the file has no [[cluster.member]], so the nodes stay as they are");
+    }
+    if !plan.losses.is_empty() && !json {
+        eprintln!("{}\n", survival::table(&plan.losses));
     }
     for warning in &plan.warnings {
         eprintln!("warning: {warning}");
