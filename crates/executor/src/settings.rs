@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use meson_mesos::client::executor::{EnvironmentError, ExecutorEnvironment};
 use meson_protocol::folder::TaskFolder;
-use meson_protocol::shell;
+use meson_protocol::{moments, shell};
 
 use crate::failure::TaskFailure;
 use crate::process::memory::MemoryPolicy;
@@ -47,6 +47,8 @@ pub struct Settings {
     pub task_folder: Option<TaskFolder>,
     /// The folder with the variables of the user's [shells](shell). Only `mesond dev` sets it.
     pub shells: Option<PathBuf>,
+    /// The socket for [aimed faults](moments). Only `mesonctl chaos` sets it.
+    pub moments: Option<String>,
 }
 
 const MEMORY: &str = "MESON_EXECUTOR_MEMORY";
@@ -121,6 +123,7 @@ impl Settings {
             in_pod: false,
             task_folder: None,
             shells: get(shell::VARIABLE).map(PathBuf::from),
+            moments: get(moments::VARIABLE),
         })
     }
 

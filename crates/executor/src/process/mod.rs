@@ -320,6 +320,10 @@ impl Supervised for StepProcess {
     }
 
     async fn terminate(&mut self, grace: Duration, stop: &mut StopSignal) {
+        if grace.is_zero() {
+            self.kill_all().await;
+            return;
+        }
         let mut deadline = Instant::now() + grace;
         let _ = killpg(Pid::from_raw(self.pid), Signal::SIGTERM);
         for stat in self.members().await {

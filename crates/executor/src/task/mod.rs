@@ -3,7 +3,7 @@
 //! 1. [`prepare`] creates the folder, and downloads the files of the workflow and the `inputs`.
 //! 2. `launch` starts its `program` under a `supervisor`: cold, forked, with the `warm_runner`, or in a container.
 //!    Meanwhile, `training` commits its `checkpoints` and reads its metrics. `calls` serves a dynamic function.
-//!    The `watchdog` notices if the step hangs.
+//!    The `watchdog` notices if the step hangs. `moments` receives the faults of a chaos test.
 //! 3. `collect` reads the outputs, and `results` stores their files. `workdir` keeps or names the other `written` files.
 //!
 //! The worker sends [`TaskEvent`](crate::attempt::runner::TaskEvent)s. After the last one, `Ended`, none of its processes is
@@ -19,6 +19,7 @@ mod handover;
 mod inputs;
 mod launch;
 mod line_endings;
+mod moments;
 mod notice;
 pub mod outputs;
 mod parts;
@@ -41,6 +42,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use meson_core::run::limits;
+use meson_protocol::moments::Moment;
 use meson_protocol::task::{TaskPayload, TaskResult, Usage};
 use meson_protocol::token::ClusterSecret;
 use tokio::time::{sleep, timeout};
@@ -48,6 +50,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
 use self::inputs::Provided;
+use self::moments::Moments;
 use self::training::{Interruption, Training};
 use self::workdir::Workdir;
 use crate::attempt::changes::{Changes, WRITTEN};
@@ -143,6 +146,9 @@ pub async fn run(
             };
             let mut outcome = match met {
                 Ok(_membership) => {
+                    let socket = context.settings.moments.as_deref();
+                    let moments = Moments::connect(socket.filter(|_| payload.spec.task.rank == 0));
+                    let moments = Box::pin(moments).await;
                     let attempt = Attempt {
                         context: &context,
                         payload: &payload,
@@ -154,8 +160,9 @@ pub async fn run(
                         events: &events,
                         gpus: &gpus,
                         workdir: &Workdir::default(),
+                        moments: &moments,
                     };
-                    Box::pin(attempt.run(&mut stop)).await
+                    moments.end(Box::pin(attempt.run(&mut stop)).await).await
                 }
                 Err(outcome) => outcome,
             };
@@ -240,6 +247,7 @@ struct Attempt<'a> {
     events: &'a EventSender,
     gpus: &'a Claim,
     workdir: &'a Workdir,
+    moments: &'a Moments,
 }
 
 impl Attempt<'_> {
@@ -309,6 +317,14 @@ impl Attempt<'_> {
             Ok(training) => training,
             Err(failure) => return Outcome::failed(failure),
         };
+        let spec = &self.payload.spec;
+        let start = || Moment::Start {
+            task: spec.task.clone(),
+            folder: self.layout.root().display().to_string(),
+            checkpoint: spec.checkpoint.as_ref().map_or(0, |it| it.number),
+            is_preemptible: spec.preemptible,
+        };
+        self.moments.pass(start).await;
         let step = Box::pin(self.run_and_serve(&provided.local, secrets, &mut stop_process));
         let step = self.gpus.measure(step);
         let ((result, gpu), interruption) = tokio::select! {

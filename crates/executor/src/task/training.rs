@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use meson_protocol::moments::Moment;
 use meson_protocol::task::SaveTraining;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -135,6 +136,7 @@ impl<'a> Training<'a> {
             let result = tokio::select! {
                 result = step => result,
                 never = Box::pin(self.stop_if_hung()) => match never {},
+                never = self.kill_if_lost() => match never {},
             };
             self.attempt.files.inspect();
             self.has_ended.cancel();
@@ -181,6 +183,12 @@ impl<'a> Training<'a> {
     async fn stop_if_hung(&self) -> Infallible {
         self.watchdog.watch(&self.folder).await;
         self.stop.send_replace(Some(DEFAULT_GRACE.into()));
+        std::future::pending().await
+    }
+
+    async fn kill_if_lost(&self) -> Infallible {
+        self.attempt.moments.lost().await;
+        self.stop.send_replace(Some(Duration::ZERO.into()));
         std::future::pending().await
     }
 
@@ -254,6 +262,7 @@ impl<'a> Training<'a> {
     async fn pass_on(&self, stop: &mut StopSignal) {
         let mut grace = tokio::select! {
             grace = stop.requested() => grace,
+            () = self.attempt.moments.notice() => DEFAULT_GRACE,
             never = self.stop_before_end_of_job() => match never {},
         };
         self.is_stopped.store(true, Ordering::Relaxed);
@@ -261,6 +270,7 @@ impl<'a> Training<'a> {
         if self.give_notice(stop.limit()).await {
             deadline = Instant::now() + notice_time(stop.limit());
         }
+        self.attempt.moments.confirm_notice();
         loop {
             tokio::select! {
                 () = sleep_until(deadline) => break,
@@ -338,6 +348,7 @@ impl<'a> Training<'a> {
             layout,
             logs,
             events,
+            moments,
             ..
         } = self.attempt;
         let spec = &payload.spec;
@@ -366,6 +377,9 @@ impl<'a> Training<'a> {
                 copy,
             )
             .await;
+            if !moments.pass(|| Moment::Saving).await {
+                return self.has_ended.cancelled().await;
+            }
             let is_answered = !waits && snapshot.is_ok();
             if is_answered {
                 answer(None);
@@ -387,6 +401,9 @@ impl<'a> Training<'a> {
                 saved = commit => saved,
                 () = self.watch_gang() => return,
             };
+            if saved.is_ok() && !moments.pass(|| Moment::Saved).await {
+                return self.has_ended.cancelled().await;
+            }
             self.watchdog.set_saving(false);
             if let (Ok(_), Some(folder)) = (&saved, context.settings.task_folder.clone()) {
                 let _ = blocking(move || folder.has_saved() || folder.mark_saved().is_ok()).await;
