@@ -119,7 +119,7 @@ async fn killed_leader_loses_nothing_and_others_continue() {
         standstill(&outcome.history).next_event.count() > 0,
         "no run was interrupted, the load is too small"
     );
-    assert!(timeline(&outcome).contains("SIGKILL for node"));
+    assert!(timeline(&outcome, "").contains("SIGKILL for node"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

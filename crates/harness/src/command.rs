@@ -7,15 +7,16 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, bail};
-use clap::Args;
+use clap::{ArgGroup, Args};
 use futures::future::select_all;
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::{
     check::Promise,
-    report::{interruptions, table, timeline},
-    scenarios::{self, Outcome, Plan, Scenario},
+    repetition,
+    report::{headline, interruptions, junit, merged, table, timeline},
+    scenarios::{self, Outcome, Plan, Scenario, quick},
     servers::Servers,
     settings::{OwnWorkflows, Settings},
     staging::Staging,
@@ -23,7 +24,11 @@ use crate::{
 
 const ROUNDS: u32 = 5;
 
+/// The options that a quick test does not have.
+const NOT_QUICK: [&str; 5] = ["config", "scenario", "rounds", "previous", "shipped_timing"];
+
 #[derive(Args)]
+#[command(group = ArgGroup::new("tested").args(["workflow", "command"]).multiple(true))]
 pub struct Options {
     /// Names from --list, separated by commas, or `all` [default: failovers for a configuration of mesond, else leader-kill].
     #[arg(long, value_delimiter = ',', value_name = "NAME")]
@@ -40,19 +45,28 @@ pub struct Options {
     /// A configuration of mesond. The test uses a copy of its topology on this machine, and none of its addresses.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Add a workflow to the load. Can be repeated.
+    /// Test this workflow with aimed faults, compare its results, and add it to the load. Can be repeated.
     #[arg(long, value_name = "FILE")]
     workflow: Vec<PathBuf>,
     /// A parameter for the workflows that declare it. Can be repeated.
     #[arg(long, value_name = "NAME=VALUE", requires = "workflow")]
     param: Vec<String>,
+    /// Test only the workflows, on one node and without other load.
+    #[arg(long, requires = "tested", conflicts_with_all = NOT_QUICK)]
+    quick: bool,
+    /// A secret for the steps, from the environment variable NAME or with this value. A command gets it as that variable. Can be repeated.
+    #[arg(long, value_name = "NAME[=VALUE]", requires = "tested")]
+    secret: Vec<String>,
+    /// A shell command that checks outside effects after each of these runs. It gets MESON_RUN, and must exit with 0.
+    #[arg(long, value_name = "COMMAND", requires = "tested")]
+    check: Option<String>,
     /// The longest time for one run of these workflows.
     #[arg(long, default_value_t = 600, value_name = "SECONDS")]
     workflow_limit: u32,
-    /// Write the table and a timeline per scenario to this folder [default: a temporary folder].
+    /// Write the report, `junit.xml` and a page per scenario to this folder [default: a temporary folder].
     #[arg(long, value_name = "DIR")]
     report: Option<PathBuf>,
-    /// Keep data and logs even if no promise was broken.
+    /// Keep data and logs even if the test has found nothing.
     #[arg(long)]
     keep: bool,
     /// Folder with mesond, mesonctl and meson-executor [default: the folder of this program].
@@ -64,6 +78,78 @@ pub struct Options {
     /// Use the election timers of the shipped configurations. Otherwise some scenarios use longer ones.
     #[arg(long, conflicts_with = "config")]
     shipped_timing: bool,
+    #[command(flatten)]
+    script: Script,
+}
+
+/// A command to test, with the options of `mesonctl run` for it.
+#[derive(Args)]
+struct Script {
+    /// After `--`: a command to test as with --quick, like `python train.py --epochs 3`.
+    #[arg(last = true, value_name = "COMMAND", conflicts_with_all = NOT_QUICK)]
+    command: Vec<String>,
+    /// The folder in which that command saves its checkpoints.
+    #[arg(long, value_name = "PATH", requires = "command")]
+    checkpoint: Option<String>,
+    /// Also send this file or folder for the command, even if it is large or ignored. Can be repeated.
+    #[arg(long, value_name = "PATH", requires = "command")]
+    data: Vec<String>,
+    /// Set an environment variable of the command. Can be repeated.
+    #[arg(long, value_name = "NAME=VALUE", requires = "command")]
+    env: Vec<String>,
+    /// Processor cores for the command.
+    #[arg(long, requires = "command")]
+    cpus: Option<String>,
+    /// Memory for the command, like `8g`.
+    #[arg(long, requires = "command")]
+    mem: Option<String>,
+    /// Set another argument of the command's step, like `keep=out`. Can be repeated.
+    #[arg(long, value_name = "NAME=VALUE", requires = "command")]
+    option: Vec<String>,
+}
+
+impl Options {
+    fn own(&self) -> Result<OwnWorkflows> {
+        let secret = |text: &String| {
+            match text.split_once('=') {
+            Some((name, value)) => Ok((name.to_owned(), value.into())),
+            None => std::env::var(text).map(|value| (text.clone(), value.into())).map_err(|_| {
+                anyhow!("cannot use --secret {text}: there is no environment variable with this name; set it")
+            }),
+        }
+        };
+        let script = &self.script;
+        let flags = [
+            ("checkpoint", script.checkpoint.as_slice()),
+            ("data", &script.data),
+            ("env", &script.env),
+            ("cpus", script.cpus.as_slice()),
+            ("mem", script.mem.as_slice()),
+            ("option", &script.option),
+        ];
+        let flags = flags
+            .iter()
+            .flat_map(|(flag, values)| values.iter().map(move |it| format!("--{flag}={it}")));
+        let mut own = OwnWorkflows {
+            files: self.workflow.clone(),
+            params: self.param.clone(),
+            command: script.command.clone(),
+            command_options: flags.collect(),
+            secrets: self.secret.iter().map(secret).collect::<Result<_>>()?,
+            check: self.check.clone(),
+            gets_aimed_faults: true,
+            limit: Duration::ZERO,
+        };
+        if !own.is_empty() {
+            own.limit = Duration::from_secs(self.workflow_limit.into());
+        }
+        Ok(own)
+    }
+
+    fn bin(&self) -> Result<PathBuf> {
+        let beside = std::env::current_exe()?.with_file_name("");
+        Ok(self.bin.clone().unwrap_or(beside))
+    }
 }
 
 /// The cluster that gets the faults.
@@ -126,22 +212,13 @@ impl std::fmt::Display for Interrupted {
     }
 }
 
-/// Returns success only if all scenarios ran and kept all promises.
+/// Returns success only if all scenarios ran, kept all promises, and found no mistake of the user.
 async fn run_all(options: &Options, place: Place, json: bool) -> Result<ExitCode> {
     if let Some(folder) = &options.report {
         std::fs::create_dir_all(folder)
             .with_context(|| format!("cannot create {}", folder.display()))?;
     }
-    let limit = if options.workflow.is_empty() {
-        0
-    } else {
-        options.workflow_limit
-    };
-    let own = OwnWorkflows {
-        files: options.workflow.clone(),
-        params: options.param.clone(),
-        limit: Duration::from_secs(limit.into()),
-    };
+    let own = options.own()?;
     let (data, stop) = (temporary("meson-chaos-")?, interruption()?);
     let (mut outcomes, mut skipped) = (Vec::new(), Vec::new());
     let ended = match place {
@@ -149,6 +226,13 @@ async fn run_all(options: &Options, place: Place, json: bool) -> Result<ExitCode
             .run(options.rounds, &own, data.path(), stop)
             .await
             .map(|it| outcomes.push(it)),
+        Place::Here(_) if options.quick || !own.command.is_empty() => {
+            let bin = options.bin()?;
+            tokio::select! {
+                ended = Box::pin(quick::run(&own, options.seed, &bin, data.path())) => ended.map(|it| outcomes.push(it)),
+                reason = stop => Err(reason),
+            }
+        }
         Place::Here(servers) => {
             let settings = options
                 .config
@@ -189,13 +273,17 @@ async fn run_all(options: &Options, place: Place, json: bool) -> Result<ExitCode
     }
     let kept = outcomes.iter().all(|outcome| outcome.violations.is_empty());
     let has_failed = ended.as_ref().is_err_and(|it| !it.is::<Interrupted>());
-    if (options.keep || !kept || has_failed) && data.path().read_dir()?.next().is_some() {
+    let has_mistake = merged(&outcomes).mistakes() > 0;
+    if (options.keep || !kept || has_mistake || has_failed)
+        && data.path().read_dir()?.next().is_some()
+    {
         eprintln!("data and logs: {}", data.keep().display());
     }
-    ended.map(|()| match (kept, skipped.is_empty()) {
-        (false, _) => ExitCode::from(1),
-        (true, false) => ExitCode::from(3),
-        (true, true) => ExitCode::SUCCESS,
+    ended.map(|()| match () {
+        () if !kept => ExitCode::from(1),
+        () if has_mistake => ExitCode::from(4),
+        () if !skipped.is_empty() || outcomes.iter().any(Outcome::is_unclear) => ExitCode::from(3),
+        () => ExitCode::SUCCESS,
     })
 }
 
@@ -213,20 +301,20 @@ async fn run_here(
     data: &Path,
     outcomes: &mut Vec<Outcome>,
 ) -> Result<()> {
-    let beside = std::env::current_exe()?.with_file_name("");
+    let mut settings = settings.clone();
     for (number, scenario) in (1..).zip(scenarios.iter().copied()) {
         let name = scenario.name();
         eprintln!("{name} (seed {}): {}", options.seed, scenario.proves());
-        let each_once = scenario
-            .parts(settings)
-            .filter(|_| scenario == Scenario::Failovers);
+        let usual_rounds = match (scenario, scenario.parts(&settings)) {
+            (Scenario::Failovers, Some(parts)) => parts.len() as u32,
+            (Scenario::Layout, _) => 1,
+            _ => ROUNDS,
+        };
         let plan = Plan {
             scenario,
-            rounds: options
-                .rounds
-                .unwrap_or(each_once.map_or(ROUNDS, |parts| parts.len() as u32)),
+            rounds: options.rounds.unwrap_or(usual_rounds),
             seed: options.seed,
-            bin: options.bin.clone().unwrap_or_else(|| beside.clone()),
+            bin: options.bin()?,
             folder: data.join(format!("{number}-{name}")),
             settings: settings.clone(),
             loud: true,
@@ -236,6 +324,10 @@ async fn run_here(
                 .await
                 .with_context(|| format!("{name} was not completed"))?,
         );
+        settings.own.gets_aimed_faults &= merged(outcomes)
+            .workflows
+            .iter()
+            .all(|it| it.trials.is_empty());
     }
     Ok(())
 }
@@ -282,12 +374,19 @@ fn report(options: &Options, outcomes: &[Outcome], skipped: &[String], json: boo
     };
     let (mut text, mut scenarios) = (table(outcomes), Vec::new());
     text.extend(skipped.iter().map(|line| format!("SKIPPED {line}\n")));
-    write("chaos.txt", &text)?;
+    let arguments = Vec::from_iter(std::env::args_os().map(|it| it.to_string_lossy().into_owned()));
+    let command = repetition::command(&arguments, options.seed);
+    text.push_str(&format!(
+        "\n{}\nto repeat it: {command}",
+        headline(outcomes)
+    ));
+    write("chaos.txt", &format!("{text}\n"))?;
+    let junit = write("junit.xml", &junit(outcomes, skipped))?;
     for outcome in outcomes {
         let history = &outcome.history;
         let page = write(
             &format!("{}-{}.html", history.scenario, history.seed),
-            &timeline(outcome),
+            &timeline(outcome, &command),
         )?;
         text.push_str(&format!("\ntimeline: {page}"));
         let promises = Promise::ALL.map(
@@ -295,13 +394,17 @@ fn report(options: &Options, outcomes: &[Outcome], skipped: &[String], json: boo
         );
         scenarios.push(json!({
             "name": history.scenario, "rounds": outcome.rounds, "promises": promises, "violations": outcome.violations,
-            "interruptions": interruptions(history), "timeline": page,
+            "interruptions": interruptions(history), "timeline": page, "left_out": Vec::from_iter(history.left_out()),
         }));
     }
+    let verdicts = merged(outcomes);
     match json {
         true => println!(
             "{:#}",
-            json!({ "scenarios": scenarios, "skipped": skipped })
+            json!({
+                "mistakes": verdicts.mistakes(), "layout": verdicts.layout, "workflows": verdicts.workflows,
+                "scenarios": scenarios, "skipped": skipped, "command": command, "junit": junit,
+            })
         ),
         false => println!("\n{text}"),
     }

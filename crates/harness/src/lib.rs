@@ -13,6 +13,7 @@
 //!
 //! * [`command`]: the options, and the order of the scenarios.
 //! * [`settings`]: describes a cluster, which can be the copy of a real one.
+//! * `own`: tests the user's workflows with aimed faults, and compares their results.
 //! * `availability`: tries each operation during a fault.
 //! * [`staging`]: faults in a cluster that the harness has not started.
 //! * [`servers`]: Kubernetes and S3, which only the tools of developers have.
@@ -24,7 +25,9 @@ pub mod command;
 pub mod history;
 pub mod load;
 mod observe;
+mod own;
 pub mod proxy;
+mod repetition;
 pub mod report;
 pub mod scenarios;
 pub mod servers;

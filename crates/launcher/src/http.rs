@@ -1,5 +1,8 @@
 //! A client of the HTTP API.
 
+use std::fs::File;
+use std::io::Write;
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -97,6 +100,16 @@ impl Http {
     /// Sends a `GET`, and returns the status without waiting for the body.
     pub async fn status(&self, url: &str) -> Result<u16> {
         Ok(self.client.get(url).send().await?.status().as_u16())
+    }
+
+    /// Writes the body of a successful `GET` to a file, without keeping it in memory.
+    pub async fn download(&self, url: &str, to: &Path, limit: Duration) -> Result<()> {
+        let response = self.client.get(url).timeout(limit).send().await?;
+        let (mut response, mut file) = (response.error_for_status()?, File::create(to)?);
+        while let Some(chunk) = response.chunk().await? {
+            file.write_all(&chunk)?;
+        }
+        Ok(())
     }
 
     /// Sends a `POST` with JSON and this time limit.

@@ -10,7 +10,7 @@ use super::site::Site;
 const CHAOS: &str = "env TMPDIR=$PWD/tmp bin/mesonctl chaos";
 
 /// Returns a folder with the programs and a configuration. No coordinator runs.
-fn installed(file: &str) -> Site {
+pub(super) fn installed(file: &str) -> Site {
     let site = Site::prepare(file);
     let programs = ["mesond", "mesonctl", "meson-executor"]
         .map(|it| format!("{:?}", binaries().join(it)))

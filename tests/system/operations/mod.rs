@@ -1,7 +1,7 @@
 //! The files in `cluster-config`, used as an operator does.
 //!
 //! * `site`: starts a file. * `shipped`: its example. * `disasters`: the runbooks.
-//! * `growth`: changes of its shape. * `chaos`: `mesonctl chaos`.
+//! * `growth`: changes of its shape. * `chaos`, `mistakes`: `mesonctl chaos`.
 //! * `stores`: a store for each region. * `residency`: data that stays in its region.
 //! * `independence`: a region that is cut off, and one that is destroyed.
 //! * `verification`: damaged data. * `local_reads`: what a region sees.
@@ -14,6 +14,7 @@ mod disasters;
 mod growth;
 mod independence;
 mod local_reads;
+mod mistakes;
 mod residency;
 mod shipped;
 mod site;

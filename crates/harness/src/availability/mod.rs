@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use futures::future::join_all;
-use meson_protocol::api::{ClusterView, PoolView};
+use meson_protocol::api::{ClusterView, Loss as Prediction, PartKind, PoolView};
 use reqwest::Method;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -51,6 +51,16 @@ pub(crate) struct Loss {
 impl Loss {
     fn has_any_store(&self) -> bool {
         self.store || self.regional_store
+    }
+
+    pub(crate) fn predicted(part: &Prediction) -> Self {
+        Self {
+            pools: part.pools.clone(),
+            // While the coordinators of a lost store run, a global run waits for its second copy.
+            store: part.kind == PartKind::Store || !part.pools_without_store.is_empty(),
+            regional_store: !part.stores.is_empty(),
+            ..Self::of(&part.nodes)
+        }
     }
 
     pub(crate) fn of(nodes: &[u64]) -> Self {

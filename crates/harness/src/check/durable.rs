@@ -16,9 +16,22 @@ pub(super) fn check(history: &History) -> Findings {
             );
         }
     }
+    let blamed = history
+        .entries
+        .iter()
+        .filter_map(|entry| match &entry.what {
+            What::Blamed { run } => Some(run),
+            _ => None,
+        });
+    let (blamed, acknowledged) = (Vec::from_iter(blamed), history.acknowledged());
     for (id, run) in &history.end.runs {
+        // A workflow that the user's one has called ends with it.
+        let is_called = !acknowledged.contains_key(id.as_str())
+            && !history.workflows.contains_key(&run.workflow);
         match run.state.as_str() {
             "succeeded" => {}
+            "failed" | "cancelled" if blamed.contains(&id) || (is_called && !blamed.is_empty()) => {
+            }
             "running" => findings.add(id, "did not end, although its shard has a majority"),
             state => findings.add(
                 id,
@@ -86,6 +99,19 @@ mod tests {
         broken(Promise::Durable, |history| {
             history.end.runs.get_mut(RUN).unwrap().state = "failed".to_owned();
         });
+    }
+
+    #[test]
+    fn failure_through_a_mistake_of_the_user_is_not_reported() {
+        let mut history = crate::check::samples::good();
+        history.end.runs.get_mut(RUN).unwrap().state = "failed".to_owned();
+        let what = What::Blamed {
+            run: RUN.to_owned(),
+        };
+        history
+            .entries
+            .push(crate::history::Entry { at: 1_900, what });
+        assert_eq!(check(&history).found, []);
     }
 
     #[test]

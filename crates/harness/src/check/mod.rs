@@ -16,6 +16,7 @@ mod leadership;
 mod majority;
 mod order;
 mod orphans;
+mod predicted;
 mod recovery;
 mod replicas;
 #[cfg(test)]
@@ -73,10 +74,21 @@ pub enum Promise {
     Available,
     /// The project of a user runs in a region without the others.
     Independent,
+    /// Without a part of the cluster, exactly the predicted work stops.
+    Predicted,
+}
+
+/// The result for a promise.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mark {
+    Kept,
+    /// There is no evidence, or a part was not tested.
+    Unseen,
+    Broken,
 }
 
 impl Promise {
-    pub const ALL: [Self; 20] = [
+    pub const ALL: [Self; 21] = [
         Self::Durable,
         Self::OneCompletion,
         Self::OneLeader,
@@ -97,6 +109,7 @@ impl Promise {
         Self::Decisions,
         Self::Available,
         Self::Independent,
+        Self::Predicted,
     ];
 
     /// Returns the promise as text.
@@ -122,6 +135,7 @@ impl Promise {
             Self::Checkpoints => "a training continues from its last checkpoint",
             Self::Available => "during a fault, work that does not need the lost part goes on",
             Self::Independent => "regional work needs only its region",
+            Self::Predicted => "the prediction of what stops is right",
             Self::Decisions => "a search keeps its scores and decisions",
         }
     }
@@ -150,6 +164,7 @@ impl Promise {
             Self::Available => seen(|what| matches!(what, What::Available { .. })),
             Self::Independent if !self.untested(history).is_empty() => 0,
             Self::Independent => seen(|what| matches!(what, What::ProjectWork { .. })),
+            Self::Predicted => seen(|what| matches!(what, What::PartTried { .. })),
             Self::Decisions => search::evidence(history),
             Self::Artifacts => history.end.artifacts.len(),
             Self::BadInput => seen(|what| {
@@ -181,9 +196,29 @@ impl Promise {
                 What::ProjectSkipped { reason } if self == Self::Independent => {
                     Some(reason.as_str())
                 }
+                What::FatalRegion { text } if self == Self::Elsewhere => Some(text.as_str()),
                 _ => None,
             });
         reasons.collect()
+    }
+
+    /// Returns the result over several histories, each with its violations.
+    pub fn mark<'a>(
+        self,
+        all: impl Iterator<Item = (&'a History, &'a [Violation])> + Clone,
+    ) -> Mark {
+        let has_evidence = all.clone().any(|(history, _)| self.evidence(history) > 0);
+        let is_whole = all
+            .clone()
+            .all(|(history, _)| self.untested(history).is_empty());
+        match all
+            .flat_map(|(_, violations)| violations)
+            .any(|it| it.promise == self)
+        {
+            true => Mark::Broken,
+            false if has_evidence && is_whole => Mark::Kept,
+            false => Mark::Unseen,
+        }
     }
 
     /// Returns the unit of the evidence.
@@ -203,6 +238,7 @@ impl Promise {
             Self::Schedule => "scheduled runs",
             Self::Checkpoints => "starts from a checkpoint",
             Self::Available | Self::Independent => "operations",
+            Self::Predicted => "lost parts",
             Self::Decisions => "scores and decisions",
         }
     }
@@ -276,6 +312,7 @@ pub fn check(history: &History) -> Vec<Violation> {
         search::check,
         available::check,
         independent::check,
+        predicted::check,
     ]
     .into_iter()
     .flat_map(|check| check(history).found)

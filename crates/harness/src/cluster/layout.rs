@@ -10,6 +10,7 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use meson_core::definition::Replication;
 use meson_launcher::{Programs, config, end_of_log, free_ports};
+use meson_protocol::moments;
 
 use crate::{proxy::Network, servers::StoreServer, settings::Settings};
 
@@ -129,6 +130,11 @@ impl Layout {
             .join(own.map_or("store".to_owned(), |it| format!("store-{it}")))
     }
 
+    /// Returns the name of the socket for aimed faults. A running cluster has its port for itself.
+    pub(super) fn moments_socket(&self) -> String {
+        format!("meson-chaos-{}-{}", std::process::id(), self.master_port(0))
+    }
+
     pub(super) fn certificates(&self) -> PathBuf {
         self.folder.join("certs")
     }
@@ -238,7 +244,7 @@ impl Layout {
             writeln!(toml, "shards = {}", settings.shards)?;
         }
         if !is_alone {
-            toml.push_str("zone = \"a\"\n");
+            writeln!(toml, "zone = {:?}", settings.zone(node))?;
         }
         let listen = self.url(node).replace("http://", "");
         write!(toml, "\n[http]\nlisten = {listen:?}\n")?;
@@ -285,15 +291,16 @@ impl Layout {
             writeln!(toml, "name = {name:?}\nregion = {region:?}")?;
             toml += "role = \"*\"\npacking = \"spread\"\n";
             // The user's steps, and the project that runs without a region, need the user's Python.
-            if (!settings.own.files.is_empty() || settings.pool_regions().len() > 1)
+            let mut environment = toml::Table::new();
+            if (!settings.own.is_empty() || settings.pool_regions().len() > 1)
                 && let Ok(path) = std::env::var("PATH")
             {
-                writeln!(
-                    toml,
-                    "environment = {{ PATH = {} }}",
-                    toml::Value::from(path)
-                )?;
+                environment.insert("PATH".to_owned(), path.into());
             }
+            if settings.own.gets_aimed_faults {
+                environment.insert(moments::VARIABLE.to_owned(), self.moments_socket().into());
+            }
+            writeln!(toml, "environment = {}", toml::Value::from(environment))?;
             if settings.workers {
                 writeln!(toml, "worker_life_s = 900")?;
             }
@@ -344,7 +351,8 @@ impl Layout {
         for (member, address) in mesh.iter().filter(|it| is_listed(it.0)) {
             *toml += &config::member(self.id(*member), address, &self.url(*member));
             let region = self.settings.region(*member);
-            writeln!(toml, "region = {region:?}\nzone = \"a\"")?;
+            let zone = self.settings.zone(*member);
+            writeln!(toml, "region = {region:?}\nzone = {zone:?}")?;
         }
         Ok(())
     }

@@ -3,18 +3,23 @@
 //! * `layout`: files and configurations. * `reading`: metrics. * `pods`: a Kubernetes cluster in place of Mesos.
 //! * `disk`: a disk that can be full. * `clocks`: a clock that can be set.
 //! * `outages`: takes disks, pools and the store away, with `syncs` and `relay`.
+//! * `local_files`: files that steps pass through the disk of an agent. `syscalls` lets the harness see them.
+//! * `group`: a command of the user.
 //!
 //! Everything that is started here also ends here. Nothing else is touched.
 
 mod clocks;
 mod disk;
+mod group;
 mod layout;
+mod local_files;
 mod membership;
 mod outages;
 mod pods;
 mod reading;
 mod relay;
 mod syncs;
+mod syscalls;
 mod view;
 
 use std::{
@@ -42,11 +47,11 @@ use crate::{
     settings::Settings,
 };
 
-pub(crate) use self::syncs::SyncDelay;
 pub use self::{
     clocks::library as clock_library, disk::SmallDisk, layout::Directory, reading::Reading,
     view::Leaders,
 };
+pub(crate) use self::{group::ProcessGroup, local_files::LocalFiles, syncs::SyncDelay};
 
 /// Pause between two checks of a state.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
@@ -83,6 +88,7 @@ pub struct Cluster {
     store: Option<Box<dyn StoreServer>>,
     relays: Vec<Relay>,
     syncs: BTreeMap<u64, SyncDelay>,
+    local_files: Option<LocalFiles>,
 }
 
 impl Cluster {
@@ -130,6 +136,10 @@ impl Cluster {
             }
         }
         let mut cluster = Self {
+            local_files: settings
+                .watches_files
+                .then(|| LocalFiles::new(layout.folder()))
+                .flatten(),
             layout,
             settings: settings.clone(),
             recorder: recorder.clone(),
@@ -391,10 +401,20 @@ impl Cluster {
         let master = self.layout.master_url(self.settings.pool_of(agent));
         let (resources, folder) = ("cpus:16;mem:65536;disk:102400", self.layout.agent(agent));
         let mut command = self.layout.programs.agent(&master, resources, &folder);
-        command.args(["--hostname", &format!("agent-{agent}")]);
+        // The tasks of a user's gang connect to the host of the first one.
+        let host = match self.settings.own.is_empty() {
+            true => format!("agent-{agent}"),
+            false => format!("127.0.0.{agent}"),
+        };
+        command.args(["--hostname", &host]);
         command.args(["--domain", &format!("{region}/a")]);
         let log = self.layout.log(&format!("agent-{agent}"));
-        self.agents.insert(agent, spawn_apart(command, &log)?);
+        let spawn = || spawn_apart(command, &log);
+        let process = match &self.local_files {
+            Some(files) => files.around(spawn)?,
+            None => spawn()?,
+        };
+        self.agents.insert(agent, process);
         Ok(())
     }
 

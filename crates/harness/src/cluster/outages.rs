@@ -1,13 +1,38 @@
-//! Takes disks, pools and the store away from the coordinators, without ending any process.
+//! Takes disks, pools and the store away from the coordinators, and files from steps.
 
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 
-use super::Cluster;
+use super::{Cluster, LocalFiles};
+use crate::settings::Settings;
 
 impl Cluster {
+    pub(crate) fn settings(&self) -> &Settings {
+        &self.settings
+    }
+
+    pub(crate) fn moments_socket(&self) -> String {
+        self.layout.moments_socket()
+    }
+
+    /// `None`: the harness does not see the files that steps open.
+    pub(crate) fn local_files(&self) -> Option<LocalFiles> {
+        self.local_files.clone()
+    }
+
+    /// Restarts the agents if the harness sees their files, because that slows them down. No step may run.
+    pub(crate) async fn stop_watching_files(&mut self) -> Result<()> {
+        if self.local_files.take().is_some() {
+            for agent in 1..=self.settings.agents {
+                self.kill_agent(agent, true).await?;
+                self.start_agent(agent)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Lets each sync of a coordinator take this time.
     ///
     /// # Errors

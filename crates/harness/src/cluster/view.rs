@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use meson_protocol::api::ClusterView;
+use meson_protocol::survival::lacks_majority;
 
 use super::{Directory, Http};
 
@@ -90,9 +91,7 @@ impl Leaders {
 
     /// Returns the shards that have no majority without these nodes.
     pub(crate) fn lost_without(&self, nodes: &[u64]) -> Vec<u16> {
-        let is_lost = |led: &Led| {
-            2 * led.replicas.iter().filter(|it| nodes.contains(it)).count() >= led.replicas.len()
-        };
+        let is_lost = |led: &Led| lacks_majority(&led.replicas, |it| nodes.contains(it));
         self.shards
             .iter()
             .filter(|(_, led)| is_lost(led))

@@ -185,6 +185,20 @@ pub enum What {
     },
     /// The machine or the cluster does not allow this test, or a part of it.
     ProjectSkipped { reason: String },
+    /// A step of the user has got a fault.
+    Aimed { text: String },
+    /// A run of the user has not succeeded, because of a mistake in its workflow.
+    Blamed { run: String },
+    /// A part of the cluster was taken away.
+    PartTried {
+        part: String,
+        /// `None`: exactly the predicted work has stopped.
+        problem: Option<String>,
+    },
+    /// The layout does not survive the loss of this region, so other regions cannot continue.
+    FatalRegion { text: String },
+    /// The scenario lacks one of its faults, for this reason.
+    LeftOut { text: String },
     /// A measured value.
     Measured {
         /// Its name and amount.

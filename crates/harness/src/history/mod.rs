@@ -6,6 +6,7 @@
 //! * `end`: the state of the cluster at the end.
 //! * `automation`: the work of the owners who use limits, triggers and signals.
 //! * `training`: reports of trainings and trials.
+//! * `verdicts`: the findings about the user's layout and workflows.
 
 pub mod automation;
 mod effects;
@@ -13,6 +14,7 @@ mod end;
 mod entry;
 mod record;
 pub mod training;
+pub mod verdicts;
 
 use std::collections::BTreeMap;
 
@@ -77,6 +79,14 @@ impl History {
     pub fn faults(&self) -> impl Iterator<Item = (Millis, FaultKind, &[u64])> {
         self.entries.iter().filter_map(|entry| match &entry.what {
             What::Fault { kind, nodes, .. } => Some((entry.at, *kind, nodes.as_slice())),
+            _ => None,
+        })
+    }
+
+    /// Returns the faults that the scenario has left out, each with the reason.
+    pub fn left_out(&self) -> impl Iterator<Item = &str> {
+        self.entries.iter().filter_map(|entry| match &entry.what {
+            What::LeftOut { text } => Some(text.as_str()),
             _ => None,
         })
     }

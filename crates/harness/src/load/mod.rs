@@ -5,12 +5,10 @@
 //! * `stream`: submits runs continuously.
 //! * `schedule`: a registered workflow that starts every second.
 //! * `automation`: two owners with limits, triggers, signals and cached steps.
-//! * `own`: the user's workflows.
 //! * `project`: a project with Python, requirements, secrets and promotions, which `mesonctl` runs.
 //! * `probe`: sends requests that must be refused.
 
 mod automation;
-mod own;
 mod probe;
 mod project;
 pub mod schedule;
@@ -21,7 +19,6 @@ mod workload;
 pub(crate) use self::workload::{BURST, CROWD, DATA};
 pub(crate) use self::{
     automation::{Automated, is_automated},
-    own::{OwnLoad, OwnRuns},
     probe::{BadInput, minority},
     project::{Terminal, Work},
     stream::{Load, LoadPlan},

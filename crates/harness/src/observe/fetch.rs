@@ -1,8 +1,8 @@
 //! Reads the whole state of the cluster at the end.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, path::Path, time::Duration};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, anyhow, bail};
 use futures::future::try_join_all;
 use meson_core::definition::Definition;
 use meson_protocol::api::{ArtifactView, EventView, LogView, Page, ReplicasView, RunSummary};
@@ -107,14 +107,15 @@ pub(crate) async fn last_outputs(http: &Http, directory: &Directory, run: &str) 
     Ok(last.map_or(Value::Null, |step| step["outputs"].clone()))
 }
 
-struct Asker<'a> {
-    http: &'a Http,
-    directory: &'a Directory,
+/// Reads from any node.
+pub(crate) struct Asker<'a> {
+    pub(crate) http: &'a Http,
+    pub(crate) directory: &'a Directory,
 }
 
 impl Asker<'_> {
     /// Returns the first successful response of any node.
-    async fn any(&self, path: &str) -> Result<Answer> {
+    pub(crate) async fn any(&self, path: &str) -> Result<Answer> {
         let mut last = "no answer".to_owned();
         for _ in 0..TRIES {
             for url in self.directory.nodes.values() {
@@ -129,11 +130,23 @@ impl Asker<'_> {
         bail!("no node answers {path}: {last}")
     }
 
-    async fn ask<T: DeserializeOwned>(&self, path: &str) -> Result<T> {
+    pub(crate) async fn ask<T: DeserializeOwned>(&self, path: &str) -> Result<T> {
         let answer = self.any(path).await?;
         answer
             .json()
             .with_context(|| format!("{path}: {}", answer.text()))
+    }
+
+    /// Writes a response to a file.
+    pub(crate) async fn download(&self, path: &str, to: &Path, limit: Duration) -> Result<()> {
+        let mut result = Err(anyhow!("the cluster has no nodes"));
+        for url in self.directory.nodes.values() {
+            result = self.http.download(&format!("{url}{path}"), to, limit).await;
+            if result.is_ok() {
+                break;
+            }
+        }
+        result.with_context(|| format!("cannot download {path}"))
     }
 
     async fn runs(&self) -> Result<Vec<(RunSummary, Option<String>)>> {
@@ -156,7 +169,7 @@ impl Asker<'_> {
         }
     }
 
-    async fn events(&self, run: &str) -> Result<Vec<EventView>> {
+    pub(crate) async fn events(&self, run: &str) -> Result<Vec<EventView>> {
         let mut events: Vec<EventView> = Vec::new();
         loop {
             let after = events.last().map_or(0, |event| event.seq);

@@ -6,7 +6,7 @@ mod follow;
 mod watch;
 
 pub(crate) use self::{
-    fetch::{fetch, fetch_runs, last_outputs},
+    fetch::{Asker, fetch, fetch_runs, last_outputs},
     follow::Followers,
     watch::watch,
 };

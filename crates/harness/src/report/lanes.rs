@@ -3,7 +3,11 @@
 use std::collections::BTreeMap;
 
 use super::latency::millis;
-use crate::history::{FaultKind, History, Millis, What};
+use crate::history::verdicts::Verdicts;
+use crate::history::{FaultKind, History, Millis, RunAtEnd, What};
+
+/// Further runs of the user have no lane of their own.
+const MOST_OWN_RUNS: usize = 40;
 
 /// A period on a lane.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -97,6 +101,58 @@ pub(super) fn shard(history: &History, shard: u16) -> Vec<Bar> {
         ));
     }
     bars
+}
+
+/// Returns a lane with the attempts of each of the user's runs, and its name.
+pub(super) fn own_runs(history: &History, verdicts: &Verdicts) -> Vec<(String, Vec<Bar>)> {
+    let own = history
+        .entries
+        .iter()
+        .filter_map(|entry| match &entry.what {
+            What::OwnRun { run } => history.end.runs.get_key_value(run),
+            _ => None,
+        });
+    let lane = |(id, run): (&String, &RunAtEnd)| {
+        let mut trials = verdicts.workflows.iter().flat_map(|it| &it.trials);
+        let name = match trials.find(|it| it.run == *id) {
+            Some(trial) => trial.name.as_str(),
+            None if verdicts
+                .workflows
+                .iter()
+                .any(|it| it.rehearsals.contains(id)) =>
+            {
+                "no fault"
+            }
+            None => "under load",
+        };
+        let (mut running, mut bars) = (BTreeMap::new(), Vec::new());
+        for event in &run.events {
+            let (step, at) = (
+                (&event.step, &event.iteration),
+                millis(&event.time).unwrap_or_default(),
+            );
+            let class = match event.kind.as_str() {
+                "attempt_running" => {
+                    running.insert(step, at);
+                    continue;
+                }
+                "attempt_failed" => "interrupted",
+                "step_ended" if event.failure.is_some() => "broken",
+                "step_ended" | "attempt_suspended" => "succeeded",
+                _ => continue,
+            };
+            bars.extend(
+                running
+                    .remove(&step)
+                    .map(|from| bar(from, at, class, format!("{id}: {}", event.text))),
+            );
+        }
+        // A dynamic function runs during its calls, and would hide them.
+        bars.sort_by_key(|it| it.from);
+        let workflow = run.workflow.trim_end_matches(" (own)");
+        (format!("{workflow} · {name}"), bars)
+    };
+    own.take(MOST_OWN_RUNS).map(lane).collect()
 }
 
 /// Arranges the runs in as few rows as possible.

@@ -7,17 +7,34 @@ use comfy_table::{
     presets::{NOTHING, UTF8_HORIZONTAL_ONLY},
 };
 
-use super::interruptions;
 use super::latency::{Distribution, standstill};
+use super::{interruptions, verdicts};
 use crate::{
-    check::Promise,
+    check::{Mark, Promise},
     history::{History, What},
-    scenarios::Outcome,
+    scenarios::{Outcome, QUICK},
 };
 
-/// Returns a line per scenario, followed by the interruptions and the broken promises.
+/// Returns the verdicts, the promises, and the times of the faults.
 #[must_use]
 pub fn table(outcomes: &[Outcome]) -> String {
+    let mut text = verdicts::text(&verdicts::merged(outcomes));
+    text.push_str(&format!("Meson's promises\n{}", promises(outcomes)));
+    for line in BTreeSet::from_iter(outcomes.iter().flat_map(|it| it.history.left_out())) {
+        text.push_str(&format!("not tested: {line}\n"));
+    }
+    if !is_quick(outcomes) {
+        text.push_str(&format!("\n{}\n", times(outcomes).trim_end()));
+    }
+    text
+}
+
+fn is_quick(outcomes: &[Outcome]) -> bool {
+    outcomes.iter().all(|it| it.history.scenario == QUICK)
+}
+
+/// Returns a line per scenario, followed by the interruptions.
+fn times(outcomes: &[Outcome]) -> String {
     let mut summary = Table::new();
     summary.load_style(UTF8_HORIZONTAL_ONLY).set_header([
         "scenario",
@@ -94,7 +111,6 @@ pub fn table(outcomes: &[Outcome]) -> String {
     for (outcome, measured) in measured(outcomes) {
         text.push_str(&format!("{}: {measured}\n\n", outcome.history.scenario));
     }
-    text.push_str(&verdict(outcomes));
     text
 }
 
@@ -108,7 +124,7 @@ fn measured(outcomes: &[Outcome]) -> impl Iterator<Item = (&Outcome, &str)> {
     })
 }
 
-fn verdict(outcomes: &[Outcome]) -> String {
+fn promises(outcomes: &[Outcome]) -> String {
     let mut text = String::new();
     for promise in Promise::ALL {
         let broken: Vec<String> = outcomes
@@ -134,10 +150,12 @@ fn verdict(outcomes: &[Outcome]) -> String {
             .iter()
             .flat_map(|outcome| promise.untested(&outcome.history))
             .collect();
-        let mark = match (broken.len(), evidence) {
-            (0, 1..) if untested.is_empty() => "kept  ",
-            (0, _) => "UNSEEN",
-            _ => "BROKEN",
+        let mark = match promise.mark(outcomes.iter().map(|it| (&it.history, &it.violations[..]))) {
+            Mark::Kept => "kept  ",
+            // A quick test has no load for most promises.
+            Mark::Unseen if is_quick(outcomes) => continue,
+            Mark::Unseen => "UNSEEN",
+            Mark::Broken => "BROKEN",
         };
         text.push_str(&format!(
             "{mark}  {} ({evidence} {})\n",

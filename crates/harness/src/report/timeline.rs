@@ -1,22 +1,27 @@
-//! A self-contained page with the leaders, the faults and the runs over time.
+//! A self-contained page with the verdicts, and with the leaders, the faults and the runs over time.
 
 use std::fmt::Write;
 
 use super::{
     lanes::{self, Bar},
     latency::standstill,
+    markup::escape,
+    verdict_page,
+    verdicts::headline,
 };
 use crate::{
-    check::Promise,
+    check::{Mark, Promise},
     history::{History, Millis, What},
-    scenarios::Outcome,
+    scenarios::{Outcome, QUICK, Scenario},
 };
 
-/// Largest width of a second in pixels. Long histories are drawn narrower.
-const SECOND: f64 = 60.0;
+/// The width of the drawing in pixels, if its history is short enough to fit.
+const FITTING: f64 = 1_060.0;
+/// Smallest width of a second in pixels.
+const SECOND: f64 = 2.0;
 /// Largest width of the drawing in pixels. Browsers cannot show much wider ones.
 const WIDEST: f64 = 60_000.0;
-const NAMES: u32 = 92;
+const NAMES: u32 = 220;
 const LANE: u32 = 18;
 const RUN_LANE: u32 = 7;
 const HEAD: u32 = 34;
@@ -32,8 +37,8 @@ impl Scale {
     fn new(history: &History) -> Self {
         let (first, last) = history.span();
         let span = (last - first).max(1) as f64;
-        let per_ms = (SECOND / 1_000.0).min(WIDEST / span);
-        let width = (span * per_ms + 60.0).max(900.0);
+        let per_ms = (SECOND / 1_000.0).clamp(FITTING / span, WIDEST / span);
+        let width = span * per_ms + 60.0;
         Self {
             first,
             per_ms,
@@ -46,35 +51,43 @@ impl Scale {
     }
 }
 
-/// Returns the page of one scenario.
+/// Returns the page of one scenario. `command` repeats the test.
 #[must_use]
-pub fn timeline(outcome: &Outcome) -> String {
+pub fn timeline(outcome: &Outcome, command: &str) -> String {
     let mut page = String::new();
     // Writing to a string cannot fail.
-    let _ = write_page(&mut page, outcome);
+    let _ = write_page(&mut page, outcome, command);
     page
 }
 
-fn write_page(page: &mut String, outcome: &Outcome) -> std::fmt::Result {
+fn write_page(page: &mut String, outcome: &Outcome, command: &str) -> std::fmt::Result {
     let history = &outcome.history;
     write!(
         page,
         "<!doctype html><html lang=\"en\"><meta charset=\"utf-8\"><meta name=\"viewport\" \
-         content=\"width=device-width\"><title>{0}, seed {1}</title><style>{2}</style><main><h1>{0}</h1>\
-         <p class=\"sub\">{3}. Seed <code>{1}</code>: <code>cargo xtask chaos --scenario {0} --rounds {4} \
-         --seed {1}</code></p>",
+         content=\"width=device-width\"><title>{}, seed {}</title><style>{}</style><main><h1>{}</h1>\
+         <p class=\"sub\">To repeat it: <code>{}</code></p>",
         escape(&history.scenario),
         history.seed,
         include_str!("timeline.css"),
-        escape(
-            crate::scenarios::Scenario::named(&outcome.history.scenario)
-                .map_or("the faults of an operator", |it| it.proves())
-        ),
-        outcome.rounds,
+        headline(std::slice::from_ref(outcome)),
+        escape(command),
     )?;
-    write_facts(page, outcome)?;
-    write_chart(page, outcome)?;
+    verdict_page::write(page, &outcome.verdicts)?;
     write_promises(page, outcome)?;
+    page.push_str("<h2>What happened</h2>");
+    if history.scenario != QUICK {
+        let proves = Scenario::named(&history.scenario)
+            .map_or("the faults of an operator", Scenario::proves);
+        write!(
+            page,
+            "<p class=\"sub\">{}: {}.</p>",
+            escape(&history.scenario),
+            escape(proves)
+        )?;
+        write_facts(page, outcome)?;
+    }
+    write_chart(page, outcome)?;
     write_log(page, history)?;
     page.push_str("</main></html>\n");
     Ok(())
@@ -126,6 +139,9 @@ fn write_chart(page: &mut String, outcome: &Outcome) -> std::fmt::Result {
         .map(|violation| violation.subject.as_str())
         .collect();
     let mut lanes: Vec<(String, u32, Vec<Bar>)> = Vec::new();
+    for (name, bars) in lanes::own_runs(history, &outcome.verdicts) {
+        lanes.push((name, LANE, bars));
+    }
     for node in &history.nodes {
         let name = format!("node {} · {}", node.id, node.region);
         lanes.push((name, LANE, lanes::node(history, node.id)));
@@ -139,7 +155,7 @@ fn write_chart(page: &mut String, outcome: &Outcome) -> std::fmt::Result {
     }
     let height = HEAD + lanes.iter().map(|(_, height, _)| height).sum::<u32>() + 10;
 
-    page.push_str("<h2>What happened</h2><div class=\"chart\">");
+    page.push_str("<div class=\"chart\">");
     write!(
         page,
         "<svg class=\"names\" width=\"{NAMES}\" height=\"{height}\">"
@@ -178,7 +194,7 @@ fn write_chart(page: &mut String, outcome: &Outcome) -> std::fmt::Result {
     }
     write_marks(page, history, &scale, height)?;
     page.push_str("</svg></div></div><div class=\"key\">");
-    for node in &history.nodes {
+    for node in history.nodes.iter().filter(|_| history.shards > 0) {
         write!(
             page,
             "<span><i style=\"background:var(--n{0})\"></i>led by node {0}</span>",
@@ -189,7 +205,7 @@ fn write_chart(page: &mut String, outcome: &Outcome) -> std::fmt::Result {
         "<span><i style=\"background:var(--up)\"></i>process up</span>\
          <span><i style=\"background:var(--fault)\"></i>fault</span>\
          <span><i style=\"background:var(--ok)\"></i>run succeeded; healed</span>\
-         <span><i style=\"background:var(--run)\"></i>run goes on</span></div>",
+         <span><i style=\"background:var(--run)\"></i>run goes on; interrupted attempt</span></div>",
     );
     Ok(())
 }
@@ -227,7 +243,7 @@ fn write_marks(
 ) -> std::fmt::Result {
     for entry in &history.entries {
         let (class, text) = match &entry.what {
-            What::Fault { text, .. } => ("fault", text.as_str()),
+            What::Fault { text, .. } | What::Aimed { text } => ("fault", text.as_str()),
             What::Healed { text } => ("healed", text.as_str()),
             What::NotRecovered { .. } => ("fault", "not recovered"),
             _ => continue,
@@ -244,7 +260,7 @@ fn write_marks(
 }
 
 fn write_promises(page: &mut String, outcome: &Outcome) -> std::fmt::Result {
-    page.push_str("<h2>Promises</h2><table>");
+    page.push_str("<h2>Meson's promises</h2><table>");
     for promise in Promise::ALL {
         let broken: Vec<_> = outcome
             .violations
@@ -252,11 +268,13 @@ fn write_promises(page: &mut String, outcome: &Outcome) -> std::fmt::Result {
             .filter(|violation| violation.promise == promise)
             .collect();
         let evidence = promise.evidence(&outcome.history);
-        let (class, word) = match (broken.len(), evidence) {
-            (0, 0) => ("", "unseen"),
-            (0, _) => ("kept", "kept"),
-            _ => ("no", "broken"),
-        };
+        let (class, word) =
+            match promise.mark(std::iter::once((&outcome.history, &outcome.violations[..]))) {
+                Mark::Unseen if outcome.history.scenario == QUICK => continue,
+                Mark::Unseen => ("", "unseen"),
+                Mark::Kept => ("kept", "kept"),
+                Mark::Broken => ("no", "broken"),
+            };
         write!(
             page,
             "<tr><td class=\"n {class}\">{word}</td><td class=\"n\">{evidence} {}</td><td>{}",
@@ -287,6 +305,7 @@ fn write_log(page: &mut String, history: &History) -> std::fmt::Result {
         let text = match &entry.what {
             What::Fault { text, .. }
             | What::Healed { text }
+            | What::Aimed { text }
             | What::Measured { text }
             | What::NotRecovered { text } => text.clone(),
             What::Recovered { after_ms } => format!("recovered after {after_ms} ms"),
@@ -294,6 +313,7 @@ fn write_log(page: &mut String, history: &History) -> std::fmt::Result {
                 format!("a run of the lost region ended elsewhere after {after_ms} ms")
             }
             What::StoodStill { text } => text.clone(),
+            What::LeftOut { text } => format!("not tested: {text}"),
             What::Unavailable {
                 node,
                 operation,
@@ -316,13 +336,6 @@ fn write_log(page: &mut String, history: &History) -> std::fmt::Result {
     Ok(())
 }
 
-fn escape(text: &str) -> String {
-    text.replace('&', "&amp;")
-        .replace('<', "&lt;")
-        .replace('>', "&gt;")
-        .replace('"', "&quot;")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -343,8 +356,9 @@ mod tests {
                 ..History::default()
             },
             violations: Vec::new(),
+            verdicts: Default::default(),
         };
-        let page = timeline(&outcome);
+        let page = timeline(&outcome, "mesonctl chaos --seed 4711");
         assert!(page.contains("--seed 4711"));
         assert!(page.contains("&lt;b&gt;node 1") && !page.contains("<b>node 1"));
         assert!(!page.contains("src=") && !page.contains("href=") && !page.contains("url("));

@@ -4,6 +4,7 @@
 //! * `stage`: the cluster and the random choices of a round.
 //! * `processes`, `networks`, `resources`, `kubernetes`, `regions`, `replace`, `search`, `store`, `training`,
 //!   `upgrades`, `upkeep`, `disks`, `restore`, `growth`, `burst`, `broken_agent`: the rounds.
+//! * `layout`: takes each kind of part away. `quick`: tests only the user's workflows.
 //! * `independence`: runs the project of a user during the fault of a region.
 //! * `freeing`: frees the store during the rounds.
 //! * `data_loss`: rounds that damage the data folders.
@@ -18,8 +19,10 @@ mod freeing;
 mod growth;
 mod independence;
 mod kubernetes;
+mod layout;
 mod networks;
 mod processes;
+pub(crate) mod quick;
 mod regions;
 mod replace;
 mod resources;
@@ -37,10 +40,12 @@ use meson_core::definition::Replication;
 
 use crate::cluster::SyncDelay;
 use crate::load::DATA;
-use crate::settings::{Distance, Group, Settings, Snapshots, Timing};
+use crate::settings::{Distance, Group, OwnWorkflows, Settings, Snapshots, Timing};
 
-pub(crate) use self::run::save;
 pub use self::run::{Outcome, Plan, run};
+pub(crate) use self::run::{QUICK, save};
+
+const ONE_REGION: &str = "the cluster has only one region";
 
 /// A scenario.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,10 +91,11 @@ pub enum Scenario {
     Growth,
     BrokenAgent,
     DataLoss,
+    Layout,
 }
 
 impl Scenario {
-    pub const ALL: [Self; 40] = [
+    pub const ALL: [Self; 41] = [
         Self::LeaderKill,
         Self::RandomKill,
         Self::KillAll,
@@ -130,10 +136,11 @@ impl Scenario {
         Self::Restore,
         Self::Growth,
         Self::DataLoss,
+        Self::Layout,
     ];
 
     /// The faults of [`Self::Failovers`], in their order.
-    const FAILOVERS: [Self; 9] = [
+    const FAILOVERS: [Self; 10] = [
         Self::Drain,
         Self::LeaderKill,
         Self::Regions,
@@ -143,6 +150,7 @@ impl Scenario {
         Self::PoolCut,
         Self::StoreCut,
         Self::MajorityKill,
+        Self::Layout,
     ];
 
     /// Scenarios that break the network between coordinators.
@@ -198,6 +206,7 @@ impl Scenario {
             Self::Restore => "restore",
             Self::Growth => "growth",
             Self::DataLoss => "data-loss",
+            Self::Layout => "layout",
         }
     }
 
@@ -293,6 +302,9 @@ impl Scenario {
             Self::Failovers => {
                 "each loss in the table of availability in turn: work that does not need the lost part goes on"
             }
+            Self::Layout => {
+                "one of each kind of node, zone, region, store and pool is lost, also a fatal one: exactly the predicted work stops"
+            }
             Self::Drain => "a node is drained: its shards and brokers move, and all work goes on",
             Self::RollingRestart => {
                 "all coordinators are restarted one after the other: all work goes on"
@@ -350,8 +362,7 @@ impl Scenario {
                 settings.load.runs_per_fault,
                 settings.load.automation,
             ) = (0, 0, false);
-            settings.own.files.clear();
-            settings.own.params.clear();
+            settings.own = OwnWorkflows::default();
         }
         if self == Self::ClockJump {
             settings.own_clocks = true;
@@ -491,7 +502,39 @@ impl Scenario {
     /// Returns the scenarios from which it draws each round, if it is a mixed one.
     #[must_use]
     pub(crate) fn parts(self, settings: &Settings) -> Option<Vec<Self>> {
-        let parts = match self {
+        let parts = self.all_parts()?.into_iter();
+        Some(
+            parts
+                .filter(|it| it.impossible_as_part(settings).is_none())
+                .collect(),
+        )
+    }
+
+    /// Returns a line with the reason for each part that cannot run.
+    fn left_out(self, settings: &Settings) -> Vec<String> {
+        let line = |it: Self| {
+            Some(format!(
+                "{}: {}",
+                it.name(),
+                it.impossible_as_part(settings)?
+            ))
+        };
+        self.all_parts()
+            .into_iter()
+            .flatten()
+            .filter_map(line)
+            .collect()
+    }
+
+    /// As a part, `regions` does not get regions of its own.
+    fn impossible_as_part(self, settings: &Settings) -> Option<String> {
+        let lacks_regions = self == Self::Regions && !settings.has_several_regions();
+        self.impossible(settings)
+            .or(lacks_regions.then(|| ONE_REGION.to_owned()))
+    }
+
+    fn all_parts(self) -> Option<Vec<Self>> {
+        match self {
             Self::Failovers => Some(Self::FAILOVERS.to_vec()),
             Self::Partitions => Some(Self::NETWORK.to_vec()),
             // A small disk, separate clocks and distant regions must exist from the start. Long absences take
@@ -509,6 +552,7 @@ impl Scenario {
                                 | Self::Restore
                                 | Self::Growth
                                 | Self::DataLoss
+                                | Self::Layout
                                 | Self::DiskSlow
                                 | Self::DiskFull
                                 | Self::DisksFill
@@ -529,12 +573,7 @@ impl Scenario {
                     .collect(),
             ),
             _ => None,
-        };
-        let has_regions = !regions::survivable(settings).is_empty();
-        let is_possible = |one: &Self| {
-            one.impossible(settings).is_none() && (*one != Self::Regions || has_regions)
-        };
-        Some(parts?.into_iter().filter(is_possible).collect())
+        }
     }
 
     /// Returns whether a fault of the scenario has a column in the table of availability.
@@ -563,6 +602,12 @@ impl Scenario {
     pub fn impossible(self, settings: &Settings) -> Option<String> {
         let mesh =
             matches!(self, Self::Partitions | Self::Regions) || Self::NETWORK.contains(&self);
+        // The test shows what stops without each of two regions.
+        let least = if self == Self::Regions && settings.is_copy() {
+            2
+        } else {
+            3
+        };
         let followers = matches!(
             self,
             Self::LongAbsence
@@ -581,8 +626,8 @@ impl Scenario {
                     .to_owned(),
             );
         }
-        if (mesh || followers) && settings.nodes < 3 {
-            return Some("it needs 3 coordinators or more".to_owned());
+        if (mesh || followers) && settings.nodes < least {
+            return Some(format!("it needs {least} coordinators or more"));
         }
         if self == Self::DataLoss && !data_loss::can_repair(settings) {
             return Some("a repair needs 3 replicas of each shard or more".to_owned());
@@ -612,8 +657,8 @@ impl Scenario {
         {
             return Some("it has a topology of its own; leave out --config".to_owned());
         }
-        if settings.is_copy() && self == Self::Regions && regions::survivable(settings).is_empty() {
-            return Some("the cluster has no region without which a majority is left".to_owned());
+        if settings.is_copy() && self == Self::Regions && !settings.has_several_regions() {
+            return Some(ONE_REGION.to_owned());
         }
         if (mesh || self == Self::PoolCut) && settings.direct {
             return Some("network faults need the proxy, but `direct` is set".to_owned());

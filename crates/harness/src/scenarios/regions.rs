@@ -1,69 +1,45 @@
 //! Loses a region: its coordinators, its resources, or both together with its store.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::Result;
+use meson_protocol::api::{Loss as Region, PartKind};
 use tokio::time::Instant;
 
+use super::layout::{bring_back, take_away, try_parts};
 use super::{independence::Independence, networks::heal, stage::Stage};
 use crate::{
     availability::Loss,
     history::{FaultKind, What},
     load::at_home,
-    settings::Settings,
 };
 
 /// Pause between two checks of a run.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The lost region.
-struct Region {
-    name: String,
-    nodes: Vec<u64>,
-    agents: Vec<u64>,
-    /// The indexes of its own Mesos masters.
-    pools: Vec<usize>,
-}
-
-impl Region {
-    /// Chooses a region that has resources, if there is one.
-    fn choose(stage: &mut Stage) -> Self {
-        let pools = stage.settings.pools();
-        let own: Vec<u64> = stage
-            .others(&[])
-            .into_iter()
-            .filter(|node| {
-                pools
-                    .iter()
-                    .any(|pool| pool == stage.settings.region(*node))
-            })
-            .collect();
-        // Global runs cannot continue without a majority.
-        let survivable = survivable(&stage.settings);
-        let own: Vec<u64> = own
-            .into_iter()
-            .filter(|it| survivable.contains(it))
-            .collect();
-        let own = if own.is_empty() { survivable } else { own };
-        let node = stage.one_of(&own).unwrap_or_else(|| stage.any_node());
-        let settings = &stage.settings;
-        let name = settings.region(node).to_owned();
-        let here = |number: &u64| settings.region(*number) == name;
-        Self {
-            nodes: (1..=settings.nodes).filter(here).collect(),
-            agents: (1..=settings.agents)
-                .filter(|it| pools[settings.pool_of(*it)] == name)
-                .collect(),
-            pools: (0..pools.len()).filter(|it| pools[*it] == name).collect(),
-            name,
-        }
+/// Chooses a region without which a majority is left. It has resources, if such a region has any.
+fn choose(stage: &mut Stage) -> Option<Region> {
+    let mut regions = stage.predictions.clone();
+    regions.retain(|it| it.kind == PartKind::Region && !it.stops_cluster);
+    if regions.iter().any(|it| !it.pools.is_empty()) {
+        regions.retain(|it| !it.pools.is_empty());
     }
+    let nodes = BTreeSet::from_iter(regions.iter().flat_map(|it| it.nodes.clone()));
+    let node = stage.one_of(&Vec::from_iter(nodes))?;
+    regions.into_iter().find(|it| it.nodes.contains(&node))
 }
 
 /// Loses a region in three ways in turn: cut off from the others, with everything in it, and only its
-/// resources.
+/// resources. First, it loses each kind of region that the layout should survive, and does not.
 pub(super) async fn regions(stage: &mut Stage) -> Result<()> {
-    let region = Region::choose(stage);
+    try_parts(stage, |it| {
+        it.kind == PartKind::Region && it.remedy.is_some()
+    })
+    .await?;
+    let Some(region) = choose(stage) else {
+        return Ok(());
+    };
     match (stage.turn % 3, region.pools.first()) {
         (1, _) => Box::pin(cut_off(stage, &region)).await,
         (0, Some(_)) => lose_resources(stage, &region).await,
@@ -87,7 +63,7 @@ async fn cut_off(stage: &mut Stage, region: &Region) -> Result<()> {
     stage.fault(FaultKind::Partition, nodes, text);
     stage.cluster.network().split(&[nodes]);
     stage.probe(nodes, 'a').await;
-    hold(stage, region, nodes, false).await?;
+    hold(stage, region, &Loss::of(nodes)).await?;
     stage.probe(nodes, 'b').await;
     if let Some(check) = &independence {
         check.during_cut(stage).await?;
@@ -104,29 +80,13 @@ async fn lose_everything(stage: &mut Stage, region: &Region) -> Result<()> {
     occupy(stage, region).await?;
     let text = format!("region {name} is lost: SIGKILL for nodes {nodes:?} and all its resources");
     stage.fault(FaultKind::Kill, nodes, text);
-    for node in nodes {
-        stage.cluster.kill_node(*node).await?;
-    }
-    kill_resources(stage, region).await?;
-    exchange_store(stage, region)?;
-    hold(stage, region, nodes, true).await?;
+    take_away(stage, region).await?;
+    hold(stage, region, &Loss::predicted(region)).await?;
     if let Some(check) = &independence {
         check.during_loss(stage).await;
     }
-    exchange_store(stage, region)?;
-    start_resources(stage, region).await?;
-    for node in nodes {
-        stage.cluster.start_node(*node)?;
-    }
+    bring_back(stage, region).await?;
     stage.healed(format!("region {name} is back"));
-    Ok(())
-}
-
-/// Does nothing unless the region has its own store.
-fn exchange_store(stage: &Stage, region: &Region) -> Result<()> {
-    if stage.settings.stores.contains(&region.name) {
-        stage.cluster.exchange_store(Some(&region.name))?;
-    }
     Ok(())
 }
 
@@ -136,79 +96,24 @@ async fn lose_resources(stage: &mut Stage, region: &Region) -> Result<()> {
     let text =
         format!("the resources of region {name} are lost: SIGKILL for its masters and agents");
     stage.fault(FaultKind::Master, &[], text);
-    kill_resources(stage, region).await?;
-    hold(stage, region, &[], true).await?;
-    start_resources(stage, region).await?;
+    let resources = Region {
+        nodes: Vec::new(),
+        stores: Vec::new(),
+        pools_without_store: Vec::new(),
+        ..region.clone()
+    };
+    take_away(stage, &resources).await?;
+    hold(stage, region, &Loss::predicted(&resources)).await?;
+    bring_back(stage, &resources).await?;
     stage.healed(format!("the resources of region {name} are back"));
     Ok(())
 }
 
-/// Returns the nodes of the regions without which a majority is left.
-pub(super) fn survivable(settings: &Settings) -> Vec<u64> {
-    let size = |node: &u64| {
-        (1..=settings.nodes)
-            .filter(|it| settings.region(*it) == settings.region(*node))
-            .count() as u64
-    };
-    (1..=settings.nodes)
-        .filter(|node| 2 * size(node) < settings.nodes)
-        .collect()
-}
-
-async fn hold(
-    stage: &mut Stage,
-    region: &Region,
-    nodes: &[u64],
-    has_lost_pools: bool,
-) -> Result<()> {
-    let pools = region
-        .pools
-        .iter()
-        .filter(|_| has_lost_pools)
-        .map(|it| stage.settings.pool_name(*it))
-        .collect();
-    let (settings, name) = (&stage.settings, &region.name);
-    let regional_store = has_lost_pools && !nodes.is_empty() && settings.stores.contains(name);
-    // A pool in a region without a store writes to the default one.
-    let store = regional_store
-        && settings.default_store.as_ref() == Some(name)
-        && settings
-            .pools()
-            .iter()
-            .any(|it| !settings.stores.contains(it));
-    stage
-        .hold_without(&Loss {
-            store,
-            regional_store,
-            pools,
-            ..Loss::of(nodes)
-        })
-        .await?;
+async fn hold(stage: &mut Stage, region: &Region, loss: &Loss) -> Result<()> {
+    stage.hold_without(loss).await?;
     // Otherwise the steps have no other region.
     if stage.settings.pool_regions().len() > 1 {
         goes_on(stage, region).await?;
-    }
-    Ok(())
-}
-
-/// Does nothing unless the region has its own resources.
-async fn kill_resources(stage: &mut Stage, region: &Region) -> Result<()> {
-    for pool in &region.pools {
-        stage.cluster.kill_master(*pool).await?;
-    }
-    for agent in &region.agents {
-        stage.cluster.kill_agent(*agent, true).await?;
-    }
-    Ok(())
-}
-
-async fn start_resources(stage: &mut Stage, region: &Region) -> Result<()> {
-    for pool in &region.pools {
-        stage.cluster.start_master(*pool)?;
-        stage.cluster.wait_for_master(*pool).await?;
-    }
-    for agent in &region.agents {
-        stage.cluster.start_agent(*agent)?;
     }
     Ok(())
 }

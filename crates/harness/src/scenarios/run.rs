@@ -6,6 +6,7 @@ use std::{
 };
 
 use anyhow::{Context, Result};
+use meson_protocol::api::{Loss as Prediction, PartKind};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::time::Instant;
 
@@ -18,6 +19,7 @@ use super::{
     growth::growth,
     independence::find_artifacts,
     kubernetes::kubernetes,
+    layout::{layout, predict},
     networks::{flapping, isolate_leader, lossy, one_way, partition_halves},
     processes::{clock_jump, kill_all, leader_kill, majority_kill, pause, random_kill},
     regions::regions,
@@ -39,9 +41,11 @@ use crate::{
     history::{
         Automation, End, History, Recorder, What,
         training::{Report, Training},
+        verdicts::{PartVerdict, Verdicts, WorkflowVerdict},
     },
-    load::{Automated, Load, LoadPlan, OwnLoad, OwnRuns, Submitter, Workload, schedule},
+    load::{Automated, Load, LoadPlan, Submitter, Workload, schedule},
     observe::{self, Followers},
+    own::{Mesonctl, OwnRuns, Session, Subject, examine},
     settings::Settings,
 };
 
@@ -56,6 +60,9 @@ const LONG_QUEUE: usize = 100;
 
 /// The automation has one round of requests for this number of other runs.
 const RUNS_PER_PACE: f64 = 12.0;
+
+/// The name in the history of a test without a scenario.
+pub(crate) const QUICK: &str = "quick";
 
 /// What to run.
 #[derive(Clone, Debug)]
@@ -81,6 +88,19 @@ pub struct Outcome {
     pub rounds: u32,
     pub history: History,
     pub violations: Vec<Violation>,
+    pub verdicts: Verdicts,
+}
+
+impl Outcome {
+    /// Returns whether this is a quick test that has learned nothing about a workflow.
+    pub(crate) fn is_unclear(&self) -> bool {
+        self.history.scenario == QUICK
+            && self
+                .verdicts
+                .workflows
+                .iter()
+                .any(WorkflowVerdict::is_unclear)
+    }
 }
 
 /// Runs a scenario.
@@ -95,6 +115,16 @@ pub async fn run(plan: &Plan) -> Result<Outcome> {
     std::fs::create_dir_all(&plan.folder)
         .with_context(|| format!("make {}", plan.folder.display()))?;
     let recorder = Recorder::create(&plan.folder.join("history.jsonl"), plan.loud)?;
+    for text in plan.scenario.left_out(&settings) {
+        recorder.note(What::LeftOut { text });
+    }
+    let program = plan.bin.join("mesonctl");
+    let subjects = Subject::compile(&settings.own, program.clone()).await?;
+    // The previous release and the Pods of Kubernetes do not pass on the moments of attempts.
+    settings.own.gets_aimed_faults &=
+        !subjects.is_empty() && settings.previous.is_none() && settings.kubernetes.is_none();
+    settings.watches_files =
+        settings.own.gets_aimed_faults && subjects.iter().any(Subject::has_several_steps);
     let mut workload = Workload::compile()?
         .of_regions(&settings.pool_regions())?
         .choose(&settings.load.workflows)?;
@@ -113,7 +143,7 @@ pub async fn run(plan: &Plan) -> Result<Outcome> {
         settings.founders(),
         settings.agents
     ));
-    let cluster = Cluster::start(
+    let mut cluster = Cluster::start(
         &plan.bin,
         &plan.folder,
         &settings,
@@ -135,14 +165,37 @@ pub async fn run(plan: &Plan) -> Result<Outcome> {
         workload: workload.clone(),
         recorder: recorder.clone(),
     };
-    let own = OwnLoad::rehearse(
+    let limit = Duration::from_millis(settings.recover_ms);
+    let mut predictions = Vec::new();
+    if settings.is_copy() && settings.previous.is_none()
+        || matches!(
+            plan.scenario,
+            Scenario::Layout | Scenario::Regions | Scenario::Failovers
+        )
+    {
+        predictions = predict(&http, &directory, limit).await?;
+    }
+    for region in predictions
+        .iter()
+        .filter(|it| it.kind == PartKind::Region && it.remedy.is_some() && it.stops_cluster)
+    {
+        let text = format!("your layout does not survive the loss of {}", region.part());
+        recorder.note(What::FatalRegion { text });
+    }
+    let (variables, mut examined) = (Vec::new(), Vec::new());
+    let outside = (&http, &directory, &recorder);
+    let session = Session::open(
+        outside,
+        Mesonctl { program, variables },
         &settings.own,
-        &submitter,
-        plan.bin.join("mesonctl"),
-        Vec::new(),
+        &plan.folder,
     )
     .await?;
-    let limit = Duration::from_millis(settings.recover_ms);
+    for subject in subjects {
+        let aimed_in = settings.own.gets_aimed_faults.then_some(&cluster);
+        examined.push(Box::pin(examine(&session, subject, aimed_in, plan.seed)).await?);
+    }
+    cluster.stop_watching_files().await?;
     let mut prober = plan
         .scenario
         .checks_availability()
@@ -151,7 +204,7 @@ pub async fn run(plan: &Plan) -> Result<Outcome> {
         recorder.progress("trying each operation without a fault");
         prober.learn().await?;
     }
-    let own = own.start();
+    let own = OwnRuns::start(session, examined);
     schedule::begin(&http, &directory).await?;
     let mut automated = None;
     if settings.load.automation {
@@ -182,6 +235,7 @@ pub async fn run(plan: &Plan) -> Result<Outcome> {
         round: 0,
         turn: 0,
         prober,
+        predictions,
         produced: Vec::new(),
         champions: Vec::new(),
         last: false,
@@ -202,7 +256,7 @@ pub async fn run(plan: &Plan) -> Result<Outcome> {
         stage.load_is_on().await?;
         one_round(plan.scenario, &mut stage).await?;
         rounds = round;
-        if !recovered(&mut stage).await? {
+        if !stage.recovers().await? {
             break;
         }
         find_artifacts(&mut stage).await;
@@ -228,7 +282,7 @@ pub async fn run(plan: &Plan) -> Result<Outcome> {
         });
     }
     recorder.progress("waiting for the last runs, and reading their histories");
-    let end = end(&mut stage, (load, own), automated, &http, &workload).await?;
+    let (end, workflows) = end(&mut stage, (load, own), automated, &http, &workload).await?;
     drop(watching);
     let history = History {
         scenario: plan.scenario.name().to_owned(),
@@ -240,12 +294,32 @@ pub async fn run(plan: &Plan) -> Result<Outcome> {
         end,
         is_untraced: false,
     };
+    let tried = |loss: Prediction| {
+        let results = history
+            .entries
+            .iter()
+            .filter_map(|entry| match &entry.what {
+                What::PartTried { part, problem } if *part == loss.part() => {
+                    Some(problem.is_none())
+                }
+                _ => None,
+            });
+        let confirmed = results.min();
+        PartVerdict { loss, confirmed }
+    };
+    // Otherwise the layout is not that of the user.
+    let of_user = stage
+        .predictions
+        .into_iter()
+        .filter(|_| stage.settings.is_copy());
+    let layout = of_user.map(tried).collect();
     stage.cluster.stop().await;
     save(&plan.folder, &history)?;
     Ok(Outcome {
         rounds,
         violations: check(&history),
         history,
+        verdicts: Verdicts { layout, workflows },
     })
 }
 
@@ -293,6 +367,7 @@ async fn one_round(scenario: Scenario, stage: &mut Stage) -> Result<()> {
         Scenario::StoreCut => store_cut(stage).await,
         Scenario::Growth => growth(stage).await,
         Scenario::DataLoss => Box::pin(super::data_loss::data_loss(stage)).await,
+        Scenario::Layout => Box::pin(layout(stage)).await,
         Scenario::Restore => restore(stage).await,
         Scenario::Partitions | Scenario::Mixed | Scenario::Failovers => {
             let parts = scenario.parts(&stage.settings).unwrap_or_default();
@@ -307,40 +382,6 @@ async fn one_round(scenario: Scenario, stage: &mut Stage) -> Result<()> {
     }
 }
 
-/// Waits until every node is healthy and a new run succeeds. Returns whether that happened.
-async fn recovered(stage: &mut Stage) -> Result<bool> {
-    let has_failed = |what: &What| matches!(what, What::NotRecovered { .. });
-    if stage.recorder.count(has_failed) > 0 {
-        return Ok(false);
-    }
-    let began = Instant::now();
-    let limit = Duration::from_millis(stage.settings.recover_ms);
-    for node in stage.others(&[]) {
-        if let Err(error) = stage.cluster.wait_healthy(node, limit).await {
-            // The error has the whole log. The history gets one line.
-            let text = format!("{error:#}");
-            let text = text.lines().next().unwrap_or_default().to_owned();
-            stage.recorder.note(What::NotRecovered { text });
-            return Ok(false);
-        }
-    }
-    let run = format!("pair-{:x}r{}", stage.seed, stage.round);
-    let nodes = stage.others(&[]);
-    let mut submitted = false;
-    while began.elapsed() < limit {
-        submitted = submitted || stage.submitter.submit(&run, "pair", &nodes).await?;
-        if submitted && stage.submitter.state(&run).await.as_deref() == Some("succeeded") {
-            let after_ms = u64::try_from(began.elapsed().as_millis())?;
-            stage.recorder.note(What::Recovered { after_ms });
-            return Ok(true);
-        }
-        stage.pass(CHECK_INTERVAL).await?;
-    }
-    let text = format!("the new run {run} did not end within {} s", limit.as_secs());
-    stage.recorder.note(What::NotRecovered { text });
-    Ok(false)
-}
-
 /// Waits until all runs have ended, then reads the final state.
 async fn end(
     stage: &mut Stage,
@@ -348,13 +389,14 @@ async fn end(
     automated: Option<Automated>,
     http: &Http,
     workload: &Workload,
-) -> Result<End> {
+) -> Result<(End, Vec<WorkflowVerdict>)> {
     let deadline =
         Instant::now() + Duration::from_millis(stage.settings.end_ms) + stage.settings.own.limit;
     let directory = stage.cluster.directory();
     let submitter = load.submitter().clone();
     automated.iter().for_each(Automated::stop);
-    tokio::join!(load.stop(), own.stop());
+    let ((), verdicts) = tokio::join!(load.stop(), own.stop());
+    let verdicts = verdicts?;
     let mut automation = Automation::default();
     if let Some(automated) = automated {
         while !automated.has_ended() && Instant::now() < deadline {
@@ -396,11 +438,8 @@ async fn end(
         end.tasks.extend(stage.cluster.pods());
         let quiet = end.tasks.is_empty() && end.processes.is_empty();
         if quiet || Instant::now() > deadline {
-            return Ok(End {
-                automation,
-                training,
-                ..end
-            });
+            (end.automation, end.training) = (automation, training);
+            return Ok((end, verdicts));
         }
         stage.pass(CHECK_INTERVAL).await?;
     }

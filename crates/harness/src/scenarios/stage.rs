@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
-use meson_protocol::api::RunDetail;
+use meson_protocol::api::{Loss as Prediction, RunDetail};
 use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
 use tokio::time::{Instant, sleep};
 
@@ -14,6 +14,7 @@ use crate::{
     load::{Project, Submitter, minority},
     observe::Followers,
     settings::Settings,
+    waiting::PAUSE,
 };
 
 /// Pause between two checks whether a process ended.
@@ -35,6 +36,8 @@ pub(super) struct Stage {
     pub(super) champions: Vec<Project>,
     /// The runs of projects that have produced an artifact in this round.
     pub(super) produced: Vec<(Project, String)>,
+    /// What stops without each part. Empty: neither the scenario nor the report needs it.
+    pub(super) predictions: Vec<Prediction>,
     pub(super) settings: Settings,
     pub(super) seed: u64,
     /// Begins at 1.
@@ -125,6 +128,43 @@ impl Stage {
             self.pass(CHECK_INTERVAL).await?;
         }
         Ok(())
+    }
+
+    /// Waits until every node is healthy and a new run succeeds. Returns whether that happened.
+    pub(super) async fn recovers(&mut self) -> Result<bool> {
+        let has_failed = |what: &What| matches!(what, What::NotRecovered { .. });
+        if self.recorder.count(has_failed) > 0 {
+            return Ok(false);
+        }
+        let began = Instant::now();
+        let limit = Duration::from_millis(self.settings.recover_ms);
+        for node in self.others(&[]) {
+            if let Err(error) = self.cluster.wait_healthy(node, limit).await {
+                // The error has the whole log. The history gets one line.
+                let text = format!("{error:#}");
+                let text = text.lines().next().unwrap_or_default().to_owned();
+                self.recorder.note(What::NotRecovered { text });
+                return Ok(false);
+            }
+        }
+        let recoveries = self
+            .recorder
+            .count(|what| matches!(what, What::Recovered { .. }));
+        let run = format!("pair-{:x}r{}", self.seed, recoveries + 1);
+        let nodes = self.others(&[]);
+        let mut submitted = false;
+        while began.elapsed() < limit {
+            submitted = submitted || self.submitter.submit(&run, "pair", &nodes).await?;
+            if submitted && self.submitter.state(&run).await.as_deref() == Some("succeeded") {
+                let after_ms = u64::try_from(began.elapsed().as_millis())?;
+                self.recorder.note(What::Recovered { after_ms });
+                return Ok(true);
+            }
+            self.pass(PAUSE).await?;
+        }
+        let text = format!("the new run {run} did not end within {} s", limit.as_secs());
+        self.recorder.note(What::NotRecovered { text });
+        Ok(false)
     }
 
     fn deadline(&self) -> Instant {

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use meson_core::definition::Replication;
+use meson_protocol::token::Secret;
 use serde::Deserialize;
 
 use crate::servers::Servers;
@@ -90,6 +91,12 @@ pub struct Settings {
     /// Whether the syncs of each coordinator can be delayed. Set by scenarios.
     #[serde(skip)]
     pub slow_disks: bool,
+    /// The zone of each coordinator, if the cluster is a copy.
+    #[serde(skip)]
+    pub zones: Vec<String>,
+    /// Whether the harness sees the files that steps open, while it aims faults. Set by scenarios.
+    #[serde(skip)]
+    pub watches_files: bool,
     #[serde(skip)]
     pub own: OwnWorkflows,
     #[serde(skip)]
@@ -104,6 +111,22 @@ pub struct OwnWorkflows {
     pub params: Vec<String>,
     /// The longest time of a run.
     pub limit: Duration,
+    /// A command to test like a workflow. Empty: there is none.
+    pub command: Vec<String>,
+    /// The options of `mesonctl run` for that command.
+    pub command_options: Vec<String>,
+    /// Names and values.
+    pub secrets: Vec<(String, Secret)>,
+    /// A command for `sh` that must succeed after each run.
+    pub check: Option<String>,
+    /// Whether their steps get aimed faults, before the faults of the scenario.
+    pub gets_aimed_faults: bool,
+}
+
+impl OwnWorkflows {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.files.is_empty() && self.command.is_empty()
+    }
 }
 
 /// Raft's timers in milliseconds.
@@ -281,6 +304,8 @@ impl Default for Settings {
             copied_pools: Vec::new(),
             begins_alone: false,
             slow_disks: false,
+            zones: Vec::new(),
+            watches_files: false,
             own: OwnWorkflows::default(),
             servers: None,
         }
@@ -447,6 +472,17 @@ impl Settings {
             0 => self.shards,
             all => all,
         }
+    }
+
+    pub(crate) fn zone(&self, node: u64) -> &str {
+        let zone = self
+            .zones
+            .get(usize::try_from(node - 1).unwrap_or_default());
+        zone.map_or("a", String::as_str)
+    }
+
+    pub(crate) fn has_several_regions(&self) -> bool {
+        (1..=self.nodes).any(|it| self.region(it) != self.region(1))
     }
 
     /// Returns the region of the node or agent with this number.

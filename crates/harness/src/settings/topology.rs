@@ -1,4 +1,4 @@
-//! Copies the topology from a configuration of `mesond`: nodes, regions, groups, pools, stores and timers.
+//! Copies the topology from a configuration of `mesond`: nodes, zones, regions, groups, pools, stores and timers.
 //!
 //! The settings get no address, path or secret. So the copy cannot reach the real cluster.
 
@@ -41,6 +41,8 @@ struct Cluster {
 struct Member {
     id: u64,
     region: Option<String>,
+    #[serde(default)]
+    zone: String,
 }
 
 #[derive(Deserialize)]
@@ -73,6 +75,7 @@ pub(crate) fn copy(text: &str) -> Result<Settings> {
         member: vec![Member {
             id: 1,
             region: file.node.region,
+            zone: String::new(),
         }],
         ..Cluster::default()
     });
@@ -93,9 +96,10 @@ pub(crate) fn copy(text: &str) -> Result<Settings> {
         .into_iter()
         .map(|it| (it.name.unwrap_or_else(|| POOL.to_owned()), it.region));
     let mut pools: Vec<_> = pools.collect();
-    // Most workflows of the load name no pool.
+    // Most workflows of the load name no pool. In the region of a real pool, this one changes no verdict on the layout.
     if !pools.iter().any(|(name, _)| name == POOL) {
-        pools.push((POOL.to_owned(), String::new()));
+        let region = pools.first().map(|(_, it)| it.clone());
+        pools.push((POOL.to_owned(), region.unwrap_or_default()));
     }
     let spill_ms = file
         .failover
@@ -115,6 +119,7 @@ pub(crate) fn copy(text: &str) -> Result<Settings> {
         nodes: members.len() as u64,
         agents: defaults.agents.max(pools.len() as u64),
         shards: file.node.shards.unwrap_or(SHARDS),
+        zones: members.iter().map(|it| it.zone.clone()).collect(),
         regions: members
             .into_iter()
             .map(|it| it.region.unwrap_or_else(|| REGION.to_owned()))

@@ -6,12 +6,11 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use nix::sys::signal::{Signal, killpg};
-use nix::unistd::Pid;
 use serde::Deserialize;
 use tokio::process::Command;
 
 use crate::availability::Loss;
+use crate::cluster::ProcessGroup;
 
 const LONGEST_S: u64 = 86_400;
 /// Lines from the end of a command's output that an error shows.
@@ -56,15 +55,6 @@ impl Fault {
             store: self.store,
             ..Loss::of(&self.nodes)
         }
-    }
-}
-
-/// Kills a command with its children when it is dropped.
-struct Group(Pid);
-
-impl Drop for Group {
-    fn drop(&mut self) {
-        let _ = killpg(self.0, Signal::SIGKILL);
     }
 }
 
@@ -113,11 +103,8 @@ impl Faults {
             .stdin(Stdio::null())
             .stdout(output.try_clone()?)
             .stderr(output);
-        // In its own group, Ctrl-C does not interrupt the command that ends a fault.
-        let mut child = shell.process_group(0).spawn().context("cannot start sh")?;
-        let group = Group(Pid::from_raw(i32::try_from(
-            child.id().context("it has no process id")?,
-        )?));
+        // Ctrl-C must not interrupt the command that ends a fault.
+        let (mut child, group) = ProcessGroup::spawn(&mut shell)?;
         let problem =
             match tokio::time::timeout(Duration::from_secs(self.command_limit_s), child.wait())
                 .await
@@ -135,13 +122,9 @@ impl Faults {
                     }
                 }
             };
-        let output = String::from_utf8_lossy(&std::fs::read(log)?).into_owned();
-        let shown = output
-            .lines()
-            .skip(output.lines().count().saturating_sub(LINES_SHOWN));
         bail!(
             "`{command}` {problem}{}",
-            String::from_iter(shown.flat_map(|line| ["\n  ", line]))
+            ProcessGroup::last_lines(log, LINES_SHOWN)?
         )
     }
 }

@@ -19,9 +19,11 @@ pub use self::faults::Faults;
 use crate::availability::Prober;
 use crate::check::check;
 use crate::cluster::{Directory, Http};
+use crate::history::verdicts::Verdicts;
 use crate::history::{FaultKind, History, Member, Recorder, What};
-use crate::load::{Load, LoadPlan, OwnLoad, Submitter, Workload};
+use crate::load::{Load, LoadPlan, Submitter, Workload};
 use crate::observe;
+use crate::own::{self, Mesonctl, OwnRuns, Subject, examine};
 use crate::scenarios::{Outcome, save};
 use crate::settings::OwnWorkflows;
 use crate::waiting::repeat;
@@ -183,14 +185,20 @@ impl<'a> Session<'a> {
             !has_failed,
             "the operations above fail without any fault; correct that first"
         );
-        let own_runs = OwnLoad::rehearse(
+        let (program, mut examined) = (std::env::current_exe()?, Vec::new());
+        let subjects = Subject::compile(own, program.clone()).await?;
+        let variables = self.variables()?;
+        let session = own::Session::open(
+            (http, directory, recorder),
+            Mesonctl { program, variables },
             own,
-            &self.submitter,
-            std::env::current_exe()?,
-            self.variables()?,
+            self.folder,
         )
-        .await?
-        .start();
+        .await?;
+        for subject in subjects {
+            examined.push(Box::pin(examine(&session, subject, None, self.seed)).await?);
+        }
+        let own_runs = OwnRuns::start(session, examined);
         directory
             .nodes
             .keys()
@@ -223,7 +231,7 @@ impl<'a> Session<'a> {
         }
 
         recorder.progress("waiting for the last runs, and reading their histories");
-        tokio::join!(load.stop(), own_runs.stop());
+        let ((), workflows) = tokio::join!(load.stop(), own_runs.stop());
         let mut history = History {
             scenario: "staging".to_owned(),
             seed: self.seed,
@@ -257,6 +265,10 @@ impl<'a> Session<'a> {
             rounds: done,
             violations: check(&history),
             history,
+            verdicts: Verdicts {
+                layout: Vec::new(),
+                workflows: workflows?,
+            },
         })
     }
 

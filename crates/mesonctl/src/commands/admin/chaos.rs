@@ -15,7 +15,7 @@ pub(crate) struct ChaosArgs {
     #[command(flatten)]
     pub(crate) options: meson_harness::command::Options,
     /// Test the staging cluster at --url. The file has the commands that begin and end each fault.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["config", "scenario", "bin", "previous", "shipped_timing", "list"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["config", "scenario", "bin", "previous", "shipped_timing", "list", "quick", "command", "secret"])]
     pub(crate) faults: Option<PathBuf>,
     /// Run the commands of --faults without a question.
     #[arg(long, requires = "faults")]
