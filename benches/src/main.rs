@@ -17,9 +17,11 @@
 //! * [`history`]: lists, new runs and a restart with many workflows and finished runs.
 //! * [`retention`]: many short runs that are deleted again. Disk usage and commit times must stay constant.
 //! * [`cluster`]: real coordinators: one, three and five of them, three regions, and the web interface in a browser.
+//! * [`chaos`]: the quick form of `mesonctl chaos` beside a plain training.
 //! * [`peers`]: the same workloads on other engines.
 
 mod batches;
+mod chaos;
 mod cluster;
 mod data;
 mod engine;
@@ -58,7 +60,7 @@ use crate::cluster::block_on;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-const PARTS: [&str; 28] = [
+const PARTS: [&str; 29] = [
     "matching",
     "offers",
     "scale",
@@ -85,6 +87,7 @@ const PARTS: [&str; 28] = [
     "failover",
     "overload",
     "repair",
+    "chaos",
     "interface",
     "peers",
 ];
@@ -277,6 +280,7 @@ fn measure(part: &str, options: &Options) -> anyhow::Result<Vec<Table>> {
         "graphs" => graphs::measure(table, options.graphs.as_deref())?,
         "data" => data::measure(table, plan)?,
         "project" => project::measure(table, plan)?,
+        "chaos" => chaos::measure(table, plan)?,
         "batches" => batches::measure(table, plan)?,
         "training" | "dynamic" => scripts::measure(part, table)?,
         "torch" => torch::measure(table)?,
