@@ -60,6 +60,9 @@ pub struct Options {
     /// A shell command that checks outside effects after each of these runs. It gets MESON_RUN, and must exit with 0.
     #[arg(long, value_name = "COMMAND", requires = "tested")]
     check: Option<String>,
+    /// Do not compare the curve, output, file or field with this name, like `seconds` or `config/init_from`. Can be repeated.
+    #[arg(long, value_name = "NAME", requires = "tested")]
+    ignore: Vec<String>,
     /// The longest time for one run of these workflows.
     #[arg(long, default_value_t = 600, value_name = "SECONDS")]
     workflow_limit: u32,
@@ -137,6 +140,7 @@ impl Options {
             command_options: flags.collect(),
             secrets: self.secret.iter().map(secret).collect::<Result<_>>()?,
             check: self.check.clone(),
+            ignored: self.ignore.clone(),
             gets_aimed_faults: true,
             limit: Duration::ZERO,
         };

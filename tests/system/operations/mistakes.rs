@@ -1,4 +1,4 @@
-//! `mesonctl chaos` names mistakes in workflows and layouts, and does not blame their correct twins.
+//! `mesonctl chaos` names mistakes in workflows, and does not blame their correct twins.
 
 use meson_tests::{amount, root};
 use serde_json::Value;
@@ -16,7 +16,7 @@ fn with_samples(config: &str) -> Site {
 }
 
 /// Returns the exit code and the report.
-fn test(site: &Site, arguments: &str) -> (u8, Value) {
+pub(super) fn test(site: &Site, arguments: &str) -> (u8, Value) {
     let command = format!(
         "{CHAOS} --json --report ../report {arguments} > ../report.json && echo exit 0 || echo exit $?"
     );
@@ -188,6 +188,17 @@ fn global_step_that_cannot_move_is_named() {
 }
 
 #[test]
+fn command_that_never_commits_its_checkpoint_is_unclear() {
+    let site = with_samples("one-node.toml");
+    let command = "--checkpoint out --ignore time -- sh -c 'echo 1 > out/n; date +%N > time'";
+    let (code, report) = test(&site, command);
+    let workflow = &report["workflows"][0];
+    let doubt = workflow["doubts"][0].as_str().unwrap_or_default();
+    assert!(code == 3 && doubt.contains("never commits"), "{report:#}");
+    assert!(workflow["not_comparable"][0].is_null(), "{report:#}");
+}
+
+#[test]
 fn command_with_random_results_is_not_comparable() {
     let site = with_samples("one-node.toml");
     let (code, report) = test(&site, "-- sh -c 'date +%N > result'");
@@ -197,33 +208,4 @@ fn command_with_random_results_is_not_comparable() {
         "raise --workflow-limit",
     );
     assert!(!error.contains("MISTAKE"), "{error}");
-}
-
-#[test]
-fn zone_with_two_of_three_nodes_is_named_and_confirmed() {
-    let mut site = with_samples("three-nodes.toml");
-    let check = "mesond check --config cluster.toml --node 1 || true";
-    assert!(!site.run(check).contains("warning  layout"));
-    site.replace("zone = \"b\"", "zone = \"a\"");
-    site.prints(
-        check,
-        "warning  layout: without zone local/a: the whole cluster stops",
-    );
-
-    let (code, report) = test(&site, "--config ../cluster.toml --scenario layout");
-    assert!(code == 4 && report["mistakes"] == 1, "{report:#}");
-    let parts = report["layout"].as_array().unwrap().iter();
-    let confirmed = parts.filter(|it| it["confirmed"] == true);
-    let kinds = Vec::from_iter(
-        confirmed.map(|it| (it["kind"].as_str().unwrap(), it["stops_cluster"] == true)),
-    );
-    let expected = [
-        ("node", false),
-        ("zone", true),
-        ("zone", false),
-        ("region", true),
-        ("store", false),
-        ("pool", false),
-    ];
-    assert_eq!(kinds, expected, "{report:#}");
 }

@@ -1,7 +1,7 @@
 //! The files in `cluster-config`, used as an operator does.
 //!
 //! * `site`: starts a file. * `shipped`: its example. * `disasters`: the runbooks.
-//! * `growth`: changes of its shape. * `chaos`, `mistakes`: `mesonctl chaos`.
+//! * `growth`: changes of its shape. * `chaos`, `layouts`, `mistakes`: `mesonctl chaos`.
 //! * `stores`: a store for each region. * `residency`: data that stays in its region.
 //! * `independence`: a region that is cut off, and one that is destroyed.
 //! * `verification`: damaged data. * `local_reads`: what a region sees.
@@ -13,6 +13,7 @@ mod copies;
 mod disasters;
 mod growth;
 mod independence;
+mod layouts;
 mod local_reads;
 mod mistakes;
 mod residency;

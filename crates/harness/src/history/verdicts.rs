@@ -49,6 +49,8 @@ pub struct WorkflowVerdict {
     pub not_comparable: Vec<String>,
     /// The faults that were left out, with the reason.
     pub not_tested: Vec<String>,
+    /// Why the test cannot say that the workflow is right, each with a remedy.
+    pub doubts: Vec<String>,
     #[serde(skip)]
     pub plots: Vec<Plot>,
 }
@@ -60,14 +62,6 @@ impl WorkflowVerdict {
         if !self.mistakes.iter().any(is_same) {
             self.mistakes.push(mistake);
         }
-    }
-
-    /// Returns whether no step was interrupted, or none of the results could be compared.
-    #[must_use]
-    pub fn is_unclear(&self) -> bool {
-        let is_hit = self.trials.iter().any(|it| !it.hits.is_empty());
-        let is_compared = self.trials.iter().any(|it| it.compared > 0);
-        !is_hit || !(is_compared || self.not_comparable.is_empty())
     }
 }
 
@@ -129,7 +123,7 @@ impl Reaction {
 #[serde(rename_all = "snake_case")]
 pub enum Likeness {
     Same,
-    /// Some are the same, and the others are not comparable.
+    /// Most are the same, and the others are not comparable.
     PartlySame,
     Differs,
     NotComparable,

@@ -84,6 +84,8 @@ pub(super) struct Habit {
     pub(super) saves: u32,
     pub(super) took_ms: u64,
     is_preemptible: bool,
+    /// Whether its checkpoint folder had files at its end.
+    pub(super) has_state: bool,
 }
 
 impl Habit {
@@ -117,6 +119,7 @@ struct Attempt {
     /// When it has reported its success, or its connection was closed.
     ended: Option<Millis>,
     has_succeeded: bool,
+    has_state: bool,
     /// A fault that does not wait for a moment.
     timer: Option<(Fault, Millis)>,
     fault: Option<(Fault, Millis)>,
@@ -186,6 +189,7 @@ impl Course {
             safe_at: now,
             ended: None,
             has_succeeded: false,
+            has_state: false,
             timer: None,
             fault: None,
         };
@@ -201,6 +205,13 @@ impl Course {
             attempt.timer = fault.map(|it| (it, now + habit.took_ms / 2));
         }
         self.attempts.insert(number, attempt);
+    }
+
+    /// Notes that the checkpoint folder of an attempt has files.
+    pub(super) fn find_state(&mut self, number: usize) {
+        if let Some(attempt) = self.attempts.get_mut(&number) {
+            attempt.has_state = true;
+        }
     }
 
     /// Takes a later moment of an attempt. `None`: the attempt is over.
@@ -299,6 +310,7 @@ impl Course {
                 saves: attempt.checkpoint + attempt.saves,
                 took_ms: attempt.ended.unwrap_or(attempt.began) - attempt.began,
                 is_preemptible: attempt.is_preemptible,
+                has_state: attempt.has_state,
             };
             habits.insert(attempt.place.clone(), habit);
         }

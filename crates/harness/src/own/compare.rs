@@ -22,6 +22,33 @@ pub(super) struct Comparison {
     pub(super) curves: Vec<(String, Option<i64>)>,
 }
 
+/// Removes the curves, outputs, files and fields that have one of these names in their path.
+pub(super) fn ignore(left: &mut Left, names: &[String]) {
+    fn remove(value: &mut Value, path: &str, is_ignored: &impl Fn(&str) -> bool) {
+        if let Value::Object(fields) = value {
+            fields.retain(|key, inner| {
+                let path = inner_path(path, key);
+                remove(inner, &path, is_ignored);
+                !is_ignored(&path)
+            });
+        }
+    }
+    let is_ignored = |path: &str| {
+        let has_name = |name: &String| format!("/{path}/").contains(&format!("/{name}/"));
+        names.iter().any(has_name)
+    };
+    left.curves.retain(|name, _| !is_ignored(name));
+    remove(&mut left.outputs, "", &is_ignored);
+}
+
+/// Types and wrappers are not part of a path.
+fn inner_path(path: &str, key: &str) -> String {
+    match key.starts_with(['(', '$']) {
+        true => path.to_owned(),
+        false => format!("{path}/{key}"),
+    }
+}
+
 impl Comparison {
     pub(super) fn of(rehearsals: &[Left], disturbed: &Left) -> Self {
         let mut comparison = Self::default();
@@ -64,11 +91,7 @@ impl Comparison {
             // A further file after a fault is not a wrong result.
             for key in BTreeSet::from_iter(objects.iter().flat_map(|it| it.keys())) {
                 let inner = Vec::from_iter(objects.iter().map(|it| it.get(key)));
-                let path = match key.starts_with(['(', '$']) {
-                    true => path.to_owned(),
-                    false => format!("{path}/{key}"),
-                };
-                self.add_value(&path, &inner, found.get(key));
+                self.add_value(&inner_path(path, key), &inner, found.get(key));
             }
             return;
         }
@@ -104,8 +127,9 @@ impl Comparison {
         match (self.differences.len(), self.same, self.unstable.len()) {
             (1.., ..) => Likeness::Differs,
             (0, 0, 0) => Likeness::Nothing,
-            (0, 0, _) => Likeness::NotComparable,
             (0, _, 0) => Likeness::Same,
+            // A counter of epochs beside random weights shows nothing.
+            (0, same, unstable) if same <= unstable => Likeness::NotComparable,
             _ => Likeness::PartlySame,
         }
     }
@@ -172,6 +196,22 @@ mod tests {
             |file: &str, loss| left(json!({"files": {file: 1}, "guesses": [0, loss]}), &[loss]);
         let found = Comparison::of(&[run("a", 1.0), run("b", 2.0)], &run("c", 3.0));
         assert_eq!(found.likeness(), Likeness::NotComparable);
+    }
+
+    #[test]
+    fn counter_beside_random_weights_is_not_comparable() {
+        let run = |weight| left(json!({"epoch": 6, "weight": weight}), &[]);
+        let found = Comparison::of(&[run(1.5), run(2.5)], &run(3.5));
+        assert_eq!(found.likeness(), Likeness::NotComparable);
+    }
+
+    #[test]
+    fn ignored_names_are_whole_parts_of_a_path() {
+        let outputs = json!({"out/a.pt": {"config": {"mode": 1, "model": 2}, "mode": 3}});
+        let mut found = left(outputs, &[1.0]);
+        ignore(&mut found, &["config/mode", "loss"].map(str::to_owned));
+        let rest = json!({"out/a.pt": {"config": {"model": 2}, "mode": 3}});
+        assert!(found.outputs == rest && found.curves.is_empty());
     }
 
     #[test]

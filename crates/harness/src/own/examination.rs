@@ -23,6 +23,7 @@ use crate::history::verdicts::{
 /// A step that may move has done so this long after `[failover] after_ms`.
 const MOVES_WITHIN: Duration = Duration::from_secs(10);
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+const LEFT_OUT: &str = "\n\na command gets no large files, and none that git ignores; if it needs one, add --data PATH";
 const LOCAL_FILE: &str = "each step on another machine";
 
 /// A workflow with its rehearsals, and what is known about it.
@@ -135,14 +136,24 @@ impl Examination<'_> {
         let mut course = Course::default();
         let (run, results) = match self.run(&mut course, false, async |_| ()).await? {
             (run, Ending::Succeeded(results)) => (run, results),
-            (run, Ending::Failed { .. }) => bail!("\n{}", self.session.status(&run).await?),
+            (run, Ending::Failed { .. }) => bail!(
+                "\n{}{}",
+                self.session.status(&run).await?.trim_end(),
+                if self.subject.definition.is_none() {
+                    LEFT_OUT
+                } else {
+                    ""
+                }
+            ),
             (_, Ending::Hung(why)) => bail!(
                 "it took more than {} s; if it needs longer, raise --workflow-limit\n{why}",
                 self.session.own.limit.as_secs()
             ),
         };
         if checks && let Some(problem) = self.session.check(&run).await? {
-            bail!("{problem}\nthe check must pass after each run, and gets its id in $MESON_RUN");
+            bail!(
+                "the run succeeds, but {problem}\nthe check must pass after each run, and gets its id in $MESON_RUN"
+            );
         }
         self.verdict.rehearsals.push(run);
         Ok((results, course.habits()))
@@ -385,6 +396,7 @@ impl Examination<'_> {
             judge::not_comparable(stable.iter().chain(all.iter().flatten()));
 
         let starting_over = Vec::from_iter(played.iter().flat_map(|it| it.course.starting_over()));
+        let mut mistakes = Vec::new();
         for (mut played, comparisons) in played.into_iter().zip(all) {
             played.hits.extend(played.course.hits(&starting_over));
             let faults = |step: &str| {
@@ -405,8 +417,12 @@ impl Examination<'_> {
             };
             let mistake = reference.failure(self.session, &played.run, &played.ending, &failed);
             let mistake = mistake.or_else(|| {
-                judge::difference(&played.run, &comparisons, |it| faults(&it.to_string()))
+                let found =
+                    judge::difference(&played.run, &comparisons, |it| faults(&it.to_string()))?;
+                let remedy = reference.remedy(&found.step, &found.remedy);
+                Some(Mistake { remedy, ..found })
             });
+            let weight: usize = comparisons.iter().map(|(_, it)| it.differences.len()).sum();
             match (mistake, passed.first().filter(|_| played.name == LOCAL_FILE)) {
                 (Some(mistake), Some(file)) => self.verdict.blame(Mistake {
                     kind: MistakeKind::LocalFile,
@@ -418,7 +434,7 @@ impl Examination<'_> {
                     remedy: "another agent does not have this file; return it as a Path, or use shared storage".to_owned(),
                     ..mistake
                 }),
-                (Some(mistake), None) => self.verdict.blame(mistake),
+                (Some(mistake), None) => mistakes.push((weight, mistake)),
                 (None, _) => {}
             }
             for place in played.course.starting_over() {
@@ -426,7 +442,7 @@ impl Examination<'_> {
                     kind: MistakeKind::CheckpointIgnored,
                     run: played.run.clone(),
                     text: format!("step {place} does not load its checkpoint: it had all its work saved, and restarted from its beginning"),
-                    remedy: "read meson.checkpoint_dir(), or $MESON_CHECKPOINT, when the step starts".to_owned(),
+                    remedy: "read meson.checkpoint_dir(), or $MESON_CHECKPOINT, when the step starts; for a command, name its folder with --checkpoint".to_owned(),
                     step: place.step,
                 });
             }
@@ -458,6 +474,14 @@ impl Examination<'_> {
                 run: played.run,
                 name: played.name,
             });
+        }
+        // Of several runs that show the same mistake, the one with the most differences explains it best.
+        mistakes.sort_by_key(|(weight, _)| std::cmp::Reverse(*weight));
+        mistakes
+            .into_iter()
+            .for_each(|(_, it)| self.verdict.blame(it));
+        if self.cluster.is_some() {
+            self.verdict.doubts = judge::doubts(&self.verdict, habits);
         }
         self.name_untested(reference, habits);
         Ok(())

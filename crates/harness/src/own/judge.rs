@@ -5,17 +5,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::Result;
 use meson_core::definition::{Definition, Join, NodeKind};
 
-use super::aim::Place;
-use super::compare::Comparison;
+use super::aim::{Habit, Place};
+use super::compare::{Comparison, ignore};
 use super::contents::Contents;
 use super::results::{Curve, Left, Results};
 use super::session::{Ending, Session};
 use super::subject::is_of_user;
 use crate::history::What;
-use crate::history::verdicts::{Mistake, MistakeKind, Plot, WorkflowVerdict};
+use crate::history::verdicts::{Likeness, Mistake, MistakeKind, Plot, Reaction, WorkflowVerdict};
 
 const USUAL_CAUSES: &str = "usually the checkpoint lacks a part of the state: the optimizer or its schedule, a random state, or the \
-    position in the data. Or the step repeats or skips an epoch after it has loaded the checkpoint, or keeps a file outside of it";
+    position in the data. Or the step repeats or skips an epoch after it has loaded the checkpoint, or keeps a file outside of it. If the \
+    difference does not matter, add --ignore NAME";
 const REPLAY: &str = "a dynamic function runs again after a fault, and must make the same calls; read clocks, random numbers and \
     outside data in a step";
 const REPEATABLE: &str = "a step can run again after any part of its work; make it safe to repeat, and let it end if its \
@@ -63,6 +64,9 @@ impl Reference {
                 .chain([&mut found])
                 .map(|it| &mut it.outputs);
             contents.open(outputs.collect()).await?;
+            for left in rehearsals.iter_mut().chain([&mut found]) {
+                ignore(left, &session.own.ignored);
+            }
             let mut comparison = Comparison::of(&rehearsals, &found);
             if is_by_chance && !std::mem::take(&mut comparison.differences).is_empty() {
                 let name = "its result, because other trials or branches have won";
@@ -131,11 +135,7 @@ impl Reference {
         };
         let run = run.to_owned();
         session.recorder.note(What::Blamed { run: run.clone() });
-        let is_function = self
-            .definition
-            .step_named(&step)
-            .is_some_and(|(_, it)| it.options.dynamic);
-        let remedy = if is_function { REPLAY } else { REPEATABLE }.to_owned();
+        let remedy = self.remedy(&step, REPEATABLE);
         Some(Mistake {
             kind,
             step,
@@ -143,6 +143,13 @@ impl Reference {
             text,
             remedy,
         })
+    }
+
+    /// Returns the `usual` remedy, unless the step is a dynamic function.
+    pub(super) fn remedy(&self, step: &str, usual: &str) -> String {
+        let step = self.definition.step_named(step);
+        let is_function = step.is_some_and(|(_, it)| it.options.dynamic);
+        if is_function { REPLAY } else { usual }.to_owned()
     }
 
     /// Adds the curves of a run to the plots. One that differs replaces one that does not.
@@ -250,6 +257,40 @@ pub(super) fn failed_check(run: &str, faults: &str, problem: &str) -> Mistake {
         remedy: "a step can run twice; give each outside effect a key, such as the id of the run, and skip it if that key exists"
             .to_owned(),
     }
+}
+
+/// Returns why the trials do not show that a workflow is right.
+pub(super) fn doubts(verdict: &WorkflowVerdict, habits: &BTreeMap<Place, Habit>) -> Vec<String> {
+    const SEEDS: &str = "set all seeds, or name what does not matter with --ignore";
+    let hits = Vec::from_iter(verdict.trials.iter().flat_map(|it| &it.hits));
+    if hits.is_empty() {
+        return vec![
+            "no step was interrupted; choose parameters with which the steps run".to_owned(),
+        ];
+    }
+    if verdict.trials.iter().all(|it| it.compared == 0) && !verdict.not_comparable.is_empty() {
+        return vec![format!("all results differ even without a fault; {SEEDS}")];
+    }
+    let mut doubts = BTreeSet::new();
+    for (place, habit) in habits {
+        let own = Vec::from_iter(hits.iter().filter(|it| it.step == place.to_string()));
+        let resumed = Vec::from_iter(own.iter().filter(|it| it.reaction == Reaction::Resumed));
+        let step = &place.step;
+        if habit.has_state && habit.saves == 0 && !own.is_empty() && resumed.is_empty() {
+            doubts.insert(format!(
+                "step {step} writes to its checkpoint folder, but never commits it, so it restarts after each fault; call meson.checkpoint() after each save"
+            ));
+        }
+        if resumed
+            .iter()
+            .any(|it| it.result == Likeness::NotComparable)
+        {
+            doubts.insert(format!(
+                "step {step} resumes, but half or more of its results differ even without a fault; {SEEDS}"
+            ));
+        }
+    }
+    doubts.into_iter().collect()
 }
 
 /// Returns a line for each step with results that differ between the rehearsals.

@@ -1,6 +1,6 @@
 //! Runs a workflow of the user once, injects the aimed faults, and reads what the run has left.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -26,8 +26,10 @@ use crate::waiting::repeat;
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// During a fault, the store or a shard may be away.
 pub(super) const READABLE_WITHIN: Duration = Duration::from_secs(600);
-/// The number of shown lines from the end of a check's output.
+/// The number of shown lines from the end of the output of a check, or of a run that hangs.
 const LINES_SHOWN: usize = 10;
+/// The place of `MESON_CHECKPOINT` in the folder of an attempt.
+const CHECKPOINT_FOLDER: &str = "training/checkpoint";
 
 /// The tested cluster, and the user's options. Cheap to clone.
 #[derive(Clone)]
@@ -50,7 +52,7 @@ pub(super) enum Ending {
         /// False: the step had too many infrastructure failures.
         is_of_user: bool,
     },
-    /// It was cancelled after the time limit. The text is from `mesonctl explain`.
+    /// It was cancelled after the time limit. The text is from `mesonctl explain` and its log.
     Hung(String),
 }
 
@@ -110,7 +112,12 @@ impl Session {
     }
 
     pub(super) async fn status(&self, run: &str) -> Result<String> {
-        self.mesonctl.run(&["status", run], "").await
+        let status = self.mesonctl.run(&["status", run], "").await?;
+        // This cluster ends with the test, so its runs cannot be continued.
+        let parts = status
+            .split("\n\n")
+            .filter(|it| !it.starts_with("to continue"));
+        Ok(Vec::from_iter(parts).join("\n\n"))
     }
 
     /// Waits for the end of a run, and injects its faults. Cancels it when `limit` completes.
@@ -135,7 +142,18 @@ impl Session {
             let why = self.mesonctl.run(&["explain", run], "").await?;
             self.mesonctl.run(&["cancel", "--force", run], "").await?;
             let _ = timeout(self.own.limit, self.ended(run)).await;
-            return Ok(Ending::Hung(why.trim_end().to_owned()));
+            let log = self
+                .mesonctl
+                .run(&["logs", run], "")
+                .await
+                .unwrap_or_default();
+            let mut lines = Vec::from_iter(log.lines().rev().take(LINES_SHOWN));
+            if !lines.is_empty() {
+                lines.push("the end of its output:");
+            }
+            lines.push(why.trim_end());
+            lines.reverse();
+            return Ok(Ending::Hung(lines.join("\n")));
         };
         repeat(Instant::now() + READABLE_WITHIN, async || {
             self.ending(&view).await
@@ -190,7 +208,7 @@ impl Session {
     ) -> Result<Ending> {
         let (mut prefixes, mut watched) = (
             BTreeMap::from([(run.parse()?, String::new())]),
-            BTreeSet::new(),
+            BTreeMap::new(),
         );
         loop {
             let wait = course
@@ -211,11 +229,19 @@ impl Session {
                 let place = self.place(task, &mut prefixes).await?;
                 if !place.installs_packages() {
                     files.begin(number, place.to_string(), folder.into(), now);
-                    watched.insert(number);
+                    watched.insert(number, Path::new(folder).join(CHECKPOINT_FOLDER));
                 }
                 course.start(number, place, start, now);
             } else {
-                if matches!(moment, Some(Moment::End) | None) && watched.remove(&number) {
+                if matches!(moment, Some(Moment::End) | None)
+                    && let Some(checkpoint) = watched.remove(&number)
+                {
+                    if checkpoint
+                        .read_dir()
+                        .is_ok_and(|mut it| it.next().is_some())
+                    {
+                        course.find_state(number);
+                    }
                     files.end(number, now);
                 }
                 self.shoot(&mut moments, course.pass(number, moment.as_ref(), now))

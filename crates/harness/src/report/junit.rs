@@ -77,13 +77,14 @@ fn of_workflow(workflow: &WorkflowVerdict) -> Cases {
                 _ if is_blamed => Verdict::Skipped("its run has shown a mistake".to_owned()),
                 Likeness::Same | Likeness::PartlySame => Verdict::Passed,
                 Likeness::NotComparable | Likeness::Nothing => {
-                    Verdict::Skipped("no result is comparable".to_owned())
+                    Verdict::Skipped("too few results are comparable".to_owned())
                 }
             };
             cases.push((format!("step {} after {}", hit.step, hit.fault), verdict));
         }
     }
     for (reason, lines) in [
+        ("unclear", &workflow.doubts),
         ("not comparable", &workflow.not_comparable),
         ("not tested", &workflow.not_tested),
     ] {

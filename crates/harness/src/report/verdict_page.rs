@@ -48,6 +48,7 @@ pub(super) fn write(page: &mut String, verdicts: &Verdicts) -> Result {
             .try_for_each(|it| write_plot(page, it))?;
         page.push_str("</div>");
         for (label, lines) in [
+            ("Unclear", &workflow.doubts),
             ("Not comparable", &workflow.not_comparable),
             ("Not tested", &workflow.not_tested),
         ] {

@@ -19,7 +19,7 @@ pub(crate) fn headline(outcomes: &[Outcome]) -> String {
         .any(|it| !it.verdicts.layout.is_empty() || !it.verdicts.workflows.is_empty());
     let of_user = match mistakes {
         0 if outcomes.iter().any(Outcome::is_unclear) => {
-            "The test could not compare any result after a fault. ".to_owned()
+            "The test found no mistake, but its verdict is unclear. ".to_owned()
         }
         0 if has_verdicts => "The test found no mistake of yours. ".to_owned(),
         0 => String::new(),
@@ -150,6 +150,7 @@ pub(super) fn text(verdicts: &Verdicts) -> String {
                 &format!("{}: {}\n{remedy}", workflow.name, mistake.text),
             ));
         }
+        text.extend(workflow.doubts.iter().map(|it| labeled("UNCLEAR", it)));
         text.extend(
             workflow
                 .not_comparable

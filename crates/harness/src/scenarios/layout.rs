@@ -115,21 +115,22 @@ async fn compare(stage: &Stage, part: &Prediction) -> Result<()> {
             names.sort();
             names
         };
+        let stopped = view.shards.iter().filter(|it| it.leader.is_none());
+        let stopped = Vec::from_iter(stopped.map(|it| it.id));
+        // The broker of a leader that has lost its majority stays connected, but can record no launch.
+        let has_stopped =
+            |it: &PoolView| !it.connected || it.shard.is_some_and(|it| stopped.contains(&it));
+        let pools = sorted(
+            pools
+                .into_iter()
+                .filter(has_stopped)
+                .map(|it| it.name)
+                .collect(),
+        );
         let seen = (
             !works,
-            Vec::from_iter(
-                view.shards
-                    .iter()
-                    .filter(|it| it.leader.is_none())
-                    .map(|it| it.id),
-            ),
-            sorted(
-                pools
-                    .into_iter()
-                    .filter(|it| !it.connected)
-                    .map(|it| it.name)
-                    .collect(),
-            ),
+            stopped,
+            pools,
             Vec::from_iter(
                 view.stores
                     .into_iter()

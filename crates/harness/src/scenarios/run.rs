@@ -92,14 +92,14 @@ pub struct Outcome {
 }
 
 impl Outcome {
-    /// Returns whether this is a quick test that has learned nothing about a workflow.
+    /// Returns whether this is a quick test that leaves a doubt about a workflow.
     pub(crate) fn is_unclear(&self) -> bool {
         self.history.scenario == QUICK
             && self
                 .verdicts
                 .workflows
                 .iter()
-                .any(WorkflowVerdict::is_unclear)
+                .any(|it| !it.doubts.is_empty())
     }
 }
 

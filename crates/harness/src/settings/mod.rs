@@ -119,6 +119,8 @@ pub struct OwnWorkflows {
     pub secrets: Vec<(String, Secret)>,
     /// A command for `sh` that must succeed after each run.
     pub check: Option<String>,
+    /// The names of results that are not compared.
+    pub ignored: Vec<String>,
     /// Whether their steps get aimed faults, before the faults of the scenario.
     pub gets_aimed_faults: bool,
 }

@@ -1,0 +1,161 @@
+//! `mesond check` and `mesonctl chaos` name weak layouts, and do not blame their correct twins.
+
+use std::fmt::Write;
+
+use meson_tests::amount;
+
+use super::chaos::installed;
+use super::mistakes::test;
+
+#[derive(Clone, Copy)]
+struct Layout {
+    /// The region of each node.
+    nodes: &'static [&'static str],
+    /// The witnesses of a regional group in `eu`, if there is one.
+    witnesses: Option<&'static str>,
+    stores: &'static [&'static str],
+    pools: &'static [&'static str],
+}
+
+const SOUND: Layout = Layout {
+    nodes: &["eu", "us", "ap"],
+    witnesses: None,
+    stores: &["eu", "us"],
+    pools: &["eu", "us"],
+};
+const WITH_WITNESS: Layout = Layout {
+    nodes: &["eu", "eu", "us", "us", "ap"],
+    witnesses: Some("[5]"),
+    ..SOUND
+};
+
+/// Each weak layout with its warning.
+const WEAK: [(Layout, &str); 4] = [
+    (
+        Layout {
+            nodes: &["eu", "eu", "us"],
+            ..SOUND
+        },
+        "without region eu: the whole cluster stops",
+    ),
+    (
+        Layout {
+            witnesses: Some("[]"),
+            ..WITH_WITNESS
+        },
+        "without any one of node 1, 2: regional runs of eu wait",
+    ),
+    (
+        Layout {
+            stores: &["eu"],
+            ..SOUND
+        },
+        "steps with files in pool us wait",
+    ),
+    (
+        Layout {
+            pools: &["eu"],
+            ..SOUND
+        },
+        "without region eu: no step starts",
+    ),
+];
+
+impl Layout {
+    fn file(self) -> String {
+        let mut text =
+            "[node]\ncluster = 'example'\ndata = 'data/{node}'\nsecret = 'certs/secret'\n[http]\n\
+            [cluster]\ncertificates = 'certs/coordinators'\n\
+            [cluster.timing]\nheartbeat_ms = 300\nelection_min_ms = 1500\nelection_max_ms = 3000\n\
+            [[cluster.group]]\nreplication = 'global'\nshards = 2\n\
+            [failover]\nafter_ms = 4000\n[store]\nurl = 'file:///nonexistent/eu'\n"
+                .to_owned();
+        if let Some(witnesses) = self.witnesses {
+            writeln!(text, "[[cluster.group]]\nhome = 'eu'\nreplication = 'regional'\nshards = 1\nwitnesses = {witnesses}").unwrap();
+        }
+        for (id, region) in (1..).zip(self.nodes) {
+            writeln!(text, "[[cluster.member]]\nid = {id}\naddr = '127.0.0.1:{id}'\nhttp = 'http://127.0.0.1:{id}'\nregion = '{region}'").unwrap();
+        }
+        for region in self.stores {
+            writeln!(
+                text,
+                "[store.{region}]\nurl = 'file:///nonexistent/{region}'"
+            )
+            .unwrap();
+        }
+        for region in self.pools {
+            let name = region.replace("eu", "default");
+            writeln!(text, "[[pool]]\nname = '{name}'\nregion = '{region}'\nuser = 'nobody'\nmasters = ['http://127.0.0.1:1']\nexecutor = {{ command = 'meson-executor' }}").unwrap();
+        }
+        text
+    }
+}
+
+#[test]
+fn weak_layouts_are_named() {
+    let site = installed("three-nodes.toml");
+    site.run("mkdir project");
+    let weak = WEAK.map(|(layout, warning)| (layout, Some(warning)));
+    let all = weak
+        .into_iter()
+        .chain([(SOUND, None), (WITH_WITNESS, None)]);
+    for (seed, (layout, warning)) in (1..).zip(all) {
+        let file = layout
+            .file()
+            .replace("/nonexistent", site.path().to_str().unwrap());
+        site.write("layout.toml", &file);
+        let printed = site.run("mesond check --config layout.toml --node 1 || true");
+        let warnings = Vec::from_iter(printed.lines().filter(|it| it.contains("warning  layout")));
+        assert!(printed.contains("what stops"), "{printed}");
+        assert_eq!(warnings.len(), usize::from(warning.is_some()), "{printed}");
+        assert!(
+            warning.is_none_or(|it| warnings[0].contains(it)),
+            "{printed}"
+        );
+        // Each trial takes a minute or two.
+        if amount(false, true) {
+            let (code, report) = test(
+                &site,
+                &format!("--config ../layout.toml --scenario layout --seed {seed}"),
+            );
+            assert_eq!(code, if warning.is_some() { 4 } else { 0 }, "{report:#}");
+            let parts = report["layout"].as_array().unwrap().iter();
+            let mut confirmed = parts.filter(|it| it["confirmed"] == true);
+            assert_eq!(
+                confirmed.any(|it| it["remedy"].is_string()),
+                warning.is_some(),
+                "{report:#}"
+            );
+        }
+    }
+}
+
+#[test]
+fn zone_with_two_of_three_nodes_is_named_and_confirmed() {
+    let mut site = installed("three-nodes.toml");
+    site.run("mkdir project");
+    let check = "mesond check --config cluster.toml --node 1 || true";
+    assert!(!site.run(check).contains("warning  layout"));
+    site.replace("zone = \"b\"", "zone = \"a\"");
+    site.prints(
+        check,
+        "warning  layout: without zone local/a: the whole cluster stops",
+    );
+
+    let (code, report) = test(&site, "--config ../cluster.toml --scenario layout");
+    assert!(code == 4 && report["mistakes"] == 1, "{report:#}");
+    let parts = report["layout"].as_array().unwrap().iter();
+    let confirmed = parts.filter(|it| it["confirmed"] == true);
+    let kinds = Vec::from_iter(
+        confirmed.map(|it| (it["kind"].as_str().unwrap(), it["stops_cluster"] == true)),
+    );
+    let expected = [
+        ("node", false),
+        ("zone", true),
+        ("zone", false),
+        ("region", true),
+        ("store", false),
+        ("pool", false),
+    ];
+    assert_eq!(kinds, expected, "{report:#}");
+}
