@@ -153,6 +153,9 @@ impl Cluster {
             PartKind::Region if groups.iter().any(is_global) => {
                 Some("use three regions, each with less than half of the nodes")
             }
+            PartKind::Region if loss.stopped_pools.len() > loss.pools.len() => {
+                Some("give each pool a `region` that has its own group of shards, for its broker")
+            }
             PartKind::Region if working == 0 && !self.pools.is_empty() => {
                 Some("add a pool with its `region` in another region")
             }
@@ -315,6 +318,7 @@ mod tests {
         let eu = losses.iter().find(|it| it.part() == "region eu").unwrap();
         assert_eq!(eu.stopped_pools, ["eu", "us"]);
         assert!(eu.stopped_shards == [1] && !eu.stops_cluster);
+        assert!(eu.remedy.as_ref().unwrap().contains("its own group"));
     }
 
     #[test]

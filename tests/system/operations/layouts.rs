@@ -11,26 +11,33 @@ use super::mistakes::test;
 struct Layout {
     /// The region of each node.
     nodes: &'static [&'static str],
-    /// The witnesses of a regional group in `eu`, if there is one.
-    witnesses: Option<&'static str>,
+    /// The home and the witnesses of each regional group.
+    groups: &'static [(&'static str, &'static str)],
     stores: &'static [&'static str],
     pools: &'static [&'static str],
 }
 
 const SOUND: Layout = Layout {
     nodes: &["eu", "us", "ap"],
-    witnesses: None,
+    groups: &[],
     stores: &["eu", "us"],
     pools: &["eu", "us"],
 };
 const WITH_WITNESS: Layout = Layout {
     nodes: &["eu", "eu", "us", "us", "ap"],
-    witnesses: Some("[5]"),
+    groups: &[("eu", "[5]"), ("us", "[5]")],
     ..SOUND
 };
 
 /// Each weak layout with its warning.
-const WEAK: [(Layout, &str); 4] = [
+const WEAK: [(Layout, &str); 5] = [
+    (
+        Layout {
+            groups: &[("eu", "[5]")],
+            ..WITH_WITNESS
+        },
+        "no step starts; logs, and files without a copy, in store eu cannot be read; give each pool a `region`",
+    ),
     (
         Layout {
             nodes: &["eu", "eu", "us"],
@@ -40,7 +47,7 @@ const WEAK: [(Layout, &str); 4] = [
     ),
     (
         Layout {
-            witnesses: Some("[]"),
+            groups: &[("eu", "[]"), ("us", "[5]")],
             ..WITH_WITNESS
         },
         "without any one of node 1, 2: regional runs of eu wait",
@@ -70,8 +77,8 @@ impl Layout {
             [[cluster.group]]\nreplication = 'global'\nshards = 2\n\
             [failover]\nafter_ms = 4000\n[store]\nurl = 'file:///nonexistent/eu'\n"
                 .to_owned();
-        if let Some(witnesses) = self.witnesses {
-            writeln!(text, "[[cluster.group]]\nhome = 'eu'\nreplication = 'regional'\nshards = 1\nwitnesses = {witnesses}").unwrap();
+        for (home, witnesses) in self.groups {
+            writeln!(text, "[[cluster.group]]\nhome = '{home}'\nreplication = 'regional'\nshards = 1\nwitnesses = {witnesses}").unwrap();
         }
         for (id, region) in (1..).zip(self.nodes) {
             writeln!(text, "[[cluster.member]]\nid = {id}\naddr = '127.0.0.1:{id}'\nhttp = 'http://127.0.0.1:{id}'\nregion = '{region}'").unwrap();
