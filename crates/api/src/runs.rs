@@ -35,6 +35,10 @@ pub(crate) async fn submit(
     body: Json<SubmitRun>,
 ) -> Response {
     let request = body.into_inner();
+    // Deserialization does not check ids. A stored run with an invalid one would break each list of runs.
+    for id in request.id.iter().chain(&request.from) {
+        run_id(id.as_str())?;
+    }
     let submitter = caller.submitter(&request.definition)?;
     if let Some(bundle) = &request.bundle {
         bundles::check(

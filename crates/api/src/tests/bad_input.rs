@@ -9,7 +9,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::access::example;
+use super::access::{example, workflow};
 use super::server::{Server, secret};
 use crate::access::{Permission, URLS_ROUTE, WORKER_ROUTE};
 use crate::routes::table;
@@ -158,4 +158,20 @@ fn raise_open_files() {
     let mut limit = getrlimit(Resource::Nofile);
     limit.current = limit.maximum;
     setrlimit(Resource::Nofile, limit).unwrap();
+}
+
+#[actix_web::test]
+async fn run_with_an_invalid_id_is_refused() {
+    let server = Server::start(false).await;
+    let url = format!("{}/v1/runs", server.url);
+    for field in ["id", "from"] {
+        for id in ["", "a.b", "a/b", "a\0", "ä", &"a".repeat(92)] {
+            let mut body = serde_json::to_value(workflow("", "")).unwrap();
+            body[field] = id.into();
+            let response = server.client.post(&url).json(&body).send().await.unwrap();
+            assert_eq!(response.status(), 400, "{field} = {id:?}");
+        }
+    }
+    assert_eq!(server.status(&Method::GET, "/v1/runs", None).await, 200);
+    server.stop().await;
 }
