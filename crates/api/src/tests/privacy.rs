@@ -9,10 +9,11 @@ use crate::access::{Permission, Reads};
 use crate::routes::table;
 
 /// The routes of viewers that return no data of owners.
-const WITHOUT_OWNERS: [&str; 9] = [
+const WITHOUT_OWNERS: [&str; 10] = [
     "/v1/run-id",
     "/v1/pools",
     "/v1/cluster",
+    "/v1/cluster/losses",
     "/v1/cluster/replicas",
     "/v1/cluster/shape",
     "/v1/session",
