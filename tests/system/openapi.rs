@@ -58,7 +58,7 @@ parameters = {{ "path.run" = "other-1", "path.workflow" = "other" }}
         .arg(format!("{}/v1/openapi.json", dev.url()))
         .args(["--phases", "examples,coverage", "--max-examples", "10"])
         // Python 3.11 cannot parse in several threads at the same time.
-        .args(["--max-time", "30", "--workers", "1", "--no-color"])
+        .args(["--workers", "1", "--no-color"])
         .args(["--checks", CHECKS, "--exclude-path-regex", EXCLUDED])
         .output()
         .unwrap();
