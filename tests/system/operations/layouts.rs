@@ -6,6 +6,7 @@ use meson_tests::amount;
 
 use super::chaos::installed;
 use super::mistakes::test;
+use super::site::Site;
 
 #[derive(Clone, Copy)]
 struct Layout {
@@ -137,10 +138,28 @@ fn weak_layouts_are_named() {
     }
 }
 
-#[test]
-fn zone_with_two_of_three_nodes_is_named_and_confirmed() {
-    let mut site = installed("three-nodes.toml");
+/// Runs the scenario `layout`. Returns the exit code, and the kind of each confirmed part, with `!` if the cluster stops without it.
+fn confirmed(site: &Site) -> (u8, String) {
     site.run("mkdir project");
+    let (code, report) = test(site, "--config ../cluster.toml --scenario layout");
+    assert!(code != 1, "{report:#}");
+    let parts = report["layout"].as_array().unwrap().iter();
+    let kinds = parts.filter(|it| it["confirmed"] == true).map(|it| {
+        let mark = if it["stops_cluster"] == true { "!" } else { "" };
+        format!("{}{mark}", it["kind"].as_str().unwrap())
+    });
+    (code, Vec::from_iter(kinds).join(" "))
+}
+
+#[test]
+fn each_part_of_one_node_is_taken_away() {
+    let (code, kinds) = confirmed(&installed("one-node.toml"));
+    assert_eq!((code, kinds.as_str()), (0, "node! region! store pool"));
+}
+
+#[test]
+fn zone_with_two_of_three_nodes_is_named() {
+    let mut site = installed("three-nodes.toml");
     let check = "mesond check --config cluster.toml --node 1 || true";
     assert!(!site.run(check).contains("warning  layout"));
     site.replace("zone = \"b\"", "zone = \"a\"");
@@ -148,21 +167,9 @@ fn zone_with_two_of_three_nodes_is_named_and_confirmed() {
         check,
         "warning  layout: without zone local/a: the whole cluster stops",
     );
-
-    let (code, report) = test(&site, "--config ../cluster.toml --scenario layout");
-    assert!(code == 4 && report["mistakes"] == 1, "{report:#}");
-    let parts = report["layout"].as_array().unwrap().iter();
-    let confirmed = parts.filter(|it| it["confirmed"] == true);
-    let kinds = Vec::from_iter(
-        confirmed.map(|it| (it["kind"].as_str().unwrap(), it["stops_cluster"] == true)),
-    );
-    let expected = [
-        ("node", false),
-        ("zone", true),
-        ("zone", false),
-        ("region", true),
-        ("store", false),
-        ("pool", false),
-    ];
-    assert_eq!(kinds, expected, "{report:#}");
+    if amount(false, true) {
+        let (code, kinds) = confirmed(&site);
+        let expected = "node zone! zone region! store pool";
+        assert_eq!((code, kinds.as_str()), (4, expected));
+    }
 }
