@@ -10,6 +10,7 @@ const REFRESH_MS = 5000;
 const COLUMNS: Column<Loss>[] = [
   {
     head: "Without",
+    width: "clamp(110px, 18vw, 200px)",
     cell: ({ kind, name }) => (
       <b>
         {kind} {name}
