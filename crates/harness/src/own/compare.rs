@@ -9,6 +9,8 @@ use crate::history::verdicts::Likeness;
 
 /// A longer value is cut in a message.
 const SHOWN_CHARACTERS: usize = 160;
+/// Ends the text that stands for a file or folder that is too large to open.
+pub(super) const ONLY_DIGESTS: &str = "only digests are compared";
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Comparison {
@@ -95,7 +97,13 @@ impl Comparison {
             }
             return;
         }
-        let name = format!("the output {}", path.trim_start_matches('/'));
+        let mut name = format!("the output {}", path.trim_start_matches('/'));
+        if found
+            .and_then(Value::as_str)
+            .is_some_and(|it| it.ends_with(ONLY_DIGESTS))
+        {
+            name = format!("{name} (too large to open, so {ONLY_DIGESTS})");
+        }
         // One item of a list that differs by chance makes all its items doubtful.
         match (rehearsals.first().copied().flatten(), found) {
             _ if rehearsals.windows(2).any(|it| it[0] != it[1]) => self.unstable.push(name),

@@ -15,6 +15,7 @@ use sha2::{Digest, Sha256};
 use tokio::process::Command;
 use tokio::time::timeout;
 
+use super::compare::ONLY_DIGESTS;
 use crate::observe::Asker;
 
 /// A larger file or folder is compared only by its digest.
@@ -87,7 +88,7 @@ impl Contents<'_> {
         let digest = &file.digest;
         if file.bytes > MOST_BYTES {
             return Ok(json!(format!(
-                "{} bytes with {digest}; above {MOST_BYTES}, only digests are compared",
+                "{} bytes with {digest}; above {MOST_BYTES}, {ONLY_DIGESTS}",
                 file.bytes.0
             )));
         }
