@@ -56,6 +56,13 @@ pub struct WorkflowVerdict {
 }
 
 impl WorkflowVerdict {
+    /// Returns whether the user's check has failed. The outside state is then wrong for all later checks.
+    pub(crate) fn has_failed_check(&self) -> bool {
+        self.mistakes
+            .iter()
+            .any(|it| it.kind == MistakeKind::CheckFails)
+    }
+
     /// Adds a mistake, unless the step has one of this kind already.
     pub(crate) fn blame(&mut self, mistake: Mistake) {
         let is_same = |it: &Mistake| (it.kind, &it.step) == (mistake.kind, &mistake.step);

@@ -210,16 +210,10 @@ impl Examination<'_> {
             .recorder
             .progress(&format!("running {} with {name}", self.subject.name));
         let (run, ending) = self.run(&mut course, hides_files, beside).await?;
-        // After one failure, the outside state is wrong for all later checks.
-        let has_failed = self
-            .verdict
-            .mistakes
-            .iter()
-            .any(|it| it.kind == MistakeKind::CheckFails);
         let mut has_passed_check = false;
         if matches!(ending, Ending::Succeeded(_))
             && self.session.own.check.is_some()
-            && !has_failed
+            && !self.verdict.has_failed_check()
             && !hides_files
         {
             let steps =

@@ -12,7 +12,7 @@ use super::examination::Examined;
 use super::judge;
 use super::session::{Ending, READABLE_WITHIN, Session};
 use crate::history::What;
-use crate::history::verdicts::{MistakeKind, WorkflowVerdict};
+use crate::history::verdicts::WorkflowVerdict;
 use crate::waiting::repeat;
 
 const PAUSE: Duration = Duration::from_secs(1);
@@ -92,10 +92,7 @@ async fn keep_active(
                     {
                         verdict.blame(mistake);
                     }
-                    if verdict
-                        .mistakes
-                        .iter()
-                        .all(|it| it.kind != MistakeKind::CheckFails)
+                    if !verdict.has_failed_check()
                         && let Some(problem) = session.check(&run).await?
                     {
                         verdict.blame(judge::failed_check(&run, FAULTS, &problem));
