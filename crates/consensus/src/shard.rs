@@ -259,6 +259,12 @@ impl Shard {
         raft::transfer(&self.replica().raft, to).await
     }
 
+    /// Returns whether this node leads, and a replica is receiving a snapshot. A new leader would start that again.
+    #[must_use]
+    pub fn fills_replica(&self) -> bool {
+        self.replica().progress.fills_replica()
+    }
+
     /// Returns the members of the shard, as this node knows them.
     #[must_use]
     pub fn members(&self) -> Members {

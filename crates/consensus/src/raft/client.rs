@@ -483,7 +483,11 @@ impl RaftNetworkV2<Types> for Peer {
             meta: snapshot.meta,
             turns: &self.turns,
         };
-        let send = transfer.run(snapshot.snapshot, |chunk| peer.send_chunk(chunk, &option));
+        let option = &option;
+        let send = transfer.run(snapshot.snapshot, |chunk| async move {
+            let answer = peer.send_chunk(chunk, option).await;
+            answer.inspect(|_| peer.progress.note_answered_chunk(node))
+        });
         let sent = tokio::select! {
             closed = cancel => Err(StreamingError::Closed(closed)),
             sent = send => sent.map_err(|error| StreamingError::Unreachable(Unreachable::new(&error))),

@@ -11,7 +11,7 @@
 //! change of the leader is not noticed.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{Mutex, OnceLock},
 };
 
@@ -34,6 +34,8 @@ pub(crate) struct ReplicaProgress {
     metrics: OnceLock<Metrics>,
     /// The last entry of the snapshot that each replica is receiving.
     snapshots: Mutex<BTreeMap<u64, Option<LogId>>>,
+    /// The replicas that have answered a chunk of their snapshot. A leader also tries those that are down.
+    answering: Mutex<BTreeSet<u64>>,
 }
 
 impl ReplicaProgress {
@@ -45,6 +47,17 @@ impl ReplicaProgress {
     /// Notes the last entry of the snapshot that a replica receives. `None`: the transfer has failed.
     pub(super) fn set_snapshot(&self, node: u64, last: Option<LogId>) {
         lock(&self.snapshots).insert(node, last);
+        lock(&self.answering).remove(&node);
+    }
+
+    pub(super) fn note_answered_chunk(&self, node: u64) {
+        lock(&self.answering).insert(node);
+    }
+
+    /// Returns whether a replica has a part of a snapshot. A new leader would send all of it again.
+    pub(crate) fn fills_replica(&self) -> bool {
+        let answering = lock(&self.answering).clone();
+        answering.into_iter().any(|it| self.sends_snapshot_to(it))
     }
 
     /// Returns whether this node leads, and waits for a replica to acknowledge a snapshot.

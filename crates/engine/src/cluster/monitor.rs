@@ -171,8 +171,8 @@ async fn balance(cluster: &Cluster, drains: bool) {
 
 async fn balance_shard(cluster: &Cluster, shard: &Shard, drains: bool) {
     let yields = cluster.is_stalled_among(&shard.status().voters);
-    // The election would wait for slow disks too.
-    if cluster.peer_table().is_stalled() && !yields && !drains {
+    // The election would wait for slow disks too, and a snapshot on its way would begin again.
+    if (cluster.peer_table().is_stalled() || shard.fills_replica()) && !yields && !drains {
         return;
     }
     let mut voters = voters(cluster, shard, drains, yields);
