@@ -7,6 +7,7 @@ import os
 import re
 import tarfile
 import tempfile
+import threading
 import time
 from functools import lru_cache
 
@@ -22,6 +23,8 @@ if TYPE_CHECKING:
 
 # Deleted when Python ends.
 _folder: tempfile.TemporaryDirectory[str] | None = None
+# Equal results share a path, so one thread downloads them.
+_locks: dict[str, threading.Lock] = {}
 
 
 def read_output(client: Client, value: object) -> Any:
@@ -38,7 +41,8 @@ def _downloaded(client: Client, value: object) -> object:
     stored = value.get("$artifact")
     if len(value) == 1 and isinstance(stored, dict):
         name, slash, pointer = stored["name"].partition("/")
-        file = _download(client, {**stored, "name": name})
+        with _locks.setdefault(stored["digest"], threading.Lock()):
+            file = _download(client, {**stored, "name": name})
         if name.endswith(".external.json") and (url := _external_url(file)):
             return {FILE: url} if url.startswith("/") else url
         return _part(file, slash + pointer) if slash else {FILE: file}
