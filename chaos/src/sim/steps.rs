@@ -56,6 +56,7 @@ impl Process {
         let mib = spec.params.get("mib").and_then(Value::as_u64);
         let result = TaskResult {
             late_log: None,
+            reads: None,
             entered_at: None,
             attempt: None,
             outputs: outputs.chain(artifacts).collect(),

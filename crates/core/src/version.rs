@@ -95,6 +95,8 @@ impl ClusterVersion {
     pub const FAILURE_CAUSES: Self = Self::V5;
     /// A change of a secret or a deployment waits for the connected replicas, so a run can read the local one.
     pub const LOCAL_READS: Self = Self::V5;
+    /// Attempts record what they read, and a user can overrule the judge of earlier work.
+    pub const OBSERVED_READS: Self = Self::V5;
     /// Bundles and cached results are in the group of their run.
     pub const REGIONAL_DATA: Self = Self::V5;
     /// The topology names the pools and the stores.

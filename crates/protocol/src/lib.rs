@@ -7,6 +7,7 @@
 //! * [`curves`]: metrics over time, and their summaries. [`heartbeat`]: silence and stacks of running tasks.
 //! * [`pod`]: the result of an attempt in a Kubernetes Pod. [`worker`]: tasks that run several attempts.
 //! * [`shell`]: the user's environment variables, for steps on the same machine. [`gpus`]: the GPUs of a machine.
+//!   [`stamps`]: the state of other data on that machine.
 //! * [`wire`]: the encoding of messages: a version byte, MessagePack and a size limit.
 //! * [`token`]: access tokens of the HTTP API. [`secret`]: the file with the cluster's secret.
 //!   [`origin`]: rejects requests of foreign web pages.
@@ -32,6 +33,7 @@ pub mod pod;
 pub mod report;
 pub mod secret;
 pub mod shell;
+pub mod stamps;
 pub mod survival;
 pub mod task;
 pub mod token;

@@ -6,7 +6,7 @@
 //! `NAME` is the id of a run, or the name of a workflow. The file of a workflow is for runs that no client has started, such
 //! as scheduled ones. `sdk/python/src/meson/_client/shell.py` writes the same files.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder, File};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
@@ -14,6 +14,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use meson_core::ids::RunId;
+use meson_core::run::Reads;
+use sha2::{Digest, Sha256};
 
 /// The variable that gives executors the folder.
 pub const VARIABLE: &str = "MESON_EXECUTOR_SHELLS";
@@ -22,6 +24,8 @@ pub const VARIABLE: &str = "MESON_EXECUTOR_SHELLS";
 const KEEP: Duration = Duration::from_secs(30 * 86_400);
 /// The subfolder for runs. Those of workflows are kept.
 const RUNS: &str = "runs";
+/// The subfolder with a file for each [`Version`].
+const VERSIONS: &str = "versions";
 
 /// Creates the folder, and deletes the files of old runs.
 ///
@@ -116,6 +120,68 @@ pub fn is_passed(name: &str) -> bool {
     ];
     const PREFIXES: [&str; 3] = ["MESON_", "MESOS_", "JPY_"];
     !OWN.contains(&name) && !PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+}
+
+/// The digests of the variables of a shell. A stored record has only the id, so it shows no value.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Version(BTreeMap<String, String>);
+
+impl Version {
+    #[must_use]
+    pub fn of(variables: &BTreeMap<String, String>) -> Self {
+        let digest = |text: &str| hex::encode(&Sha256::digest(text)[..12]);
+        let counted = variables.iter().filter(|(name, _)| !is_of_terminal(name));
+        let mut digests = BTreeMap::from_iter(counted.map(|(name, it)| (name.clone(), digest(it))));
+        let folders = variables
+            .get("PATH")
+            .into_iter()
+            .flat_map(|it| it.split(':'));
+        let mut programs = folders.map(|it| format!("{it}/{}", Reads::INTERPRETER));
+        let python = programs.find(|it| Path::new(it).is_file());
+        digests.extend(python.map(|it| (Reads::INTERPRETER.to_owned(), digest(&it))));
+        Self(digests)
+    }
+
+    /// Returns the id. If the file cannot be written, the steps with this id run again.
+    #[must_use]
+    pub fn store(&self, folder: &Path) -> String {
+        let (json, folder) = (
+            serde_json::to_vec(&self.0).unwrap_or_default(),
+            folder.join(VERSIONS),
+        );
+        let id = hex::encode(&Sha256::digest(&json)[..8]);
+        let (file, part) = (
+            folder.join(&id),
+            folder.join(format!("{id}.{}", std::process::id())),
+        );
+        if !file.exists() {
+            let written = fs::create_dir_all(&folder).and_then(|()| fs::write(&part, json));
+            let _ = written.and_then(|()| fs::rename(part, file));
+        }
+        id
+    }
+
+    #[must_use]
+    pub fn load(folder: &Path, id: &str) -> Option<Self> {
+        hex::decode(id).ok()?;
+        let json = fs::read(folder.join(VERSIONS).join(id)).ok()?;
+        serde_json::from_slice(&json).ok().map(Self)
+    }
+
+    /// Returns the names of the variables that differ.
+    #[must_use]
+    pub fn changes(&self, now: &Self) -> BTreeSet<String> {
+        let names = self.0.keys().chain(now.0.keys());
+        let names = names.filter(|it| self.0.get(*it) != now.0.get(*it));
+        names.cloned().collect()
+    }
+}
+
+/// Returns whether a variable differs between the terminals of one user. Such a change repeats no step.
+fn is_of_terminal(name: &str) -> bool {
+    const NAMES: &str = "COLORTERM COLUMNS DISPLAY GPG_TTY INVOCATION_ID JOURNAL_STREAM LINES LS_COLORS PS1 STY TERM WINDOWID";
+    const PREFIXES: &str = "DBUS_ GNOME_TERMINAL_ ITERM_ KITTY_ KONSOLE_ SSH_ SYSTEMD_ TERM_ TMUX VSCODE_ WEZTERM_ WT_ XDG_SESSION_";
+    NAMES.split(' ').any(|it| it == name) || PREFIXES.split(' ').any(|it| name.starts_with(it))
 }
 
 #[cfg(test)]

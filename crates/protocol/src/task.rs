@@ -303,6 +303,9 @@ pub struct TaskResult {
     /// The time in the [token](crate::token::ClusterSecret::token_at) of the attempt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub entered_at: Option<Timestamp>,
+    /// `None`: the executor has release 0.4, or the step has not started.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reads: Option<Box<meson_core::run::Reads>>,
 }
 
 /// A message from a running executor. Messages may be lost. The one with the highest sequence

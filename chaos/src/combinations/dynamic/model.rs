@@ -164,25 +164,19 @@ impl<'a> Model<'a> {
         });
     }
 
-    /// Keeps all results but those of some cleanups, and what these have released: the last cleanups, and those that follow a
-    /// repeated call which may need the released result.
+    /// Each cleanup gets the number of its site, which no call has returned. So it may undo all earlier calls.
     fn retry(&mut self) {
         self.is_cancelled = false;
         self.ended.retain(|_, it| matches!(it, State::Returned(_)));
         let calls = &self.trace.calls;
-        let mut released = Vec::new();
-        for (at, cleanup) in calls.iter().enumerate().filter(|(_, it)| it.is_in_handler) {
-            let lease = State::Returned(cleanup.argument);
-            let mut users = calls[..at]
-                .iter()
-                .skip_while(|it| it.state != lease)
-                .skip(1);
-            let is_needed = users.any(|it| !self.ended.contains_key(&arguments(it)));
-            let is_last = calls[at..].iter().all(|it| it.is_in_handler);
-            if matches!(cleanup.state, State::Returned(_)) && (is_last || is_needed) {
-                released.extend([cleanup.state, lease]);
-            }
+        let Some(last) = calls.iter().rposition(|it| it.cleans_up) else {
+            return;
+        };
+        let is_repeated = |it: &Call| !it.cleans_up && !self.ended.contains_key(&arguments(it));
+        if calls[last..].iter().all(|it| it.is_in_handler) || calls[..last].iter().any(is_repeated)
+        {
+            let later = Vec::from_iter(calls[last + 1..].iter().map(arguments));
+            self.ended.retain(|it, _| later.contains(it));
         }
-        self.ended.retain(|_, it| !released.contains(it));
     }
 }

@@ -65,6 +65,8 @@ pub(crate) struct Call {
     pub(crate) site: Site,
     pub(crate) argument: u32,
     pub(crate) is_in_handler: bool,
+    /// In a handler, or in a `finally` block after another call.
+    pub(crate) cleans_up: bool,
     pub(crate) state: State,
 }
 
@@ -138,7 +140,14 @@ impl Interpreter<'_> {
             },
             Statement::Finally(body, site) => match self.block(body) {
                 end @ Err(Stop::Waits(_) | Stop::Left) => end,
-                end => self.call(*site, &[], end.is_err()).and(end),
+                end => {
+                    let position = self.calls.len();
+                    let called = self.call(*site, &[], end.is_err());
+                    if let Some(call) = self.calls.get_mut(position) {
+                        call.cleans_up |= position > 0;
+                    }
+                    called.and(end)
+                }
             },
         })
     }
@@ -158,6 +167,7 @@ impl Interpreter<'_> {
             site,
             argument,
             is_in_handler,
+            cleans_up: is_in_handler,
             state,
         });
         self.unread_failures += u32::from(state == State::Failed);

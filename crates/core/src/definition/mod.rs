@@ -495,9 +495,8 @@ pub struct ProducedArtifact {
 /// Everything that decides the result of a step and is not part of the definition otherwise.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 pub struct Cache {
-    /// The files of the step, with the SHA-256 digests of their contents as hexadecimal digits. The
-    /// step finds no other files of the workflow on the agent, so that its result cannot depend on
-    /// them.
+    /// The files of the step, with the SHA-256 digests of their contents as hexadecimal digits. Other
+    /// files of the workflow count if an attempt reads them.
     pub files: BTreeMap<String, String>,
 }
 

@@ -169,6 +169,15 @@ pub fn apply(records: &mut dyn RecordsMut, event: &RunEvent) {
         | RunEvent::KillRequested { .. }
         | RunEvent::StepEnded { .. } => step(records, event),
         RunEvent::Dynamic { instance, change } => dynamic(records, instance, change),
+        RunEvent::Observed { instance, reads } => match (RecordKey::Reads(instance.clone()), reads)
+        {
+            (key, Some(reads)) => records.put(key, Record::Reads(reads.clone())),
+            (key, None) => records.remove(&key),
+        },
+        RunEvent::ResultsOutdated { steps } => match steps.is_empty() {
+            true => records.remove(&RecordKey::Outdated),
+            false => records.put(RecordKey::Outdated, Record::Outdated(steps.clone())),
+        },
         RunEvent::LateUpdate { .. } => {}
         RunEvent::TodoSet { instance, todo } => {
             let key = RecordKey::Todo(instance.clone());

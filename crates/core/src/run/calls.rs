@@ -1,6 +1,7 @@
 //! Reads the [journal](mod@super::journal) of a dynamic workflow for its function, with the results of the calls.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -12,6 +13,7 @@ use super::record::{GroupState, Record, StepState};
 use super::records::Records;
 use super::scope::Scope;
 use super::state::{group, journal, summary};
+use super::undone;
 use crate::definition::Definition;
 use crate::ids::{Attempt, Instance, NodeId};
 
@@ -24,6 +26,9 @@ const PAGE_BYTES: usize = 512 << 10;
 pub struct Page {
     /// Each [`Entry::Ended`] since the last retry has a result.
     pub entries: Vec<(Entry, Option<CallResult>)>,
+    /// For each [`Entry::Retried`] among them: the calls that a cleanup has undone. `None`: the coordinator has release 0.4.
+    #[serde(default)]
+    pub undone: Option<Vec<BTreeSet<CallId>>>,
     /// The length of the journal.
     pub total: u32,
     /// Whether the attempt must end now.
@@ -57,7 +62,7 @@ pub enum CallResult {
 /// Returns the entries after the first `seen`, for an attempt of the function.
 pub fn page(plan: &Plan, records: &dyn Records, attempt: Attempt, seen: u32) -> Page {
     let journal = journal(records);
-    let (mut entries, mut bytes) = (Vec::new(), 0);
+    let (mut entries, mut undone, mut bytes) = (Vec::new(), Vec::new(), 0);
     for number in (seen..journal.entries).take(PAGE_ENTRIES) {
         let Some(Record::Entry(entry)) =
             records.get(&RecordKey::Entry(number)).map(Cow::into_owned)
@@ -70,6 +75,11 @@ pub fn page(plan: &Plan, records: &dyn Records, attempt: Attempt, seen: u32) -> 
             }
             _ => None,
         };
+        if let Entry::Retried { from } = &*entry {
+            let calls = undone_before(plan, records, number, from.as_deref());
+            bytes += calls.len() * 8;
+            undone.push(calls);
+        }
         bytes += serde_json::to_vec(&result).map_or(0, |it| it.len());
         entries.push((*entry, result));
         if bytes >= PAGE_BYTES {
@@ -79,9 +89,37 @@ pub fn page(plan: &Plan, records: &dyn Records, attempt: Attempt, seen: u32) -> 
     Page {
         activity: entries.is_empty().then(|| activity(plan, records)),
         entries,
+        undone: Some(undone),
         total: journal.entries,
         is_suspended: journal.suspension.is_some_and(|it| it.attempt == attempt),
     }
+}
+
+/// Returns the undone calls for the retry with this number in the journal. It repeats all calls `from` the first one of a step.
+fn undone_before(
+    plan: &Plan,
+    records: &dyn Records,
+    number: u32,
+    from: Option<&str>,
+) -> BTreeSet<CallId> {
+    let entries =
+        (0..number).filter_map(
+            |it| match records.get(&RecordKey::Entry(it))?.into_owned() {
+                Record::Entry(entry) => Some(*entry),
+                _ => None,
+            },
+        );
+    let entries = Vec::from_iter(entries);
+    let around = from.and_then(|it| plan.loops(plan.step_named(it)?).first());
+    let callee = plan.callees().iter().position(|it| Some(it) == around);
+    let latest = entries.iter().rev();
+    let latest = latest.take_while(|it| !matches!(it, Entry::Retried { .. }));
+    let named = latest.filter_map(|it| match it {
+        Entry::Started(call) if Some(call.id.0 as usize) == callee => Some(call.position),
+        _ => None,
+    });
+    let first = named.min().unwrap_or(u32::MAX);
+    undone::calls(&entries, |call| call.position >= first)
 }
 
 /// Returns a definition with all callees of its run. `None`: a record is damaged.

@@ -11,6 +11,7 @@ use serde_json::Value;
 use super::codec::{CodecError, decode, encode};
 use super::failure::Failure;
 use super::journal::Change;
+use super::reads::Reads;
 use super::record::{
     GroupProgress, ItemsList, KillReason, LoopProgress, PartialRetry, Pause, RunState, StepState,
     TaskPlacement, Todo,
@@ -101,6 +102,16 @@ pub enum RunEvent {
     ResultSearched {
         instance: Instance,
         reuse: Reuse,
+    },
+    /// The record of what a step has read has changed.
+    Observed {
+        instance: Instance,
+        /// `None`: the iteration has the usual record of its step.
+        reads: Option<Box<Reads>>,
+    },
+    /// A retry repeats these steps for these reasons, although they have succeeded.
+    ResultsOutdated {
+        steps: Vec<(NodeId, String)>,
     },
     /// A new attempt was created.
     AttemptStarted {
@@ -390,6 +401,7 @@ impl RunEvent {
             Self::AttemptSuspended { .. } | Self::Dynamic { .. } => {
                 ClusterVersion::DYNAMIC_WORKFLOWS
             }
+            Self::Observed { .. } | Self::ResultsOutdated { .. } => ClusterVersion::OBSERVED_READS,
             Self::CancelForced { .. } => ClusterVersion::FORCED_CANCEL,
             Self::AttemptReturned { .. } => ClusterVersion::WORKER_WINDOWS,
             Self::TrainingTakenOver { .. }
@@ -478,6 +490,7 @@ impl RunEvent {
             | Self::FlowEnded { .. }
             | Self::Retried { .. }
             | Self::CancelForced { .. }
+            | Self::ResultsOutdated { .. }
             | Self::RunEnded { .. } => None,
             Self::Entered { instance, .. }
             | Self::ItemsListed { instance, .. }
@@ -489,6 +502,7 @@ impl RunEvent {
             | Self::GroupEnded { instance, .. }
             | Self::StepReady { instance, .. }
             | Self::ResultSearched { instance, .. }
+            | Self::Observed { instance, .. }
             | Self::AttemptStarted { instance, .. }
             | Self::AttemptSized { instance, .. }
             | Self::AttemptMeasured { instance, .. }

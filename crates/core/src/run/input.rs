@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::failure::Failure;
 use super::journal::Request;
+use super::reads::Reads;
 use super::record::TaskPlacement;
 use super::result::Reuse;
 use super::seat::Seat;
@@ -34,6 +35,9 @@ pub enum Input {
         /// For users. `None`: cluster version 1 cannot store it.
         #[serde(default)]
         reuse: Option<Reuse>,
+        /// The record of the attempt with this result.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        reads: Option<Box<Reads>>,
     },
     /// Replaces [`ArtifactsLookedUp`](Self::ArtifactsLookedUp) if the run continues another one.
     TakenOver {
@@ -117,6 +121,9 @@ pub enum Input {
         outcome: Outcome,
         /// `None`: the usage was not measured.
         usage: Option<Usage>,
+        /// `None`: it was not observed.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        reads: Option<Box<Reads>>,
     },
     /// A timer from [`Effect::SetTimer`](super::Effect::SetTimer) fired.
     Timer {
@@ -139,6 +146,9 @@ pub enum Input {
         /// then, this is a repeated request and changes nothing. `None`: always retry.
         #[serde(default)]
         after: Option<u32>,
+        /// See [`Outdated::steps`](super::outdated::Outdated::steps). The actor of the run sets it. Needs cluster version 5.
+        #[serde(skip)]
+        outdated: BTreeMap<NodeId, String>,
     },
     /// A user starts an ended run again, to repeat some iterations of a loop.
     RetryIterations {
@@ -211,6 +221,7 @@ pub struct Taken {
     #[serde(with = "crate::json")]
     pub outputs: Option<BTreeMap<String, Value>>,
     pub training: Option<Box<Training>>,
+    pub reads: Option<Box<Reads>>,
 }
 
 impl Taken {
@@ -226,6 +237,7 @@ impl From<Reuse> for Taken {
             reuse,
             outputs: None,
             training: None,
+            reads: None,
         }
     }
 }

@@ -38,6 +38,10 @@ pub enum RecordKey {
     Callee(u32),
     /// Why a called step has failed.
     Cause(Instance),
+    /// What the last attempt has read. See [`reads_of`](super::reads_of).
+    Reads(Instance),
+    /// The results that the last retry has not kept.
+    Outdated,
 }
 
 /// Keys with an instance. Their records can be [scanned](super::Records::scan).
@@ -146,6 +150,7 @@ impl RecordKey {
             | Self::Journal
             | Self::Entry(_)
             | Self::Callee(_)
+            | Self::Outdated
             | Self::PartialRetries => None,
             Self::Instance(instance)
             | Self::Outputs(instance)
@@ -153,6 +158,7 @@ impl RecordKey {
             | Self::Live(instance)
             | Self::Todo(instance)
             | Self::Cause(instance)
+            | Self::Reads(instance)
             | Self::Edges(instance) => Some(instance),
         }
     }
@@ -178,6 +184,8 @@ impl RecordKey {
             Self::Entry(_) => 13,
             Self::Callee(_) => 14,
             Self::Cause(_) => 15,
+            Self::Reads(_) => 16,
+            Self::Outdated => 17,
         });
         if let Self::Summary(node) | Self::Samples(node) = self {
             bytes.extend_from_slice(&node.0.to_be_bytes());
@@ -227,6 +235,8 @@ impl RecordKey {
             13 if numbers.len() == 1 => Some(Self::Entry(numbers[0])),
             14 if numbers.len() == 1 => Some(Self::Callee(numbers[0])),
             15 => instance(numbers).map(Self::Cause),
+            16 => instance(numbers).map(Self::Reads),
+            17 if bare => Some(Self::Outdated),
             _ => None,
         }
     }
@@ -247,6 +257,7 @@ mod tests {
             RecordKey::PartialRetries,
             RecordKey::Resets,
             RecordKey::Journal,
+            RecordKey::Outdated,
         ];
         for node in [0, 1, 255, 256, 70_000] {
             keys.push(RecordKey::Summary(NodeId(node)));
@@ -255,6 +266,7 @@ mod tests {
                 RecordKey::Entry(node),
                 RecordKey::Callee(node),
                 RecordKey::Cause(instance(node, &[7])),
+                RecordKey::Reads(instance(node, &[7])),
             ]);
             for index in [0, 1, 255, 256, 30_000] {
                 for family in [

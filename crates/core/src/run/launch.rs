@@ -101,10 +101,7 @@ pub fn launch_spec(
         items: resolver.scope.items()?.into_iter().collect(),
         outputs: step.outputs.clone(),
         produces,
-        files: step
-            .cache
-            .as_ref()
-            .map(|cache| cache.files.keys().cloned().collect()),
+        files: None,
         resources: allocation.resources,
         require: step.require.clone(),
         prefer: step.prefer.clone(),

@@ -36,7 +36,8 @@
 //! * `plan`: a definition with an index and parsed expressions.
 //! * `failure`, `result`, [`selection`]: values in inputs and records.
 //! * `select`: finds the iterations for a retry. [`compare`]: differences of two runs.
-//! * `reuse`: which earlier result a step can use instead of running.
+//! * [`judge`](mod@judge): whether earlier work is still right. It gets [`reads`], and what cleanups have `undone`.
+//! * `reuse`: the key of a cached result. [`outdated`]: the results that a retry does not keep.
 //! * [`takeover`], `origin`: the work that a run gets from the run that it continues.
 //! * `scope`, `launch`: collect the variables of expressions, and evaluate those of an attempt.
 //!   `gate`: steps that wait for a signal or a decision. `batches`: pages of results.
@@ -62,17 +63,19 @@ mod gate;
 pub mod input;
 mod invariants;
 pub mod journal;
+pub mod judge;
 pub mod key;
 mod launch;
 mod launch_format;
 pub mod limits;
 mod origin;
+pub mod outdated;
 mod output_cache;
 mod params;
 mod plan;
+pub mod reads;
 pub mod record;
 pub mod records;
-mod released;
 mod result;
 mod reuse;
 mod scope;
@@ -82,6 +85,7 @@ pub mod selection;
 mod state;
 pub mod takeover;
 mod training;
+mod undone;
 pub mod view;
 
 pub use apply::{apply, create};
@@ -99,6 +103,7 @@ pub use origin::{Origin, RunCode, StepCode};
 pub use output_cache::OutputCache;
 pub use params::Params;
 pub use plan::Plan;
+pub use reads::Reads;
 pub use record::MAX_TAG_BYTES;
 pub use record::{
     AttemptPlacement, Pause, Record, RunHeader, RunState, RunStatus, StepState, TaskPlacement,
@@ -109,5 +114,5 @@ pub use reuse::result_key;
 pub use seat::Seat;
 pub use select::{SelectError, select};
 pub use selection::Selection;
-pub use state::{continues_since, journal, status, step_record, summary};
+pub use state::{continues_since, journal, reads_of, status, step_record, summary};
 pub use training::{SavedFolder, Training};

@@ -19,21 +19,29 @@ pub struct Origin {
     /// For a called workflow: what has changed in its caller before the call. That is an input of all its steps.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub changed: Option<String>,
+    /// The steps that run again in any case, and those whose work is taken in any case. Both need cluster version 5.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub repeat: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub reuse: Vec<String>,
 }
 
-/// The code of steps, by `FILE:FUNCTION` or `WORKFLOW/STEP`. A step without an entry depends on the whole bundle.
+/// The code of steps, by `FILE:FUNCTION` or `WORKFLOW/STEP`. A function without an entry depends on each module that it opens.
 pub type RunCode = BTreeMap<String, StepCode>;
 
-/// What a step can read of the user's project. Each digest has a name for users, like `code in train.py`.
+/// What the client has found in the code of a step. Each digest has a name for users, like `code in train.py`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct StepCode {
-    /// A checkpoint stays usable if these digests change.
+    /// The digests of the statements that a Python function can reach.
     #[serde(default)]
     pub code: BTreeMap<String, String>,
-    /// The digests of data files and environment variables.
+    /// The digests of the environment variables that the code names.
     #[serde(default)]
     pub inputs: BTreeMap<String, String>,
     /// The parameters that the step reads by itself. `None`: all.
     #[serde(default)]
     pub parameters: Option<Vec<String>>,
+    /// With `from`: the files for which only the digests in `code` count. `None`: all Python files. Needs cluster version 5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub modules: Option<Vec<String>>,
 }

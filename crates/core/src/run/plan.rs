@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use super::journal::CallId;
 use super::limits;
-use super::released::{self, Release};
+use super::undone::{self, Release};
 use crate::definition::{Definition, Graph, Items, Join, Node, NodeKind, Step, StepKind};
 use crate::expression::{Compiled, CompiledTemplate, EvalError, Expression, Reference, Template};
 use crate::ids::{Instance, IterPath, NodeId};
@@ -189,11 +189,11 @@ impl Plan {
         self.has_cleanups
     }
 
-    /// See [`released::by_node`].
+    /// See [`undone::by_node`].
     pub(super) fn releases(&self, node: NodeId) -> &[Release] {
         let all = self.has_cleanups.then(|| {
             self.releases
-                .get_or_init(|| released::by_node(&self.definition))
+                .get_or_init(|| undone::by_node(&self.definition))
         });
         all.and_then(|it| it.get(&node)).map_or(&[], Vec::as_slice)
     }

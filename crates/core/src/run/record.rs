@@ -14,6 +14,7 @@ use super::failure::{Failure, FailureClass};
 use super::journal::{Cause, Entry, Journal, StoredCallee};
 use super::origin::{Origin, RunCode};
 use super::params::Params;
+use super::reads::Reads;
 use super::result::Reuse;
 use super::seat::Seat;
 use super::selection::Selection;
@@ -52,6 +53,9 @@ pub enum Record {
         attempt: Attempt,
         cause: Cause,
     },
+    Reads(Box<Reads>),
+    /// Steps with their reasons.
+    Outdated(Vec<(NodeId, String)>),
 }
 
 /// Maximum length of the name and the value of a tag, in bytes.
@@ -121,6 +125,14 @@ pub struct RunHeader {
 }
 
 impl RunHeader {
+    /// Returns whether it has a field of [`OBSERVED_READS`](crate::version::ClusterVersion::OBSERVED_READS).
+    #[must_use]
+    pub fn needs_observed_reads(&self) -> bool {
+        let overrules = |it: &Origin| !it.repeat.is_empty() || !it.reuse.is_empty();
+        self.from.as_deref().is_some_and(overrules)
+            || self.code.values().any(|it| it.modules.is_some())
+    }
+
     /// Creates the settings for a new run. `digest` is the digest of the definition.
     pub fn new(
         id: RunId,

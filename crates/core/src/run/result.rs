@@ -37,8 +37,7 @@ pub enum Reuse {
 }
 
 impl ResultKey {
-    /// An attempt adds this output if it has read something that its key does not cover. Its result is
-    /// then not stored for later runs. The output is removed before the run sees it.
+    /// A coordinator of release 0.4 stores no result with this output, and removes it before the run sees it.
     pub const INCOMPLETE: &'static str = "$incomplete-key";
 
     /// Returns a digest of the whole key.
@@ -50,16 +49,20 @@ impl ResultKey {
     /// Returns the names of the parts that differ in another key of the series.
     #[must_use]
     pub fn changes(&self, other: &BTreeMap<String, String>) -> Vec<String> {
-        let names: BTreeSet<&String> = self.parts.keys().chain(other.keys()).collect();
-        let differ = |name: &&&String| self.parts.get(**name) != other.get(**name);
-        names.iter().filter(differ).copied().cloned().collect()
+        differing(&self.parts, other)
     }
 }
 
 impl Reuse {
     /// The step would run because these parts of its key have changed.
     #[must_use]
-    pub fn changed(mut parts: Vec<String>) -> Self {
+    pub fn changed(parts: Vec<String>) -> Self {
+        Self::Not(Self::reason(parts))
+    }
+
+    pub(super) fn reason(mut parts: Vec<String>) -> String {
+        let mut seen = BTreeSet::new();
+        parts.retain(|it| seen.insert(it.clone()));
         let more = parts.len().saturating_sub(NAMED);
         parts.truncate(NAMED);
         if more > 0 {
@@ -67,10 +70,20 @@ impl Reuse {
         }
         let last = parts.pop().unwrap_or_default();
         if parts.is_empty() {
-            return Self::Not(format!("{last} changed"));
+            return format!("{last} changed");
         }
-        Self::Not(format!("{} and {last} changed", parts.join(", ")))
+        format!("{} and {last} changed", parts.join(", "))
     }
+}
+
+/// Returns the names whose digests differ.
+pub(super) fn differing(
+    old: &BTreeMap<String, String>,
+    new: &BTreeMap<String, String>,
+) -> Vec<String> {
+    let names: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
+    let names = names.into_iter().filter(|it| old.get(*it) != new.get(*it));
+    names.cloned().collect()
 }
 
 impl fmt::Display for Reuse {

@@ -1,13 +1,8 @@
-//! Decides which earlier result of a step has the same causes, so that the step does not have to run.
-//!
-//! ```text
-//!   step ──► ResultKey ──► search ──► found: the step is memoized
-//!                             └─────► not found: it runs, and its result is stored under the key
-//! ```
+//! The key under which the result of a step is stored for later runs. The [judge](mod@super::judge) decides about a hit.
 //!
 //! | step | key |
 //! |---|---|
-//! | `cache = True` | owner, workflow, step, and everything that the step can read |
+//! | `cache = True` | owner, workflow, step, and everything that is known before the step runs |
 //! | `produces = artifact(…, id = …)` | owner, workflow, and the ids |
 //! | `produces = artifact(…, id = …, shared = True)` | owner and the ids |
 //!
@@ -56,8 +51,17 @@ fn reads_parameter(cache: &Cache, name: &str) -> bool {
 }
 
 /// Returns whether the user has left an argument out of the key, with an entry like `(ignores verbose)`.
-fn ignores(cache: &Cache, name: &str) -> bool {
+pub(super) fn ignores(cache: &Cache, name: &str) -> bool {
     listed(cache, "(ignores ").is_some_and(|list| list.split(' ').any(|it| it == name))
+}
+
+/// A `Script` lists its whole project. Only the record of its attempt says which of these files count.
+pub(super) fn is_script(step: &Step) -> bool {
+    step.function == "script"
+}
+
+pub(super) fn has_version(cache: &Cache) -> bool {
+    cache.files.contains_key(VERSION)
 }
 
 fn listed<'c>(cache: &'c Cache, start: &str) -> Option<&'c str> {
@@ -141,7 +145,8 @@ impl Resolver<'_> {
             let name = match path.strip_prefix('$') {
                 Some(variable) => format!("environment variable {variable}"),
                 None if path == VERSION => "version".to_owned(),
-                None if is_code && cache.files.contains_key(VERSION) => continue,
+                None if is_script(step) => continue,
+                None if is_code && has_version(cache) => continue,
                 None => format!("file {path}"),
             };
             add(name, content.clone());

@@ -6,13 +6,14 @@ use std::collections::BTreeMap;
 use super::journal::Journal;
 use super::key::RecordKey;
 use super::plan::Plan;
+use super::reads::Reads;
 use super::record::{
     EdgeCount, GroupProgress, GroupRecord, GroupState, PartialRetry, Record, Reset, RunHeader,
     RunState, RunStatus, StepRecord, StepSummary,
 };
 use super::records::Records;
 use super::selection::Selection;
-use crate::ids::{Instance, NodeId};
+use crate::ids::{Instance, IterPath, NodeId};
 use crate::sizing::Samples;
 
 /// How far a record is still valid after retries.
@@ -91,6 +92,31 @@ pub fn step_record<'a>(
         Cow::Owned(Record::Step(step)) => Some(Cow::Owned(step)),
         _ => None,
     }
+}
+
+/// Returns the stored record of an instance. That of a step in a loop, without a path, is the usual one of its iterations.
+pub(super) fn stored_reads(records: &dyn Records, instance: &Instance) -> Option<Reads> {
+    match records
+        .get(&RecordKey::Reads(instance.clone()))?
+        .into_owned()
+    {
+        Record::Reads(reads) => Some(*reads),
+        _ => None,
+    }
+}
+
+/// Returns what the last attempt of an instance has read. `None`: it was not observed.
+///
+/// Most iterations of a loop read the same, so only the others have their own record. It lacks the packages if these are usual.
+pub fn reads_of(records: &dyn Records, instance: &Instance) -> Option<Reads> {
+    let usual = stored_reads(records, &Instance::new(instance.node, IterPath::default()))?;
+    Some(match stored_reads(records, instance) {
+        Some(own) if own.packages.is_empty() => Reads {
+            packages: usual.packages,
+            ..own
+        },
+        own => own.unwrap_or(usual),
+    })
 }
 
 /// Returns the oldest generation whose child run the newest attempt of a step continues. `None`: the attempt starts a new run,

@@ -131,6 +131,7 @@ impl World {
                                 wall_ms: 1_000,
                                 gpu: None,
                             }),
+                            reads: None,
                         };
                         if dice.roll(4) == 0 {
                             self.feed(ended.clone());

@@ -46,6 +46,7 @@ fn a_repeated_retry_changes_nothing() {
     let retry = Input::Retry {
         from: None,
         after: Some(0),
+        outdated: Default::default(),
     };
     assert_eq!(world.feed(retry.clone()).len(), 2);
     assert_eq!(world.try_feed(retry.clone()), Ok(Vec::new()), "it runs");

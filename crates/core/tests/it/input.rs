@@ -7,7 +7,11 @@ use meson_core::run::{Input, Outcome};
 use serde_json::Value;
 
 pub(crate) fn retry(from: Option<NodeId>) -> Input {
-    Input::Retry { from, after: None }
+    Input::Retry {
+        from,
+        after: None,
+        outdated: Default::default(),
+    }
 }
 
 pub(crate) fn running(instance: Instance, attempt: Attempt) -> Input {
@@ -32,6 +36,7 @@ pub(crate) fn ended(instance: Instance, attempt: Attempt, outcome: Outcome) -> I
         attempt,
         outcome,
         usage: None,
+        reads: None,
     }
 }
 
@@ -40,6 +45,7 @@ pub(crate) fn looked_up(instance: Instance, found: Option<BTreeMap<String, Value
         instance,
         found,
         reuse: None,
+        reads: None,
     }
 }
 

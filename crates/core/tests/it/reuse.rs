@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 
 use meson_core::definition::{Cache, Command, StepKind};
 use meson_core::expression::Template;
-use meson_core::run::{Effect, Input, ResultKey, Reuse, RunHeader, StepState, result_key, view};
+use meson_core::run::{
+    Effect, Input, Outcome, Reads, ResultKey, Reuse, RunHeader, StepState, reads_of, result_key,
+    view,
+};
 use serde_json::json;
 
 use crate::flow::{Flow, each, numbers, seq, step};
@@ -143,6 +146,7 @@ fn each_iteration_has_its_own_series() {
         instance: at(1, &[1]),
         found: Some(outputs(json!(5))),
         reuse: Some(Reuse::From("w-0".to_owned())),
+        reads: None,
     });
     let page = view::iterations(&world.plan, &world.records, world.node("fit"), None, 9);
     let reused: Vec<_> = page.items.iter().map(|it| it.reuse.as_deref()).collect();
@@ -157,6 +161,7 @@ fn reason_is_kept_while_the_step_runs() {
         instance: at(1, &[]),
         found: None,
         reuse: Some(reuse),
+        reads: None,
     });
     let shown = |world: &World| view::run(&world.plan, &world.records).unwrap().steps[0].clone();
     let reason = Some("not reused: input ratings and file a.py changed".to_owned());
@@ -175,10 +180,43 @@ fn result_without_the_declared_outputs_is_not_used() {
         instance: at(0, &[]),
         found: Some(BTreeMap::new()),
         reuse: Some(Reuse::From("w-0".to_owned())),
+        reads: None,
     });
     let record = world.step_record(&at(0, &[])).unwrap();
     assert_eq!(record.state, StepState::Ready);
     assert!(matches!(record.reuse.as_deref(), Some(Reuse::Not(_))));
+}
+
+#[test]
+fn each_iteration_gets_its_own_reads_back() {
+    let reads = |file: &str| {
+        let mut reads = Reads::default();
+        reads.files.add(file);
+        reads.packages.insert("numpy".to_owned(), "1".to_owned());
+        reads
+    };
+    for files in [["a", "a", "b", ""], ["", "a", "a", "b"]] {
+        let mut world = World::begin(each("n", numbers(4), step("fit")).define());
+        let node = world.node("fit").0;
+        for (index, file) in (0..).zip(files) {
+            world.feed(Input::Ended {
+                instance: at(node, &[index]),
+                attempt: meson_core::ids::Attempt(1),
+                outcome: Outcome::Succeeded {
+                    outputs: outputs(json!(1)),
+                },
+                usage: None,
+                reads: (!file.is_empty()).then(|| reads(file).into()),
+            });
+        }
+        for (index, file) in (0..).zip(files) {
+            let found = reads_of(&world.records, &at(node, &[index])).unwrap();
+            match file {
+                "" => assert!(found.files.covers("any"), "{files:?}: {found:?}"),
+                _ => assert_eq!(found, reads(file)),
+            }
+        }
+    }
 }
 
 #[test]
@@ -192,7 +230,7 @@ fn id_of_an_artifact_is_derived_from_the_key() {
         world.feed(input::looked_up(at(0, &[]), None));
         let attempt = meson_core::ids::Attempt(1);
         let spec = world.launch_spec(&at(0, &[]), attempt).unwrap();
-        assert_eq!(spec.files.as_deref(), Some(&["fit.py".to_owned()][..]));
+        assert_eq!(spec.files, None, "an executor of 0.4 would hide the others");
         spec.produces[0].id.clone()
     };
     assert_eq!(id_of("00"), id_of("00"));

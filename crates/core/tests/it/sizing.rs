@@ -79,6 +79,7 @@ fn processes_that_report_only_their_end_have_a_start() {
                 wall_ms,
                 ..Usage::default()
             }),
+            reads: None,
         });
         let started_at = world.step_record(&instance).unwrap().started_at;
         assert_eq!(started_at, (wall_ms > 0).then_some(Timestamp(4_985)));

@@ -283,6 +283,7 @@ impl World {
                 wall_ms: 1_000,
                 gpu: None,
             }),
+            reads: None,
         })
     }
 

@@ -55,7 +55,13 @@ pub struct SubmitRun {
     /// With `from`: take a checkpoint even if the inputs of its step have changed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keep_checkpoints: bool,
-    /// What `from` compares, by `FILE:FUNCTION` or `WORKFLOW/STEP`. A step without an entry depends on the whole bundle.
+    /// With `from`: steps that run again in any case. Needs cluster version 5.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub repeat: Vec<String>,
+    /// With `from`: steps whose results or checkpoints are taken in spite of changes. Needs cluster version 5.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub reuse: Vec<String>,
+    /// What `from` compares, by `FILE:FUNCTION` or `WORKFLOW/STEP`. A function without an entry depends on each module that it opens.
     /// Ignored above 64 KiB.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub code: BTreeMap<String, StepCode>,
@@ -76,6 +82,8 @@ impl SubmitRun {
             pause_before: Vec::new(),
             from: None,
             keep_checkpoints: false,
+            repeat: Vec::new(),
+            reuse: Vec::new(),
             code: BTreeMap::new(),
         }
     }

@@ -10,6 +10,7 @@ use crate::run::failure::{Failure, FailureClass};
 use crate::run::input::Outcome;
 use crate::run::journal::Cause;
 use crate::run::limits;
+use crate::run::reads::Reads;
 use crate::run::record::{AttemptPlacement, KillReason, StepPhase, StepRecord, StepState};
 use crate::run::state::header;
 use crate::sizing::Usage;
@@ -237,6 +238,7 @@ impl Transition<'_> {
         attempt: Attempt,
         outcome: &Outcome,
         usage: Option<&Usage>,
+        reads: Option<&Reads>,
     ) -> Result<(), Rejected> {
         let report = match outcome {
             Outcome::Succeeded { .. } => LateReport::Succeeded,
@@ -259,6 +261,7 @@ impl Transition<'_> {
             });
         }
         self.measure(instance, &record, outcome, usage);
+        self.observe(instance, reads);
         if self.end_paused_trial(instance) || self.end_without_result(instance, &record, outcome) {
             return Ok(());
         }

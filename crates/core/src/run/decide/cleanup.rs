@@ -15,8 +15,8 @@ use crate::ids::{Instance, NodeId};
 use crate::run::key::{Family, Scan};
 use crate::run::record::{GroupState, Record, RunState, StepState};
 use crate::run::records::Records;
-use crate::run::released::Release;
 use crate::run::state::status;
+use crate::run::undone::Release;
 
 impl Transition<'_> {
     /// Returns the result of the sequence before one of its cleanup steps.

@@ -1,5 +1,7 @@
 //! Handles requests for the run as a whole: start, continue, cancel and retry.
 
+use std::collections::BTreeMap;
+
 use super::{Rejected, Task, Transition, truncate};
 use crate::definition::NodeKind;
 use crate::ids::{Instance, IterPath, NodeId};
@@ -191,8 +193,9 @@ impl Transition<'_> {
     pub(super) fn retry(
         &mut self,
         status: &RunStatus,
-        from: Option<NodeId>,
+        mut from: Option<NodeId>,
         after: Option<u32>,
+        outdated: &BTreeMap<NodeId, String>,
     ) -> Result<(), Rejected> {
         if after.is_some_and(|after| after < status.generation) {
             return Ok(());
@@ -200,7 +203,12 @@ impl Transition<'_> {
         if status.state == RunState::Running {
             return Err(Rejected::StillRunning);
         }
-        let (fresh, reopened) = match from {
+        let is_dynamic = self.plan.function().is_some();
+        if is_dynamic {
+            // Callees have the order of their first calls.
+            from = from.into_iter().chain(outdated.keys().copied()).min();
+        }
+        let (mut fresh, mut reopened) = match from {
             None if status.state == RunState::Succeeded => return Err(Rejected::NothingToRetry),
             None => (Vec::new(), Vec::new()),
             Some(node) if self.plan.step(node).is_some() => {
@@ -212,6 +220,23 @@ impl Transition<'_> {
             }
             Some(node) => return Err(Rejected::NoSuchStep { node: node.0 }),
         };
+        for &step in outdated.keys().filter(|_| !is_dynamic) {
+            // All rounds of a `repeat` have the old result.
+            let mut around = self.plan.loops(step).iter().copied();
+            let top = around.find(|it| matches!(self.plan.kind(*it), NodeKind::Repeat { .. }));
+            let (later, above) = self.nodes_from(top.unwrap_or(step));
+            fresh.extend(
+                later
+                    .into_iter()
+                    .chain(self.plan.subtree(top.unwrap_or(step))),
+            );
+            reopened.extend(above);
+            for nodes in [&mut fresh, &mut reopened] {
+                nodes.sort_unstable();
+                nodes.dedup();
+            }
+            reopened.retain(|it| fresh.binary_search(it).is_err());
+        }
         self.emit(RunEvent::Retried {
             from,
             fresh,
@@ -219,6 +244,10 @@ impl Transition<'_> {
             only: None,
             at: self.now,
         });
+        if !outdated.is_empty() || self.records.get(&RecordKey::Outdated).is_some() {
+            let steps = outdated.clone().into_iter().collect();
+            self.emit(RunEvent::ResultsOutdated { steps });
+        }
         self.retry_calls(from);
         self.enter_again(status);
         Ok(())

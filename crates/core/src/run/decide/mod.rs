@@ -19,6 +19,7 @@ mod flow;
 mod for_each;
 mod graph;
 mod items;
+mod observed;
 mod outputs;
 mod pause;
 mod repeat;
@@ -172,7 +173,11 @@ impl Transition<'_> {
             Input::Continue => self.proceed(&status),
             Input::Cancel { reason } => self.cancel(&status, reason)?,
             Input::ForceCancel { reason } => self.force_cancel(&status, reason)?,
-            Input::Retry { from, after } => self.retry(&status, *from, *after)?,
+            Input::Retry {
+                from,
+                after,
+                outdated,
+            } => self.retry(&status, *from, *after, outdated)?,
             Input::RetryIterations {
                 selection,
                 from,
@@ -185,8 +190,12 @@ impl Transition<'_> {
                 instance,
                 found,
                 reuse,
+                reads,
             } => {
                 self.check(instance, Attempt(0))?;
+                if found.is_some() && self.is_looking(instance) {
+                    self.observe(instance, reads.as_deref());
+                }
                 self.artifacts_looked_up(instance, found.as_ref(), reuse.as_ref());
             }
             Input::TakenOver { instance, taken } => {
@@ -256,7 +265,14 @@ impl Transition<'_> {
                 attempt,
                 outcome,
                 usage,
-            } => self.attempt_ended(instance, *attempt, outcome, usage.as_ref())?,
+                reads,
+            } => self.attempt_ended(
+                instance,
+                *attempt,
+                outcome,
+                usage.as_ref(),
+                reads.as_deref(),
+            )?,
             Input::Dynamic {
                 instance,
                 attempt,

@@ -11,6 +11,7 @@ use crate::ids::{Attempt, Instance};
 use crate::run::event::RunEvent;
 use crate::run::failure::{Failure, FailureClass};
 use crate::run::limits;
+use crate::run::origin::Origin;
 use crate::run::record::{KillReason, StepPhase, StepState};
 use crate::run::result::Reuse;
 use crate::run::reuse::result_key;
@@ -31,12 +32,14 @@ impl Transition<'_> {
         {
             return;
         }
-        let force = header(&self.records).is_some_and(|header| header.force)
+        // Other steps must pass the takeover, so that it repeats the steps after them.
+        let has_key = step.cache.is_some() || !step.produces.is_empty();
+        let is_named = |it: &Origin| has_key && it.repeat.contains(&step.name);
+        let force = header(&self.records)
+            .is_some_and(|it| it.force || it.from.as_deref().is_some_and(is_named))
             || self.was_released(&instance);
         self.reset_training(&instance);
-        if (step.produces.is_empty()
-            && step.cache.is_none()
-            && !takeover::is_due(self.plan, &self.records, &instance))
+        if (!has_key && !takeover::is_due(self.plan, &self.records, &instance))
             || force
             || self.state().is_named_by_retry(&instance)
         {

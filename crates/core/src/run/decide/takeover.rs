@@ -10,7 +10,7 @@ use crate::run::state::header;
 use crate::run::training::SavedFolder;
 
 impl Transition<'_> {
-    fn is_looking(&self, instance: &Instance) -> bool {
+    pub(super) fn is_looking(&self, instance: &Instance) -> bool {
         self.state()
             .step(instance)
             .is_some_and(|it| it.phase == StepPhase::LookUp)
@@ -19,6 +19,9 @@ impl Transition<'_> {
     pub(super) fn taken_over(&mut self, instance: &Instance, taken: &Taken) {
         if !self.is_looking(instance) || !self.state().is_needed(instance) {
             return;
+        }
+        if taken.outputs.is_some() || taken.training.is_some() {
+            self.observe(instance, taken.reads.as_deref());
         }
         if let Some(mut training) = taken.training.clone() {
             let folders = std::mem::take(&mut training.folders)

@@ -7,16 +7,14 @@ use crate::run::journal::{CallId, Entry};
 use crate::run::plan::Plan;
 use crate::run::record::Record;
 use crate::run::records::MemoryRecords;
+use crate::run::undone;
 
 /// The calls since the last retry. A graph has none.
 #[derive(Default)]
-pub(super) struct Calls {
+pub(crate) struct Calls {
     spans: BTreeMap<CallId, Span>,
-    /// The calls in handlers, and those whose results they got.
-    ///
-    /// A released result is made again if a call before its release may run again. With new code, any call may. A retry knows
-    /// which ones do: see `_released` in `sdk/python/src/meson/_dynamic/journal.py`.
-    released: BTreeSet<CallId>,
+    /// See [`undone::calls`].
+    undone: BTreeSet<CallId>,
     /// The finished calls with effects that the new run has not made, by their end. Each has its position and its step.
     missing: BTreeMap<usize, (u32, NodeId)>,
 }
@@ -35,13 +33,20 @@ fn call_of(plan: &Plan, at: &Instance) -> Option<CallId> {
 }
 
 impl Calls {
-    pub(super) fn of(records: &MemoryRecords) -> Self {
-        let mut calls = Self::default();
-        for (number, (_, record)) in records.iter().enumerate() {
-            let Record::Entry(entry) = record else {
-                continue;
-            };
-            match &**entry {
+    /// With `has_new_code`, any call may run again.
+    pub(crate) fn of(records: &MemoryRecords, has_new_code: bool) -> Self {
+        let entries = || {
+            records.iter().filter_map(|(_, record)| match record {
+                Record::Entry(entry) => Some(&**entry),
+                _ => None,
+            })
+        };
+        let mut calls = Self {
+            undone: undone::calls(entries(), |_| has_new_code),
+            ..Self::default()
+        };
+        for (number, entry) in entries().enumerate() {
+            match entry {
                 Entry::Started(call) => {
                     let span = Span {
                         position: call.position,
@@ -49,11 +54,6 @@ impl Calls {
                         end: None,
                     };
                     calls.spans.insert(call.id, span);
-                    if call.is_in_handler || !call.releases.is_empty() {
-                        calls
-                            .released
-                            .extend(call.releases.iter().chain([&call.id]));
-                    }
                 }
                 Entry::Ended { id, .. } => {
                     calls
@@ -98,7 +98,13 @@ impl Calls {
         ended.find(|it| it.0 < own.position).map(|it| it.1)
     }
 
-    pub(super) fn is_released(&self, plan: &Plan, at: &Instance) -> bool {
-        call_of(plan, at).is_some_and(|it| self.released.contains(&it))
+    pub(super) fn is_undone(&self, plan: &Plan, at: &Instance) -> bool {
+        call_of(plan, at).is_some_and(|it| self.undone.contains(&it))
+    }
+
+    /// Returns false for a call that is undone, or that an earlier retry has replaced.
+    pub(crate) fn is_kept(&self, plan: &Plan, at: &Instance) -> bool {
+        call_of(plan, at)
+            .is_none_or(|it| self.spans.contains_key(&it) && !self.undone.contains(&it))
     }
 }

@@ -5,20 +5,25 @@ use std::sync::Arc;
 
 use super::calls::Calls;
 use super::effects::{Effects, Side};
-use super::key::{Key, changes, iteration};
+use super::key::{Key, code_of, has_only_functions, is_function, iteration};
 use super::roles::{has_effects, has_own_key, takes_over};
 use crate::definition::StepKind;
 use crate::ids::{Instance, NodeId, TaskId};
 use crate::run::input::Taken;
+use crate::run::judge::{Changes, Present, Subject, Verdict, Wish, Work, judge};
 use crate::run::key::RecordKey;
 use crate::run::launch::Resolver;
 use crate::run::origin::Origin;
 use crate::run::plan::Plan;
+use crate::run::reads::Reads;
 use crate::run::record::{Record, RunHeader, StepRecord, StepState};
 use crate::run::records::{MemoryRecords, Records};
 use crate::run::result::Reuse;
 use crate::run::scope::Scope;
-use crate::run::state::{State, header};
+use crate::run::state::{State, header, reads_of};
+
+/// See `_parts` in `_shipping/code.py`.
+const ALL_CODE: &str = "code";
 
 /// An ended run in memory.
 pub struct Earlier {
@@ -31,6 +36,8 @@ pub struct Earlier {
     /// The counterparts of the instances of the new run.
     paired: BTreeMap<Instance, Instance>,
     effects: Effects,
+    /// Set this before the first comparison.
+    pub present: Present,
 }
 
 /// What an earlier run has for a step.
@@ -43,19 +50,8 @@ pub struct Found {
     pub retries: u32,
     /// If the step calls a workflow: its name, and the value for [`Origin::changed`].
     pub called: Option<(String, Option<String>)>,
-}
-
-/// The names of the parts that differ between two keys.
-struct Changes {
-    code: Vec<String>,
-    inputs: Vec<String>,
-    shape: Vec<String>,
-}
-
-impl Changes {
-    fn all(&self) -> Vec<String> {
-        [&self.shape[..], &self.inputs, &self.code].concat()
-    }
+    /// Whether the user has asked to reuse it in any case.
+    pub is_wished: bool,
 }
 
 fn has_result(record: &StepRecord) -> bool {
@@ -71,7 +67,7 @@ impl Earlier {
     pub fn new(plan: Arc<Plan>, records: MemoryRecords) -> Option<Self> {
         let header = Arc::new(header(&records)?.into_owned());
         let (mut free, mut effects) = (BTreeMap::<_, BTreeSet<_>>::new(), Effects::default());
-        effects.calls = Calls::of(&records);
+        effects.calls = Calls::of(&records, true);
         let state = State::new(&plan, &records);
         for (key, record) in records.iter() {
             if let (RecordKey::Instance(at), Record::Step(record)) = (key, record)
@@ -96,11 +92,20 @@ impl Earlier {
             free,
             paired: BTreeMap::new(),
             effects,
+            present: Present::default(),
         })
     }
 
     pub fn header(&self) -> &RunHeader {
         &self.header
+    }
+
+    pub fn records(&self) -> &MemoryRecords {
+        &self.records
+    }
+
+    pub(super) fn note_changed(&mut self, at: &Instance) {
+        self.effects.changed.insert(at.clone());
     }
 
     /// Returns `None` if this run has not reached the instance.
@@ -150,41 +155,51 @@ impl Earlier {
         };
         let state = State::new(old.plan, old.records);
         let (record, step) = (state.step(at)?, new.plan.step(new.at.node)?);
-        let has_code = !header.code.is_empty() && !self.header.code.is_empty();
-        let key = |side: Side<'_>, header: &RunHeader| {
-            let resolver = Resolver {
-                plan: side.plan,
-                scope: Scope::new(side.plan, side.records, side.at),
-            };
-            Key::of(&resolver, side.plan.step(side.at.node)?, header, has_code).ok()
-        };
-        let (before, now) = (key(old, &self.header)?, key(new, header)?);
-        let mut changes = Changes {
-            code: changes(&before.code, &now.code),
-            inputs: changes(&before.inputs, &now.inputs),
-            shape: changes(&before.shape, &now.shape),
+        let reads = reads_of(old.records, at);
+        let mut changes = self.changes(old, new, header, reads.as_ref(), Work::Result)?;
+        let wish = match () {
+            () if origin.repeat.contains(&step.name) => Wish::Repeat,
+            () if origin.reuse.contains(&step.name) => Wish::Reuse,
+            () if origin.keep_checkpoints => Wish::KeepCheckpoint,
+            () => Wish::None,
         };
         let earlier = self
             .effects
             .before(old, new)
             .map(|name| format!("earlier step {name}"));
         let earlier = earlier.or_else(|| origin.changed.clone());
-        if changes.inputs.is_empty() && !has_own_key(step) {
-            changes.inputs.extend(earlier.clone());
-        }
-        if !changes.all().is_empty() {
+        let add_earlier = |changes: &mut Changes| {
+            if changes.inputs.is_empty() && !has_own_key(step) {
+                changes.inputs.extend(earlier.clone());
+            }
+        };
+        add_earlier(&mut changes);
+        let is_finished = has_result(&record) || is_stopped_trial(&record);
+        let is_kept = wish == Wish::Reuse && is_finished;
+        if (changes.alter_work() && !is_kept) || wish == Wish::Repeat {
             self.effects.changed.insert(new.at.clone());
-        } else if !has_result(&record) && !is_stopped_trial(&record) {
+        } else if !is_finished {
             self.effects.added.insert(new.at.clone());
         }
-        let (taken, called) = match (&old.plan.step(at.node)?.kind, &step.kind) {
+        let (mut taken, called) = match (&old.plan.step(at.node)?.kind, &step.kind) {
+            (StepKind::Workflow { .. }, _) if wish == Wish::Repeat => {
+                (Taken::not("you have asked to repeat it"), None)
+            }
             (StepKind::Workflow { definition, .. }, StepKind::Workflow { .. }) => (
                 Taken::not("its earlier run does not exist"),
                 Some((definition.name.clone(), earlier)),
             ),
-            _ if has_result(&record) => (self.result(old, new, &record, &changes), None),
-            _ => (self.checkpoint(old, &record, &changes, origin), None),
+            _ if has_result(&record) => (self.result(old, new, &record, changes, wish), None),
+            _ => {
+                let as_result = judge(Work::Result, &changes, wish);
+                let mut changes =
+                    self.changes(old, new, header, reads.as_ref(), Work::Checkpoint)?;
+                add_earlier(&mut changes);
+                let verdict = judge(Work::Checkpoint, &changes, wish);
+                (self.checkpoint(old, &record, as_result, verdict), None)
+            }
         };
+        taken.reads = reads.map(Box::new);
         let task = TaskId {
             run: self.header.id.clone(),
             step: step.name.clone(),
@@ -198,7 +213,75 @@ impl Earlier {
             header: Arc::clone(&self.header),
             retries: state.generation(),
             called,
+            is_wished: wish == Wish::Reuse,
         })
+    }
+
+    /// Compares the keys of a step in both runs, and its record with the present.
+    fn changes(
+        &self,
+        old: Side<'_>,
+        new: Side<'_>,
+        header: &RunHeader,
+        reads: Option<&Reads>,
+        work: Work,
+    ) -> Option<Changes> {
+        let (unknown, step) = (Reads::unknown(), new.plan.step(new.at.node)?);
+        let (is_observed, reads) = (reads.is_some(), reads.unwrap_or(&unknown));
+        let code = match step.kind {
+            StepKind::Workflow { .. } => None,
+            _ => code_of(
+                old.plan.definition(),
+                old.plan.step(old.at.node)?,
+                &self.header,
+            )
+            .and(code_of(new.plan.definition(), step, header)),
+        };
+        let has_code = match step.kind {
+            StepKind::Workflow { .. } => !header.code.is_empty() && !self.header.code.is_empty(),
+            _ => code.is_some(),
+        };
+        let key = |side: Side<'_>, header: &RunHeader| {
+            let resolver = Resolver {
+                plan: side.plan,
+                scope: Scope::new(side.plan, side.records, side.at),
+            };
+            let step = side.plan.step(side.at.node)?;
+            Key::of(&resolver, step, header, has_code, &reads.parameters).ok()
+        };
+        let with_variables = !is_observed || work == Work::Checkpoint;
+        let mut changes = key(old, &self.header)?.changes(&key(new, header)?, with_variables);
+        let is_analyzed = |path: &str| match (code, &step.kind) {
+            (_, StepKind::Workflow { definition, .. }) => {
+                has_code && path.ends_with(".py") && has_only_functions(definition)
+            }
+            (Some(code), _) => match &code.modules {
+                Some(modules) => modules.iter().any(|it| it == path),
+                None => path.ends_with(".py"),
+            },
+            (None, _) => false,
+        };
+        // The key of a function with many modules has one digest for them all.
+        let edited = self.present.files.iter().flat_map(|it| it.keys());
+        let edited = Vec::from_iter(
+            edited
+                .filter(|it| is_analyzed(it))
+                .map(|it| format!("code in {it}")),
+        );
+        if let Some(at) = changes
+            .code
+            .iter()
+            .position(|it| it == ALL_CODE && !edited.is_empty())
+        {
+            changes.code.splice(at..=at, edited);
+        }
+        // The run of a called workflow has the records. For the steps after it, it may have read anything.
+        let calls = matches!(step.kind, StepKind::Workflow { bundle: None, .. });
+        if step.kind.has_task() || calls {
+            let is_analyzed = (is_function(step) && has_code || calls).then_some(&is_analyzed as _);
+            changes.add(self.present.changes(reads, &Subject { work, is_analyzed }));
+        }
+        Some(changes)
     }
 
     fn result(
@@ -206,34 +289,22 @@ impl Earlier {
         old: Side<'_>,
         new: Side<'_>,
         record: &StepRecord,
-        changes: &Changes,
+        mut changes: Changes,
+        wish: Wish,
     ) -> Taken {
-        if !changes.all().is_empty() {
-            return match Reuse::changed(changes.all()) {
-                Reuse::Not(why)
-                    if record
-                        .training
-                        .as_ref()
-                        .is_some_and(|it| it.checkpoints > 0) =>
-                {
-                    Taken::not(format!(
-                        "{why}, and a step keeps no checkpoint after its success"
-                    ))
-                }
-                other => other.into(),
-            };
+        let is_released = |it: &Side<'_>| !it.plan.releases(it.at.node).is_empty();
+        if [old, new].iter().any(is_released) || self.effects.calls.is_undone(old.plan, old.at) {
+            changes.undone = Some("it cleans up, or a cleanup may have undone its work".to_owned());
         }
-        if [old, new]
-            .iter()
-            .any(|it| !it.plan.releases(it.at.node).is_empty())
-            || self.effects.calls.is_released(old.plan, old.at)
-        {
-            return Taken::not("it cleans up, or a cleanup step releases its result");
+        if let Verdict::Repeat(why) = judge(Work::Result, &changes, wish) {
+            let had_checkpoint = (record.training.as_ref()).is_some_and(|it| it.checkpoints > 0);
+            return Taken::not(match had_checkpoint {
+                true => format!("{why}, and a step keeps no checkpoint after its success"),
+                false => why,
+            });
         }
-        if [old, new]
-            .iter()
-            .any(|it| it.plan.step(it.at.node).is_some_and(has_own_key))
-        {
+        let is_cached = |it: &Side<'_>| it.plan.step(it.at.node).is_some_and(has_own_key);
+        if wish != Wish::Reuse && [old, new].iter().any(is_cached) {
             return Taken::not("the cache does not have its result");
         }
         let outputs = match self
@@ -248,55 +319,44 @@ impl Earlier {
             reuse: Reuse::From(self.header.id.to_string()),
             outputs: Some(outputs),
             training: record.training.clone(),
+            reads: None,
         }
     }
 
+    /// A trial that its search has stopped has a result too: its score.
     fn checkpoint(
         &self,
         old: Side<'_>,
         record: &StepRecord,
-        changes: &Changes,
-        origin: &Origin,
+        as_result: Verdict,
+        as_checkpoint: Verdict,
     ) -> Taken {
         let (run, is_stopped) = (self.header.id.to_string(), is_stopped_trial(record));
         let mut training = record.training.clone().unwrap_or_default();
-        if is_stopped && changes.all().is_empty() {
-            return Taken {
-                reuse: Reuse::From(run),
-                outputs: None,
-                training: Some(training),
-            };
-        }
-        // The score of a stopped trial is a result if the trial could not continue.
         let has_ended = old
             .plan
             .parent(old.at)
             .is_some_and(|it| State::new(old.plan, old.records).is_done(&it));
         let has_diverged = training.score.is_some_and(|it| it.has_diverged());
-        if !changes.shape.is_empty()
-            || (is_stopped && (has_ended || has_diverged || training.folders.is_empty()))
-        {
-            return Reuse::changed(changes.all()).into();
-        }
-        if training.folders.is_empty() || (training.is_paused && training.score.is_none()) {
-            return Taken::not(format!("it has no result and no checkpoint in run {run}"));
-        }
-        if !changes.inputs.is_empty()
-            && !origin.keep_checkpoints
-            && let Reuse::Not(why) = Reuse::changed(changes.inputs.clone())
-        {
-            return Taken::not(format!(
-                "{why}; to continue from its checkpoint anyway, use --keep-checkpoints or keep_checkpoints=True"
-            ));
-        }
-        training.next.clear();
+        let is_over = is_stopped && (has_ended || has_diverged || training.folders.is_empty());
+        let has_none =
+            training.folders.is_empty() || (training.is_paused && training.score.is_none());
+        let reuse = match (as_result, as_checkpoint) {
+            (Verdict::Keep, _) if is_stopped => Reuse::From(run),
+            (Verdict::Repeat(why), _) if is_over => return Taken::not(why),
+            _ if has_none => {
+                return Taken::not(format!("it has no result and no checkpoint in run {run}"));
+            }
+            (_, Verdict::Repeat(why)) => return Taken::not(why),
+            _ => {
+                training.next.clear();
+                let number = training.checkpoints;
+                Reuse::Checkpoint { run, number }
+            }
+        };
         Taken {
-            reuse: Reuse::Checkpoint {
-                run,
-                number: training.checkpoints,
-            },
-            outputs: None,
             training: Some(training),
+            ..reuse.into()
         }
     }
 }

@@ -8,10 +8,12 @@ use crate::definition::{
 use crate::expression::EvalError;
 use crate::run::batches;
 use crate::run::effect::LaunchKind;
+use crate::run::judge::Changes;
 use crate::run::launch::Resolver;
 use crate::run::origin::StepCode;
+use crate::run::reads::Reads;
 use crate::run::record::RunHeader;
-use crate::run::result::digest;
+use crate::run::result::{differing, digest};
 use crate::run::reuse::content_of;
 use crate::run::scope::{Scope, outputs_of};
 
@@ -20,20 +22,40 @@ type Parts = BTreeMap<String, String>;
 
 #[derive(Default)]
 pub(super) struct Key {
-    pub(super) code: Parts,
-    pub(super) inputs: Parts,
+    code: Parts,
+    inputs: Parts,
     /// No checkpoint fits after a change of these.
-    pub(super) shape: Parts,
+    shape: Parts,
+    /// The variables of the user's shell that its code names. They stand in for a missing record.
+    variables: Parts,
 }
 
-/// Returns the names of the parts that differ.
-pub(super) fn changes(old: &Parts, new: &Parts) -> Vec<String> {
-    let names: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
-    names
-        .into_iter()
-        .filter(|it| old.get(*it) != new.get(*it))
-        .cloned()
-        .collect()
+pub(super) fn is_function(step: &Step) -> bool {
+    matches!(step.kind, StepKind::Command(Command::Function(_)))
+}
+
+/// Returns whether [`workflow_digest`] covers all Python code that a called workflow runs.
+pub(super) fn has_only_functions(workflow: &Definition) -> bool {
+    workflow.steps().all(|(_, step)| match &step.kind {
+        StepKind::Workflow { definition, .. } => has_only_functions(definition),
+        kind => {
+            is_function(step)
+                || !kind.has_task()
+                || ["return", "choice"].contains(&step.function.as_str())
+        }
+    })
+}
+
+/// Returns what the client has found out about the code of a step.
+pub(super) fn code_of<'h>(
+    workflow: &Definition,
+    step: &Step,
+    header: &'h RunHeader,
+) -> Option<&'h StepCode> {
+    match &step.kind {
+        StepKind::Command(Command::Function(call)) => header.code.get(&call.first()?.0),
+        _ => header.code.get(&format!("{}/{}", workflow.name, step.name)),
+    }
 }
 
 /// Identifies an iteration by its values, because its position changes with the list.
@@ -43,7 +65,7 @@ pub(super) fn iteration(scope: &Scope<'_>) -> Result<String, EvalError> {
     Ok(digest(&(labels, scope.rounds())))
 }
 
-/// Returns a digest of all that decides the work of a called workflow, apart from its parameters.
+/// Returns a digest of the definition and the functions of a called workflow.
 fn workflow_digest(workflow: &Definition, header: &RunHeader, has_code: bool) -> String {
     let nodes = workflow.nodes.iter().map(|node| match &node.kind {
         NodeKind::Step(step) => {
@@ -57,7 +79,7 @@ fn workflow_digest(workflow: &Definition, header: &RunHeader, has_code: bool) ->
                 step.templates(),
                 settings,
                 key.code,
-                key.inputs,
+                key.variables,
             ))
         }
         other => digest(other),
@@ -66,20 +88,36 @@ fn workflow_digest(workflow: &Definition, header: &RunHeader, has_code: bool) ->
 }
 
 impl Key {
-    /// Without `has_code`, one of the two runs lacks [`RunHeader::code`]. Then only their whole bundles can be compared.
+    pub(super) fn changes(&self, now: &Self, with_variables: bool) -> Changes {
+        let mut inputs = differing(&self.inputs, &now.inputs);
+        if with_variables {
+            inputs.extend(differing(&self.variables, &now.variables));
+        }
+        Changes {
+            code: differing(&self.code, &now.code),
+            inputs,
+            shape: differing(&self.shape, &now.shape),
+            undone: None,
+        }
+    }
+
+    /// Without `has_code`, one of the two runs lacks [`RunHeader::code`] for the step. `read` has the parameters in its record.
     pub(super) fn of(
         resolver: &Resolver<'_>,
         step: &Step,
         header: &RunHeader,
         has_code: bool,
+        read: &BTreeSet<String>,
     ) -> Result<Self, EvalError> {
         let mut key = Self::default();
         let code = key.add_code(resolver.plan.definition(), step, header, has_code);
-        let read = code.and_then(|it| it.parameters.as_ref());
+        let named = code.and_then(|it| it.parameters.as_ref());
         for (name, value) in
             batches::params(resolver.plan, resolver.scope.place().1.node, header).iter()
         {
-            if step.kind.has_task() && read.is_none_or(|it| it.contains(name)) {
+            let is_read = named.is_none_or(|it| it.contains(name))
+                || read.contains(&Reads::variable_of(name));
+            if step.kind.has_task() && is_read {
                 key.inputs
                     .insert(format!("parameter {name}"), digest(&content_of(value)));
             }
@@ -120,8 +158,7 @@ impl Key {
         header: &'h RunHeader,
         has_code: bool,
     ) -> Option<&'h StepCode> {
-        let name = match &step.kind {
-            StepKind::Command(Command::Function(call)) => call.first()?.0.clone(),
+        match &step.kind {
             StepKind::Workflow {
                 definition,
                 bundle: Some(bundle),
@@ -138,17 +175,20 @@ impl Key {
                 );
                 return None;
             }
-            kind if kind.has_task() => format!("{}/{}", workflow.name, step.name),
-            _ => return None,
-        };
-        let Some(found) = header.code.get(&name).filter(|_| has_code) else {
-            // Any of them can be data.
-            self.inputs
-                .insert("files of the workflow".to_owned(), digest(&header.bundle));
-            return None;
-        };
-        self.code.extend(found.code.clone());
-        self.inputs.extend(found.inputs.clone());
+            _ => {}
+        }
+        let found = code_of(workflow, step, header).filter(|_| has_code)?;
+        // Clients of release 0.4 also send digests of whole files. The comparison of the bundles replaces these.
+        let variables = found
+            .inputs
+            .iter()
+            .filter(|it| it.0.starts_with("environment"));
+        self.variables = variables
+            .map(|(name, it)| (name.clone(), it.clone()))
+            .collect();
+        if is_function(step) {
+            self.code.extend(found.code.clone());
+        }
         Some(found)
     }
 

@@ -1,10 +1,7 @@
 //! Decides what a run takes over from an earlier one: `mesonctl run FILE --from RUN`.
 //!
-//! | the earlier step | is taken over if these are equal |
-//! |---|---|
-//! | has a result | code, inputs, and the work of the steps before it |
-//! | has a checkpoint | inputs, and the work of the steps before it |
-//! | has called a workflow | always: the new child run continues the earlier one |
+//! It finds the counterpart of each step, and collects the changes for the [judge](mod@super::judge). A called workflow always
+//! continues its earlier run.
 //!
 //! Ordinary runs store no keys. The keys of both runs are computed from their records when the new run reaches a step.
 
@@ -17,15 +14,17 @@ mod roles;
 
 use std::collections::BTreeMap;
 
+pub(super) use self::calls::Calls;
 pub use self::earlier::{Earlier, Found};
 use self::effects::Side;
+pub(super) use self::order::precedes;
 pub use self::roles::takes_over;
 use super::key::{Family, RecordKey, Scan};
 use super::plan::Plan;
 use super::record::Record;
 use super::records::{MemoryRecords, Records};
 use super::result::Reuse;
-use super::state::{State, header, summary};
+use super::state::{State, header, step_record, summary};
 use crate::ids::{Instance, IterPath, NodeId};
 
 /// A report reads this many iterations of a step.
@@ -48,9 +47,19 @@ impl Takeover {
         compared.sort();
         let mut takeover = Self(earlier);
         for (_, at) in compared {
-            takeover.find(plan, records, at);
+            let found = takeover.find(plan, records, at);
+            // The cause of its repeat may have disappeared since.
+            let has_run = step_record(records, at).is_some_and(|it| it.attempt.0 > 0);
+            if has_run && found.is_some_and(|it| it.taken.outputs.is_some()) {
+                takeover.note_changed(at);
+            }
         }
         takeover
+    }
+
+    /// Notes that an instance runs again in spite of what [`Self::find`] has returned. The steps after it then do too.
+    pub fn note_changed(&mut self, at: &Instance) {
+        self.0.iter_mut().for_each(|it| it.note_changed(at));
     }
 
     /// Returns the work of the newest run that has reached an instance.
@@ -78,15 +87,22 @@ pub fn is_due(plan: &Plan, records: &dyn Records, at: &Instance) -> bool {
     plan.step(at.node).is_some_and(takes_over) && state.is_valid(at, 0) && is_new
 }
 
-/// Returns a line for each step that has looked for earlier work. Empty: the run continues no other one.
+/// Returns a line for each step that has looked for the work of another run, or whose result the last retry has not kept.
 pub fn report(plan: &Plan, records: &dyn Records) -> Vec<String> {
-    if header(records).is_none_or(|it| it.from.is_none()) {
-        return Vec::new();
+    let mut all = Vec::new();
+    if header(records).is_some_and(|it| it.from.is_some()) {
+        let steps = plan.definition().steps();
+        all.extend(steps.flat_map(|(node, step)| lines(plan, records, node, &step.name)));
     }
-    let steps = plan.definition().steps();
-    steps
-        .flat_map(|(node, step)| lines(plan, records, node, &step.name))
-        .collect()
+    if let Some(Record::Outdated(steps)) = records.get(&RecordKey::Outdated).as_deref() {
+        all.extend(steps.iter().filter_map(|(node, why)| {
+            Some(format!(
+                "{}: repeated by the retry: {why}",
+                plan.step(*node)?.name
+            ))
+        }));
+    }
+    all
 }
 
 fn lines(plan: &Plan, records: &dyn Records, node: NodeId, name: &str) -> Vec<String> {

@@ -7,7 +7,7 @@ use crate::ids::{Instance, IterPath, NodeId};
 use crate::run::plan::{Plan, common_loops};
 
 /// Returns whether a step waits for the end of another one, directly or indirectly.
-pub(super) fn precedes(plan: &Plan, first: NodeId, then: NodeId) -> bool {
+pub(crate) fn precedes(plan: &Plan, first: NodeId, then: NodeId) -> bool {
     let mut own = then;
     while let Some(parent) = plan.definition().node(own).parent {
         if let Some(other) = plan.child_with(parent, first) {

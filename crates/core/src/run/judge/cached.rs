@@ -1,0 +1,109 @@
+//! Judges a result that the cache has found by its key.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Present, Subject, Verdict, Wish, Work, judge};
+use crate::definition::{Command, Step, StepKind};
+use crate::run::reads::Reads;
+use crate::run::record::RunHeader;
+use crate::run::result::{differing, digest};
+use crate::run::reuse::{content_of, has_version, ignores, is_script};
+
+/// What a cached result depends on besides its key. Needs cluster version 5.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Provenance {
+    /// The reference keeps this bundle, so that later runs can compare their files with it.
+    pub bundle: Option<String>,
+    pub reads: Reads,
+    /// The digests of [`Reads::parameters`].
+    pub parameters: BTreeMap<String, String>,
+}
+
+/// A step with `cache = True` in its run.
+#[derive(Debug, Clone)]
+pub struct Cached {
+    is_function: bool,
+    has_version: bool,
+    /// The files in its key.
+    files: BTreeSet<String>,
+    header: Arc<RunHeader>,
+    ignored: BTreeSet<String>,
+}
+
+impl Cached {
+    /// Returns `None` without `cache`. Then only the ids of its artifacts count.
+    #[must_use]
+    pub fn of(step: &Step, header: &Arc<RunHeader>) -> Option<Self> {
+        let cache = step.cache.as_ref()?;
+        let names = header.params.keys();
+        Some(Self {
+            is_function: matches!(step.kind, StepKind::Command(Command::Function(_))),
+            has_version: has_version(cache),
+            files: cache
+                .files
+                .keys()
+                .filter(|_| !is_script(step))
+                .cloned()
+                .collect(),
+            header: header.clone(),
+            ignored: names.filter(|it| ignores(cache, it)).cloned().collect(),
+        })
+    }
+
+    /// Returns what to store with a result of this run.
+    #[must_use]
+    pub fn provenance(&self, reads: Option<&Reads>) -> Provenance {
+        let reads = reads.cloned().unwrap_or_else(Reads::unknown);
+        Provenance {
+            bundle: self.header.bundle.clone(),
+            parameters: self.parameters(&reads),
+            reads,
+        }
+    }
+
+    /// Returns whether a result may be stored without its provenance, as cluster versions before 5 require.
+    #[must_use]
+    pub fn is_within_key(&self, provenance: &Provenance) -> bool {
+        let Provenance { reads, .. } = provenance;
+        let is_covered = |path: &str| self.header.bundle.is_none() || self.files.contains(path);
+        reads.shell.is_empty()
+            && provenance.parameters.is_empty()
+            && reads.files.iter().all(is_covered)
+    }
+
+    fn parameters(&self, reads: &Reads) -> BTreeMap<String, String> {
+        let read = self.header.params.iter().filter(|(name, _)| {
+            reads.parameters.contains(&Reads::variable_of(name)) && !self.ignored.contains(*name)
+        });
+        read.map(|(name, it)| (name.clone(), digest(&content_of(it))))
+            .collect()
+    }
+
+    /// Without a `provenance`, the attempt has seen only the files in its key, and as a function all modules. The files of
+    /// `present` must then be compared with an empty bundle.
+    #[must_use]
+    pub fn judge(&self, provenance: Option<&Provenance>, present: &Present) -> Verdict {
+        let has_modules = self.has_version || (self.is_function && provenance.is_none());
+        let is_in_key =
+            |path: &str| self.files.contains(path) || (has_modules && path.ends_with(".py"));
+        let is_analyzed = has_modules || !self.files.is_empty();
+        let subject = Subject {
+            work: Work::Result,
+            is_analyzed: is_analyzed.then_some(&is_in_key),
+        };
+        let unknown = Reads::unknown();
+        let reads = provenance.map_or(&unknown, |it| &it.reads);
+        let mut changes = present.changes(reads, &subject);
+        // `cache = True` declares that the step has no effects.
+        changes.undone = None;
+        let then = provenance.map(|it| it.parameters.clone());
+        let differing = differing(&then.unwrap_or_default(), &self.parameters(reads));
+        changes
+            .inputs
+            .extend(differing.iter().map(|name| format!("parameter {name}")));
+        judge(Work::Result, &changes, Wish::None)
+    }
+}

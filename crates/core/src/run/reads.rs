@@ -1,0 +1,163 @@
+//! What an attempt has read besides its inputs. The executor reports it, and the [judge](mod@super::judge) compares it with the present.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+/// The limit for each list of a record.
+pub const MAX_ENTRIES: usize = 200;
+
+/// Paths, each of which stands for itself and for all below it. The empty path stands for everything.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Paths(BTreeSet<String>);
+
+impl Paths {
+    #[must_use]
+    pub fn all() -> Self {
+        Self([String::new()].into())
+    }
+
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns whether this very path is an entry.
+    #[must_use]
+    pub fn names(&self, path: &str) -> bool {
+        self.0.contains(path)
+    }
+
+    #[must_use]
+    pub fn covers(&self, path: &str) -> bool {
+        let mut folders = path.match_indices('/').map(|(end, _)| &path[..end]);
+        self.names("") || self.names(path) || folders.any(|it| self.names(it))
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().map(String::as_str)
+    }
+
+    /// Adds a path. Above [`MAX_ENTRIES`], the folder with the most entries replaces them.
+    pub fn add(&mut self, path: &str) {
+        if self.covers(path) {
+            return;
+        }
+        self.0.insert(path.to_owned());
+        if self.0.len() <= MAX_ENTRIES {
+            return;
+        }
+        let mut counts = BTreeMap::<&str, usize>::new();
+        for entry in &self.0 {
+            for (end, _) in entry.match_indices('/') {
+                *counts.entry(&entry[..end]).or_default() += 1;
+            }
+        }
+        let fullest = counts.into_iter().filter(|(_, count)| *count > 1);
+        let fullest = fullest.max_by_key(|(folder, count)| (*count, folder.len()));
+        let folder = Self([fullest.map_or("", |it| it.0).to_owned()].into());
+        self.0.retain(|it| !folder.covers(it));
+        self.0.extend(folder.0);
+    }
+}
+
+/// The record of an attempt. It has names and stamps, and no value of a variable. Storing it needs cluster version 5.
+///
+/// The fields from `shell` on are set only for `mesond dev`, because other coordinators cannot see what their agents see.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Reads {
+    /// The files of the project that it has opened.
+    #[serde(skip_serializing_if = "Paths::is_empty")]
+    pub files: Paths,
+    /// The paths of the project that it has looked for or listed, with or without success.
+    #[serde(skip_serializing_if = "Paths::is_empty")]
+    pub probed: Paths,
+    /// The parameters that it has read by their [variables](Self::variable_of).
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub parameters: BTreeSet<String>,
+    /// Identifies the variables of the user's shell at that time. Empty: unknown.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub shell: String,
+    /// The variables of that shell which it has read, or [`Self::ALL`].
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub variables: BTreeSet<String>,
+    /// The first imported file of each installed package, with its stamp.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub packages: BTreeMap<String, String>,
+    /// Absolute paths with their stamps. An empty stamp equals no other one.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub outside: BTreeMap<String, String>,
+    /// Some of the files that it has left outside of its folder.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub written: BTreeSet<String>,
+    /// The absolute paths that it may have deleted or moved away.
+    #[serde(skip_serializing_if = "Paths::is_empty")]
+    pub removed: Paths,
+}
+
+impl Reads {
+    /// Stands for all variables.
+    pub const ALL: &'static str = "*";
+    /// Among the variables, the path of the program with this name.
+    pub const INTERPRETER: &'static str = "python3";
+
+    /// Returns the record of an attempt that was not observed.
+    #[must_use]
+    pub fn unknown() -> Self {
+        let mut reads = Self {
+            files: Paths::all(),
+            ..Self::default()
+        };
+        reads.add_unseen_program();
+        reads
+    }
+
+    /// Adds what a program may do without a trace: all but opening files of the project.
+    pub fn add_unseen_program(&mut self) {
+        (self.probed, self.removed) = (Paths::all(), Paths::all());
+        self.variables.insert(Self::ALL.to_owned());
+    }
+
+    /// Adds outside data that no comparison finds unchanged.
+    pub fn add_unlisted_data(&mut self) {
+        self.add_unseen_program();
+        let name = "(one that Meson could not list)".to_owned();
+        self.outside.insert(name, String::new());
+    }
+
+    /// Returns a wider record that has no path or name of this one.
+    #[must_use]
+    pub fn without_names(self) -> Self {
+        let mut reads = Self::unknown();
+        if !self.shell.is_empty() {
+            reads.add_unlisted_data();
+        }
+        reads
+    }
+
+    /// Returns the name by which [`Self::parameters`] knows a parameter.
+    #[must_use]
+    pub fn variable_of(parameter: &str) -> String {
+        parameter.to_ascii_uppercase().replace('-', "_")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn many_paths_stay_covered_within_the_limit() {
+        let mut paths = Paths::default();
+        let images = (0..100_000).map(|it| format!("data/images/{}/{it}.png", it % 1_000));
+        let all = Vec::from_iter(["train.py".to_owned()].into_iter().chain(images));
+        all.iter().for_each(|it| paths.add(it));
+        assert!(paths.iter().count() <= MAX_ENTRIES);
+        assert!(all.iter().all(|it| paths.covers(it)));
+        assert!(!paths.covers("report.py") && !paths.covers("data/images2"));
+        (0..MAX_ENTRIES).for_each(|it| paths.add(&format!("{it}.txt")));
+        assert_eq!(paths, Paths::all());
+    }
+}

@@ -1,0 +1,113 @@
+//! Stamps of paths outside of a project. An executor records them, and a coordinator on the same machine compares them.
+//!
+//! | path | its stamp changes with |
+//! |---|---|
+//! | `/data/a` | the size and the time of a file; for a folder, only its existence |
+//! | `/data/` | the names in the folder |
+//! | `/data/**` | the name, size and time of any file below |
+
+use std::fs::{self, Metadata};
+use std::io;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use meson_core::run::judge::Stamp;
+use meson_core::units::Timestamp;
+use sha2::{Digest, Sha256};
+
+/// A larger tree gets no stamp. The limit also ends a circle of links.
+const MAX_ENTRIES: usize = 2_000_000;
+
+/// Returns `None` if the state is unknown. Blocks the thread.
+#[must_use]
+pub fn of(entry: &str) -> Option<Stamp> {
+    let folder = entry.strip_suffix("**").unwrap_or(entry);
+    let meta = match fs::metadata(folder) {
+        Ok(meta) => meta,
+        Err(error) if is_missing(&error) => {
+            return Some(Stamp {
+                text: "none".to_owned(),
+                changed_at: None,
+            });
+        }
+        Err(_) => return None,
+    };
+    let (text, newest) = match meta.is_dir() {
+        true if folder.ends_with('/') => of_folder(Path::new(folder), folder != entry).ok()?,
+        true => ("folder".to_owned(), Timestamp(0)),
+        false => (version(&meta), Timestamp(0)),
+    };
+    Some(Stamp {
+        text,
+        changed_at: Some(newest.max(changed_at(&meta))),
+    })
+}
+
+fn is_missing(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        io::ErrorKind::NotFound | io::ErrorKind::NotADirectory
+    )
+}
+
+fn version(file: &Metadata) -> String {
+    format!("{} {}.{}", file.len(), file.mtime(), file.mtime_nsec())
+}
+
+/// A program can set the time of a modification, but not this one.
+fn changed_at(meta: &Metadata) -> Timestamp {
+    Timestamp((meta.ctime() * 1_000 + meta.ctime_nsec() / 1_000_000).unsigned_abs())
+}
+
+fn of_folder(root: &Path, is_tree: bool) -> io::Result<(String, Timestamp)> {
+    let (mut hash, mut newest, mut count) = (Sha256::new(), Timestamp(0), 0);
+    let mut folders = vec![root.to_owned()];
+    while let Some(folder) = folders.pop() {
+        let paths = fs::read_dir(folder)?.map(|it| Ok(it?.path()));
+        let mut paths = paths.collect::<io::Result<Vec<PathBuf>>>()?;
+        paths.sort();
+        count += paths.len();
+        if count > MAX_ENTRIES {
+            return Err(io::ErrorKind::FileTooLarge.into());
+        }
+        for path in paths {
+            hash.update([path.as_os_str().as_bytes(), &[0]].concat());
+            match is_tree.then(|| fs::metadata(&path)) {
+                Some(Ok(meta)) => {
+                    newest = newest.max(changed_at(&meta));
+                    match meta.is_dir() {
+                        true => folders.push(path),
+                        false => hash.update(version(&meta)),
+                    }
+                }
+                Some(Err(error)) if !is_missing(&error) => return Err(error),
+                _ => {}
+            }
+        }
+    }
+    Ok((hex::encode(&hash.finalize()[..12]), newest))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_form_notices_its_changes() {
+        let root = tempfile::tempdir().unwrap();
+        let entries = ["", "/", "/**", "/a/b"].map(|it| format!("{}{it}", root.path().display()));
+        let stamps = || entries.each_ref().map(|it| of(it).unwrap().text);
+        fs::create_dir(root.path().join("a")).unwrap();
+        for (file, text, expected) in [
+            ("a/b", "1", [false, false, true, true]),
+            ("a/b", "22", [false, false, true, true]),
+            ("c", "1", [false, true, true, false]),
+        ] {
+            let before = stamps();
+            fs::write(root.path().join(file), text).unwrap();
+            let after = stamps();
+            assert_eq!([0, 1, 2, 3].map(|it| before[it] != after[it]), expected);
+        }
+    }
+}
