@@ -170,15 +170,12 @@ pub fn values_file(
         .produces
         .iter()
         .map(|a| (a.name.clone(), path(&a.name)));
-    let mut values = json!({
+    let values = json!({
         "inputs": group(&spec.inputs)?,
         "items": group(&spec.items)?,
         "outputs": spec.outputs,
         "artifacts": artifacts.collect::<BTreeMap<_, _>>(),
     });
-    if let Some(files) = &spec.files {
-        values["cache"] = json!(files);
-    }
     let mut text = values.to_string();
     text.pop();
     text.push_str(r#","params":{"#);

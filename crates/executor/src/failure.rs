@@ -50,26 +50,6 @@ impl TaskFailure {
         ))
     }
 
-    /// Adds a remedy if a file or module is missing, for a step that gets only its own files of the workflow.
-    pub fn without_other_files(mut self) -> Self {
-        const MISSING: [&str; 4] = [
-            "No such file",
-            "No module named",
-            "can't open file",
-            "cannot open",
-        ];
-        let message = &mut self.0.message;
-        if MISSING.iter().any(|words| message.contains(words)) {
-            let end = message.find('\n').unwrap_or(message.len());
-            message.insert_str(
-                end,
-                "; a step with `cache` finds only its own files of the workflow: add missing ones to `files`",
-            );
-            *message = without_middle(message, Failure::MAX_MESSAGE_BYTES).into_owned();
-        }
-        self
-    }
-
     /// Adds a last line, which `mesonctl` shows as the reason.
     pub fn ending_with(self, line: &str) -> Self {
         let room = Failure::MAX_MESSAGE_BYTES.saturating_sub(line.len() + 1);
@@ -223,18 +203,6 @@ mod tests {
         let failure = from_exit(Exit::Code(3), &stderr).unwrap().0;
         assert_eq!(failure.cause, Some(FailureCause::Exit(3)));
         assert_eq!(failure.message, "exit status 3\nloaded\n 60%|###  |");
-    }
-
-    #[test]
-    fn missing_files_of_a_cached_step_have_a_remedy() {
-        let of = |stderr: &str| {
-            let failure = from_exit(Exit::Code(1), stderr).unwrap();
-            failure.without_other_files().0.message
-        };
-        let missing = of("ModuleNotFoundError: No module named 'features'");
-        assert!(missing.starts_with("exit status 1; a step with `cache`"));
-        assert!(missing.ends_with("\nModuleNotFoundError: No module named 'features'"));
-        assert_eq!(of("ValueError: 1"), "exit status 1\nValueError: 1");
     }
 
     #[test]

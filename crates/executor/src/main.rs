@@ -248,6 +248,7 @@ fn context(settings: Settings) -> anyhow::Result<Context> {
         retention: Retention::default(),
         inherited: Default::default(),
         changes: Default::default(),
+        watcher: Default::default(),
         host: Default::default(),
         ends_soon: Default::default(),
         settings,

@@ -3,13 +3,13 @@
 //! ```text
 //!   tasks/<task id>/
 //!     work/               the files of the workflow; the working directory of the process
-//!     others/             the files of the workflow that are not in the key of a cached function
 //!     in/                 inputs
 //!     out/                artifacts that the process writes
 //!     kept/               the written files that the step keeps, during their upload
 //!     spark/              temporary files of Spark
 //!     values              the file MESON_VALUES
 //!     output, progress    the files MESON_OUTPUT and MESON_PROGRESS
+//!     reads               what Python has read
 //!     report/             the file MESON_REPORT with its images
 //!     training/           the folder MESON_CHECKPOINT, and the files MESON_SAVE, MESON_NOTICE and MESON_METRICS
 //!       stacks, reason    what Python reports about its threads, and about its exception
@@ -92,6 +92,10 @@ impl Layout {
 
     pub fn work(&self) -> PathBuf {
         self.root.join("work")
+    }
+
+    pub fn reads(&self) -> PathBuf {
+        self.root.join("reads")
     }
 
     pub fn inputs(&self) -> PathBuf {

@@ -6,5 +6,6 @@ pub mod layout;
 pub mod masking;
 pub mod outcome;
 pub mod progress;
+pub mod reads;
 pub mod render;
 pub mod runner;

@@ -48,12 +48,15 @@ pub fn write(folder: &Path) -> io::Result<()> {
         let _ = fs::remove_file(&link);
         symlink(uv, link)?;
     }
-    // Python runs a module with this name at its start.
-    fs::copy(
-        folder.join("meson/_runtime/sitecustomize.py"),
-        folder.join("sitecustomize.py"),
-    )
-    .map(drop)
+    // Python runs the first module at its start.
+    for (own, name) in [
+        ("sitecustomize", "sitecustomize"),
+        ("observer", "_meson_observer"),
+    ] {
+        let source = folder.join(format!("meson/_runtime/{own}.py"));
+        fs::copy(source, folder.join(format!("{name}.py")))?;
+    }
+    Ok(())
 }
 
 /// Lets Python and R find the files in `folder`. They come before the packages of the user, so that they always belong to

@@ -5,6 +5,7 @@
 //!    Meanwhile, `training` commits its `checkpoints` and reads its metrics. `calls` serves a dynamic function.
 //!    The `watchdog` notices if the step hangs. `moments` receives the faults of a chaos test.
 //! 3. `collect` reads the outputs, and `results` stores their files. `workdir` keeps or names the other `written` files.
+//!    `observing` adds what the step has read.
 //!
 //! The worker sends [`TaskEvent`](crate::attempt::runner::TaskEvent)s. After the last one, `Ended`, none of its processes is
 //! left.
@@ -21,6 +22,7 @@ mod launch;
 mod line_endings;
 mod moments;
 mod notice;
+mod observing;
 pub mod outputs;
 mod parts;
 pub mod prepare;
@@ -41,7 +43,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use meson_core::run::limits;
+use meson_core::run::{ResultKey, limits};
 use meson_protocol::moments::Moment;
 use meson_protocol::task::{TaskPayload, TaskResult, Usage};
 use meson_protocol::token::ClusterSecret;
@@ -57,6 +59,7 @@ use crate::attempt::changes::{Changes, WRITTEN};
 use crate::attempt::layout::Layout;
 use crate::attempt::outcome::Outcome;
 use crate::attempt::progress::{ProgressFile, READ_EVERY};
+use crate::attempt::reads::Watcher;
 use crate::attempt::render::LocalArtifacts;
 use crate::attempt::runner::{EndCause, EventSender, RunResult, StopSignal};
 use crate::client::coordinators::{Clients, Coordinators};
@@ -91,6 +94,7 @@ pub struct Context {
     pub log_uploads: TaskTracker,
     pub retention: Retention,
     pub changes: Changes,
+    pub watcher: Arc<Watcher>,
     /// The name of this machine, for URLs that users open. Known after the first subscription.
     pub host: OnceLock<String>,
     /// Cancelled when Slurm has announced the end of the job.
@@ -277,7 +281,17 @@ impl Attempt<'_> {
         for log in [&self.logs.stdout, &self.logs.stderr] {
             log.hide(secrets.masker());
         }
+        let setting = observing::setting(self);
         let mut outcome = self.run_prepared(&provided, &secrets, stop).await;
+        outcome.result().reads = observing::end(self, &secrets, setting).await.map(Box::new);
+        if let Outcome::Completed(result) = &mut outcome
+            && self.payload.spec.files.is_some()
+        {
+            // Its coordinator has release 0.4, which ignores the record.
+            result
+                .outputs
+                .insert(ResultKey::INCOMPLETE.to_owned(), true.into());
+        }
         if let Outcome::Completed(result) = &mut outcome
             && let Some(failure) = &mut result.failure
         {
@@ -384,10 +398,6 @@ impl Attempt<'_> {
                         return failed(failure, usage);
                     }
                     let failure = self.with_line_endings(failure);
-                    let failure = match self.payload.spec.files {
-                        Some(_) => failure.without_other_files(),
-                        None => failure,
-                    };
                     return match out_of_memory {
                         Some(reason) => {
                             let message = failure.0.message.replacen(MAYBE_OUT_OF_MEMORY, "", 1);

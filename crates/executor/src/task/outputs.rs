@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use meson_core::run::ResultKey;
 use meson_protocol::task::{MAX_OUTPUT_BYTES, MAX_OUTPUTS_BYTES};
 use serde_json::Value;
 
@@ -78,7 +77,7 @@ pub fn parse(
         match line.split_once('=') {
             Some((name, value)) => {
                 let name = name.trim();
-                if declared.iter().any(|d| d == name) || name == ResultKey::INCOMPLETE {
+                if declared.iter().any(|d| d == name) {
                     lines.insert(name, value);
                 } else if produced.iter().any(|p| p == name) {
                     ignored.add(|| format!(

@@ -9,18 +9,15 @@ use std::time::Duration;
 
 use meson_artifacts::bundle;
 use meson_artifacts::project::Index;
-use meson_core::definition::IN_IMAGE;
 use nix::unistd::Uid;
 
 use super::inputs::{Provided, folders, provide};
-use super::{Attempt, checkpoints, project};
+use super::{Attempt, checkpoints, observing, project};
 use crate::attempt::layout::{EXCEPTION, Layout, SOCKET};
 use crate::attempt::render::{as_file, with_paths};
 use crate::environment::{input_file, long_values, values_file};
 use crate::failure::TaskFailure;
 use crate::runtimes::docker::ContainerUser;
-use crate::runtimes::reuse::Python;
-use crate::setup::python::IMPORT_PATH;
 use crate::setup::secrets::Secrets;
 use crate::setup::storage::{blocking, not_unpacked};
 
@@ -65,11 +62,15 @@ pub fn open_to_container(layout: &Layout, user: ContainerUser) -> io::Result<()>
 pub(super) fn open_to_python(layout: &Layout) -> io::Result<()> {
     let [socket, exception] = [SOCKET, EXCEPTION].map(|it| layout.root().join(it));
     fs::write(&exception, "")?;
+    fs::write(layout.reads(), "")?;
     for folder in [layout.scratch(), layout.fetched()] {
         fs::create_dir_all(&folder)?;
         fs::set_permissions(folder, fs::Permissions::from_mode(0o777))?;
     }
-    for file in [socket, exception].iter().filter(|it| it.exists()) {
+    for file in [socket, exception, layout.reads()]
+        .iter()
+        .filter(|it| it.exists())
+    {
         fs::set_permissions(file, fs::Permissions::from_mode(0o666))?;
     }
     Ok(())
@@ -100,31 +101,21 @@ pub(super) async fn download(
     } = attempt;
     let spec = &payload.spec;
     let inputs = attempt.home.map(|_| folders(attempt)).unwrap_or_default();
-    let failed = |error: io::Error| {
-        TaskFailure::infrastructure(format!("cannot prepare the files of the step: {error}"))
-    };
     if !attempt.files.reset_quickly() {
         let (files, inputs) = (Arc::clone(attempt.files), inputs.clone());
         let reset = blocking(move || files.reset(&inputs)).await?;
         reset.map_err(|error| no_folder(layout.root(), &error))?;
     }
-    if !attempt.files.has_bundle() {
-        if let Some(digest) = &payload.bundle {
-            let bytes = context.storage.bundle(digest, coordinators).await?;
-            let failed = |error: meson_artifacts::Error| not_unpacked(digest, &error);
-            let (index, work) = (Index::decode(&bytes).map_err(failed)?, layout.work());
-            match index {
-                Some(index) => Box::pin(project::unpack(attempt, digest, index)).await?,
-                None => blocking(move || bundle::unpack_in_place(&bytes, &work))
-                    .await?
-                    .map_err(failed)?,
-            }
-        }
-        if let Some(files) = &spec.files {
-            let is_function =
-                Python::of(spec) == Some(Python::Function) || spec.env.contains_key(IN_IMAGE);
-            let others = is_function.then(|| layout.root().join("others"));
-            keep_only(&layout.work(), Path::new(""), files, others.as_deref()).map_err(failed)?;
+    let is_unpacked = !attempt.files.has_bundle();
+    if is_unpacked && let Some(digest) = &payload.bundle {
+        let bytes = context.storage.bundle(digest, coordinators).await?;
+        let failed = |error: meson_artifacts::Error| not_unpacked(digest, &error);
+        let (index, work) = (Index::decode(&bytes).map_err(failed)?, layout.work());
+        match index {
+            Some(index) => Box::pin(project::unpack(attempt, digest, index)).await?,
+            None => blocking(move || bundle::unpack_in_place(&bytes, &work))
+                .await?
+                .map_err(failed)?,
         }
     }
     let mut provided = provide(attempt, secrets).await?;
@@ -152,28 +143,8 @@ pub(super) async fn download(
         })?;
     }
     attempt.workdir.prepare(attempt, artifacts).await?;
+    observing::begin(attempt, is_unpacked).await?;
     Ok(provided)
-}
-
-/// Deletes the other files below `folder`, so that the result of the step cannot depend on them. `at` is the path of
-/// `folder` in the bundle. With `others`, they move to that folder, from which `_runtime/observer.py` can import them.
-fn keep_only(folder: &Path, at: &Path, files: &[String], others: Option<&Path>) -> io::Result<()> {
-    for entry in fs::read_dir(folder)? {
-        let entry = entry?;
-        let name = at.join(entry.file_name());
-        if entry.file_type()?.is_dir() {
-            keep_only(&entry.path(), &name, files, others)?;
-        } else if name != Path::new(IMPORT_PATH) && !files.iter().any(|it| Path::new(it) == name) {
-            match others {
-                Some(others) => {
-                    fs::create_dir_all(others.join(at))?;
-                    fs::rename(entry.path(), others.join(&name))?;
-                }
-                None => fs::remove_file(entry.path())?,
-            }
-        }
-    }
-    Ok(())
 }
 
 /// Cancels a preparation after `limit`, so that another agent can try it.
@@ -205,19 +176,5 @@ mod tests {
         let failure = within(limit, preparation).await.unwrap_err().0;
         assert_eq!(failure.class, meson_core::run::FailureClass::Infrastructure);
         assert!(failure.retryable && failure.message.contains("60 minutes"));
-    }
-
-    #[test]
-    fn a_cached_step_finds_only_its_own_files() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = |name: &str| folder.path().join(name);
-        fs::create_dir(path("lib")).unwrap();
-        for file in ["fit.py", "lib/a.py", "lib/b.py", "b.py"] {
-            fs::write(path(file), "").unwrap();
-        }
-        let files = ["fit.py", "lib/b.py"].map(str::to_owned);
-        keep_only(folder.path(), Path::new(""), &files, None).unwrap();
-        let left = ["fit.py", "lib/a.py", "lib/b.py", "b.py"].map(|file| path(file).exists());
-        assert_eq!(left, [true, false, true, false]);
     }
 }

@@ -24,27 +24,41 @@ use crate::telemetry::logs::capture::Log;
 
 type Env = BTreeMap<String, String>;
 
-/// The variables of the executor and of the user's shell, with the shell's file from which they were last computed.
+/// The variables of the executor and of the user's shell, as they were last computed.
 #[derive(Default)]
-pub struct Inherited(Mutex<Option<(Vec<u8>, Env)>>);
+pub struct Inherited(Mutex<Option<Computed>>);
+
+struct Computed {
+    /// The content of the shell's file.
+    file: Vec<u8>,
+    env: Env,
+    /// The id of its [version](shell::Version).
+    shell: Option<String>,
+}
 
 impl Inherited {
     fn of(&self, run: &RunId, settings: &Settings) -> Env {
-        let file = settings
-            .shells
-            .as_ref()
-            .map(|it| shell::content(it, run))
-            .unwrap_or_default();
+        self.with(run, settings, |it| it.env.clone())
+    }
+
+    /// Returns the id of the user's shell. `None`: steps do not get its variables.
+    pub(super) fn shell(&self, run: &RunId, settings: &Settings) -> Option<String> {
+        self.with(run, settings, |it| it.shell.clone())
+    }
+
+    fn with<T>(&self, run: &RunId, settings: &Settings, take: fn(&Computed) -> T) -> T {
+        let folder = settings.shells.as_ref();
+        let file = folder.map(|it| shell::content(it, run)).unwrap_or_default();
         let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        last.take_if(|(known, _)| *known != file);
-        let (_, env) = last.get_or_insert_with(|| {
+        last.take_if(|known| known.file != file);
+        take(last.get_or_insert_with(|| {
             let mut env = environment::inherited(std::env::vars(), &settings.sandbox);
-            let mut shell = shell::parse(&file);
-            shell.retain(|name, _| !settings.is_job || !environment::is_of_machine(name));
-            environment::add_shell(shell, &mut env);
-            (file, env)
-        });
-        env.clone()
+            let mut variables = shell::parse(&file);
+            let shell = folder.map(|it| shell::Version::of(&variables).store(it));
+            variables.retain(|name, _| !settings.is_job || !environment::is_of_machine(name));
+            environment::add_shell(variables, &mut env);
+            Computed { file, env, shell }
+        }))
     }
 }
 

@@ -54,12 +54,7 @@ impl Content {
     /// Returns `None` for a container, which gets a folder with other permissions.
     fn of(payload: &TaskPayload) -> Option<Self> {
         let spec = &payload.spec;
-        let code = (
-            &payload.bundle,
-            &spec.files,
-            Python::of(spec),
-            spec.env.keys(),
-        );
+        let code = (&payload.bundle, Python::of(spec), spec.env.keys());
         (!matches!(spec.kind, LaunchKind::Docker { .. })).then(|| Self {
             owner: spec.owner.key(),
             code: format!("{code:?}"),
@@ -67,9 +62,9 @@ impl Content {
     }
 }
 
-/// Returns whether a task can pass on its unpacked project. A container changes the permissions, and a cached step gets only some files.
+/// Returns whether a task can pass on its unpacked project. A container changes the permissions.
 pub(super) fn keeps_project(payload: &TaskPayload) -> bool {
-    payload.spec.files.is_none() && !matches!(payload.spec.kind, LaunchKind::Docker { .. })
+    !matches!(payload.spec.kind, LaunchKind::Docker { .. })
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -14,7 +14,6 @@ import sys
 
 from . import MesonError
 from ._runtime.functions import Function
-from ._runtime.observer import observer
 from ._runtime.sitecustomize import write_reason
 from .values import Values, of_step, writer
 
@@ -50,7 +49,7 @@ def _arguments(function: Function, values: Values) -> dict[str, Any]:
     found = {name: known[name] for name in function.arguments if name in known}
     for argument, name in params.items():
         if argument in found and argument not in own:
-            observer.read_parameter(name)
+            sys.audit("meson.parameter", name)
             found[argument] = values.params[name]
     if function.is_packed:
         found.update({name: values.inputs[name] for name in function.stars if name in values.inputs})
@@ -267,7 +266,6 @@ class Call:
         """Runs an attempt. Raises `SystemExit` if it fails. `before_call` runs when the arguments have been read."""
         try:
             values = of_step()
-            observer.begin(values.cache, values.params)
             self._function = self._function or self._load()
             _run(self._function, values, before_call)
         except Exception as error:

@@ -33,6 +33,7 @@ from ._runtime.channel import (
     protect,
     separate_mounts,
     set_variables,
+    variables,
 )
 from ._runtime.compiled import Compiled
 from ._runtime.fork_safety import Unsafe, Watcher
@@ -53,7 +54,7 @@ class Template:
         self._sources = Sources(self._root)
         self._watcher = Watcher(self._root)
         self._compiled = Compiled(self._root)
-        self._pristine = dict(os.environ)
+        self._pristine = variables()
         # The packages that each import has added.
         self._added: list[set[str]] = []
         self._modules: set[str] = set()
@@ -134,7 +135,7 @@ class Template:
         self._compiled.serve_imports()
         self._sources.add_imported()
         self._modules = set(sys.modules)
-        self._with_root = {name: value for name, value in os.environ.items() if self._root in value}
+        self._with_root = {name: value for name, value in variables().items() if self._root in value}
         flush()
         _signal.pthread_sigmask(_signal.SIG_BLOCK, [_signal.SIGCHLD])
         # The first call creates many types.
@@ -186,6 +187,7 @@ class Template:
         set_variables({name: value.replace(self._root, root) for name, value in self._with_root.items()})
         set_variables(request["variables"])
         offer_stacks()
+        sys.audit("meson.attempt")
         for entry in sys.path:
             if entry.startswith(self._root):
                 sys.path_importer_cache.pop(entry, None)
@@ -238,9 +240,9 @@ class Template:
 
         The function has not begun, and `preload` has seen that the code until now has no effects.
         """
-        variables = {name: value.replace(self._root, request["root"]) for name, value in self._pristine.items()}
-        variables.update(request["variables"], MESON_START="cold")
-        os.execve(sys.executable, [sys.executable, *request["argv"][1:]], variables)
+        cold = {name: value.replace(self._root, request["root"]) for name, value in self._pristine.items()}
+        cold.update(request["variables"], MESON_START="cold")
+        os.execve(sys.executable, [sys.executable, *request["argv"][1:]], cold)
 
     def _run_script(self, argv: list[str]) -> None:
         path = os.path.abspath(argv[0])

@@ -6,9 +6,9 @@ Outside of a step, `output`, `progress` and `report` print what they would write
 from __future__ import annotations
 
 import os
+import sys
 from collections.abc import Iterator, Mapping
 
-from ._runtime.observer import observer
 from ._values.encoding import decode
 from .values import of_step, writer
 
@@ -54,7 +54,7 @@ class _Group(Mapping[str, object]):
 
     def __getitem__(self, name: str) -> object:
         if self._name == "params":
-            observer.read_parameter(name)
+            sys.audit("meson.parameter", name)
         values = self._values()
         if name not in values:
             known = ", ".join(values) or "nothing"

@@ -63,8 +63,6 @@ class Values:
         self.outputs: list[str] = content.get("outputs", [])
         # The paths to which the step must write its artifacts, by name.
         self.artifacts: dict[str, str] = content.get("artifacts", {})
-        # What the key of a cached step covers.
-        self.cache: list[str] = content.get("cache", [])
 
 
 def of_step() -> Values:

@@ -16,6 +16,7 @@ use super::listing::{Listing, Version, remove};
 use super::tree::Tree;
 use crate::attempt::folder::Folder;
 use crate::attempt::layout::{Layout, STACKS};
+use crate::attempt::reads::Observation;
 
 /// A larger bundle gets no seal, because the main thread checks it.
 const MAX_SEALED: usize = 256;
@@ -42,14 +43,15 @@ pub struct Files {
     pub keeps: Keeps,
     state: Mutex<State>,
     is_untouched: AtomicBool,
+    observation: Mutex<Observation>,
 }
 
 #[derive(Debug, Default)]
 struct State {
     /// That of a new folder. `None` before the first reset.
     access: Option<Access>,
-    /// The unpacked bundle: `work`, and then `others` if it exists.
-    bundle: Vec<Listing>,
+    /// The unpacked bundle.
+    bundle: Option<Listing>,
     /// `work` has this large project, which leaves the folder after the attempt.
     project: Option<Tree>,
     /// The size of the large project in `work`, also of one that stays there.
@@ -79,11 +81,23 @@ impl Files {
             keeps,
             state: Mutex::default(),
             is_untouched: false.into(),
+            observation: Mutex::default(),
         }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub fn observation(&self) -> MutexGuard<'_, Observation> {
+        self.observation
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns whether the main thread may list the bundle.
+    pub fn is_small(&self) -> bool {
+        !self.state().seal.is_empty()
     }
 
     pub(super) fn rename(&self, root: &Path) -> io::Result<()> {
@@ -123,13 +137,13 @@ impl Files {
 
     /// Returns whether the root has only entries that a reset takes care of.
     pub fn is_reusable(&self) -> bool {
-        const USUAL: [&str; 8] = [
-            "work", "in", "out", "report", "training", "values", "output", "progress",
+        const USUAL: [&str; 9] = [
+            "work", "in", "out", "report", "training", "values", "output", "progress", "reads",
         ];
         let (state, root) = (self.state(), self.layout.root());
         let is_usual = |entry: fs::DirEntry| {
             let name = entry.file_name();
-            USUAL.iter().any(|it| name == *it) || (name == "others" && state.bundle.len() != 1)
+            USUAL.iter().any(|it| name == *it)
         };
         match self.keeps {
             Keeps::Process => state.access.is_some(),
@@ -157,6 +171,9 @@ impl Files {
         for file in [self.layout.values(), self.layout.output()] {
             let _ = remove(&file);
         }
+        if self.keeps != Keeps::Process {
+            let _ = fs::remove_file(self.layout.reads());
+        }
         File::create_new(self.layout.output()).map(drop)
     }
 
@@ -173,12 +190,10 @@ impl Files {
                 ..State::default()
             };
         }
-        let mut bundle = state.bundle.iter().zip(self.bundle_folders());
-        if !bundle.all(|(listing, folder)| state.is_like_new(&folder) && listing.restore(&folder)) {
-            state.bundle.clear();
-        }
-        if state.bundle.is_empty() {
-            state.project_bytes = None;
+        let work = layout.work();
+        let is_restored = |listing: &Listing| state.is_like_new(&work) && listing.restore(&work);
+        if !state.bundle.as_ref().is_some_and(is_restored) {
+            (state.bundle, state.project_bytes) = (None, None);
         }
         state
             .inputs
@@ -198,9 +213,7 @@ impl Files {
                 path => remove(&path),
             })
         };
-        if state.bundle.is_empty() {
-            let [work, others] = self.bundle_folders();
-            let _ = remove(&others);
+        if state.bundle.is_none() {
             empty(&work)?;
         }
         empty(&layout.inputs())?;
@@ -208,16 +221,10 @@ impl Files {
         state.inputs.retain(|folder, _| folder.exists());
         let _ = remove(&layout.progress());
         File::create_new(layout.progress())?;
-        if !state.bundle.is_empty()
-            && state.bundle.iter().map(|it| it.0.len()).sum::<usize>() <= MAX_SEALED
-        {
-            state.seal = self.seal(&state.bundle).unwrap_or_default();
+        if let Some(bundle) = state.bundle.as_ref().filter(|it| it.0.len() <= MAX_SEALED) {
+            state.seal = self.seal(bundle).unwrap_or_default();
         }
         self.renew_output()
-    }
-
-    fn bundle_folders(&self) -> [PathBuf; 2] {
-        [self.layout.work(), self.layout.root().join("others")]
     }
 
     fn result_folders(&self) -> [PathBuf; 4] {
@@ -230,7 +237,7 @@ impl Files {
         ]
     }
 
-    fn seal(&self, bundle: &[Listing]) -> io::Result<Vec<(PathBuf, Version)>> {
+    fn seal(&self, bundle: &Listing) -> io::Result<Vec<(PathBuf, Version)>> {
         let mut paths = Vec::from(self.result_folders());
         paths.push(self.layout.progress());
         if self.keeps == (Keeps::Bundle { stacks: true }) {
@@ -238,16 +245,14 @@ impl Files {
             File::create_new(&stacks)?;
             paths.push(stacks);
         }
-        let mut seal = Vec::new();
-        for (listing, folder) in bundle.iter().zip(self.bundle_folders()) {
-            for (name, version) in &listing.0 {
-                match version.is_folder {
-                    true => paths.push(folder.join(name)),
-                    false => seal.push((folder.join(name), *version)),
-                }
+        let (mut seal, work) = (Vec::new(), self.layout.work());
+        for (name, version) in &bundle.0 {
+            match version.is_folder {
+                true => paths.push(work.join(name)),
+                false => seal.push((work.join(name), *version)),
             }
-            paths.push(folder);
         }
+        paths.push(work);
         for path in paths {
             seal.push((path.clone(), Version::backdated(&path)?));
         }
@@ -265,7 +270,7 @@ impl Files {
         let mut state = self.state();
         state.project_bytes = Some(tree.bytes);
         if leaves {
-            state.bundle = vec![tree.listing.clone()];
+            state.bundle = Some(tree.listing.clone());
             state.project = Some(tree);
         }
     }
@@ -287,13 +292,13 @@ impl Files {
     }
 
     pub fn has_bundle(&self) -> bool {
-        !self.state().bundle.is_empty()
+        self.state().bundle.is_some()
     }
 
     /// Returns whether a file in the working directory has come with the listed bundle.
     pub fn is_original(&self, name: &Path, modified: SystemTime) -> bool {
         let state = self.state();
-        let known = state.bundle.first().and_then(|it| it.0.get(name));
+        let known = state.bundle.as_ref().and_then(|it| it.0.get(name));
         known.is_some_and(|it| it.modified == modified)
     }
 
@@ -310,13 +315,8 @@ impl Files {
     /// Lists the bundle and the inputs that are new. Without a listing, the next attempt gets a new copy.
     pub fn remember(&self, inputs: &BTreeSet<PathBuf>) {
         let mut state = self.state();
-        if state.bundle.is_empty() {
-            let folders = self
-                .bundle_folders()
-                .into_iter()
-                .take_while(|it| it.exists());
-            let listings: io::Result<_> = folders.map(|it| Listing::of(&it)).collect();
-            state.bundle = listings.unwrap_or_default();
+        if state.bundle.is_none() {
+            state.bundle = Listing::of(&self.layout.work()).ok();
         }
         // A link leads to the cache, in which each attempt must lock the entry.
         for folder in inputs.iter().filter(|it| !it.is_symlink()) {
@@ -363,7 +363,6 @@ mod tests {
             "training/stacks",
             "training/checkpoint/a",
             "progress",
-            "others",
             "a",
         ] {
             // It finds the files of a dead executor.

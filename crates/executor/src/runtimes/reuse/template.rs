@@ -280,7 +280,7 @@ impl Request<'_> {
             name.rsplit_once('.').map(|(_, end)| end.to_owned())
         });
         let endings: std::collections::BTreeSet<_> = endings.collect();
-        let code = (&self.payload.bundle, &spec.files, argv);
+        let code = (&self.payload.bundle, argv);
         Key::of(&(environment.0, code, endings))
     }
 

@@ -59,7 +59,7 @@ impl Reuse {
         if !is_wanted || !is_possible || self.keep.is_zero() {
             return None;
         }
-        let code = (&payload.bundle, &spec.files, &spec.kind);
+        let code = (&payload.bundle, &spec.kind);
         let packages = spec.inputs.get(PYTHON_ENVIRONMENT);
         let settings = (&spec.env, spec.params.digest(), &spec.resources, packages);
         // A path on shared storage stays the same when its content changes.

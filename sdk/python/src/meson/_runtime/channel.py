@@ -69,6 +69,12 @@ def set_variables(variables: dict[str, str]) -> None:
             known[key] = value
 
 
+def variables() -> dict[str, str]:
+    """Returns a copy of `os.environ`. The observer does not count this as a read of the step."""
+    known: dict[bytes, bytes] = os.environ._data  # type: ignore[attr-defined]
+    return {os.fsdecode(name): os.fsdecode(value) for name, value in known.items()}
+
+
 def is_installed(path: str) -> bool:
     """Returns whether a file belongs to a package that pip or `requirements` has installed, but not as editable."""
     if "/site-packages/" in path or "/dist-packages/" in path:

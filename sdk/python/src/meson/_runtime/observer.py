@@ -1,144 +1,247 @@
-"""Notices if a cached function reads a variable, a parameter or a module that its key does not cover.
+"""Reports what a Python process of a step reads, so that a later run knows whether its result is still right.
 
-The attempt then continues, but later runs do not reuse its result. `_shipping/keys.py` describes the entries of a key.
+The executor copies this file to `_meson_observer.py`, and `sitecustomize` starts it. It imports nothing of the package.
+Each process appends entries to the file `reads` in its task folder: a letter, a name, and a zero byte.
+
+    b      the process is observed                        s      it has started another program
+    v      a variable, or `*`                             f      a path of the project that it has looked for or listed
+    r, p   an outside path that it has read, or probed    i      the first file of an installed package
+    w, a   an outside file that it has written, or grown  x      an outside path that it has deleted
+    !      entries are missing
+
+crates/executor/src/attempt/reads has the other side, and sees for itself which files of the project are opened.
 """
 
 from __future__ import annotations
 
 import os
 import sys
-from importlib import invalidate_caches
-from importlib.machinery import PathFinder
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
-    from types import FrameType
+    from collections.abc import Callable
+    from types import CodeType, FrameType
     from typing import Any
 
-# See `ResultKey::INCOMPLETE` in crates/core/src/run/result.rs.
-_INCOMPLETE = b"\n$incomplete-key=true\n"
-_PARAMETERS = "(parameters "
+# A folder with more noted entries stands for all of them.
+_PER_FOLDER = 32
+_MAX_ENTRIES = 20_000
+# The limit for each kind of change. They are only samples.
+_MAX_CHANGES = 1_000
+_LIBRARY = os.path.join(os.path.dirname(__file__), "")
+_STANDARD = os.path.join(os.path.dirname(os.__file__), "")
+# These differ between the machines of a cluster.
+_SYSTEM = ("/proc/", "/sys/", "/dev/", "/etc/", "/lib/", "/lib64/", "/bin/", "/usr/lib", "/usr/share/", "/usr/bin/")
+_STARTS = ("subprocess.Popen", "os.system", "os.exec", "os.posix_spawn", "os.spawn", "pty.spawn")
+_WRITES = os.O_WRONLY | os.O_RDWR
 
 
-def variable_of(parameter: str) -> str:
-    return "MESON_PARAM_" + parameter.upper().replace("-", "_")
+def _package_start(path: str) -> int:
+    """Returns the position of the package's name in the path of an installed file, or 0."""
+    found = max(path.rfind("/site-packages/"), path.rfind("/dist-packages/"))
+    return found + len("/site-packages/") if found >= 0 else 0
 
 
 class Observer:
-    """Does nothing until `begin` gets the key of a function."""
+    """Keeps its entries until `begin` finds a task folder. A fork server has none, and its forks report for it."""
 
     def __init__(self) -> None:
-        self._work = ""
-        self._parameters = ["*"]
-        # These stay for later attempts, because a warm process may remember what it has read.
-        self._problem = ""
-        self._needs_others = False
+        self._file = ""
+        self._seen: dict[str, None] = {"b": None}
+        # The working directories, and the folders that do not concern the step.
+        self._work: tuple[str, ...] = ()
+        self._ignored: tuple[str, ...] = (*_SYSTEM, _LIBRARY, _STANDARD)
+        # The folders that stand for all their files, and the known entries of the others.
+        self._trees: tuple[str, ...] = ()
+        self._entries: dict[str, set[str]] = {}
+        self._packages: tuple[str, ...] = ()
+        self._changes = {"w": 0, "a": 0, "x": 0}
 
-    def begin(self, key: list[str], parameters: Iterable[str]) -> None:
-        """Begins an attempt. `parameters` has all those of the run."""
-        listed = next((it for it in key if it.startswith(_PARAMETERS)), None)
-        if listed and not self._work:
-            self._output = os.environ["MESON_OUTPUT"]
-            self._work = os.path.join(os.getcwd(), "")
-            self._folders = (self._work, os.path.join(os.environ["MESON_SANDBOX"], "work", ""))
-            self._others = os.path.join(os.environ["MESON_SANDBOX"], "others")
-            self._parameters = listed[len(_PARAMETERS) : -1].split()
-            self._by_variable = {variable_of(it) + end: it for end in ("_FILE", "") for it in parameters}
-            self._variables = {it[1:] for it in key if it.startswith("$")}
-            self._watch_variables()
-            sys.meta_path.insert(0, self)
-        if self._needs_others:
-            self._copy_others()
-        if self._problem:
-            self._report()
+    def begin(self) -> None:
+        if root := os.environ.get("MESON_SANDBOX"):
+            roots = {root, os.path.realpath(root)}
+            self._work = tuple(f"{it}/work/" for it in roots)
+            self._ignored += tuple(f"{it}/" for it in roots)
+            self._file = f"{root}/reads"
+            self._write("\0".join(self._seen))
 
-    def read_parameter(self, name: str) -> None:
-        if name not in self._parameters and "*" not in self._parameters:
-            self._note(f"the parameter {name}", "pass it as an argument")
+    def _write(self, text: str) -> None:
+        try:
+            descriptor = os.open(self._file, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o666)
+            try:
+                content = f"{text}\0".encode(errors="surrogatepass")
+                if os.write(descriptor, content) < len(content):
+                    raise OSError
+            finally:
+                os.close(descriptor)
+        except OSError:
+            # Without the file, the step counts as not observed.
+            file, self._file = self._file, ""
+            try:
+                os.unlink(file)
+            except OSError:
+                return
+
+    def note(self, entry: str) -> None:
+        entry = entry if len(self._seen) < _MAX_ENTRIES else "!"
+        if entry not in self._seen:
+            self._seen[entry] = None
+            if self._file:
+                self._write(entry)
+
+    def note_path(self, kind: str, given: Any, end: str = "") -> None:
+        """`end` is `/` for a listing."""
+        try:
+            path = os.fsdecode(given)
+            if not path.startswith("/") or "/." in path or "//" in path or path.endswith("/"):
+                path = os.path.abspath(path)
+        except (TypeError, ValueError, OSError):
+            return
+        if f"{path}/".startswith(self._work):
+            work = next(it for it in self._work if f"{path}/".startswith(it))
+            if kind in "rp" and (end or len(path) > len(work)) and not path.startswith(self._trees):
+                self._note_read("f", path, len(work), "")
+        elif f"{path}/".startswith(self._ignored) or "/.cache/" in path or _package_start(f"{path}/"):
+            return
+        elif kind in self._changes:
+            self._changes[kind] += kind + path not in self._seen
+            if self._changes[kind] < _MAX_CHANGES:
+                self.note(kind + path)
+        # What the step has created is not its input.
+        elif not path.startswith(self._trees) and f"w{path}" not in self._seen:
+            self._note_read(kind, path, 0, end)
+
+    def _note_read(self, kind: str, path: str, start: int, end: str) -> None:
+        """`start` is the length of the part that an entry leaves out."""
+        if kind + path[start:] + end in self._seen:
+            return
+        self.note(kind + path[start:] + end)
+        while len(path) > max(start, 1):
+            path, _, name = path.rpartition("/")
+            names = self._entries.setdefault(path, set())
+            if name in names:
+                return
+            names.add(name)
+            if len(names) > _PER_FOLDER and path:
+                self._trees = (*(it for it in self._trees if not it.startswith(f"{path}/")), f"{path}/")
+                self.note(f"f{path[start:]}" if start else f"r{path}/**")
+
+    def _opened(self, path: Any, mode: Any, flags: int) -> None:
+        if not flags & os.O_WRONLY and not flags & (os.O_TRUNC | os.O_EXCL) and not _is_import(sys._getframe(1)):
+            self.note_path("r", path)
+        if flags & _WRITES and not _is_import(sys._getframe(1)):
+            self.note_path("w" if flags & (os.O_TRUNC | os.O_EXCL) else "a", path)
+
+    def _connected(self, database: Any) -> None:
+        if database != ":memory:":
+            self.note_path("r", database)
+            self.note_path("a", database)
+
+    def _listed(self, path: Any) -> None:
+        if not _is_import(sys._getframe(1)):
+            self.note_path("r", "." if path is None else path, "/")
+
+    def _loaded(self, path: str) -> None:
+        if path.startswith(self._packages) or not path.startswith("/") or path.startswith(self._work):
+            return
+        if not _package_start(path):
+            self.note_path("r", path)
+        elif not path.startswith(_LIBRARY):
+            self._packages += (path[: -len("__init__.py")] if path.endswith("/__init__.py") else path,)
+            self.note(f"i{path}")
+
+    def _executed(self, code: CodeType) -> None:
+        self._loaded(getattr(code, "co_filename", ""))
+
+    def _removed(self, path: Any, folder: int | None = None) -> None:
+        if folder in (None, -1) and not _is_import(sys._getframe(1)):
+            self.note_path("x", path)
+
+    def _renamed(self, source: Any, target: Any, *folders: int) -> None:
+        if not _is_import(sys._getframe(1)):
+            self.note_path("x", source)
+            self.note_path("w", target)
+
+    def install(self) -> None:
+        """See https://docs.python.org/3/library/audit_events.html. The events that begin with `meson.` are our own."""
+        handlers: dict[str, Callable[..., object]] = {
+            "open": self._opened,
+            "exec": self._executed,
+            "import": lambda name, extension, *_: self._loaded(extension or ""),
+            "sqlite3.connect": self._connected,
+            "os.link": lambda source, *_: self.note_path("r", source),
+            "os.mkdir": lambda path, *_: self.note_path("a", path),
+            "os.rename": self._renamed,
+            "meson.attempt": self.begin,
+            "meson.parameter": lambda name: self.note("vMESON_PARAM_" + name.upper().replace("-", "_")),
+            **dict.fromkeys(("os.listdir", "os.scandir"), self._listed),
+            **dict.fromkeys(("os.remove", "os.rmdir", "shutil.rmtree"), self._removed),
+            **dict.fromkeys(_STARTS, lambda *_: self.note("s")),
+        }
+
+        def hook(event: str, arguments: tuple[Any, ...]) -> None:
+            if event in handlers:
+                try:
+                    handlers[event](*arguments)
+                except (TypeError, ValueError, AttributeError):
+                    self.note("!")
+
+        self.begin()
+        sys.addaudithook(hook)
+        self._watch_variables()
+        for name in ("stat", "lstat", "access"):
+            setattr(os, name, _Probe(getattr(os, name)))
 
     def _watch_variables(self) -> None:
         kind: Any = type(os.environ)
-        read, iterate = kind.__getitem__, kind.__iter__
+        read, iterate, known = kind.__getitem__, kind.__iter__, set()
+
+        # A copy reads all variables in their order, which must not count as a read of each parameter. The next is last.
+        copied: list[object] = []
 
         def get(environ: object, name: Any) -> Any:
-            if isinstance(name, (str, bytes)):
-                self._read_variable(os.fsdecode(name), sys._getframe().f_back)
+            if copied[-1:] == [name]:
+                del copied[-1:]
+            elif isinstance(name, (str, bytes)) and name not in known:
+                known.add(name)
+                self.note(f"v{os.fsdecode(name)}")
             return read(environ, name)
 
         def names(environ: object) -> Any:
-            self._read_variable("*", sys._getframe().f_back)
+            self.note("v*")
+            copied[:] = reversed([*iterate(environ)])
             return iterate(environ)
 
         kind.__getitem__, kind.__iter__ = get, names
 
-    def _read_variable(self, name: str, frame: FrameType | None) -> None:
-        if self._problem or name in self._variables or not self._is_from_project(name, frame):
-            return
-        from fnmatch import fnmatchcase
 
-        if name in self._by_variable:
-            self.read_parameter(self._by_variable[name])
-        elif name == "*":
-            self._note("all environment variables", "read each one by its name")
-        elif not name.startswith("MESON_") and not any(fnmatchcase(name, it) for it in self._variables if "*" in it):
-            self._note(f"the environment variable {name}", f'write os.environ.get("{name}"), or set it in `env`')
-
-    def _is_from_project(self, name: str, frame: FrameType | None) -> bool:
-        """Returns false if a library reads a setting of its own: the project has not passed the name to it."""
-        called = None
-        while frame and not frame.f_code.co_filename.startswith(self._folders):
-            called, frame = frame, frame.f_back
-        if frame is None or called is None:
-            return frame is not None
-        code, values = called.f_code, called.f_locals
-        # The flag stands for `*args`.
-        count = code.co_argcount + code.co_kwonlyargcount + bool(code.co_flags & 0x04)
-        return any(_leads_to(values.get(it), name) for it in code.co_varnames[:count])
-
-    def find_spec(self, name: str, path: Sequence[str] | None = None, target: object = None) -> None:
-        """Brings back the files that the executor has moved away, if an import needs one of them."""
-        for folder in () if self._needs_others else path or sys.path:
-            stem = os.path.normpath(os.path.join(self._work, str(folder), name.rpartition(".")[2]))
-            moved = [os.path.join(self._others, stem[len(it) :]) for it in self._folders if stem.startswith(it)]
-            is_moved = moved and any(os.path.isfile(moved[0] + end) for end in (".py", "/__init__.py"))
-            if is_moved and not getattr(PathFinder.find_spec(name, path), "origin", None):
-                self._needs_others = True
-                self._copy_others()
-                self._note(f"the module {name}", "add its file to `files`")
-                return
-
-    def _copy_others(self) -> None:
-        import shutil
-
-        def copy(source: str, target: str) -> None:
-            if not os.path.lexists(target):
-                shutil.copy(source, target, follow_symlinks=False)
-
-        shutil.copytree(self._others, self._work, copy_function=copy, dirs_exist_ok=True)
-        invalidate_caches()
-
-    def _note(self, what: str, remedy: str) -> None:
-        if not self._problem:
-            self._problem = f"the step has read {what}, which its cache key does not cover; {remedy}"
-            self._report()
-
-    def _report(self) -> None:
-        """Writes at once, because this may be a worker of a process pool."""
-        with open(self._output, "ab") as file:
-            file.write(_INCOMPLETE)
-        os.write(2, f"meson: later runs cannot reuse this result: {self._problem}\n".encode(errors="replace"))
+def _is_import(hook: FrameType) -> bool:
+    """Returns whether the import system or Meson itself has caused an event."""
+    frame = hook.f_back
+    while frame and frame.f_globals is vars(os):
+        frame = frame.f_back
+    name = str(frame.f_globals.get("__name__")) if frame else ""
+    return name.startswith(("importlib", "_frozen_importlib", "zipimport", "meson._runtime.", __name__))
 
 
-def _leads_to(argument: Any, variable: str) -> bool:
-    kind = type(argument)
-    if kind is tuple:
-        return any(_leads_to(it, variable) for it in argument[:4] if type(it) is not tuple)
-    if issubclass(kind, (str, bytes)):
-        text = os.fsdecode(argument[:4096])
-        return text == variable or f"${variable}" in text or f"${{{variable}" in text
-    is_view = kind.__module__ == "collections.abc"
-    return type(getattr(argument, "_mapping", None) if is_view else argument) is type(os.environ)
+class _Probe:
+    """Replaces a function like `os.stat`, which has no audit event. Unlike a function, it does not become a method."""
+
+    def __init__(self, original: Any) -> None:
+        self.__wrapped__ = original
+        self.__name__ = self.__qualname__ = original.__name__
+        self.__module__, self.__doc__ = "os", original.__doc__
+        for able in (os.supports_dir_fd, os.supports_effective_ids, os.supports_fd, os.supports_follow_symlinks):
+            if original in able:
+                able.add(self)
+
+    def __call__(self, path: Any, *more: Any, **named: Any) -> Any:
+        if named.get("dir_fd") is None:
+            observer.note_path("p", path)
+        return self.__wrapped__(path, *more, **named)
+
+    def __reduce__(self) -> str:
+        return str(self.__name__)
 
 
 observer = Observer()

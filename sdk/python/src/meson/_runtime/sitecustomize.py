@@ -1,4 +1,4 @@
-"""Lets each Python process of a step report its stacks, and the first one its exception.
+"""Lets each Python process of a step report its stacks and its reads, and the first one its exception.
 
 The executor copies this file to a folder in PYTHONPATH, so Python runs it at its start. That can be a Python
 that is too old for `meson`. Both reports are files next to $MESON_SAVE; see crates/executor/src/attempt/layout.rs.
@@ -63,3 +63,5 @@ if __name__ == "sitecustomize":
     offer_stacks()
     atexit.register(_report_exception)
     _run_hidden_module()
+    if hasattr(sys, "addaudithook"):
+        __import__("_meson_observer").observer.install()

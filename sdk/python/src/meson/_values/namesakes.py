@@ -49,8 +49,7 @@ def _folder_of(top: str) -> str:
 def _is_ambiguous(top: str) -> bool:
     from glob import escape, glob
 
-    roots = [escape(os.path.join(os.path.dirname(_work()), it)) for it in ("work", "others")]
-    stems = [f"{root}/{'*/' * depth}{top}" for root in roots for depth in range(_DEPTH)]
+    stems = [f"{escape(_work())}/{'*/' * depth}{top}" for depth in range(_DEPTH)]
     found = [file.removesuffix(top + end) for it in stems for end in (".py", "/__init__.py") for file in glob(it + end)]
     # A module in a package has a longer name.
     return sum(not os.path.isfile(f"{folder}__init__.py") for folder in found) > 1
@@ -88,6 +87,5 @@ def _origin(top: str, path: list[str]) -> str | None:
 
 def _take(tops: set[str], folder: str) -> dict[str, ModuleType]:
     """Removes those of the modules from `sys.modules` whose names exist in a folder, with their submodules."""
-    moved = os.path.join(os.path.dirname(_work()), "others", os.path.relpath(folder, _work()))
-    tops = {top for top in tops if _origin(top, [folder, moved])}
+    tops = {top for top in tops if _origin(top, [folder])}
     return {name: sys.modules.pop(name) for name in list(sys.modules) if name.partition(".")[0] in tops}

@@ -1,0 +1,75 @@
+//! Observes what a step reads. [`opened`] sees the files of the project for any program, and [`python`] reads what Python reports.
+//!
+//! What neither can see makes the record wider. All functions block the thread.
+
+mod opened;
+mod python;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use meson_core::run::reads::{Paths, Reads};
+use meson_core::units::Timestamp;
+
+pub use self::opened::Watcher;
+use self::python::Report;
+use super::layout::Layout;
+
+/// What the executor knows about an attempt without observing it.
+#[derive(Debug)]
+pub struct Setting {
+    /// Whether the program of the step is Python.
+    pub is_python: bool,
+    /// Whether other processes have a part in the result: earlier attempts by a checkpoint, or the other tasks of a gang.
+    pub is_partial: bool,
+    pub started_at: Timestamp,
+    /// The id of the user's shell. `None`: the coordinator cannot see the variables and the files of the step.
+    pub shell: Option<String>,
+    /// Folders of Meson. Their files are inputs, or do not concern the step.
+    pub own: Vec<PathBuf>,
+}
+
+/// The record of one process, which can run many attempts. A warm one may remember what it has read in any of them.
+#[derive(Debug, Default)]
+pub struct Observation {
+    opened: opened::Opened,
+    report: Report,
+}
+
+impl Observation {
+    /// Must be called whenever the working directory has been filled.
+    pub fn watch(&mut self, watcher: &Arc<Watcher>, layout: &Layout) {
+        self.opened.watch(watcher, &layout.work());
+    }
+
+    /// Returns whether [`Self::reads`] needs next to no time.
+    pub fn is_unchanged(&self, layout: &Layout) -> bool {
+        self.report.is_current(&layout.reads())
+    }
+
+    /// Returns the record up to now.
+    pub fn reads(&mut self, layout: &Layout, setting: &Setting) -> Reads {
+        self.report.update(&layout.reads(), setting);
+        let mut reads = self.report.reads.clone();
+        reads.files = self.opened.paths();
+        if !(setting.is_python && self.report.has_begun) || setting.is_partial {
+            reads.add_unseen_program();
+        }
+        if setting.is_partial {
+            reads.files = Paths::all();
+        }
+        let Some(shell) = &setting.shell else {
+            return Reads {
+                files: reads.files,
+                probed: reads.probed,
+                parameters: reads.parameters,
+                ..Reads::default()
+            };
+        };
+        reads.shell.clone_from(shell);
+        // They select the packages.
+        let found_by = [Reads::INTERPRETER, "PYTHONPATH"];
+        reads.variables.extend(found_by.map(str::to_owned));
+        reads
+    }
+}

@@ -1,0 +1,136 @@
+//! Reads the file to which the Python processes of a step report. `sdk/python/src/meson/_runtime/observer.py` has its format.
+
+use std::collections::BTreeSet;
+use std::io::{self, Read, Seek, SeekFrom};
+use std::path::Path;
+
+use meson_core::run::reads::{MAX_ENTRIES, Reads};
+use meson_protocol::files::open_file;
+use meson_protocol::{shell, stamps};
+
+use super::Setting;
+
+/// A longer report counts as incomplete.
+const MAX_BYTES: u64 = 64 << 20;
+
+#[derive(Debug, Default)]
+pub(super) struct Report {
+    pub(super) reads: Reads,
+    /// Whether a process has reported at all.
+    pub(super) has_begun: bool,
+    /// The bytes that were read.
+    offset: u64,
+}
+
+impl Report {
+    pub(super) fn is_current(&self, file: &Path) -> bool {
+        file.metadata().map_or(0, |it| it.len()) == self.offset
+    }
+
+    /// Adds the new entries.
+    pub(super) fn update(&mut self, file: &Path, setting: &Setting) {
+        if self.is_current(file) {
+            return;
+        }
+        let Ok(text) = self.read_rest(file) else {
+            return self.reads.add_unlisted_data();
+        };
+        let entries = text.split('\0').filter_map(|it| it.split_at_checked(1));
+        let entries = Vec::from_iter(entries);
+        let of_kind = |kinds: &str| {
+            let found = entries
+                .iter()
+                .filter(|it| kinds.contains(it.0))
+                .map(|it| it.1);
+            let is_own = |path: &&str| setting.own.iter().any(|it| Path::new(path).starts_with(it));
+            BTreeSet::from_iter(found.filter(|it| !is_own(it)))
+        };
+        for &(kind, name) in &entries {
+            match (kind, name.strip_prefix("MESON_PARAM_")) {
+                ("b", _) => self.has_begun = true,
+                ("s", _) => self.reads.add_unseen_program(),
+                ("!", _) => self.reads.add_unlisted_data(),
+                ("f", _) => self.reads.probed.add(name),
+                ("v", Some(parameter)) => {
+                    let names = [parameter, parameter.trim_end_matches("_FILE")];
+                    self.reads.parameters.extend(names.map(str::to_owned));
+                }
+                ("v", None) if shell::is_passed(name) => {
+                    let is_full = self.reads.variables.len() >= MAX_ENTRIES;
+                    let name = if is_full { Reads::ALL } else { name };
+                    self.reads.variables.insert(name.to_owned());
+                }
+                _ => {}
+            }
+        }
+        if setting.shell.is_some() {
+            let [read, probed, packages, created, changed, removed] =
+                ["r", "p", "i", "w", "wa", "x"].map(of_kind);
+            removed.iter().for_each(|it| self.reads.removed.add(it));
+            let left = created.into_iter().filter(|it| Path::new(it).is_file());
+            let room = MAX_ENTRIES.saturating_sub(self.reads.written.len());
+            self.reads
+                .written
+                .extend(left.take(room).map(str::to_owned));
+            self.add_outside(&read, &probed, &changed, setting);
+            for path in packages {
+                let stamp = stamps::of(path).map(|it| it.text).unwrap_or_default();
+                self.reads.packages.entry(path.to_owned()).or_insert(stamp);
+            }
+        }
+    }
+
+    fn read_rest(&mut self, file: &Path) -> io::Result<String> {
+        let (mut file, mut bytes) = (open_file(file)?, Vec::new());
+        if !(self.offset..=MAX_BYTES).contains(&file.metadata()?.len()) {
+            return Err(io::ErrorKind::InvalidData.into());
+        }
+        file.seek(SeekFrom::Start(self.offset))?;
+        self.offset += file.take(MAX_BYTES).read_to_end(&mut bytes)? as u64;
+        String::from_utf8(bytes).map_err(io::Error::other)
+    }
+
+    fn add_outside(
+        &mut self,
+        read: &BTreeSet<&str>,
+        probed: &BTreeSet<&str>,
+        changed: &BTreeSet<&str>,
+        setting: &Setting,
+    ) {
+        let trees = Vec::from_iter(read.iter().filter_map(|it| it.strip_suffix("**")));
+        let is_in_tree = |path: &str| {
+            let mut around = trees
+                .iter()
+                .filter(|it| path.strip_suffix("**") != Some(it));
+            around.any(|it| path.starts_with(it))
+        };
+        let mut paths = Vec::from_iter(read.union(probed).copied());
+        paths.retain(|it| !is_in_tree(it) && !self.reads.outside.contains_key(*it));
+        if self.reads.outside.len() + paths.len() > 5 * MAX_ENTRIES {
+            return self.reads.add_unlisted_data();
+        }
+        for path in paths {
+            // A folder also changes with what the step writes in it.
+            let start = path.trim_end_matches("**");
+            let next = changed.range(start..).next();
+            let is_own = next
+                .is_some_and(|it| *it == path || (start.ends_with('/') && it.starts_with(start)));
+            let stamp = match stamps::of(path) {
+                // A temporary file. One that the step has only read and deleted may come again.
+                Some(it) if is_own && it.changed_at.is_none() => continue,
+                // Another program has changed it during the attempt, perhaps after the read.
+                Some(it)
+                    if !is_own
+                        && read.contains(path)
+                        && it.changed_at > Some(setting.started_at) =>
+                {
+                    None
+                }
+                found => found.map(|it| it.text),
+            };
+            self.reads
+                .outside
+                .insert(path.to_owned(), stamp.unwrap_or_default());
+        }
+    }
+}

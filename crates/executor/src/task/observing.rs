@@ -1,0 +1,101 @@
+//! Begins and ends the [observation](crate::attempt::reads) of an attempt.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::UNIX_EPOCH;
+
+use meson_core::definition::IN_IMAGE;
+use meson_core::expression::Piece;
+use meson_core::run::{LaunchKind, LaunchSpec, Reads};
+use meson_core::units::Timestamp;
+
+use super::Attempt;
+use crate::attempt::reads::Setting;
+use crate::failure::TaskFailure;
+use crate::runtimes::reuse::files::Keeps;
+use crate::setup::secrets::Secrets;
+use crate::setup::storage::{blocking, now};
+
+/// `is_unpacked`: the working directory is not that of the last attempt.
+pub(super) async fn begin(attempt: &Attempt<'_>, is_unpacked: bool) -> Result<(), TaskFailure> {
+    let is_watched = attempt.files.keeps == Keeps::Process && !is_unpacked;
+    if attempt.payload.bundle.is_none() || is_watched {
+        return Ok(());
+    }
+    let (files, watcher) = (
+        Arc::clone(attempt.files),
+        Arc::clone(&attempt.context.watcher),
+    );
+    let watch = move || files.observation().watch(&watcher, &files.layout);
+    match attempt.files.is_small() {
+        true => watch(),
+        false => blocking(watch).await?,
+    }
+    Ok(())
+}
+
+/// Must be called before the step starts, because a deployment can replace the variables.
+pub(super) fn setting(attempt: &Attempt<'_>) -> Setting {
+    let (context, spec) = (attempt.context, &attempt.payload.spec);
+    let (settings, is_container) = (
+        &context.settings,
+        matches!(spec.kind, LaunchKind::Docker { .. }),
+    );
+    let data = settings.shells.as_deref().and_then(Path::parent);
+    let own = [
+        Some(&*settings.sandbox),
+        Some(&settings.cache),
+        settings.lasting_cache.as_deref(),
+        data,
+    ];
+    let has_checkpoint = spec
+        .checkpoint
+        .as_ref()
+        .is_some_and(|it| !it.folders.is_empty());
+    let since = now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    Setting {
+        is_python: is_python(spec),
+        is_partial: has_checkpoint || spec.hosts.len() > 1,
+        started_at: Timestamp(since.as_millis() as u64),
+        shell: context
+            .inherited
+            .shell(&spec.task.run, settings)
+            .filter(|_| !is_container),
+        own: own.into_iter().flatten().map(Path::to_owned).collect(),
+    }
+}
+
+/// Returns the record of an attempt whose processes have ended, or wait for the next one.
+pub(super) async fn end(
+    attempt: &Attempt<'_>,
+    secrets: &Secrets,
+    setting: Setting,
+) -> Option<Reads> {
+    let (files, spec) = (Arc::clone(attempt.files), &attempt.payload.spec);
+    let is_quick = files.observation().is_unchanged(&files.layout);
+    let read = move || files.observation().reads(&files.layout, &setting);
+    let mut reads = match is_quick {
+        true => read(),
+        false => blocking(read).await.ok()?,
+    };
+    // The key of the step has these.
+    reads.variables.retain(|it| !spec.env.contains_key(it));
+    if spec.uses_secrets && secrets.are_in_value(&serde_json::to_value(&reads).ok()?) {
+        return Some(reads.without_names());
+    }
+    Some(reads)
+}
+
+fn is_python(spec: &LaunchSpec) -> bool {
+    let words = match &spec.kind {
+        LaunchKind::Function(_) => return true,
+        LaunchKind::Argv(words) => words,
+        LaunchKind::Docker {
+            entrypoint: Some(words),
+            ..
+        } if spec.env.contains_key(IN_IMAGE) => words,
+        _ => return false,
+    };
+    let first = words.first().map(|it| &it.0[..]);
+    matches!(first, Some([Piece::Text(name)]) if name == "python3" || name == "python")
+}
