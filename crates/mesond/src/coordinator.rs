@@ -173,6 +173,7 @@ impl Coordinator {
         options.http_addr = member.map_or(own_url, |member| member.http.clone());
         options.is_drill = is_drill;
         options.is_one_machine = config.shells.is_some();
+        options.shells = config.shells.as_ref().map(Into::into);
         let mut exporter = None;
         // A drill has no effect outside of its own data.
         if !is_drill {

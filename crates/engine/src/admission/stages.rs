@@ -49,6 +49,9 @@ impl NewRun {
         let definition = plan.definition();
         node.require(definition.needs()).await?;
         let params = bind(definition, new.params).map_err(|it| bad_params(definition, it))?;
+        if new.from.is_none() || node.require(ClusterVersion::OBSERVED_READS).await.is_err() {
+            new.code.values_mut().for_each(|it| it.modules = None);
+        }
         if serde_json::to_vec(&new.code).is_ok_and(|it| it.len() > MAX_CODE_BYTES) {
             new.code.clear();
         }

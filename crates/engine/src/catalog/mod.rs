@@ -16,6 +16,7 @@ pub(crate) mod limits;
 pub(crate) mod news;
 pub(crate) mod outbox;
 pub(crate) mod owners;
+pub(crate) mod present;
 pub(crate) mod profiles;
 pub(crate) mod results;
 pub(crate) mod secrets;

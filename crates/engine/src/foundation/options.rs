@@ -50,6 +50,8 @@ pub struct EngineOptions {
     pub stores: Option<Stores>,
     /// All regions are this machine, as in `mesond dev`. So each residency is kept.
     pub is_one_machine: bool,
+    /// The folder with the user's [shells](meson_protocol::shell). Set if steps see the same files as this coordinator.
+    pub shells: Option<PathBuf>,
     /// The cluster is a copy for a drill: schedules and triggers start no runs.
     pub is_drill: bool,
     /// How long data is kept.
@@ -262,6 +264,7 @@ impl EngineOptions {
             data: None,
             stores: None,
             is_one_machine: false,
+            shells: None,
             is_drill: false,
             retention: Retention::default(),
             topology: None,

@@ -3,9 +3,6 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use bytes::Bytes;
-use meson_artifacts::project::{self, Index, Part};
-use meson_artifacts::{Digest, bundle};
 use meson_core::ids::RunId;
 use meson_core::owner::Owner;
 use meson_core::run::RunState;
@@ -15,11 +12,11 @@ use meson_core::run::compare::{
 use meson_core::units::Timestamp;
 use meson_protocol::api::{RecentRun, RunChanges, StepHistory};
 use serde::{Deserialize, Serialize};
-use tokio::time::timeout;
 
 use super::Engine;
 use super::lists::Coverage;
 use super::workflows::recent_run;
+use crate::catalog::present;
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
 use crate::machine::Reader;
@@ -90,14 +87,18 @@ impl Engine {
                 };
                 let before = self.node.call(&ShardKey::run(&since.id), call).await?;
                 let (mut old, mut new) = (before.facts, after.facts);
-                if before.bundle != after.bundle
-                    && let Some(old_bundle) = self.packed_files(before.bundle).await?
-                    && let Some(new_bundle) = self.packed_files(after.bundle).await?
-                    && let Some(old_files) = Box::pin(self.files(&old_bundle, &new_bundle)).await
-                    && let Some(new_files) = Box::pin(self.files(&new_bundle, &old_bundle)).await
+                let bundles = [before.bundle.as_deref(), after.bundle.as_deref()];
+                let files = Box::pin(present::file_digests(&self.node, bundles, CHUNKS_WITHIN));
+                for (facts, files) in [&mut old, &mut new]
+                    .into_iter()
+                    .zip(files.await?.unwrap_or_default())
                 {
-                    old.extend(old_files);
-                    new.extend(new_files);
+                    facts.extend(files.into_iter().map(|(name, digest)| Fact {
+                        kind: FactKind::File,
+                        step: String::new(),
+                        name,
+                        value: digest.to_string(),
+                    }));
                 }
                 compare(old, new)
             }
@@ -110,51 +111,6 @@ impl Engine {
             failed,
             missing,
         })
-    }
-
-    /// Returns the bundle of a run, which is empty without files. `None`: it was deleted.
-    async fn packed_files(&self, digest: Option<String>) -> Result<Option<Bytes>, EngineError> {
-        let Some(digest) = digest else {
-            return Ok(Some(Bytes::new()));
-        };
-        match Box::pin(self.bundle(&digest)).await {
-            Err(EngineError::BundleNotFound { .. }) => Ok(None),
-            found => found.map(Some),
-        }
-    }
-
-    /// Returns the files of a bundle with their digests, without the parts that `other` has too. `None`: they cannot be read.
-    async fn files(&self, packed: &Bytes, other: &Bytes) -> Option<Vec<Fact>> {
-        let warn = |error: &meson_artifacts::Error| {
-            tracing::warn!(%error, "cannot compare the files of a bundle");
-        };
-        let index = Index::decode(packed).inspect_err(warn).ok()?;
-        let files = if let Some(mut index) = index {
-            let other = Index::decode(other).ok()?.unwrap_or_default();
-            let shared = BTreeSet::from_iter(other.parts.iter().map(Part::key));
-            index.parts.retain(|it| !shared.contains(&it.key()));
-            let (stores, digest) = (self.node.options().stores.as_ref()?, Digest::of(packed));
-            let read = async {
-                let found = stores.project(stores.nearest(), "", &digest).await;
-                let area = found.inspect_err(warn).ok()??.blob.store;
-                Some(project::digests(area, &index).await)
-            };
-            timeout(CHUNKS_WITHIN, Box::pin(read)).await.ok()??
-        } else {
-            let packed = packed.clone();
-            // It fails while the runtime is stopping.
-            meson_consensus::blocking(move || bundle::digests(&packed))
-                .await
-                .ok()?
-        };
-        let files = files.inspect_err(warn).ok()?.into_iter();
-        let files = files.map(|(name, digest)| Fact {
-            kind: FactKind::File,
-            step: String::new(),
-            name,
-            value: digest.to_string(),
-        });
-        Some(files.collect())
     }
 }
 

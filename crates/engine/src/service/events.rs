@@ -104,6 +104,14 @@ fn describe_gate(kind: &StepKind, event: &RunEvent) -> Option<String> {
     }
 }
 
+fn observed(reads: Option<&meson_core::run::Reads>) -> String {
+    match reads.map(|it| &it.files) {
+        None => "has read the same as the other iterations".to_owned(),
+        Some(files) if files.names("") => "may have read any file of the workflow".to_owned(),
+        Some(files) => format!("has read {} path(s) of the workflow", files.iter().count()),
+    }
+}
+
 /// Returns the kind, the attempt and a sentence.
 fn describe(event: &RunEvent) -> (&'static str, Option<Attempt>, String) {
     match event {
@@ -378,6 +386,16 @@ fn describe(event: &RunEvent) -> (&'static str, Option<Attempt>, String) {
             None,
             format!("cancelling the run: {reason}"),
         ),
+        RunEvent::Observed { reads, .. } => ("observed", None, observed(reads.as_deref())),
+        RunEvent::ResultsOutdated { steps } => {
+            let reasons = Vec::from_iter(steps.iter().map(|it| it.1.as_str()));
+            let text = format!("the retry repeats {} outdated step(s)", steps.len());
+            (
+                "results_outdated",
+                None,
+                [&[text.as_str()], &reasons[..]].concat().join("; "),
+            )
+        }
         RunEvent::CancelForced { .. } => (
             "cancel_forced",
             None,

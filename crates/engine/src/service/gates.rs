@@ -261,6 +261,7 @@ impl ShardCall<ActorLeader> for Decide {
                 attempt,
                 outcome: decision.outcome(leader.node.now()),
                 usage: None,
+                reads: None,
             };
             let run = self.run.clone();
             Box::pin(ChangeRun { run, input }.serve(leader.clone())).await?;

@@ -87,6 +87,8 @@ impl Engine {
             pause_before,
             from,
             keep_checkpoints,
+            repeat,
+            reuse,
             code,
         } = request;
         check_tags(&tags)?;
@@ -98,12 +100,21 @@ impl Engine {
                 remedy: "remove one of the two options".to_owned(),
             });
         }
+        if from.is_none() && !(repeat.is_empty() && reuse.is_empty()) {
+            return Err(EngineError::BadInput {
+                action: CreateRun::ACTION,
+                reason: "`repeat` and `reuse` name steps of an earlier run".to_owned(),
+                remedy: "name that run in `from`".to_owned(),
+            });
+        }
         let from = from.map(|run| {
             Box::new(Origin {
                 run,
                 time: self.node.now(),
                 keep_checkpoints,
                 changed: None,
+                repeat,
+                reuse,
             })
         });
         let owner = submitter.owner.as_ref().unwrap_or(&definition.owner);
@@ -234,6 +245,7 @@ impl Engine {
             input: Input::Retry {
                 from,
                 after: Some(retries),
+                outdated: BTreeMap::new(),
             },
         };
         self.node.ask(&ShardKey::run(run), call).await

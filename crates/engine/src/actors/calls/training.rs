@@ -81,6 +81,7 @@ impl ShardCall<ActorLeader> for Save {
                     attempt,
                     outcome: out_of_step(),
                     usage: None,
+                    reads: None,
                 },
                 false => Input::Saved {
                     instance,

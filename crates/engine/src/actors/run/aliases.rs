@@ -105,6 +105,7 @@ impl RunActor {
                 outcome: done
                     .map_or_else(Outcome::Failed, |outputs| Outcome::Succeeded { outputs }),
                 usage: None,
+                reads: None,
             };
             actor.receive(PendingInput::internal(ended), ctx);
         }));

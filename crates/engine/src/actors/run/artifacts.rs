@@ -3,6 +3,8 @@
 //! Both are stored before the success of the step is proposed, so they exist when the success is visible.
 //! The artifacts of a regional run may then still be in its [`outbox`]. Storing them twice has no effect.
 
+use std::collections::btree_map::{BTreeMap, Entry};
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +13,10 @@ use futures::future::join_all;
 use meson_backoff::Backoff;
 use meson_core::expression::ArtifactRef;
 use meson_core::ids::Instance;
+use meson_core::run::judge::{Cached, Files, Provenance, Verdict};
 use meson_core::run::{Input, Outcome, ResolvedArtifact, ResultKey, Reuse};
+use meson_core::version::ClusterVersion;
+use tokio::sync::Mutex;
 use tracing::warn;
 
 use super::RunActor;
@@ -20,10 +25,11 @@ use crate::catalog::artifacts::PutArtifact;
 use crate::catalog::copies::files_in;
 use crate::catalog::groups::stands_alone;
 use crate::catalog::outbox;
+use crate::catalog::present::{self, Wanted};
 use crate::catalog::results::{FindResult, Outputs, PutResult, Recipient, Results, StepResult};
 use crate::foundation::error::EngineError;
 use crate::foundation::layout::ShardKey;
-use crate::machine::ArtifactEntry;
+use crate::machine::{ArtifactEntry, allows};
 use crate::routing::{Leader, ShardCall};
 
 /// Earlier results whose files one run checks at a time.
@@ -37,6 +43,37 @@ pub(super) struct NewResults {
     artifacts: Vec<ArtifactEntry>,
     /// `None`: later runs must not reuse it.
     result: Option<PutResult>,
+    /// See [`Cached::is_within_key`].
+    is_within_key: bool,
+}
+
+/// The files of this run that differ from other bundles, by the digests of these.
+#[derive(Clone, Default)]
+pub(super) struct Compared(Rc<Mutex<BTreeMap<Option<String>, Files>>>);
+
+impl Compared {
+    async fn judge(
+        &self,
+        results: &Results,
+        cached: &Cached,
+        provenance: Option<&Provenance>,
+        bundle: Option<&str>,
+    ) -> Verdict {
+        let (node, old) = (
+            &results.leader.node,
+            provenance.and_then(|it| it.bundle.clone()),
+        );
+        let files = match self.0.lock().await.entry(old) {
+            Entry::Occupied(known) => known.get().clone(),
+            // A bundle in a lost region repeats the step, and must not stop the run.
+            Entry::Vacant(new) => {
+                let files = Box::pin(present::files(node, new.key().as_deref(), bundle)).await;
+                new.insert(files.ok().flatten()).clone()
+            }
+        };
+        let wanted = Wanted::of(provenance.map(|it| &it.reads));
+        cached.judge(provenance, &wanted.look(node, &results.run, files).await)
+    }
 }
 
 impl RunActor {
@@ -69,6 +106,7 @@ impl RunActor {
             instance,
             attempt,
             outcome: Outcome::Succeeded { outputs },
+            reads,
             ..
         } = input
         else {
@@ -80,6 +118,10 @@ impl RunActor {
         if !spec.outputs.iter().all(|name| outputs.contains_key(name)) {
             return None;
         }
+        let cached = self.run.cached(instance);
+        let provenance = cached.as_ref().map(|it| it.provenance(reads.as_deref()));
+        let is_within_key =
+            (cached.zip(provenance.as_ref())).is_none_or(|(it, of)| it.is_within_key(of));
         let is_shared = self.run.definition().residency.is_anywhere();
         let (task, now) = (spec.task, self.seed.node.now());
         let artifacts: Option<Vec<ArtifactEntry>> = spec
@@ -110,6 +152,7 @@ impl RunActor {
             .collect();
         Some(NewResults {
             artifacts: artifacts?,
+            is_within_key,
             result: is_reusable.then(|| PutResult {
                 series: key.series,
                 is_copy: false,
@@ -118,6 +161,7 @@ impl RunActor {
                     outputs: outputs.clone(),
                     parts: key.parts,
                     used_at: now,
+                    provenance: provenance.map(Box::new),
                 },
             }),
         })
@@ -136,7 +180,10 @@ impl RunActor {
         let registered = async move {
             join_all(new.artifacts.iter().map(|it| register(&results.leader, it))).await;
             // A run that reuses the result registers no artifacts, so they come first.
-            if let Some(result) = new.result {
+            let has_provenance =
+                allows(&results.leader.shard, ClusterVersion::OBSERVED_READS).await;
+            if let Some(mut result) = new.result.filter(|_| has_provenance || new.is_within_key) {
+                result.result.provenance.take_if(|_| !has_provenance);
                 retry(PutResult::ACTION, || results.put(result.clone())).await;
             }
         };
@@ -156,17 +203,27 @@ impl RunActor {
     ) {
         let (results, copier, checks) = (self.results(), self.copier(), Arc::clone(&self.checks));
         let (force, recipient) = (self.run.header().force, self.recipient(&instance));
+        let (cached, compared) = (self.run.cached(&instance), self.compared.clone());
+        let bundle = self.run.header().bundle.clone();
         let found = async move {
             let (Some(key), Some(recipient), false) = (key, recipient, force) else {
-                return (None, None);
+                return (None, None, None);
             };
             let found = retry(FindResult::ACTION, || {
                 Box::pin(results.find(&key, &artifacts))
             })
             .await;
+            let miss = |why: String| (None, found.reuse.as_ref().map(|_| Reuse::Not(why)), None);
+            if let Some(cached) = cached.filter(|_| found.outputs.is_some()) {
+                let _permit = checks.acquire().await;
+                let provenance = found.provenance.as_deref();
+                let verdict = compared.judge(&results, &cached, provenance, bundle.as_deref());
+                if let Verdict::Repeat(why) = Box::pin(verdict).await {
+                    return miss(why);
+                }
+            }
             let files = found.outputs.as_ref().map(files_in).unwrap_or_default();
             if !files.is_empty() {
-                let miss = |why: String| (None, found.reuse.as_ref().map(|_| Reuse::Not(why)));
                 let _permit = checks.acquire().await;
                 if let Err(cause) = recipient.receive(&results.leader.node, &files).await {
                     return miss(format!("its files cannot be read: {cause}"));
@@ -181,10 +238,11 @@ impl RunActor {
             if let Some(copy) = found.copy {
                 retry(PutResult::ACTION, || results.put(copy.clone())).await;
             }
-            (found.outputs, found.reuse)
+            let reads = found.provenance.map(|it| Box::new(it.reads));
+            (found.outputs, found.reuse, reads)
         };
         ctx.spawn(found.into_actor(self).map(move |found, actor, ctx| {
-            let (found, reuse) = found;
+            let (found, reuse, reads) = found;
             if found.is_none() && actor.run.takes_over(&instance) {
                 return actor.take_over(instance, reuse, ctx);
             }
@@ -192,6 +250,7 @@ impl RunActor {
                 instance,
                 found,
                 reuse,
+                reads,
             };
             actor.inbox.push_internal(input);
             actor.process_inbox(ctx);

@@ -195,6 +195,7 @@ impl RunActor {
             attempt,
             outcome,
             usage: None,
+            reads: None,
         });
     }
 

@@ -13,6 +13,7 @@ use meson_core::definition::{Builtin, Definition, StepKind};
 use meson_core::expression::EvalError;
 use meson_core::ids::{Attempt, Instance, RunId, TaskId};
 use meson_core::run::backlog::Backlogs;
+use meson_core::run::judge::Cached;
 use meson_core::run::record::{StepPhase, StepRecord, Work};
 use meson_core::run::takeover::{self, Earlier, Found, Takeover};
 use meson_core::run::{
@@ -31,7 +32,7 @@ use crate::machine::{self, Definitions, Reader};
 use crate::routing::{Leader, Node};
 
 pub(super) struct LoadedRun {
-    header: RunHeader,
+    header: Arc<RunHeader>,
     plan: Arc<Plan>,
     records: MemoryRecords,
     backlogs: Backlogs,
@@ -94,7 +95,7 @@ impl LoadedRun {
         }
         Ok(Self {
             version: machine::stored_version(shard).await?,
-            header,
+            header: Arc::new(header),
             plan,
             records,
             backlogs: Backlogs::new(node.limits().backlog, node.limits().run_attempts),
@@ -133,8 +134,11 @@ impl LoadedRun {
     ) -> Result<Vec<RunEvent>, Rejected> {
         let pace = self.backlogs.pace();
         let mut events = decide_at_pace(&self.plan, &self.records, input, now, pace)?;
+        let version = version.max(self.version);
+        // Without a record, the judge assumes that the step has read everything.
+        events.retain(|it| !matches!(it, RunEvent::Observed { .. }) || version >= Some(it.needs()));
         for event in &mut events {
-            event.fit_to(version.max(self.version));
+            event.fit_to(version);
             apply(&mut self.records, event);
         }
         Ok(events)
@@ -210,7 +214,7 @@ impl LoadedRun {
     }
 
     /// Returns the number of retries.
-    fn generation(&self) -> u32 {
+    pub(super) fn generation(&self) -> u32 {
         status(&self.records).map_or(0, |status| status.generation)
     }
 
@@ -232,6 +236,7 @@ impl LoadedRun {
                 attempt,
                 outcome: Outcome::Failed(failure),
                 usage: None,
+                reads: None,
             } if failure.class == FailureClass::Infrastructure => (
                 instance,
                 *attempt,
@@ -329,6 +334,10 @@ impl LoadedRun {
         let spec = launch_spec(&self.plan, &self.records, instance, attempt);
         let key = result_key(&self.plan, &self.records, instance);
         Some((spec.ok()?, key.ok()??))
+    }
+
+    pub(super) fn cached(&self, instance: &Instance) -> Option<Cached> {
+        Cached::of(self.plan.step(instance.node)?, &self.header)
     }
 
     pub(super) fn takes_over(&self, instance: &Instance) -> bool {

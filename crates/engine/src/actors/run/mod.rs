@@ -30,6 +30,7 @@ mod copies;
 mod effects;
 mod inbox;
 mod loaded;
+mod retry;
 mod select;
 mod slot;
 mod takeover;
@@ -161,6 +162,7 @@ pub(super) struct RunActor {
     source: takeover::Source,
     /// Limits how many earlier results have their files checked at the same time.
     checks: Arc<Semaphore>,
+    compared: artifacts::Compared,
     /// Set while the run has ended and the actor waits for its last attempts or for a message.
     ended_since: Option<Instant>,
     /// Attempts that are being stopped. A restarted step actor has to know this.
@@ -225,6 +227,7 @@ async fn build(seed: RunSeed, scope: Scope) -> Result<RunActor, BoxError> {
         awaits_placement: false,
         source: takeover::Source::Loading(Vec::new()),
         checks: Arc::new(Semaphore::new(artifacts::CHECKS)),
+        compared: artifacts::Compared::default(),
         timers: Timers::default(),
         ended_since: None,
         killing: BTreeSet::new(),
@@ -280,7 +283,7 @@ impl Handler<Report> for RunActor {
 
     fn handle(&mut self, Report { input }: Report, ctx: &mut Self::Context) -> Self::Result {
         let (reply, committed) = oneshot::channel();
-        self.receive(PendingInput::with_reply(input, reply), ctx);
+        self.judge_before_retry(PendingInput::with_reply(input, reply), ctx);
         Box::pin(async move { committed.await.unwrap_or(Err(ReportError::NotCommitted)) })
     }
 }

@@ -7,13 +7,16 @@ use actix::prelude::*;
 use meson_core::definition::StepKind;
 use meson_core::ids::{Instance, RunId};
 use meson_core::residency::Residency;
+use meson_core::run::judge::Verdict;
+use meson_core::run::outdated::all_reads;
 use meson_core::run::takeover::{Found, Takeover};
-use meson_core::run::{Input, Reuse, Taken};
+use meson_core::run::{Input, Origin, Reuse, Taken};
 use tokio::sync::Semaphore;
 use tracing::warn;
 
 use super::RunActor;
 use crate::catalog::copies::{Copier, files_in};
+use crate::catalog::present::{self, Wanted};
 use crate::catalog::results::Recipient;
 use crate::foundation::error::EngineError;
 use crate::routing::Node;
@@ -37,7 +40,7 @@ pub(super) struct Transfer {
     node: Node,
     run: RunId,
     residency: Residency,
-    keep_checkpoints: bool,
+    origin: Origin,
     copier: Option<Copier>,
     curves: Curves,
     slots: Semaphore,
@@ -73,6 +76,10 @@ impl RunActor {
                 missed.map_or_else(|| Taken::not("the earlier run has not run it"), Taken::from);
             return self.give(instance, taken, ctx);
         };
+        // The cache knows best why it has no result.
+        if let (Some(missed), Reuse::Not(_)) = (missed, &found.taken.reuse) {
+            return self.give(instance, missed.into(), ctx);
+        }
         let called = self
             .run
             .definition()
@@ -88,14 +95,25 @@ impl RunActor {
         let (at, recipient) = (instance.clone(), self.recipient(&instance));
         let taken = async move {
             let _slot = transfer.slots.acquire().await;
+            if let Some(why) = transfer.changed_meanwhile(&found).await {
+                return (Taken::not(why), true);
+            }
             let taken =
                 patiently(|| transfer.bring(&found, &at, called.clone(), recipient.as_ref())).await;
-            taken.unwrap_or_else(|error| Taken::not(error.to_string()))
+            (
+                taken.unwrap_or_else(|error| Taken::not(error.to_string())),
+                false,
+            )
         };
         ctx.spawn(
             taken
                 .into_actor(self)
-                .map(move |taken, actor, ctx| actor.give(instance, taken, ctx)),
+                .map(move |(taken, is_changed), actor, ctx| {
+                    if let (Source::Loaded(takeover, _), true) = (&mut actor.source, is_changed) {
+                        takeover.note_changed(&instance);
+                    }
+                    actor.give(instance, taken, ctx);
+                }),
         );
     }
 
@@ -109,8 +127,10 @@ impl RunActor {
 
     fn load_source(&self, ctx: &mut Context<Self>) {
         let (node, header) = (self.seed.node.clone(), self.run.header());
-        let Some(origin) = &header.from else { return };
-        let keep_checkpoints = origin.keep_checkpoints;
+        let Some(origin) = header.from.as_deref().cloned() else {
+            return;
+        };
+        let (run, bundle) = (header.id.clone(), header.bundle.clone());
         let open = OpenEarlier {
             run: origin.run.clone(),
             owner: header.owner.clone(),
@@ -118,7 +138,14 @@ impl RunActor {
         };
         let loaded = async move {
             let load = || async {
-                let (all, mut curves) = (open.clone().load(&node).await?, Curves::default());
+                let (mut all, mut curves) = (open.clone().load(&node).await?, Curves::default());
+                for it in &mut all {
+                    let old = it.header().bundle.as_deref();
+                    let files = Box::pin(present::files(&node, old, bundle.as_deref())).await?;
+                    let mut wanted = Wanted::of(all_reads(it.records()));
+                    wanted.earlier = Some(it.header().id.clone());
+                    it.present = wanted.look(&node, &run, files).await;
+                }
                 if let Some(stores) = &node.options().stores {
                     for it in &all {
                         curves
@@ -138,7 +165,7 @@ impl RunActor {
                     let transfer = Transfer {
                         node,
                         run,
-                        keep_checkpoints,
+                        origin,
                         residency: actor.run.definition().residency.clone(),
                         copier: actor.copier(),
                         curves,
@@ -158,6 +185,21 @@ impl RunActor {
 }
 
 impl Transfer {
+    /// The facts are from the start of the run. A cached step or a called workflow may have written outside data since.
+    async fn changed_meanwhile(&self, found: &Found) -> Option<String> {
+        let reads = found
+            .taken
+            .reads
+            .as_deref()
+            .filter(|it| !it.outside.is_empty())?;
+        found.taken.outputs.as_ref().filter(|_| !found.is_wished)?;
+        let present = Wanted::of([reads]).look(&self.node, &self.run, None).await;
+        match present.judge_outside(reads) {
+            Verdict::Repeat(why) => Some(why),
+            _ => None,
+        }
+    }
+
     async fn bring(
         &self,
         found: &Found,
@@ -167,7 +209,7 @@ impl Transfer {
     ) -> Result<Taken, EngineError> {
         let taken = found.taken.clone();
         if let Some(open) = called {
-            let origin = earlier::child(&self.node, found, open, self.keep_checkpoints).await?;
+            let origin = earlier::child(&self.node, found, open, &self.origin).await?;
             return Ok(origin.map_or(taken, |it| Reuse::Called(it).into()));
         }
         if matches!(taken.reuse, Reuse::Not(_)) {

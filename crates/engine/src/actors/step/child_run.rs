@@ -358,6 +358,7 @@ pub(super) async fn report_end(seed: &StepSeed, outcome: Outcome) {
         attempt: seed.task.attempt,
         outcome,
         usage: None,
+        reads: None,
     };
     report(seed, ended).await;
 }

@@ -66,6 +66,7 @@ pub(super) async fn resume(node: &ActorNode, run: &RunId) -> Result<(), EngineEr
     let input = Input::Retry {
         from: None,
         after: Some(ended.retries),
+        outdated: Default::default(),
     };
     node.ask(
         &ShardKey::run(run),

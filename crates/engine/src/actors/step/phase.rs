@@ -97,7 +97,7 @@ pub(super) struct TaskStatus {
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct TaskEnd {
     pub(super) outcome: Outcome,
-    pub(super) usage: Option<Usage>,
+    pub(super) measured: super::result::Measured,
     /// Sent when the end of the whole attempt is committed. Until then the agent keeps the update
     /// and repeats it for the next step actor.
     pub(super) acknowledge: Option<Action>,

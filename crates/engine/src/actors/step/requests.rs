@@ -169,6 +169,7 @@ impl StepActor {
             attempt: self.seed.task.attempt,
             outcome: Outcome::Failed(failure),
             usage: None,
+            reads: None,
         };
         for action in self.state.give_up(ended) {
             self.carry_out(action, ctx);

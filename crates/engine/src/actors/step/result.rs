@@ -5,7 +5,7 @@
 
 use meson_broker::messages::{AttemptState, Signal};
 use meson_core::ids::TaskId;
-use meson_core::run::{Failure, FailureCause, FailureClass, Outcome};
+use meson_core::run::{Failure, FailureCause, FailureClass, Outcome, Reads};
 use meson_core::sizing::Usage;
 use meson_core::units::Timestamp;
 use meson_protocol::logs::LogEnd;
@@ -69,10 +69,17 @@ pub(super) fn failed(
     })))
 }
 
-/// Returns the resource usage of a task. `None`: it was not measured.
-pub(super) fn usage(data: &[u8]) -> Option<Usage> {
-    let usage = TaskResult::decode(data).ok()?.usage;
-    usage.is_measured().then_some(usage)
+/// What the executor has found out about a task.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(super) struct Measured {
+    pub(super) usage: Option<Usage>,
+    pub(super) reads: Option<Box<Reads>>,
+}
+
+pub(super) fn measured(data: &[u8]) -> Measured {
+    let TaskResult { usage, reads, .. } = TaskResult::decode(data).unwrap_or_default();
+    let usage = usage.is_measured().then_some(usage);
+    Measured { usage, reads }
 }
 
 /// Returns a task that has ended before the upload of its log.

@@ -31,10 +31,10 @@ use std::collections::VecDeque;
 use meson_broker::messages::{Signal, Update};
 use meson_core::ids::{Attempt, Instance, TaskId};
 use meson_core::run::{Failure, FailureClass, Input, Outcome, TaskPlacement};
-use meson_core::sizing::Usage;
 
 use super::events::{Action, Event};
 use super::phase::{AfterCommit, OpenReport, Phase, TaskStatus};
+use super::result::Measured;
 
 #[cfg(test)]
 pub(super) use self::updates::MAX_STAGED;
@@ -230,10 +230,16 @@ impl StepState {
                 Phase::Ending | Phase::Over => {}
                 // The task was placed but never launched.
                 Phase::Launched { .. } if self.is_unwanted() => {
-                    self.task_ended(task.rank, Outcome::Killed, None, None, actions);
+                    self.task_ended(
+                        task.rank,
+                        Outcome::Killed,
+                        Measured::default(),
+                        None,
+                        actions,
+                    );
                 }
                 Phase::Waiting { .. } | Phase::Placing { .. } if self.killed => {
-                    self.end(Outcome::Killed, None, Vec::new(), actions);
+                    self.end(Outcome::Killed, Measured::default(), Vec::new(), actions);
                 }
                 // The broker removed the attempt from its queue without a request from here.
                 Phase::Waiting { .. } if self.has_broker && !self.moving => {
@@ -355,7 +361,7 @@ impl StepState {
         let left: Vec<_> = match &self.phase {
             // No broker has the attempt in its queue.
             Phase::Waiting { .. } if !self.has_broker => {
-                return self.end(Outcome::Killed, None, Vec::new(), actions);
+                return self.end(Outcome::Killed, Measured::default(), Vec::new(), actions);
             }
             Phase::Waiting { .. } => {
                 actions.push(Action::Kill {
@@ -400,7 +406,7 @@ impl StepState {
     fn end(
         &mut self,
         outcome: Outcome,
-        usage: Option<Usage>,
+        Measured { usage, reads }: Measured,
         acknowledge: Vec<Action>,
         actions: &mut Vec<Action>,
     ) {
@@ -410,6 +416,7 @@ impl StepState {
             attempt: self.attempt(),
             outcome,
             usage,
+            reads,
         };
         self.report(input, acknowledge, AfterCommit::Stop, actions);
     }

@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 
 use meson_consensus::Shard;
 use meson_core::ids::TaskId;
+use meson_core::run::judge::Provenance;
 use meson_core::run::{ResultKey, Reuse};
 use meson_core::units::{Duration, Timestamp};
 use meson_core::version::ClusterVersion;
@@ -44,6 +45,9 @@ pub(crate) struct StepResult {
     /// The parts of the key.
     pub(crate) parts: BTreeMap<String, String>,
     pub(crate) used_at: Timestamp,
+    /// `None`: the step has ids instead of `cache`, or the cluster had a version before 5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) provenance: Option<Box<Provenance>>,
 }
 
 impl Entry for StepResult {
@@ -119,6 +123,8 @@ pub(crate) struct FoundResult {
     /// After a miss, the number of results in the series.
     #[serde(default)]
     others: usize,
+    #[serde(default)]
+    provenance: Option<Box<Provenance>>,
 }
 
 impl FoundResult {
@@ -128,6 +134,7 @@ impl FoundResult {
             reuse: Reuse::From(result.task.run.to_string()),
             task: Some(result.task),
             others: 0,
+            provenance: result.provenance,
         }
     }
 
@@ -141,6 +148,7 @@ impl FoundResult {
         Ok(Self {
             outputs: None,
             task: None,
+            provenance: None,
             others: others.len(),
             reuse: match closest {
                 Some(other) => Reuse::changed(key.changes(&other.parts)),

@@ -4,6 +4,7 @@ use futures::future::try_join_all;
 use meson_core::ids::RunId;
 use meson_core::owner::Owner;
 use meson_core::residency::Residency;
+use meson_core::run::judge::Provenance;
 use meson_core::run::{ResolvedArtifact, ResultKey, Reuse};
 
 use super::{FindResult, FoundResult, Outputs, PeekResult, PutResult, StepResult, are_supported};
@@ -30,6 +31,7 @@ pub(crate) struct Finding {
     pub(crate) outputs: Option<Outputs>,
     /// `None`: the cluster has version 1.
     pub(crate) reuse: Option<Reuse>,
+    pub(crate) provenance: Option<Box<Provenance>>,
     /// Set if another group has the result. It expires there, so the run's group needs a copy.
     pub(crate) copy: Option<PutResult>,
 }
@@ -39,6 +41,7 @@ impl From<FoundResult> for Finding {
         Self {
             outputs: found.outputs,
             reuse: Some(found.reuse),
+            provenance: found.provenance,
             copy: None,
         }
     }
@@ -123,6 +126,7 @@ impl Results {
                 outputs,
                 parts: key.parts.clone(),
                 used_at: node.now(),
+                provenance: closest.provenance.clone(),
             },
             is_copy: true,
         });

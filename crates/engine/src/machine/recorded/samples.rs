@@ -214,6 +214,8 @@ fn origin() -> Origin {
         time: Timestamp(900),
         keep_checkpoints: true,
         changed: Some("parameter date".to_owned()),
+        repeat: Vec::new(),
+        reuse: Vec::new(),
     }
 }
 
@@ -222,6 +224,7 @@ fn step_code() -> StepCode {
         code: BTreeMap::from([("code in train.py".to_owned(), "5f1c".to_owned())]),
         inputs: BTreeMap::from([("rates.csv".to_owned(), "07be".to_owned())]),
         parameters: Some(vec!["date".to_owned()]),
+        modules: None,
     }
 }
 

@@ -2,17 +2,19 @@
 
 pub(crate) mod curves;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use meson_core::definition::Definition;
+use meson_core::definition::{Definition, StepKind};
 use meson_core::ids::{Attempt, RunId, TaskId};
 use meson_core::owner::Owner;
 use meson_core::residency::Residency;
-use meson_core::run::takeover::{Earlier, Found};
+use meson_core::run::takeover::{Earlier, Found, takes_over};
 use meson_core::run::{
     MemoryRecords, Origin, Plan, Record, RecordKey, RecordsMut, RunHeader, RunState, RunStatus,
 };
+use meson_core::version::ClusterVersion;
 use serde::{Deserialize, Serialize};
 
 use super::ids::child_run_id;
@@ -25,6 +27,8 @@ use crate::routing::{Leader, Node, ShardCall, shard_call};
 const ACTION: &str = "continue the earlier run";
 /// A run may fail before it reaches a step. So a step searches this many runs, each the origin of the one before.
 const MAX_RUNS: usize = 5;
+/// An error lists this many steps.
+const NAMED_STEPS: usize = 30;
 const PAGE_BYTES: usize = 1 << 20;
 
 fn refusal(reason: String, remedy: impl Into<String>) -> EngineError {
@@ -191,7 +195,8 @@ pub(crate) async fn admit(
         owner: owner.clone(),
         residency: definition.residency.clone(),
     };
-    let header = open.send(node).await?.header;
+    let opened = *open.send(node).await?;
+    let header = opened.header;
     if header.workflow != definition.name {
         return Err(refusal(
             format!(
@@ -205,6 +210,53 @@ pub(crate) async fn admit(
         ));
     }
     origin.time = header.nominal_time();
+    if origin.repeat.is_empty() && origin.reuse.is_empty() {
+        return Ok(());
+    }
+    node.require(ClusterVersion::OBSERVED_READS).await?;
+    let bytes = opened.definition;
+    let earlier = node
+        .definitions()
+        .get(&digest_of(&bytes), || Ok(Some(bytes.clone())))?;
+    check_named_steps(origin, earlier.definition())
+}
+
+/// Refuses a name that would have no effect.
+fn check_named_steps(origin: &Origin, earlier: &Definition) -> Result<(), EngineError> {
+    // Only the run of a called dynamic workflow knows its steps.
+    let (mut steps, mut workflows, mut is_open) = (BTreeMap::new(), vec![earlier], false);
+    while let Some(workflow) = workflows.pop() {
+        for (_, step) in workflow.steps() {
+            is_open |= step.options.dynamic && !std::ptr::eq(workflow, earlier);
+            let calls = matches!(step.kind, StepKind::Workflow { .. });
+            if let StepKind::Workflow { definition, .. } = &step.kind {
+                workflows.push(definition);
+            }
+            if takes_over(step) {
+                steps.insert(step.name.as_str(), calls);
+            }
+        }
+    }
+    let names = Vec::from_iter(steps.keys().copied().take(NAMED_STEPS)).join(", ");
+    for name in origin.repeat.iter().chain(&origin.reuse) {
+        let is_reused = origin.reuse.contains(name);
+        let (problem, remedy) = match steps.get(name.as_str()) {
+            None if !is_open => (
+                format!("run {} has no reusable step {name:?}", origin.run),
+                format!("name one of {names}"),
+            ),
+            _ if is_reused && origin.repeat.contains(name) => (
+                format!("step {name} is both to be repeated and to be reused"),
+                "remove one of the two options".to_owned(),
+            ),
+            Some(true) if is_reused => (
+                format!("step {name} calls a workflow"),
+                "name the steps of that workflow".to_owned(),
+            ),
+            _ => continue,
+        };
+        return Err(refusal(problem, remedy));
+    }
     Ok(())
 }
 
@@ -221,7 +273,7 @@ pub(crate) async fn child(
     node: &Node,
     found: &Found,
     mut open: OpenEarlier,
-    keep_checkpoints: bool,
+    of_caller: &Origin,
 ) -> Result<Option<Origin>, EngineError> {
     let Some((workflow, changed)) = &found.called else {
         return Ok(None);
@@ -243,8 +295,8 @@ pub(crate) async fn child(
             return Ok(Some(Origin {
                 time: header.nominal_time(),
                 run: header.id,
-                keep_checkpoints,
                 changed: changed.clone(),
+                ..of_caller.clone()
             }));
         }
     }

@@ -55,7 +55,7 @@ impl StepState {
             return;
         }
         if self.killed {
-            return self.end(Outcome::Killed, None, Vec::new(), actions);
+            return self.end(Outcome::Killed, Default::default(), Vec::new(), actions);
         }
         (self.phase, self.moving) = (Phase::Waiting { reported: true }, true);
         let (instance, attempt) = (self.instance.clone(), self.attempt());

@@ -5,6 +5,7 @@ use meson_core::sizing::Usage;
 
 use crate::actors::step::events::Action;
 use crate::actors::step::phase::TaskStatus;
+use crate::actors::step::result::Measured;
 
 /// Returns whether a task has failed or was killed.
 pub(super) fn has_failed(tasks: &[TaskStatus]) -> bool {
@@ -21,16 +22,22 @@ pub(super) fn live_usage(tasks: &[TaskStatus]) -> Option<Usage> {
 
 /// Returns the outcome of the attempt, the highest usage of a task, and all acknowledgements.
 /// `None`: some tasks have not ended.
-pub(super) fn result(tasks: &mut [TaskStatus]) -> Option<(Outcome, Option<Usage>, Vec<Action>)> {
+pub(super) fn result(tasks: &mut [TaskStatus]) -> Option<(Outcome, Measured, Vec<Action>)> {
     if !tasks.iter().all(TaskStatus::has_ended) {
         return None;
     }
     let outcome = outcome(tasks)?;
-    let used = tasks.iter().filter_map(|task| task.end.as_ref()?.usage);
-    let usage = used.reduce(Usage::most);
+    let used = tasks
+        .iter()
+        .filter_map(|task| task.end.as_ref()?.measured.usage);
+    let measured = Measured {
+        usage: used.reduce(Usage::most),
+        // The record of a gang's first task allows for the others.
+        reads: tasks.first_mut()?.end.as_mut()?.measured.reads.take(),
+    };
     let ends = tasks.iter_mut().filter_map(|task| task.end.take());
     let acknowledge = ends.filter_map(|end| end.acknowledge).collect();
-    Some((outcome, usage, acknowledge))
+    Some((outcome, measured, acknowledge))
 }
 
 /// Returns the outcome of the attempt. If all tasks succeeded, it is the outcome of the first task,

@@ -7,7 +7,7 @@ use meson_core::sizing::Usage;
 use super::{StepState, acknowledgement, infrastructure_failure, launched, tasks};
 use crate::actors::step::events::Action;
 use crate::actors::step::phase::{AfterCommit, LaunchNews, Phase, TaskEnd, TaskStatus};
-use crate::actors::step::result;
+use crate::actors::step::result::{self, Measured};
 
 /// After this many launch timeouts in a row without news from the agent, the task counts as lost.
 /// The agent never received it. A Mesos broker gives up its own launches earlier, and blames the agent.
@@ -102,8 +102,8 @@ impl StepState {
                 }
             }
             AttemptState::Finished { data } => {
-                let usage = result::usage(&data);
-                self.task_ended(rank, result::finished(&data), usage, ack, actions);
+                let measured = result::measured(&data);
+                self.task_ended(rank, result::finished(&data), measured, ack, actions);
             }
             AttemptState::Failed {
                 class,
@@ -111,9 +111,9 @@ impl StepState {
                 message,
                 data,
             } => {
-                let usage = result::usage(&data);
+                let measured = result::measured(&data);
                 let outcome = result::failed(class, cause, &message, &data);
-                self.task_ended(rank, outcome, usage, ack, actions);
+                self.task_ended(rank, outcome, measured, ack, actions);
             }
             AttemptState::Returned => {}
             AttemptState::Killed => {
@@ -122,7 +122,7 @@ impl StepState {
                 } else {
                     infrastructure_failure("the task was killed, but not by Meson")
                 };
-                self.task_ended(rank, outcome, None, ack, actions);
+                self.task_ended(rank, outcome, Measured::default(), ack, actions);
             }
         }
     }
@@ -153,7 +153,7 @@ impl StepState {
                     },
                 ];
                 then.extend(acknowledgement(update));
-                self.end(outcome, None, then, actions);
+                self.end(outcome, Measured::default(), then, actions);
                 false
             }
             Phase::Waiting { .. } if self.task_count <= 1 => {
@@ -184,7 +184,7 @@ impl StepState {
                     agent: update.agent.clone(),
                 });
                 let ack = Vec::from_iter(acknowledgement(update));
-                self.end(outcome, None, ack, actions);
+                self.end(outcome, Measured::default(), ack, actions);
                 false
             }
             // A repeated update. It is acknowledged after the commit in progress.
@@ -225,7 +225,7 @@ impl StepState {
         &mut self,
         rank: u32,
         outcome: Outcome,
-        usage: Option<Usage>,
+        measured: Measured,
         acknowledge: Option<Action>,
         actions: &mut Vec<Action>,
     ) {
@@ -239,12 +239,12 @@ impl StepState {
         };
         task.end = Some(TaskEnd {
             outcome,
-            usage,
+            measured,
             acknowledge,
             position,
         });
-        if let Some((outcome, usage, acknowledge)) = tasks::result(tasks) {
-            self.end(outcome, usage, acknowledge, actions);
+        if let Some((outcome, measured, acknowledge)) = tasks::result(tasks) {
+            self.end(outcome, measured, acknowledge, actions);
         } else if !tasks::has_failed(tasks) {
             self.report_running(None, actions);
         } else if !self.is_unwanted() {
@@ -274,7 +274,7 @@ impl StepState {
         let task = tasks.get(rank as usize);
         if task.is_some_and(|task| task.awaits_result) {
             let outcome = infrastructure_failure("the task ended, but its result did not arrive");
-            self.task_ended(rank, outcome, None, None, actions);
+            self.task_ended(rank, outcome, Measured::default(), None, actions);
         }
     }
 
@@ -309,7 +309,7 @@ impl StepState {
         }
         for rank in lost {
             let outcome = infrastructure_failure("the agent never received the task");
-            self.task_ended(rank, outcome, None, None, actions);
+            self.task_ended(rank, outcome, Measured::default(), None, actions);
         }
         if ask_again {
             self.start_launch_timer(actions);
