@@ -51,27 +51,29 @@ def test_variable_counts_however_the_step_reads_it(project):
         "helper": "settings.read('SHOP_RATE')",
         "prefix": "settings.own('rate')",
         "expanded": "os.path.expandvars('$SHOP_RATE')",
-        "child": "subprocess.getoutput('echo $SHOP_RATE')",
-    }
-    whole = {"copied": "dict(os.environ).get('shop_rate'.upper())"}
-    unseen = {
         "computed": "settings.read('ETAR_POHS'[::-1])",
         "library": "string.Template('$' + 'shop_rate'.upper()).safe_substitute(getattr(os, 'environ'))",
     }
-    write(project, {**named, **whole, **unseen, "plain": "bool(os.path.expanduser('~'))"})
+    whole = {
+        "copied": "dict(os.environ).get('shop_rate'.upper())",
+        "child": "subprocess.getoutput('echo $SHOP_RATE')",
+    }
+    write(project, {**named, **whole, "plain": "bool(os.path.expanduser('~'))"})
     run(project)
-    assert run(project, SHOP_RATE="2") == dict.fromkeys([*named, *whole, *unseen], "2")
-    assert run(project, SHOP_RATE="2", OLDPWD="/a").keys() == {*unseen}
-    assert run(project, SHOP_RATE="2", UNRELATED="1").keys() == {*whole, *unseen}
+    assert run(project, SHOP_RATE="2") == dict.fromkeys([*named, *whole], "2")
+    assert run(project, SHOP_RATE="2", OLDPWD="/a", TERM_SESSION_ID="b") == {}
+    assert run(project, SHOP_RATE="2", UNRELATED="1").keys() == {*whole}
 
 
 def test_parameter_counts_only_if_the_step_reads_it(project):
     seen = {"argument": "given", "mapping": "meson.params['rate']", "variable": "int(os.getenv('MESON_PARAM_RATE'))"}
-    write(project, {**seen, "unseen": "getattr(meson, 'params')['rate']", "plain": "0"}, "warm=True", argument="rate")
+    seen["unseen"] = "getattr(meson, 'params')['rate']"
+    seen["after_copy"] = "dict(getattr(os, 'environ')) and int(getattr(os, 'getenv')('ETAR_MARAP_NOSEM'[::-1]))"
+    write(project, {**seen, "copy": "bool(dict(getattr(os, 'environ')))"}, "warm=True", argument="rate")
     run(project)
-    assert run(project, {"other": 2}) == {"unseen": 1}
-    assert run(project, {"rate": 2}) == dict.fromkeys([*seen, "unseen"], 2)
-    assert run(project, {"rate": 2}) == {"unseen": 2}
+    assert run(project, {"other": 2}) == {}
+    assert run(project, {"rate": 2}) == dict.fromkeys(seen, 2)
+    assert run(project, {"rate": 2}) == {}
 
 
 def test_code_counts_however_the_step_finds_it(project):
@@ -83,7 +85,7 @@ def test_code_counts_however_the_step_finds_it(project):
     write(project, bodies, located="'ETAR.elbat'")
     project.write({"table.py": "RATE = 1\nALL = {name: it for name, it in dict(locals()).items()}"})
     assert run(project) == dict.fromkeys(bodies, 1)
-    assert run(project) == {"unseen": 1}
+    assert run(project) == {}
     project.write({"table.py": (project.folder / "table.py").read_text().replace("1", "2")})
     assert run(project) == dict.fromkeys(bodies, 2)
 

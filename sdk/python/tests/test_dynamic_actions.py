@@ -128,7 +128,9 @@ def test_cancel_runs_finally_unless_forced(tmp_path, wait, force):
     before = ["start"] if force else ["start", "release"]
     assert noted(tmp_path) == before
     (tmp_path / "end").touch()
-    assert (retry(run).result, noted(tmp_path)) == ("done", [*before, "done", "release"])
+    # No call has returned the argument of the cleanup, so it may have undone the first call.
+    again = [] if force else ["start"]
+    assert (retry(run).result, noted(tmp_path)) == ("done", [*before, *again, "done", "release"])
 
 
 def test_approval_returns_the_decision(tmp_path, project):

@@ -316,8 +316,8 @@ def test_checkpoint_without_python_survives_new_code_but_not_new_data(project):
     project.write({"train.sh": script})
     assert "continued from checkpoint 1" in train_from(direct)
     project.write({"data.txt": "2"})
-    assert "not reused: files changed" in train_from(direct)
-    assert "--keep-checkpoints" in train_from(deployed)
+    assert "not reused: file data.txt changed" in train_from(direct)
+    assert "file data.txt changed; to continue from its checkpoint anyway" in train_from(deployed)
     project.write({"train.sh": "false"})
     assert "exit status 1\n" in train_from(direct)
 

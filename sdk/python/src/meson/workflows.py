@@ -13,7 +13,7 @@ from ._runtime.context import caller
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Sequence
     from typing import Any, overload
 
     from typing_extensions import Unpack
@@ -123,7 +123,7 @@ class Workflow:
 
     def submit(self, /, **params: object) -> Run:
         """Starts a run on the cluster. `mesonctl` and this function use the same address and token."""
-        from ._client import takeover
+        from ._client import run_names, takeover
         from .client import Client
         from .runs import Run
 
@@ -141,7 +141,7 @@ class Workflow:
         request = {"definition": definition, "params": {**compiled.nulls, **compiled.params}, **self._run}
         request["code"] = compiled.code
         if "from" in request:
-            request["from"] = Run(request["from"], client).id
+            request["from"] = run_names.resolve(client, request["from"], self.name)
         shell = compiled.upload(client, request)
         if "key" not in request:
             request["id"] = client.get("/v1/run-id", query)["id"]
@@ -184,6 +184,8 @@ class Workflow:
         key: str | None = None,
         from_run: Run | str | None = None,
         keep_checkpoints: bool = False,
+        repeat: str | Sequence[str] = (),
+        reuse: str | Sequence[str] = (),
         **given: Unpack[options.WorkflowOptions],
     ) -> Workflow:
         """Returns the workflow with other options: `train.with_options(tags={"team": "ads"}).submit()`.
@@ -194,13 +196,22 @@ class Workflow:
             key: All runs with the same key are one run.
             from_run: Take over the results of unchanged steps from this run, and the checkpoints of unfinished ones.
             keep_checkpoints: With `from_run`: take a checkpoint even if the inputs of its step have changed.
+            repeat: With `from_run`: the names of steps that run again in any case, with the steps after them.
+            reuse: With `from_run`: the names of steps whose results or checkpoints are taken in spite of changes.
         """
         earlier = getattr(from_run, "id", from_run)
         if earlier is not None and not (earlier and isinstance(earlier, str)):
             raise MesonError(f"cannot continue {from_run!r}; pass a run from submit(), or its id, as from_run")
         if keep_checkpoints and not (earlier or "from" in self._run):
             raise MesonError("cannot keep checkpoints without an earlier run; name it with from_run")
-        run = {"force": force, "tags": tags, "key": key, "from": earlier, "keep_checkpoints": keep_checkpoints}
+        run: dict[str, object] = {"force": force, "tags": tags, "key": key, "from": earlier, "keep_checkpoints": keep_checkpoints}
+        for option, value in {"repeat": repeat, "reuse": reuse}.items():
+            names = [value] if isinstance(value, str) else value
+            if not isinstance(names, (list, tuple)) or not all(isinstance(it, str) for it in names):
+                raise MesonError(f'cannot use {option} = {value!r}: it must have names of steps, like ["train"]')
+            if names and not (earlier or "from" in self._run):
+                raise MesonError(f"cannot {option} steps without an earlier run; name it with from_run")
+            run[option] = list(names)
         chosen = {name: value for name, value in run.items() if value}
         if bool(given.get("dynamic", self.is_dynamic)) != self.is_dynamic:
             raise MesonError("cannot change `dynamic` in with_options(): agents read it in the file; set it in @workflow")

@@ -17,8 +17,11 @@ _SHORTEST = 4
 _NAMED = 5
 
 
-def resolve(client: Client, name: str) -> str:
-    """Returns the full id. A run with exactly this id comes first, unless it has another owner: users choose ids."""
+def resolve(client: Client, name: str, only: str = "") -> str:
+    """Returns the full id. A run with exactly this id comes first, unless it has another owner: users choose ids.
+
+    `only` limits `last` to a workflow.
+    """
     workflow, _, end = name.rpartition("-")
     if len(end) < _SHORTEST or (workflow and len(end) >= _GENERATED) or not re.fullmatch("[A-Za-z0-9_-]+", name):
         return name
@@ -31,7 +34,7 @@ def resolve(client: Client, name: str) -> str:
         if error.status != 404:
             raise
     if name == "last":
-        return _last(client)
+        return _last(client, only)
     pattern = f"{'^' if workflow else '-'}{name}[^-]{{{max(0, _GENERATED - len(end))},}}$"
     found = _ids(client, f"id.contains('{name}') && id.matches('{pattern}')", _NAMED) + foreign
     if len(found) > 1:
@@ -40,11 +43,14 @@ def resolve(client: Client, name: str) -> str:
     return found[0] if found else name
 
 
-def _last(client: Client) -> str:
+def _last(client: Client, workflow: str) -> str:
     token = client.get(path("session"))["name"] or None
-    found = _ids(client, f"started_by == {json.dumps(token)} && !called", 1)
+    only, of = (f" && workflow == {json.dumps(workflow)}", f" of {workflow}") if workflow else ("", "")
+    found = _ids(client, f"started_by == {json.dumps(token)} && !called{only}", 1)
     if not found:
-        raise MesonError("cannot find your last run: you have not started one with this token; use the id of a run")
+        raise MesonError(
+            f"cannot find your last run{of}: you have not started one with this token; use the id of a run"
+        )
     return found[0]
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Iterator
 from typing import Any
 
 # The numbers of a callee and of its iteration.
@@ -27,8 +28,8 @@ class Journal:
         self._earlier: dict[CallId, Entry] = {}
         self._equal: dict[str, list[CallId]] = {}
 
-    def add(self, entry: Entry | str, result: Entry | None) -> CallId | None:
-        """Returns the call that the entry ends."""
+    def add(self, entry: Entry | str, result: Entry | None, undone: Iterator[list[list[int]]] | None) -> CallId | None:
+        """Returns the call that the entry ends. `undone` has an item for each retry: see `Page` in calls.rs."""
         self.seen += 1
         if isinstance(entry, str):
             self.cancelled_at = max(self.calls, default=-1) + 1
@@ -38,7 +39,7 @@ class Journal:
             self.callees[fields["key"]] = len(self.steps)
             self.steps.append(fields["steps"])
         elif kind == "retried":
-            self._retry(fields["from"])
+            self._retry(fields["from"], self._undone(undone))
         elif kind == "started":
             callee, iteration = fields["id"] = tuple(fields["id"])
             self.calls[fields["position"]] = fields
@@ -60,33 +61,19 @@ class Journal:
             equal.pop()
         return equal[-1] if equal else (callee, self._iterations[callee])
 
-    def _retry(self, step: str | None) -> None:
+    def _retry(self, step: str | None, undone: set[CallId]) -> None:
         """Selects the calls that keep their results or checkpoints."""
         calls = [self.calls[position] for position in sorted(self.calls)]
-        current, calls = calls, [*calls, *self._earlier.values()]
+        calls += self._earlier.values()
         if step is not None:
             del calls[next((at for at, it in enumerate(calls) if step in self.steps[it["id"][0]]), 0) :]
-        released = self._released(current, len(calls))
-        self._earlier = {it["id"]: it for it in calls if it["id"] not in released}
+        self._earlier = {it["id"]: it for it in calls if it["id"] not in undone}
         self._equal, self.calls, self.results, self.cancelled_at = {}, {}, {}, None
         for id, call in reversed(self._earlier.items()):
             self._equal.setdefault(call["fingerprint"], []).append(id)
 
-    def _released(self, calls: list[Entry], kept: int) -> set[CallId]:
-        """Returns the cleanup calls that must run again, with the calls whose results they have released.
-
-        A released result is made again if a call before its release runs again: one that has not succeeded, or that
-        follows the first `kept`. crates/core/src/run/takeover/calls.rs has this rule for new code.
-        """
-        places = {it["id"]: at for at, it in enumerate(calls)}
-        # The calls after this one have cleaned up after the failure of the function.
-        last = max((at for at, it in enumerate(calls) if not it["is_in_handler"]), default=-1)
-        released: set[CallId] = set()
-        repeated = -1
-        for at, call in enumerate(calls):
-            sources, has_succeeded = [tuple(it) for it in call["releases"]], call["id"] in self._succeeded
-            if has_succeeded and (at > last or any(places.get(it, at) < repeated for it in sources)):
-                released.update([call["id"], *sources])
-            if at >= kept or not has_succeeded:
-                repeated = at
-        return released
+    def _undone(self, named: Iterator[list[list[int]]] | None) -> set[CallId]:
+        if named is not None:
+            return {(callee, iteration) for callee, iteration in next(named)}
+        # A coordinator of release 0.4 names none, so a cleanup may have undone any result.
+        return self._succeeded if any(it["is_in_handler"] or it["releases"] for it in self.calls.values()) else set()

@@ -1,12 +1,13 @@
-"""Finds the call that has returned a value, so that a retry knows what a `finally` block has released."""
+"""Finds the calls that have returned a value, so that a retry knows what a `finally` block has released."""
 
 from __future__ import annotations
 
-import json
+from collections.abc import Iterator
 from typing import Any
 
-from ..steps import RESULT
-from .futures import Pending, futures_in
+from .._values.forms import OBJECT
+from .fragments import AFTER
+from .futures import Future, Pending
 
 
 class Origins:
@@ -14,24 +15,32 @@ class Origins:
 
     def __init__(self) -> None:
         self._unread: list[Pending] = []
-        # The last call in the program with each value, or with a dict that contains it.
-        self._calls: dict[str, Pending] = {}
+        # The first call in the program whose result has this text or number.
+        self._calls: dict[object, Pending] = {}
 
     def add(self, ended: Pending) -> None:
         self._unread.append(ended)
 
-    def of(self, arguments: dict[str, Any]) -> set[Pending]:
-        """Returns the calls whose results are arguments, as a whole or with one of their parts."""
+    def of(self, arguments: dict[str, Any]) -> set[Pending] | None:
+        """Returns the calls whose results contain the arguments. `None`: a part of these is in no result."""
         while self._unread:
             call = self._unread.pop()
-            result = call.outputs.get(RESULT, call.outputs)
-            for text in map(_text, [result, *(result.values() if isinstance(result, dict) else ())]):
-                if self._calls.get(text, call).position <= call.position:
-                    self._calls[text] = call
-        plain = [it for it in arguments.values() if not isinstance(it, (bool, type(None))) and not [*futures_in(it)]]
-        found = {self._calls[text] for text in map(_text, plain) if text in self._calls}
-        return found | {it._call for it in futures_in(arguments)}
+            for part in _parts(call.outputs):
+                if self._calls.get(part, call).position >= call.position:
+                    self._calls[part] = call
+        parts = _parts([value for name, value in arguments.items() if name != AFTER])
+        found = [it._call if isinstance(it, Future) else self._calls.get(it) for it in parts]
+        return None if None in found else set(filter(None, found))
 
 
-def _text(value: object) -> str:
-    return json.dumps(value, sort_keys=True)
+def _parts(value: Any) -> Iterator[object]:
+    """Returns the texts, numbers and futures in an encoded value."""
+    left = [value]
+    while left:
+        part = left.pop()
+        if isinstance(part, dict):
+            left += [part[OBJECT].get("value")] if OBJECT in part else part.values()
+        elif isinstance(part, list):
+            left += part
+        elif part is not None and not isinstance(part, bool):
+            yield part

@@ -16,6 +16,7 @@ import time
 from collections import deque
 from dataclasses import dataclass
 from datetime import datetime
+from itertools import islice
 from typing import TYPE_CHECKING, Any, NoReturn, cast
 
 from .. import MesonError, flow
@@ -118,13 +119,12 @@ class Remote(Caller):
         try:
             key = self._key(fragment)
             self.transfers.refuse_own_paths(fragment.arguments)
-            released = self._origins.of(fragment.arguments) if may_release else ()
             fields = {
                 "position": self._position,
                 "fingerprint": fingerprints.of_arguments(fragment.arguments),
                 "place": fragment.place,
                 "is_in_handler": is_in_handler,
-                "releases": sorted(self._ids[it] for it in released if it in self._ids),
+                "releases": self._sources(fragment) if may_release else [],
                 "is_guarded": guards.is_guarded(Caller.run.__code__),
             }
             # The function may change or delete the files before the call starts.
@@ -145,6 +145,12 @@ class Remote(Caller):
         if self._journal.cancelled_at == self._position and not self._is_cancelled:
             signal.signal(signal.SIGALRM, lambda *_: self._cancel())
             signal.alarm(_INTERRUPT)
+
+    def _sources(self, fragment: Fragment) -> list[CallId]:
+        """Returns the calls that may have made the arguments of a call. Only the earliest one matters."""
+        found = self._origins.of(fragment.arguments)
+        sent = [it for it in found or () if it in self._ids] or list(islice(self._ids, 1))
+        return [self._ids[min(sent, key=lambda it: it.position)]] if sent else []
 
     def _key(self, fragment: Fragment) -> str:
         """Returns the digest of a call's nodes. Building them would take a third of the time of each call."""
@@ -219,8 +225,9 @@ class Remote(Caller):
             if page["is_suspended"]:
                 print("meson: the function frees its resources until its call has ended", file=sys.stderr)
                 self.stop()
+            undone = None if page.get("undone") is None else iter(page["undone"])
             for entry, result in page["entries"]:
-                if ended := self._journal.add(entry, result):
+                if ended := self._journal.add(entry, result, undone):
                     self._receive(ended)
             if self._journal.seen >= page["total"]:
                 activity: dict[str, int] | None = page["activity"]

@@ -104,6 +104,11 @@ class Compiled(NamedTuple):
                     "cannot use from_run: the cluster needs version 4 for it; ask its operator to run "
                     "`mesonctl cluster upgrade`"
                 )
+        if features.lacks(cluster, features.OBSERVED_READS) and {"repeat", "reuse"} & request.keys():
+            raise MesonError(
+                "cannot use `repeat` or `reuse`: the cluster needs version 5 for them; ask its operator to run "
+                "`mesonctl cluster upgrade`"
+            )
         owner, region = self.definition.get("owner", ""), self.definition.get("region", "")
         place = {"owner": owner, "region": region, "residency": ",".join(sorted(_residency(self.definition)))}
         steps = list(steps_of(self.definition))
@@ -299,7 +304,7 @@ class Compiler:
 
     def describe(self, definition: dict[str, Any]) -> dict[str, Any]:
         """Returns the digests of the code of all steps, after `complete`."""
-        return describe(self.project, definition, self._listed, self._listed - self._chosen)
+        return describe(self.project, definition, self._chosen)
 
     def complete(self, definition: dict[str, Any]) -> None:
         """Adds the code that the steps need."""

@@ -1,9 +1,7 @@
-"""Adds to the key of a cached step what its code finds by a name: variables, parameters, and more code.
+"""Adds to the key of a step what its code finds by a name: more code, parameters, and variables.
 
-Besides files, `cache.files` has these entries. `_runtime/observer.py` checks that an attempt reads nothing else.
-
-    $RATE, $APP_*          the digest of these variables; empty if none is set
-    (parameters a b)       the parameters that a function reads by itself, or `*`; see crates/core/src/run/reuse.rs
+Besides files, `cache.files` has the entry `(parameters a b)` with the parameters that a function reads by itself,
+or `*`. See crates/core/src/run/reuse.rs. The record of an attempt adds what this analysis misses.
 """
 
 from __future__ import annotations
@@ -18,10 +16,9 @@ from fnmatch import fnmatchcase
 from functools import lru_cache
 from typing import Any
 
-from .._runtime.observer import variable_of
 from .modules import Module
 from .reach import Reach
-from .reads import PASSED, Reads, is_variable
+from .reads import Reads
 from .syntax import Statement, dotted, walk_scope
 
 # With these, a statement can use any code of the project.
@@ -30,18 +27,15 @@ _LOADERS = {
     *("resolve_name", "run_path", "spec_from_file_location", "walk_packages"),
 }
 _UNPICKLERS = {"cloudpickle", "dill", "joblib", "pickle", "torch"}
-# New interpreters have no observer.
-_POOLS = {"ProcessPoolExecutor", "Parallel", "multiprocessing", "subprocess"}
-# These differ between terminals, so they count only if the code reads them by their names.
-OF_TERMINAL = re.compile(r"_|(OLD)?PWD|SHLVL|COLUMNS|LINES|WINDOWID|\w*_SESSION(_ID)?|(SSH_|TMUX|VSCODE_|JPY_)\w*")
-# Marks a step without `cache=True`, whose attempts have no observer.
-UNOBSERVED = "unobserved"
-# The limit for variables that are not set, and that the code only seems to name. Each needs room in the definition.
-_MAX_GUESSES = 100
+# A script may name these, but they differ between terminals.
+_OF_TERMINAL = re.compile(r"_|(OLD)?PWD|SHLVL|COLUMNS|LINES|SSH_\w*|MESON_\w*")
 
 
 class Key:
-    """`step` is in the workflow `definition`. `texts` has its arguments and its small files."""
+    """`step` is in the workflow `definition`. `texts` has its arguments and its small files.
+
+    `arguments` are those of its function.
+    """
 
     def __init__(
         self,
@@ -49,12 +43,14 @@ class Key:
         step: dict[str, Any],
         reach: Reach,
         texts: str,
+        arguments: set[str],
         reads: Callable[[Module, Statement], Reads],
     ) -> None:
         self._definition = definition
         self._step = step
         self._reach = reach
         self._texts = texts
+        self._arguments = arguments
         self._reads = reads
 
     def _counted(self) -> list[tuple[Module, Statement]]:
@@ -77,59 +73,32 @@ class Key:
                 nodes = [(module, it.node) for module in self._reach.counted for it in module.statements]
                 self._reach.add_all((module, (it.name,)) for module, it in nodes if isinstance(it, ast.ClassDef))
 
-    def entries(self, arguments: set[str] | None) -> dict[str, str]:
-        """Returns the variables and parameters. `arguments` are those of its function. `None`: it is a script."""
-        reads = [self._reads(*it) for it in self._counted()]
-        texts = {text for _, statement in self._counted() for text in statement.texts}
-        named = set(re.findall(r"\w+", " ".join([*texts, self._texts])))
-        patterns = self._variables(reads, texts, named, is_function=arguments is not None)
-        own = {*self._step.get("env", ()), *self._step.get("secrets", ())}
-        salt, covered = self._definition.get("name", ""), sorted(patterns | own)
-        found = {f"${it}": variables_digest(it, own, salt) for it in covered if not it.startswith("MESON_")}
-        if arguments is not None:
-            patterns |= {f"{word}*" for word in named if word.startswith(("MESON_PARAM", "MESON_VALUES"))}
-            names = self._parameters(arguments, patterns).union(*(it.parameters for it in reads))
-            found[f"(parameters {' '.join(sorted(names))})"] = ""
-        return found
+    def variables(self) -> set[str]:
+        """Returns the variables that the code names, also as patterns like `APP_*`."""
+        return {name for it in self._counted() for name in self._reads(*it).variables}
 
-    def _variables(self, reads: list[Reads], texts: set[str], named: set[str], is_function: bool) -> set[str]:
-        words = {word for it in reads for word in it.words}
-        patterns = {pattern for it in reads for pattern in it.variables}
-        guesses = {guess for it in reads for guess in it.guesses}
-        # A library can read any variable that the code names, or that begins with a prefix like "APP_".
-        prefixes = tuple(text for text in texts if text.endswith("_") and is_variable(text))
-        present = {name for name in os.environ if name in named or name.startswith(prefixes)}
-        if "BaseSettings" in words:
-            # pydantic joins a prefix and the name of a field, and ignores case.
-            starts = ["", *(text for text in texts if text.endswith("_"))]
-            fields = {f"{start}{field}".upper() for start in starts for field in words | named}
-            present |= {name for name in os.environ if name.upper().partition("__")[0] in fields}
-        present = {name for name in present if not OF_TERMINAL.fullmatch(name)}
-        if PASSED in patterns:
-            guesses.update(filter(is_variable, texts))
-            is_observed = is_function and not words & _POOLS and self._step.get("gang", {}).get("tasks", 1) == 1
-            is_observed &= UNOBSERVED not in self._step
-            patterns.update([f"{it}*" for it in prefixes] if is_observed and guesses | present else ["*"])
-        return {it for it in [*patterns, *present, *sorted(guesses)[:_MAX_GUESSES]] if it and it.isprintable()}
-
-    def _parameters(self, arguments: set[str], patterns: set[str]) -> set[str]:
+    def parameters(self) -> set[str]:
+        """Returns the parameters that a function reads by itself. `*` stands for all."""
+        texts = [text for _, statement in self._counted() for text in statement.texts]
+        named = re.findall(r"\bMESON_(?:PARAM|VALUES)\w*", " ".join([*texts, self._texts]))
+        patterns = self.variables() | {f"{it}*" for it in named}
         # An argument without an input gets the parameter with its name.
-        unset = arguments - {name.replace("-", "_") for name in self._step.get("inputs", ())}
+        unset = self._arguments - {name.replace("-", "_") for name in self._step.get("inputs", ())}
 
         def is_read(name: str) -> bool:
-            variables = [variable_of(name), f"{variable_of(name)}_FILE", "MESON_VALUES"]
+            variable = "MESON_PARAM_" + name.upper().replace("-", "_")
+            variables = [variable, f"{variable}_FILE", "MESON_VALUES"]
             return name.replace("-", "_") in unset or any(fnmatchcase(one, it) for one in variables for it in patterns)
 
-        return {it["name"] for it in self._definition.get("params", ()) if is_read(it["name"])}
+        found = {it["name"] for it in self._definition.get("params", ()) if is_read(it["name"])}
+        return found.union(*(self._reads(*it).parameters for it in self._counted()))
 
 
-def variables_digest(pattern: str, own: set[str], salt: str) -> str:
-    """Steps on this machine get the variables of this process, except Meson's and their own ones."""
-    names = {pattern}
-    if "*" in pattern:
-        names = {name for name in os.environ if fnmatchcase(name, pattern) and not OF_TERMINAL.fullmatch(name)}
-    values = {it: os.environ[it] for it in sorted(names - own) if it in os.environ and not it.startswith("MESON_")}
-    return _slow_digest(json.dumps(values), salt) if values else ""
+def variables_digests(patterns: set[str], own: set[str], salt: str) -> dict[str, str]:
+    """Returns the digests of the variables that steps on this machine get from this process, except their `own`."""
+    named = [it for it in os.environ if any(fnmatchcase(it, pattern) for pattern in patterns - {"*"})]
+    passed = [it for it in named if it not in own and not _OF_TERMINAL.fullmatch(it)]
+    return {it: _slow_digest(json.dumps({it: os.environ[it]}), salt) for it in passed}
 
 
 @lru_cache(256)

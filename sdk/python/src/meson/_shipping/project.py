@@ -6,6 +6,7 @@ A module keeps its path if it is in the root of the bundle. Others go to `.meson
 
 from __future__ import annotations
 
+import ast
 import hashlib
 import json
 import os
@@ -18,10 +19,11 @@ from typing import Any
 from ..bundle import Bundle
 from ..call import module_name
 from . import ignored, modules
-from .keys import UNOBSERVED, Key, arguments_of
+from .keys import Key, arguments_of
 from .modules import Finder, Module
 from .reach import Reach
 from .reads import Reads
+from .syntax import Statement
 
 # The file with the folders that the executor adds to PYTHONPATH. See crates/executor/src/setup/python.rs.
 _IMPORT_PATH = ".meson-path"
@@ -68,11 +70,13 @@ class Project:
         self._passed: set[tuple[Module, str]] = set()
         # The paths in the copy of the project that a `Script` gets.
         self.copied: set[str] = set()
+        # The listed files that may name code.
+        self._configurations: list[str] = []
         self._own_imports = Finder([], is_live)
         self._reads = cache(Reads)
         self._is_library_folder = cache(modules.is_library_folder)
-        # For each step, by its id: the code in values from the user or the cache, and whether it may get an alias.
-        # A change of any other earlier step repeats it anyway.
+        # For each step, by its id: the code in values from the user, a dynamic function or the cache, and whether
+        # it may get an alias. A change of any other earlier step repeats it anyway.
         self._received: dict[int, tuple[set[tuple[Module, str]], bool]] = {}
 
     def finder(self, *first: str) -> Finder:
@@ -218,8 +222,9 @@ class Project:
         for path in sorted(self.bundle.files):
             if path.endswith(".py") and (path in listed or not self._is_live):
                 self.add_file(path)
-        for path in sorted(listed):
-            file = self.bundle.files.get(path) if path.endswith(_CONFIGURATIONS) else None
+        self._configurations = [path for path in sorted(listed) if path.endswith(_CONFIGURATIONS)]
+        for path in self._configurations:
+            file = self.bundle.files.get(path)
             if file and file.size < _MAX_TEXT_BYTES:
                 names = self.bundle.fact(path, "names", lambda it: modules.dotted_names(_decoded(it)))
                 for module, _ in self.finder().named(names):
@@ -234,11 +239,12 @@ class Project:
         values = [set(reach.values) for reach in reaches]
         earlier = self._passed.union(*values * is_circle)
         cached = self._passed.union(*(it.values for step, it in zip(steps, reaches) if _may_be_cached(step, it)))
+        made = {it for step, call in zip(steps, calls) if call and _is_dynamic(step) for it in self._made_by(*call)}
         literals: dict[int, list[tuple[str, str]]] = {}
         for number, ((workflow, step), reach) in enumerate(zip(with_workflows(definition), reaches)):
             takes_values = "inputs" in step or has_loop
             received = earlier if takes_values else self._passed
-            self._received[id(step)] = received & cached, has_alias and takes_values
+            self._received[id(step)] = received & (cached | made), has_alias and takes_values
             earlier = earlier if values[number] <= earlier else earlier | values[number]
             if "cache" in step:
                 reach.add_all((module, (name,)) for module, name in received)
@@ -246,48 +252,53 @@ class Project:
                     literals[id(workflow)] = _literals(workflow)
                 # The checks of the caller must not refuse code that the step only may use.
                 wide = reach.copy()
-                entries = self._widen(workflow, step, wide, literals[id(workflow)], has_alias and takes_values)
-                step["cache"]["files"] = {**self._digests(step, wide, listed - called), **entries}
+                key = self._widen(workflow, step, wide, literals[id(workflow)], has_alias and takes_values)
+                step["cache"]["files"] = self._digests(step, wide, listed - called)
+                if calls[number] and wide.counted:
+                    step["cache"]["files"][f"(parameters {' '.join(sorted(key.parameters()))})"] = ""
         return reaches
 
-    def key_without_cache(
-        self, workflow: Definition, step: dict[str, Any], place: dict[str, Any], named: set[str], whole: set[str]
-    ) -> tuple[dict[str, str], str]:
-        """Returns the key of a step that uses the `named` files, and the texts in its code and in these files.
+    def _made_by(self, file: str, function: str) -> set[tuple[Module, str]]:
+        """Returns the classes and functions that a dynamic function can pass on without the help of a step."""
+        module, finder = self.add_file(file)
+        reach = Reach(finder, only_step=function)
+        reach.add(module, (function,))
+        return {(it, name) for it, name in reach.values if not all(map(_is_literal, it.by_name.get(name, ())))}
 
-        It gets the values of `place`, a step that `complete` has seen. Each byte of the files in `whole` counts.
+    def reached_code(
+        self, workflow: Definition, step: dict[str, Any], place: dict[str, Any]
+    ) -> tuple[dict[str, str], Key]:
+        """Returns the digests of the code that a function reaches, as its key in the cache would have them.
+
+        It gets the values of `place`, a step that `complete` has seen.
         """
-        step = {
-            **step,
-            "cache": {"files": {path: self.bundle.digest(path) for path in sorted(named)}},
-            UNOBSERVED: True,
-        }
-        reach = self._reach(step, self.call_of(step), named)
+        step = {**step, "cache": {"files": {}}}
+        reach = self._reach(step, self.call_of(step), set())
         received, has_alias = self._received[id(place)]
-        if reach.counted:
-            reach.add_all((module, (name,)) for module, name in received)
-        entries = self._widen(workflow, step, reach, _literals(workflow), has_alias)
-        texts = [text for counted in reach.counted.values() for it in counted for text in it.texts]
-        texts += [self._text(path, (".sh", ".R", ".r", *_CONFIGURATIONS)) for path in named]
-        return {**self._digests(step, reach, whole), **entries}, " ".join(texts)
+        reach.add_all((module, (name,)) for module, name in received)
+        # Any configuration may name code.
+        for path in self._configurations:
+            reach.add_text(self._text(path))
+        key = self._widen(workflow, step, reach, _literals(workflow), has_alias)
+        digests = self._digests(step, reach, set())
+        return {path: it for path, it in digests.items() if path.endswith((".py", " (installed)"))}, key
 
     def _widen(
         self, workflow: Definition, step: dict[str, Any], reach: Reach, literals: list[tuple[str, str]], has_alias: bool
-    ) -> dict[str, str]:
-        """Adds the code that a step may find by a name. Returns the entries for its variables and parameters."""
-        if not reach.counted:
-            return {}
+    ) -> Key:
+        """Adds the code that a step may find by a name."""
         call = self.call_of(step)
-        arguments = arguments_of(self.add_file(call[0])[0], call[1], reach) if call else None
+        arguments = arguments_of(self.add_file(call[0])[0], call[1], reach) if call else set()
         given = json.dumps([step.get("inputs"), step.get("env"), None if call else step["kind"]])
-        names = {*re.findall(r"[\w-]+", given), *(arguments or ())}
+        names = {*re.findall(r"[\w-]+", given), *arguments}
         given += "".join(text for name, text in literals if name in names)
-        reach.add_text(re.sub(r"\$\{\{ [\w.]+ \}\}", "", given))
-        # Any other file may be a program or a template that names variables.
+        if reach.counted:
+            reach.add_text(re.sub(r"\$\{\{ [\w.]+ \}\}", "", given))
+        # Any other file may be a program or a template that names parameters.
         files = [self._text(path, ("",)) for path in step["cache"]["files"] if not path.endswith(".py")]
-        key = Key(workflow, step, reach, " ".join([given, *files]), self._reads)
+        key = Key(workflow, step, reach, " ".join([given, *files]), arguments, self._reads)
         key.widen([module for module, _ in self._modules.values()], has_alias)
-        return key.entries(arguments)
+        return key
 
     def call_of(self, step: dict[str, Any]) -> tuple[str, str] | None:
         """Returns the file and the name of a step's function."""
@@ -347,8 +358,18 @@ def with_workflows(definition: Definition) -> Iterator[tuple[Definition, dict[st
             yield definition, step
 
 
+def _is_dynamic(step: dict[str, Any]) -> bool:
+    return "MESON_DYNAMIC_FUNCTION" in step.get("env", ())
+
+
+def _is_literal(statement: Statement) -> bool:
+    """Returns whether a statement only names plain data, which an argument has as a value."""
+    kinds = (ast.Call, ast.Lambda, ast.FunctionDef, ast.AsyncFunctionDef, ast.ClassDef)
+    return not any(isinstance(it, kinds) for it in ast.walk(statement.node))
+
+
 def _may_be_cached(step: dict[str, Any], reach: Reach) -> bool:
-    if "MESON_DYNAMIC_FUNCTION" in step.get("env", ()):
+    if _is_dynamic(step):
         # It can set these options for any call.
         dumps = [it.dump for counted in reach.counted.values() for it in counted]
         return any("'cache'" in it or "'produces'" in it for it in dumps)

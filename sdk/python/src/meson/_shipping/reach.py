@@ -20,8 +20,9 @@ _ANY_NAME = {"globals", "eval", "exec", "__import__"}
 
 
 class Reach:
-    def __init__(self, finder: Finder) -> None:
-        self._finder = finder
+    def __init__(self, finder: Finder, only_step: str = "") -> None:
+        """With `only_step`, the code of all other steps is left out, because it runs in other processes."""
+        self._finder, self._only_step = finder, only_step
         # The modules that the step imports, with the statements that count.
         self.counted: dict[Module, set[Statement]] = {}
         # The names that it reads.
@@ -83,6 +84,8 @@ class Reach:
         name = names[0]
         self.names.add((module, name))
         for statement in module.by_name.get(name, ()):
+            if statement.is_step and self._only_step not in ("", name) and names[1:2] != ("__wrapped__",):
+                continue
             self._count(module, statement)
             if not statement.is_import and not statement.is_step and not is_called:
                 self.values.add((module, name))

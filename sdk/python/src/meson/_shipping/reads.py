@@ -8,8 +8,6 @@ import re
 from .modules import Module
 from .syntax import Statement, dotted
 
-# Stands for a name that another place has written, like the argument of a helper.
-PASSED = ""
 _REFERENCE = re.compile(r"\$\{?([A-Za-z_][\w*]*)")
 
 
@@ -19,16 +17,12 @@ class Reads:
         self.parameters: set[str] = set()
         # Its names and attributes, and the names that they have where they are imported from.
         self.words: set[str] = set()
-        # Texts that may be names of variables: `config("RATE")` and `"$RATE"`.
-        self.guesses = {name for text in statement.texts for name in _REFERENCE.findall(text)}
         self._module, self._statement = module, statement
         nodes = list(ast.walk(statement.node))
         self._parents = {child: node for node in nodes for child in ast.iter_child_nodes(node)}
         for node in nodes:
             if isinstance(node, (ast.Name, ast.Attribute)):
                 self._add(node)
-            elif isinstance(node, ast.Call) and node.args and is_variable(text := _pattern(node.args[0])):
-                self.guesses.add(text)
 
     def _add(self, node: ast.Name | ast.Attribute) -> None:
         first, *rest = dotted(node) or ("", getattr(node, "attr", ""))
@@ -41,7 +35,7 @@ class Reads:
         elif names[-1] in ("getenv", "getenvb"):
             self.variables.add(self._argument(node))
         elif names[-1] == "expandvars":
-            self.variables.update(_REFERENCE.findall(self._argument(node)) or [PASSED])
+            self.variables.update(_REFERENCE.findall(self._argument(node)))
         elif (names[0], names[-1]) == ("meson", "params"):
             self.parameters.update(key if re.fullmatch(r"[\w-]+", key) else "*" for key in self._keys(node))
 
@@ -60,11 +54,6 @@ class Reads:
         return _pattern(call.args[0]) if isinstance(call, ast.Call) and call.func is function and call.args else "*"
 
 
-def is_variable(text: str) -> bool:
-    """Returns whether a text has the usual form of a variable's name."""
-    return bool(re.fullmatch(r"[A-Z][A-Z0-9_]{1,80}", text))
-
-
 def _pattern(node: ast.AST) -> str:
     """Returns the text of an expression, with `*` for what it computes."""
     if isinstance(node, ast.Constant) and isinstance(node.value, str):
@@ -73,4 +62,5 @@ def _pattern(node: ast.AST) -> str:
         return "".join(map(_pattern, node.values))
     if isinstance(node, ast.BinOp) and isinstance(node.op, ast.Add):
         return "".join(_pattern(part) or "*" for part in (node.left, node.right))
-    return PASSED if isinstance(node, (ast.Name, ast.Attribute, ast.Subscript)) else "*"
+    # Only the record of an attempt has a name that another place has written, like the argument of a helper.
+    return "" if isinstance(node, (ast.Name, ast.Attribute, ast.Subscript)) else "*"
