@@ -244,7 +244,7 @@ async fn run(mut cli: Cli) -> Result<(), Failure> {
             workflow::check(&client, &args.file, &args.params.params, json).await
         }
         Command::Run(args) => {
-            let mut options = workflow::SubmitOptions {
+            let options = workflow::SubmitOptions {
                 wait: args.wait,
                 force: args.force,
                 pause_before: args.pause_before,
@@ -254,9 +254,6 @@ async fn run(mut cli: Cli) -> Result<(), Failure> {
                 key: args.key,
             };
             local::start_if_needed(&target()?, timeout).await?;
-            if let Some(run) = &mut options.from.from {
-                *run = run_names::resolve(&client()?, run).await?;
-            }
             let (workflow, script, params) = (args.workflow, args.script, args.params.params);
             let Some(workflow) = workflow.or(script::as_workflow(&client()?, &script).await?)
             else {

@@ -108,7 +108,7 @@ pub(crate) async fn retry(client: &Client, args: RetryArgs, json: bool) -> Resul
     let path = format!("{}/retry", run_path(&run)?);
     let answer: RunRetried = client.post(&path, &RetryRun { from, condition }).await?;
     if !json {
-        takeover::note_retry(&run);
+        takeover::note_retry(client, &run).await;
     }
     show::print(json, &answer, |answer| match answer.iterations {
         Some(1) => format!("run {run} retries 1 iteration"),

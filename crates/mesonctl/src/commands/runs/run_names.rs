@@ -17,6 +17,15 @@ const NAMED: usize = 5;
 
 /// Returns the full id. A run with exactly this id comes first, unless it has another owner: users can choose ids.
 pub(crate) async fn resolve(client: &Client, name: &str) -> Result<String, Failure> {
+    resolve_in(client, name, None).await
+}
+
+/// Does the same. With a `workflow`, `last` is a run of that workflow.
+pub(crate) async fn resolve_in(
+    client: &Client,
+    name: &str,
+    workflow: Option<&str>,
+) -> Result<String, Failure> {
     let (path, end) = (run_path(name)?, name.rsplit('-').next().unwrap_or(name));
     let has_workflow = end != name;
     if end.len() < SHORTEST || name.contains('.') || (has_workflow && end.len() >= GENERATED) {
@@ -30,7 +39,7 @@ pub(crate) async fn resolve(client: &Client, name: &str) -> Result<String, Failu
         },
     };
     if name == "last" {
-        return last(client).await;
+        return last(client, workflow).await;
     }
     let (start, rest) = (
         if has_workflow { '^' } else { '-' },
@@ -50,13 +59,22 @@ pub(crate) async fn resolve(client: &Client, name: &str) -> Result<String, Failu
     }
 }
 
-async fn last(client: &Client) -> Result<String, Failure> {
+async fn last(client: &Client, workflow: Option<&str>) -> Result<String, Failure> {
     let session = whose::session(client).await?;
     let token = json!(Some(session.name).filter(|it| !it.is_empty()));
-    let found = ids(client, format!("started_by == {token} && !called"), 1)
-        .await?
-        .pop();
-    found.ok_or_else(|| Failure::input("cannot find your last run: you have not started one with this token; `mesonctl runs` lists all runs"))
+    let (only, of) = match workflow {
+        Some(name) => (
+            format!(" && workflow == {}", json!(name)),
+            format!(" of {name}"),
+        ),
+        None => Default::default(),
+    };
+    let found = ids(client, format!("started_by == {token} && !called{only}"), 1);
+    found.await?.pop().ok_or_else(|| {
+        Failure::input(format!(
+            "cannot find your last run{of}: you have not started one with this token; `mesonctl runs` lists all runs"
+        ))
+    })
 }
 
 async fn ids(client: &Client, condition: String, limit: usize) -> Result<Vec<String>, Failure> {

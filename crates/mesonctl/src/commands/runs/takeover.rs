@@ -7,6 +7,7 @@ use meson_core::version::ClusterVersion;
 use meson_protocol::api::{ClusterView, RunDetail, SubmitRun};
 use tokio::time::{Instant, sleep};
 
+use super::run_names::resolve_in;
 use crate::api::client::Client;
 use crate::failure::Failure;
 
@@ -15,12 +16,19 @@ const PATIENCE: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct FromArgs {
-    /// Take over the results of unchanged steps from this ended run, and the checkpoints of unfinished ones.
+    /// Take over the results of unchanged steps from this ended run, and the checkpoints of unfinished ones. `last` is your
+    /// newest run of this workflow.
     #[arg(long, value_name = "RUN", conflicts_with = "force")]
     pub(crate) from: Option<String>,
     /// With --from: take a checkpoint even if the inputs of its step have changed, as for more epochs.
     #[arg(long, requires = "from")]
     keep_checkpoints: bool,
+    /// With --from: run this step again, and the steps after it. Can be repeated.
+    #[arg(long, value_name = "STEP", requires = "from")]
+    repeat: Vec<String>,
+    /// With --from: take the result or the checkpoint of this step in spite of changes. Can be repeated.
+    #[arg(long, value_name = "STEP", requires = "from")]
+    reuse: Vec<String>,
 }
 
 impl FromArgs {
@@ -45,13 +53,24 @@ impl FromArgs {
                 "cannot use --from: the cluster needs version 4 for it; ask its operator to run `mesonctl cluster upgrade`",
             ));
         }
-        let from = self.from.as_deref().map(str::parse).transpose();
+        let overrules = !self.repeat.is_empty() || !self.reuse.is_empty();
+        if overrules && cluster.version < Some(ClusterVersion::OBSERVED_READS.0) {
+            return Err(Failure::input(
+                "cannot use --repeat or --reuse: the cluster needs version 5 for them; ask its operator to run `mesonctl cluster upgrade`",
+            ));
+        }
+        let from = match &self.from {
+            Some(name) => Some(resolve_in(client, name, Some(&request.definition.name)).await?),
+            None => None,
+        };
+        let from = from.as_deref().map(str::parse).transpose();
         request.from = from.map_err(|error| {
             Failure::input(format!(
                 "cannot use --from: {error}; `mesonctl runs` lists the ids"
             ))
         })?;
         request.keep_checkpoints = self.keep_checkpoints;
+        (request.repeat, request.reuse) = (self.repeat.clone(), self.reuse.clone());
         Ok(())
     }
 }
@@ -85,7 +104,12 @@ pub(crate) fn text(detail: &RunDetail) -> String {
         .collect()
 }
 
-pub(crate) fn note_retry(run: &str) {
+/// Prints the results that a retry has not kept, and how to use new code.
+pub(crate) async fn note_retry(client: &Client, run: &str) {
+    let path = format!("/v1/runs/{run}");
+    if let Some(detail) = client.try_get::<RunDetail>(&path, PATIENCE).await {
+        detail.taken_over.iter().for_each(|it| eprintln!("{it}"));
+    }
     eprintln!(
         "a retry runs the old code; to use changed code: {}",
         command(run)

@@ -1,7 +1,6 @@
 //! Compiles a workflow file, in the workflow language or in Python, and uploads its files.
 
 pub(crate) mod arguments;
-pub(crate) mod code;
 mod project;
 pub(crate) mod python;
 
@@ -253,7 +252,7 @@ impl Workflow {
                 crate::api::transfers::upload_known(client, &content, place).await?;
             }
         }
-        let mut code = match &self.source {
+        let code = match &self.source {
             Source::Packed { code, .. } => code.clone(),
             Source::Folder(_) => RunCode::new(),
         };
@@ -277,16 +276,11 @@ impl Workflow {
                 let mut memo = project::memo(name);
                 let files =
                     Project::read(folder, &self.files, &mut memo).map_err(project::not_packed)?;
-                let digests =
-                    BTreeMap::from_iter(files.0.iter().map(|it| (it.path.clone(), it.digest)));
-                code = code::describe(&self.definition, &digests);
                 project::upload(client, &files, memo, place).await?
             }
             Source::Folder(folder) => {
                 let (_, bytes) = bundle::pack(folder, &self.files, Packing::Gzip)
                     .map_err(project::not_packed)?;
-                let digests = bundle::digests(&bytes).map_err(project::not_packed)?;
-                code = code::describe(&self.definition, &digests);
                 project::put_bundle(client, bytes, place).await?
             }
         };
